@@ -1,7 +1,4 @@
-/**
- * Tracks the active freezes of workloads, keys, tokens, trust domains, credentials, approvers, issuers, subjects and
- * rules.
- */
+/** Tracks freezes of workloads, keys, tokens, trust domains, credentials, approvers, issuers, subjects and rules. */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import type { RestrictionWrites } from './restriction-writes.ts';
@@ -33,13 +30,9 @@ export class Freezes {
   readonly #rules = new Set<string>();
   /** Lets key uses skip the lookup if no token has ever been frozen. */
   #hasHadTokens = false;
-  /**
-   * Returns the serials of the current and former devices of a configured token. A freeze on any of them applies to the
-   * token.
-   */
+  /** Returns the serials of a configured token's current and former devices. A freeze on any of them applies. */
   serialsOf: (token: string) => readonly string[] = () => [];
 
-  /** @param rows the freezes in the store */
   constructor(store: FreezeStore, writes: RestrictionWrites, rows: readonly FreezeRow[]) {
     this.#store = store;
     this.#writes = writes;
@@ -59,7 +52,6 @@ export class Freezes {
     for (const row of rows) this.#activate(row);
   }
 
-  /** Ids of the frozen rules. */
   get rules(): ReadonlySet<string> {
     return this.#rules;
   }
@@ -73,7 +65,6 @@ export class Freezes {
     return kind === 'token' ? this.ofToken(subject) !== undefined : this.#rows.has(`${kind} ${subject}`);
   }
 
-  /** Returns a freeze that applies to the named token, if any. */
   ofToken(name: string): FreezeRow | undefined {
     if (!this.#hasHadTokens) return undefined;
     for (const subject of [name, ...this.serialsOf(name)]) {
@@ -115,11 +106,8 @@ export class Freezes {
   }
 
   /**
-   * Activates the freeze immediately, even if the promise rejects, so that a full disk cannot block an emergency
-   * freeze.
-   *
-   * @throws Failure if the freeze may not have been stored. The write is retried; until it succeeds, only the audit
-   * entry preserves the freeze across a restart
+   * Activates the freeze even if the promise rejects, so that a full disk cannot block it. @throws Failure if it may
+   * not be stored; until a retry succeeds, only the audit entry preserves the freeze across a restart
    */
   put(row: FreezeRow): Promise<void> {
     return this.#writes.restrict({
@@ -130,11 +118,7 @@ export class Freezes {
     });
   }
 
-  /**
-   * Lifts a freeze. Returns false if the subject has been frozen again, on any broker, since `row` was read.
-   *
-   * @throws the store's error; the freeze then stays active
-   */
+  /** Returns false if any broker has frozen the subject again since `row` was read. On an error the freeze stays. */
   async lift(row: FreezeRow): Promise<boolean> {
     const subject = subjectOf(row);
     if (this.#rows.get(subject) !== row) return false;

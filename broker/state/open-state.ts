@@ -5,18 +5,12 @@ import { dirname, join } from 'node:path';
 import { describeDatabaseError } from '../common/fs/private-database.ts';
 import { removeStateCopy, STATE_SCHEMA, StateError, StateStore } from './sqlite/database.ts';
 
-/**
- * Returns the path of the copy of state.db made before migrating from `schema`. The earlier release can run on that
- * copy.
- */
+/** The path of the copy made before migrating from `schema`. The earlier release can run on that copy. */
 export function stateCopyPath(directory: string, schema: number): string {
   return join(directory, `state.schema-${schema}.db`);
 }
 
-/**
- * @param onCopy receives the path of the copy, if one was made
- * @throws StateError as `StateStore` does, or if the copy cannot be written; state.db is not migrated then
- */
+/** @throws StateError as `StateStore` does, or if the copy cannot be written; state.db is not migrated then */
 export async function openState(directory: string, onCopy?: (copy: string) => void): Promise<StateStore> {
   const file = join(directory, 'state.db');
   const store = new StateStore(file, 'as it is');

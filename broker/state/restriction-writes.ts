@@ -8,7 +8,6 @@ export class SerialWork {
   /** The last task queued for each key. These promises never reject. */
   readonly #last = new Map<string, Promise<void>>();
 
-  /** Runs the task after all earlier tasks with the key `about`. */
   inTurn<T>(about: string, work: () => Promise<T>): Promise<T> {
     const before = this.#last.get(about);
     const result = before === undefined ? work() : before.then(work);
@@ -34,10 +33,7 @@ export class SerialWork {
 }
 
 interface Restriction {
-  /**
-   * The ordering key. Writes with the same key are stored in order, and a later one replaces the retry of an earlier
-   * one.
-   */
+  /** Writes with the same key are stored in order, and a later one replaces the retry of an earlier one. */
   readonly about: string;
   /** Describes the change in the error message: `token a is drained`. */
   readonly outcome: string;
@@ -46,10 +42,7 @@ interface Restriction {
   readonly write: () => Promise<unknown>;
 }
 
-/**
- * The failure for a restrictive change that is in effect but not stored. Recovery finds its audit entry by `durable:
- * no`.
- */
+/** For a restriction that is in effect but not stored. Recovery finds its audit entry by `durable: no`. */
 export function notDurable(outcome: string, cause: unknown): Failure {
   return new Failure(
     'AUDIT_UNAVAILABLE',
@@ -59,22 +52,15 @@ export function notDurable(outcome: string, cause: unknown): Failure {
 }
 
 /**
- * Stores restrictive changes. A restriction applies in memory even if the store is unavailable, and its write is
- * retried until it succeeds.
- *
- * Writes with the same key reach the store one at a time, in submission order. The last change therefore wins, however
- * slowly the store responds.
+ * A restriction applies in memory even if the store is unavailable, and its write is retried until it succeeds. Writes
+ * with the same key are stored one at a time, in order, so the last change wins however slow the store is.
  */
 export class RestrictionWrites {
   /** Unconfirmed writes, by key. */
   readonly #unconfirmed = new Map<string, () => Promise<unknown>>();
   readonly #work = new SerialWork();
 
-  /**
-   * Stores a restriction. It is durable when the promise resolves.
-   *
-   * @throws the error of `write`. The next `settle` retries it, unless `allow` succeeds first
-   */
+  /** Stores a restriction durably. If `write` throws, the next `settle` retries it, unless `allow` succeeds first. */
   forbid(about: string, write: () => Promise<unknown>): Promise<void> {
     this.#unconfirmed.set(about, write);
     return this.inTurn(about, async () => {
@@ -84,9 +70,7 @@ export class RestrictionWrites {
   }
 
   /**
-   * Performs a restrictive change for an operator: `apply` activates it in memory, then `write` stores it. All such
-   * changes use this.
-   *
+   * Every restrictive change by an operator uses this: `apply` activates it in memory, then `write` stores it.
    * @throws Failure `notDurable` if the write fails. The change stays in effect, and `settle` retries the write
    */
   async restrict({ about, outcome, apply, write }: Restriction): Promise<void> {
@@ -113,12 +97,10 @@ export class RestrictionWrites {
     });
   }
 
-  /** Runs the task after all earlier tasks with the key `about`. */
   inTurn<T>(about: string, write: () => Promise<T>): Promise<T> {
     return this.#work.inTurn(about, write);
   }
 
-  /** True if the store has confirmed every write. */
   get isSettled(): boolean {
     return this.#unconfirmed.size === 0 && this.#work.isDone;
   }

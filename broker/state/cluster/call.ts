@@ -9,7 +9,6 @@ export interface Call {
   readonly parameters: readonly unknown[];
 }
 
-/** A call to one of the methods of `T`. */
 export type CallOf<T> = {
   [K in keyof T]: T[K] extends (...parameters: infer P) => unknown
     ? { readonly port: string; readonly method: K; readonly parameters: Readonly<P> }
@@ -25,9 +24,7 @@ export function callOf<T extends object, K extends keyof T & string>(
 }
 
 /**
- * Serialises a call as JSON, with non-JSON values and lists encoded as arrays that start with a type tag. Any iterable
- * becomes a list, and undefined properties are omitted.
- *
+ * Encodes lists and non-JSON values as tagged arrays. Iterables become lists, and undefined properties are omitted.
  * @throws TypeError for a function, a symbol or a class instance, which would not survive a round trip
  */
 export function encodeCall({ port, method, parameters }: Call): string {

@@ -20,24 +20,16 @@ export interface Peer {
   readonly version: number;
   /** How far its clock is ahead of the local clock. */
   readonly skewMs: number;
-  /**
-   * The values that it published with `Cluster.report`. They are signed, but may come from another version of Lastmile.
-   */
+  /** Values from `Cluster.report`. They are signed, but may come from another version of Lastmile. */
   readonly reports: Readonly<Record<string, unknown>>;
 }
 
 export interface Cluster {
   /** The origin of this broker's audit log. */
   readonly origin: string;
-  /**
-   * The version of the last record that this broker has acted on. The local replica has it, unless the replica was
-   * rolled back.
-   */
+  /** The version of the last record that this broker acted on. The replica has it, unless it was rolled back. */
   readonly version: number;
-  /**
-   * Milliseconds since this broker was last known to have applied the whole journal. At most 500 when healthy; may be
-   * infinite.
-   */
+  /** Time since this broker was last known to have the whole journal. At most 500 when healthy; may be infinite. */
   viewAgeMs(): number;
   /** The reason, for operators, why shared state cannot be written now. Undefined if it can. */
   readonly obstacle: string | undefined;
@@ -66,19 +58,13 @@ export interface Cluster {
     Rows: RowsClass<T>,
     listener: (calls: readonly CallOf<T>[]) => void | Promise<void>,
   ): Disposable;
-  /**
-   * Returns this broker's restrictions that are pending replication, including those from before a restart. They
-   * already apply locally.
-   */
+  /** Returns this broker's restrictions that apply locally but are pending replication, even across a restart. */
   unsent<T extends object>(Rows: RowsClass<T>): readonly CallOf<T>[];
   /** The number of restrictions pending replication, across all ports. */
   readonly unsentCount: number;
   /** Resolves once this broker has applied everything that is in the journal now. @throws Failure STATE_UNAVAILABLE */
   catchUp(): Promise<void>;
-  /**
-   * Waits until every live peer has applied this broker's changes so far, for at most `withinMs` (default 1.5 s). Never
-   * rejects.
-   */
+  /** Waits up to `withinMs` (default 1.5 s) for every live peer to apply this broker's changes. Never rejects. */
   confirmed(
     withinMs?: number,
   ): Promise<{ readonly confirmed: readonly Peer[]; readonly unconfirmed: readonly Peer[] }>;
@@ -86,9 +72,7 @@ export interface Cluster {
   report(name: string, value: () => unknown): Disposable;
   /** Sends a heartbeat immediately, and notifies the peers. */
   announce(): void;
-  /**
-   * Calls `listener` after each poll of the database, even a failed one: twice a second, and whenever a peer announces.
-   */
+  /** Calls `listener` after each poll, even a failed one: twice a second, and whenever a peer announces. */
   watch(listener: () => void): Disposable;
 }
 
@@ -97,16 +81,13 @@ export interface ClusterRepair {
   /** Returns the members that have not reported their records since a suspected database rollback. */
   awaited(): readonly string[];
   /**
-   * Makes all brokers stop waiting for `origins`. Records that only those brokers had are lost.
-   *
-   * @param alongside calls to apply in the same record, before any broker consumes limits again
-   * @throws Failure CONFLICT if no rollback is suspected or other brokers are awaited too; STATE_UNAVAILABLE
+   * Stops waiting for `origins`, whose unshared records are lost. The same record applies `alongside`, before any
+   * broker consumes limits again. @throws Failure CONFLICT if no rollback is suspected or others are awaited too;
+   * STATE_UNAVAILABLE
    */
   goOnWithout(origins: readonly string[], alongside: readonly Call[]): Promise<void>;
   /**
-   * Replaces the journal in the database with this broker's replica. The other brokers then append any later records
-   * that they hold.
-   *
+   * Replaces the database's journal with this broker's replica. The peers then append any later records.
    * @throws Failure CONFLICT if the database belongs to another cluster; STATE_UNAVAILABLE
    */
   rewriteJournal(): Promise<void>;

@@ -4,7 +4,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster } from './cluster.ts';
 
 export interface Freshness {
-  /** The replica's age in milliseconds. May be infinite. */
+  /** May be infinite. */
   ageMs(): number;
   /** The current value of `cluster.grace`, in milliseconds. */
   graceMs(): number;

@@ -1,7 +1,6 @@
 /**
- * The interface to the cluster's database, which orders and stores signed records.
- *
- * The database is trusted for nothing else. The broker verifies everything that it reads from it.
+ * The interface to the cluster's database, which is trusted only to order and store signed records. The broker verifies
+ * everything that it reads.
  */
 
 import { hash } from 'node:crypto';
@@ -49,9 +48,7 @@ export type Durability = 'single' | 'synchronous' | 'asynchronous' | 'standby-aw
 export interface Page {
   /** Changes whenever the database may have lost acknowledged commits: on a failover, a restore or a `rewrite`. */
   readonly epoch: string;
-  /**
-   * The id of the cluster that owns the journal. Undefined if the journal is empty, in which case all versions are 0.
-   */
+  /** The id of the cluster that owns the journal. Undefined if the journal is empty; all versions are then 0. */
   readonly cluster: string | undefined;
   /** Records up to this version have been pruned. The root at this version is kept. */
   readonly base: number;
@@ -66,7 +63,6 @@ export interface JournalPoll extends Page {
   readonly durability: Durability;
   /** Each broker's latest heartbeat, with its age on the database's clock. */
   readonly heartbeats: readonly (Signed & { readonly ageMs: number })[];
-  /** Undefined if there is no snapshot. */
   readonly snapshotVersion: number | undefined;
 }
 
@@ -121,23 +117,16 @@ export class JournalError extends Error {
  */
 export interface Journal {
   look(fromVersion: number): Promise<JournalPoll>;
-  /**
-   * Returns the page after `from`, read after the append. That page, or a later one, shows whether a record was
-   * appended.
-   */
+  /** Returns the page after `from`, read after the append. It, or a later page, shows what was appended. */
   append(appending: AppendRequest): Promise<Page>;
   /** Replaces the broker's previous heartbeat, without waiting for a standby. `isUrgent` notifies listeners. */
   beat(heartbeat: Signed, isUrgent: boolean): Promise<void>;
-  /**
-   * Deletes all records, heartbeats and the snapshot, and starts a new epoch at `base`. Does not wait for a standby.
-   */
+  /** Deletes all records, heartbeats and the snapshot, and starts an epoch at `base`. Waits for no standby. */
   rewrite(rewriting: RewriteRequest): Promise<void>;
   snapshot(): Promise<Snapshot | undefined>;
   /** Replaces the stored snapshot, unless that has a higher version. */
   putSnapshot(snapshot: Snapshot): Promise<void>;
-  /**
-   * Advances the base to `version`, provided that it is above the current base and not above the snapshot's version.
-   */
+  /** Advances the base to `version`, if that is above the base and not above the snapshot's version. */
   prune(version: number): Promise<void>;
   /** Calls `notice` after an urgent write. Delivery is best effort. */
   listen(notice: () => void): void;

@@ -27,10 +27,7 @@ export interface ReplicaMetadata {
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
 const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
-/**
- * SQLite errors that depend only on parameters and rows: TOOBIG, CONSTRAINT, MISMATCH and RANGE
- * (sqlite.org/rescode.html).
- */
+/** TOOBIG, CONSTRAINT, MISMATCH and RANGE depend only on parameters and rows (sqlite.org/rescode.html). */
 const DETERMINISTIC_ERRORS = [18, 19, 20, 25];
 
 export class Replica {
@@ -67,9 +64,7 @@ export class Replica {
     });
   }
 
-  /**
-   * Restarts the local journal at this position. Call it in a transaction, once the shared tables match the position.
-   */
+  /** Restarts the local journal here. Call it in a transaction, once the shared tables match the position. */
   beginAt(cluster: string, { version, root }: Position): void {
     this.store.sql('DELETE FROM cluster_record').run();
     this.store.sql("INSERT INTO cluster_record VALUES (?, ?, '', x'', x'')").run(version, root);
@@ -77,10 +72,7 @@ export class Replica {
     this.protect();
   }
 
-  /**
-   * Installs triggers so that only journal records can change shared tables. They also block audit log recovery and
-   * external tools.
-   */
+  /** Installs triggers so that only journal records can change shared tables, not log recovery or external tools. */
   protect(): void {
     this.store.transaction(() => {
       for (const table of this.sharedTables())
@@ -165,10 +157,7 @@ export class Replica {
 
   /**
    * Stores and applies the next record. The caller opens a transaction, and has verified the signature and basis.
-   *
-   * @param number the record's sequence number. If it is not above its origin's last one, the record was abandoned and
-   * has no effect
-   * @returns the outcome of each call, or undefined if the record had no effect
+   * Returns undefined for an abandoned record, whose `number` is not above its origin's last one.
    * @throws on a local storage error, which is not an outcome because other brokers would not get it
    */
   apply(record: StoredRecord, number: number, calls: readonly Call[]): readonly Outcome[] | undefined {
@@ -213,10 +202,7 @@ export class Replica {
   }
 }
 
-/**
- * Returns true for a local error such as a full disk, and false for a constraint violation or an error thrown by the
- * method.
- */
+/** True for errors such as a full disk, and false for a constraint violation or the method's own error. */
 function isLocalError(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const { errcode } = error as { readonly errcode?: number };

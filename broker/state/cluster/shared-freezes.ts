@@ -71,10 +71,7 @@ export class SharedFreezes extends Freezes implements Disposable {
     return token.knownSerial ?? token.name;
   }
 
-  /**
-   * Succeeds even if the database is down. The freeze then applies locally and survives a restart, and
-   * `Cluster.confirmed` reports no peer.
-   */
+  /** Succeeds without the database. The freeze is then local and durable, and `Cluster.confirmed` lists no peer. */
   override async put(row: FreezeRow): Promise<void> {
     const subject = subjectOf(row);
     await this.#writes.restrict({

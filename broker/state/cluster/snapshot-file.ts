@@ -1,6 +1,4 @@
-/**
- * Creates and installs snapshot content: the state's SQLite file without the broker's local rows, compressed with gzip.
- */
+/** Creates and installs snapshots: the state's SQLite file without the broker's local rows, gzipped. */
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
@@ -31,7 +29,6 @@ export async function takeSnapshot(
 
 /**
  * Replaces all shared tables atomically. The caller must have verified that a cluster member signed the content.
- *
  * @throws StateError if the snapshot has a newer schema, or lacks records that this state has
  */
 export async function installSnapshot(

@@ -42,12 +42,9 @@ const OWN: DatabaseIdentity = {
   tables: ['key_version', 'freeze', 'login_attempt'],
 };
 
-/**
- * The `PRAGMA application_id` of a live state, and of a state inside a backup (`LMbk`), which no broker version opens.
- */
+/** The `PRAGMA application_id` of a live state, and of one in a backup (`LMbk`), which no broker opens. */
 export const STATE_IDS = { live: OWN.applicationId, backup: 0x4c4d626b } as const;
 
-/** The constructor of a class that accesses a group of tables. */
 export type RowsClass<T extends object = object> = new (store: StateStore) => T;
 
 /** Executes port calls in a cluster. */
@@ -64,8 +61,7 @@ export class StateStore {
   readonly #statements = new Map<string, StatementSync>();
 
   /**
-   * @param schema `as it is` skips migration. Use it for read-only access, so that an older version can still open the
-   * file
+   * `as it is` skips migration, for read-only access that leaves the file usable by an older version.
    * @throws StateError if another broker has the file open, or if a newer version or another application wrote it
    */
   constructor(file: string, schema: 'brought up to date' | 'as it is' = 'brought up to date') {
@@ -111,10 +107,7 @@ export class StateStore {
     this.transaction(() => this.#db.exec(RENAME_PIN_COMMANDS));
   }
 
-  /**
-   * Runs `body` in a transaction. A nested call uses a savepoint: it commits with the outer one, but an error rolls
-   * back only its own changes.
-   */
+  /** A nested call uses a savepoint: it commits with the outer one, but an error undoes only its own changes. */
   transaction<T>(body: () => T): T {
     const isInner = this.#db.isTransaction;
     this.sql(isInner ? 'SAVEPOINT inner' : 'BEGIN IMMEDIATE').run();
@@ -162,10 +155,7 @@ export class StateStore {
     this.#db.exec('PRAGMA query_only = ON');
   }
 
-  /**
-   * Closes the current file and opens `file`. All objects built on this store then use the new file.
-   * @throws StateError
-   */
+  /** Closes the current file. All objects built on this store then use `file`. @throws StateError */
   switchTo(file: string): void {
     this.close();
     this.#open(file, 'brought up to date');

@@ -207,8 +207,7 @@ export const MIGRATIONS: readonly string[] = [
     revoked INTEGER NOT NULL, der BLOB NOT NULL
   ) STRICT;
   `,
-  // The Lastmile version that last changed the schema. Older versions quote it in their error, so this table must never
-  // change.
+  // The release that last changed the schema. Older releases quote it in errors, so this table must never change.
   `
   CREATE TABLE written_by (one INTEGER PRIMARY KEY CHECK (one = 1), version TEXT NOT NULL) STRICT;
   `,
@@ -271,8 +270,7 @@ export const MIGRATIONS: readonly string[] = [
     after_hold TEXT NOT NULL
   ) STRICT, WITHOUT ROWID;
   `,
-  // For votes cast at other brokers: which audit log has the entry, and whether a broker reported the vote's key as
-  // removed.
+  // For votes cast at peers: which audit log has the entry, and whether the key was reported as removed.
   `
   ALTER TABLE approval_vote ADD COLUMN origin TEXT NOT NULL DEFAULT '';
   ALTER TABLE approval_vote ADD COLUMN lost INTEGER NOT NULL DEFAULT 0;

@@ -26,7 +26,6 @@ export interface ApprovalRow extends UseCount {
   readonly state: string;
   /** The requester's justification, or empty. */
   readonly why: string;
-  /** Why it was closed. */
   readonly reason: string;
   readonly closedBy: string;
   /** Unix milliseconds, like the next two. `closedAt` is 0 until the approval is closed. */
@@ -35,10 +34,7 @@ export interface ApprovalRow extends UseCount {
   readonly closedAt: number;
   /** A sequence number that increases with every change to any approval. */
   readonly change: number;
-  /**
-   * The leaf index of the audit entry that opened it. Null until that entry is durable; the approval is not open before
-   * then.
-   */
+  /** The leaf index of the opening audit entry. Until that is durable, this is null and the approval is not open. */
   readonly openedLeaf: number | null;
 }
 
@@ -66,15 +62,12 @@ export interface ApprovalVoteRow {
   /** `ApproverKey` and `VoteSignature` as JSON. */
   readonly key: string;
   readonly signature: string;
-  /**
-   * The leaf index of the vote's audit entry. Null until that entry is durable; the vote does not count before then.
-   */
+  /** The leaf index of the vote's audit entry. Until that is durable, this is null and the vote does not count. */
   readonly leaf: number | null;
   /** The origin of the audit log that has the entry. If empty or absent, the origin in the approval request. */
   readonly origin?: string | undefined;
 }
 
-/** A notification that is waiting for delivery. */
 export interface ApprovalNotificationRow {
   readonly approval: string;
   readonly kind: string;
@@ -96,9 +89,7 @@ export interface UseReservationRequest {
   readonly notice: ApprovalNotificationRow | undefined;
 }
 
-/**
- * `not-free` means that one of the numbers is already reserved but others remain. Uses are reserved only on `taken`.
- */
+/** `not-free`: one of the numbers is already reserved, but others remain. Only `taken` reserves uses. */
 export interface UseReservationResult {
   readonly outcome: 'taken' | 'not-free' | 'used-up' | 'closed';
   /** The count before this call. Undefined if the approval is not open. */
@@ -111,10 +102,7 @@ const COLUMNS = `id, request_key AS requestKey, act, catalog_entry AS catalogEnt
   closed_by AS closedBy, opened_at AS openedAt, not_after AS notAfter, closed_at AS closedAt, used, taken, returned, change,
   opened_leaf AS openedLeaf`;
 
-/**
- * Each method is atomic, and checks its preconditions in the same transaction. Retrying a call after a lost response
- * does not apply it twice.
- */
+/** Each method checks and writes in one transaction. A retry after a lost response is not applied twice. */
 export class ApprovalRows {
   readonly #store: StateStore;
   readonly #uses: UseRows;
@@ -144,7 +132,6 @@ export class ApprovalRows {
     return this.#rows('change < ? ORDER BY change DESC LIMIT ?', change, limit);
   }
 
-  /** Returns the approvals in `state` that were closed at or after `at`. */
   closedSince(state: string, at: number): readonly ApprovalRow[] {
     return this.#rows('state = ? AND closed_at >= ? ORDER BY closed_at', state, at);
   }
@@ -214,10 +201,7 @@ export class ApprovalRows {
     });
   }
 
-  /**
-   * Returns true for each approval that is now closed as requested, by this call or by an earlier one whose response
-   * was lost.
-   */
+  /** True for each approval that this call, or an earlier one with a lost response, closed as requested. */
   close(closings: readonly ApprovalClosing[]): readonly boolean[] {
     return this.#store.transaction(() => closings.map((closing) => this.#close(closing)));
   }
@@ -241,10 +225,8 @@ export class ApprovalRows {
   }
 
   /**
-   * Adds a vote if the approval is open and this approver has no other vote on it.
-   *
-   * @param beside the numbers of this approver's votes that no longer count, and so do not block a new one
-   * @returns the vote's number
+   * Adds a vote and returns its number, if the approval is open and the approver has no other vote. The votes numbered
+   * in `beside` no longer count, and so do not block it.
    */
   addVote(
     { approval, approver, key, signature, origin = '' }: Omit<ApprovalVoteRow, 'number' | 'leaf'>,

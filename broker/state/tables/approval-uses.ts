@@ -1,7 +1,4 @@
-/**
- * Tracks the uses of approvals. Each use has a number, no number exceeds the allowed total, and no two unreleased uses
- * share a number.
- */
+/** Tracks numbered uses of approvals. No number exceeds the allowed total, and no two unreleased uses share one. */
 
 import type { StateStore } from '../sqlite/database.ts';
 
@@ -15,7 +12,6 @@ export interface UseCount {
   readonly returned: string;
 }
 
-/** How, when and by whom an approval was closed. */
 export interface ApprovalEnding {
   readonly state: string;
   readonly reason: string;
@@ -88,10 +84,7 @@ export class UseRows {
       .run(used, taken, returned, id);
   }
 
-  /**
-   * Records that an exhausted approval would otherwise have been closed, so that it cannot reopen. The first reason is
-   * kept.
-   */
+  /** Records why an exhausted approval would have been closed, so that it cannot reopen. The first reason is kept. */
   seal(id: string, reason: string, by: string): void {
     this.#store
       .sql(

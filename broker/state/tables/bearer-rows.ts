@@ -24,10 +24,7 @@ export interface BearerClaim extends Omit<BearerRow, 'number'> {
   readonly rebindsPerHour: number;
 }
 
-/**
- * On success, the current binding for each claim in order, and the digests that were just rebound. Otherwise the first
- * refused claim.
- */
+/** Either each claim's current binding, in order, and the digests just rebound, or the first refused claim. */
 export type BearerBindResult =
   | { readonly rows: readonly BearerRow[]; readonly moved: readonly string[] }
   | { readonly refused: BearerClaim };
@@ -47,8 +44,7 @@ export class BearerRows {
    */
   bind(attestations: readonly (readonly BearerClaim[])[], now: number): BearerBindResult[] {
     return this.#store.transaction(() => {
-      // Keep rows for an hour after expiry, for the rebind count and for clock skew. Pruning outpaces insertion, but is
-      // bounded per call.
+      // Keep rows an hour past expiry, for the rebind count and clock skew. Pruning is bounded but outpaces inserts.
       this.#store
         .sql(
           `DELETE FROM bearer WHERE (digest, number) IN
@@ -59,7 +55,6 @@ export class BearerRows {
     });
   }
 
-  /** Returns the token's current binding, if any. */
   last(digest: string): BearerRow | undefined {
     const row = this.#store
       .sql('SELECT * FROM bearer WHERE digest = ? ORDER BY number DESC LIMIT 1')

@@ -16,7 +16,6 @@ export interface BudgetClaim extends BudgetUse {
   readonly kind: 'budget';
   /** The subject's lifetime limit. */
   readonly max: number;
-  /** The maximum number of distinct subjects for this counter. */
   readonly maxSubjects: number;
 }
 

@@ -7,10 +7,7 @@ import type { Port } from '../sqlite/port.ts';
 export type CertificateSummary = {
   /** Lower-case hex, whole octets, no leading zero octet. */
   readonly serial: string;
-  /**
-   * The keyIdentifier of its authorityKeyIdentifier, in lower-case hex. Together with `serial` it identifies the
-   * certificate.
-   */
+  /** The authorityKeyIdentifier's keyIdentifier, in lower-case hex. With `serial` it identifies the certificate. */
   readonly authorityKeyId: string;
   /** A digest of the issuer's name, which is the same for all of that issuer's keys. */
   readonly issuerName: string;
@@ -35,10 +32,7 @@ export type IssuedCertificate = CertificateSummary & {
 };
 
 export interface CertificateRow extends IssuedCertificate {
-  /**
-   * A sequence number over all issuances and revocations. Revoking a row gives it a new number, and numbers are never
-   * reused.
-   */
+  /** A sequence number over issuances and revocations. Revoking gives a row a new one, and none is reused. */
   readonly change: number;
   /** 0 if the certificate is not revoked. */
   readonly revokedAt: number;
@@ -53,9 +47,7 @@ export type Revocation = {
   readonly at: number;
   readonly reasonCode: number;
   readonly serials: { readonly [authorityKeyId: string]: readonly string[] };
-  /**
-   * The certificates to revoke that have no row yet. Each replaces any row with the same serial that expires earlier.
-   */
+  /** The certificates to revoke that have no row yet. Each replaces a row with its serial that expires earlier. */
   readonly adopted: readonly IssuedCertificate[];
 };
 
@@ -165,7 +157,6 @@ export class CertificateRows {
     );
   }
 
-  /** Returns true if `prune` would delete a row. */
   hasExpired(before: number): boolean {
     return (
       this.#store.sql('SELECT 1 FROM certificate WHERE revoked_at = 0 AND not_after < ?').get(before) !==
@@ -173,9 +164,7 @@ export class CertificateRows {
     );
   }
 
-  /**
-   * Deletes up to `limit` expired certificates. Revoked ones are kept, so that a wrong clock cannot undo a revocation.
-   */
+  /** Keeps revoked certificates, so that a wrong clock cannot undo a revocation. */
   prune(expiredBefore: number, limit: number): void {
     this.#store
       .sql(

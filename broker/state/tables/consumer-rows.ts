@@ -51,7 +51,6 @@ export class ConsumerRows {
     });
   }
 
-  /** Deletes the rows with no activity since `before`. */
   forget(before: number): void {
     this.#store.sql('DELETE FROM key_consumer WHERE max(used_at, looked_at) < ?').run(before);
   }

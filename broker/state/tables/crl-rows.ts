@@ -17,7 +17,6 @@ export type CrlRow = {
   readonly nextUpdate: number;
   /** The CRL includes every revocation up to this `CertificateRow.change`. */
   readonly covers: number;
-  /** The number of certificates listed. */
   readonly revoked: number;
   readonly der: Uint8Array;
 };
@@ -41,9 +40,8 @@ export class CrlRows {
   }
 
   /**
-   * Stores a CRL. Returns false, without writing, if the stored one has the same or a higher number.
-   *
-   * @param after also refuse if the stored number is above this, because that CRL may list revocations that `row` lacks
+   * Returns false, without writing, if the stored CRL has the same or a higher number. It also refuses if the stored
+   * number is above `after`, because that CRL may list revocations that `row` lacks.
    */
   put(row: CrlRow, after: number = row.number - 1): boolean {
     const replace = this.#store.sql(
@@ -54,7 +52,6 @@ export class CrlRows {
     return replace.run({ ...row, after }).changes > 0;
   }
 
-  /** Removes the CRL at `path` if its number is below `number`. */
   removeBelow(path: string, number: number): void {
     this.#store.sql('DELETE FROM crl WHERE path = ? AND number < ?').run(path, number);
   }

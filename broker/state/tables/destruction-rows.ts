@@ -48,10 +48,7 @@ export class DestructionRows {
       .run(key, version, dueAt, abandoned, JSON.stringify(done), by, reason);
   }
 
-  /**
-   * Inserts only if no row exists, because the broker that received the operator's request may write the real row at
-   * any time.
-   */
+  /** Never replaces a row: the broker that received the operator's request may write the real one at any time. */
   add(row: DestructionRow): void {
     if (this.find(row.key, row.version) === undefined) this.put(row);
   }
@@ -70,9 +67,7 @@ export class DestructionRows {
     this.#store.sql('DELETE FROM key_destruction WHERE key = ? AND version = ?').run(key, version);
   }
 
-  /**
-   * Deletes the row, unless the version has been scheduled for destruction again and the row belongs to that schedule.
-   */
+  /** Keeps the row if the version has been scheduled for destruction again and the row belongs to that schedule. */
   endUnlessWanted(key: string, version: number): void {
     this.#store
       .sql(

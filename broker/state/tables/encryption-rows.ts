@@ -23,11 +23,8 @@ export class EncryptionRows {
   }
 
   /**
-   * Reserves `count` more encryptions, unless the total would exceed `limit`. It is one statement, so blocks never
-   * overlap and only one caller gets the last. A crash or a lost response wastes the rest of a block, but never loses a
-   * used count.
-   *
-   * @returns the new total, or undefined if it would exceed `limit`
+   * Returns the new total, or undefined if it would exceed `limit`. It is one statement, so blocks never overlap. A
+   * crash or a lost response wastes the rest of a block, but never loses a used count.
    */
   reserve(name: string, version: number, count: number, limit: number): number | undefined {
     const row = this.#store

@@ -42,11 +42,7 @@ export class FreezeRows {
       .run(row.kind, row.subject, row.reason, row.by, row.since, row.replacesOnly ?? null);
   }
 
-  /**
-   * Removes the freeze only if all its fields match.
-   *
-   * @returns the newer freeze, if the subject has been frozen again
-   */
+  /** Removes the freeze only if all its fields match. Returns the newer one if the subject was frozen again. */
   remove({ kind, subject, reason, by, since }: FreezeRow): FreezeRow | undefined {
     return this.#store.transaction(() => {
       this.#store

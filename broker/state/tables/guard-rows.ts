@@ -1,8 +1,6 @@
 /**
- * Stores the values that guards have seen. Any stored value may have been signed.
- *
- * A `monotonic` value takes about 60 bytes, and only the last few are kept. A `unique` value takes about 90 bytes, and
- * is kept forever.
+ * Stores the values that guards have seen, any of which may have been signed. A `monotonic` value takes about 60 bytes,
+ * and only the last few are kept. A `unique` value takes about 90 bytes, and is kept forever.
  */
 
 import type { StateStore } from '../sqlite/database.ts';
@@ -42,7 +40,6 @@ export interface LoggedGuards {
   readonly content?: Uint8Array | undefined;
 }
 
-/** The current state of one guard for one key. */
 export interface GuardHead {
   readonly guard: string;
   readonly key: string;
@@ -95,10 +92,7 @@ export class GuardRows {
     return undefined;
   }
 
-  /**
-   * Releases one reservation. The value is freed only when all are released, because any other holder may have signed
-   * it.
-   */
+  /** The value is freed only when all reservations are released, because any other holder may have signed it. */
   giveBack(claim: GuardClaim): void {
     const { id } = this.#history(claim);
     this.#addReservations(id, claim, -1);
@@ -114,9 +108,7 @@ export class GuardRows {
     this.#store.sql('UPDATE guard_history SET count = count - ? WHERE id = ?').run(changes, id);
   }
 
-  /**
-   * Adds the missing values of these uses, and stores the audit log progress. Returns the number added for each use.
-   */
+  /** Adds the uses' missing values and stores the audit log progress. Returns the number added for each use. */
   absorb(uses: readonly LoggedGuards[], progress: number): readonly number[] {
     return this.#store.transaction(() => {
       new LogRows(this.#store).putProgress('guards', progress);
@@ -132,9 +124,7 @@ export class GuardRows {
     return uses.map(({ key, guards }) => guards.filter((guard) => this.#lacks({ ...guard, key })).length);
   }
 
-  /**
-   * Like `absorb` without the progress, for clusters, where values are shared but each broker has its own audit log.
-   */
+  /** Like `absorb` without the progress: a cluster shares the values, but each broker has its own audit log. */
   add(uses: readonly LoggedGuards[]): void {
     this.#store.transaction(() => {
       for (const { key, guards, content = UNKNOWN_CONTENT } of uses)

@@ -49,7 +49,6 @@ export interface KeySettingsRow {
   readonly rawSigning: boolean;
 }
 
-/** A conditional state transition of one version. */
 interface StateChange {
   readonly version: number;
   readonly from: string;
@@ -61,9 +60,7 @@ interface StateChange {
 /** Identifies the current step of a `RotationRow`. */
 export type RotationStep = { readonly step: string; readonly since: number };
 
-/**
- * The catalog is replicated, because brokers share tokens. Key names and token objects are unique across the cluster.
- */
+/** The catalog is replicated, because brokers share tokens. Key names and objects are unique in the cluster. */
 export type KeyStore = Port<
   Pick<KeyRows, 'all' | 'insert' | 'changeStates' | 'restrict' | 'addReplica' | 'takeOff' | 'lostVersion'>
 >;
@@ -75,7 +72,6 @@ export class KeyRows {
     this.#store = store;
   }
 
-  /** @param key restricts the result to this key's versions */
   all(key?: string): KeyVersionRow[] {
     const [where, values] = key === undefined ? ['', []] : ['WHERE name = ?', [key]];
     const objects = this.#store
@@ -135,10 +131,7 @@ export class KeyRows {
     }));
   }
 
-  /**
-   * Inserts a version and its objects atomically.
-   * @throws if the version exists, or an object belongs to another key
-   */
+  /** Inserts a version and its objects atomically. @throws if it exists, or an object belongs to another key */
   insert(row: KeyVersionRow): void {
     this.#store.transaction(() => {
       this.#store
@@ -182,12 +175,9 @@ export class KeyRows {
   }
 
   /**
-   * Applies all transitions atomically and durably, or none if any version is not in its `from` state. A transition
-   * with `from` equal to `to` is only a precondition. Scheduling a destruction deletes any earlier destruction plan.
-   *
-   * @param at RFC 3339
-   * @param during also requires the key's rotation to be at this step and not paused
-   * @returns true if the transitions were applied
+   * Applies all transitions atomically and durably, or returns false if a version is not in its `from` state. A
+   * transition with `from` equal to `to` is only a precondition. Scheduling a destruction deletes any earlier plan.
+   * `at` is RFC 3339. `during` also requires the key's rotation to be at this step and not paused.
    */
   changeStates(name: string, changes: readonly StateChange[], at: string, during?: RotationStep): boolean {
     return this.#store.transaction(() => {
@@ -246,10 +236,8 @@ export class KeyRows {
   }
 
   /**
-   * Durably records that the token with serial `to` has a copy of the version's object on token `from`.
-   *
-   * @returns false if the source object does not exist, the version is destroyed or being destroyed, it already has an
-   * object on `to`, or another key has that CKA_ID there
+   * Durably records that token `to` has a copy of the version's object on token `from`. Returns false if the source is
+   * missing, the version is destroyed or being destroyed or already on `to`, or another key has that CKA_ID there.
    */
   addReplica(name: string, version: number, from: string, to: string): boolean {
     const { changes } = this.#store
@@ -263,10 +251,7 @@ export class KeyRows {
     return changes > 0;
   }
 
-  /**
-   * Removes these versions' replicas on a token, atomically and durably. A version's last replica is kept, unless the
-   * version is being destroyed.
-   */
+  /** Removes replicas atomically and durably. Keeps a version's last replica, unless it is being destroyed. */
   takeOff(tokenSerial: string, keys: readonly Pick<KeyVersionRow, 'name' | 'version'>[], at: string): void {
     this.#store.transaction(() => {
       for (const { name, version } of keys) {

@@ -1,6 +1,4 @@
-/**
- * Tracks how long verifiers may cache each key set, because a shorter `maxAge` does not affect copies already served.
- */
+/** Tracks how long verifiers may cache each key set: a shorter `maxAge` does not affect copies already served. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -14,11 +12,7 @@ export class KeySetAgeRows {
     this.#store = store;
   }
 
-  /**
-   * Records that the key set at `path` is served with this max-age from `now` on.
-   *
-   * @returns when the last copy served so far expires, in Unix milliseconds
-   */
+  /** Records the max-age served from `now` on. Returns when the last copy served so far expires, in Unix ms. */
   handOut(path: string, maxAgeMs: number, now: number): number {
     const row = this.#store
       .sql(

@@ -1,8 +1,6 @@
 /**
- * Stores how far the state is consistent with this broker's audit log, and the log's latest signed tree.
- *
- * These tables are local and have no port. Each broker has its own log, and checks it against them before any remote
- * store is available.
+ * Stores how far the state is consistent with this broker's audit log, and the log's latest signed tree. These tables
+ * have no port: each broker checks its own log against them before any remote store is available.
  */
 
 import { commandName } from '../../common/command-hint.ts';
@@ -15,10 +13,7 @@ export class LogRows {
     this.#store = store;
   }
 
-  /**
-   * Returns the number of audit entries that the part of the state named `what` is known to be consistent with. 0 if
-   * never checked.
-   */
+  /** Returns how many audit entries the state's part `what` is known to be consistent with, or 0 if unchecked. */
   progress(what: string): number {
     const row = this.#store.sql('SELECT entries FROM log_progress WHERE what = ?').get(what);
     return row === undefined ? 0 : (row as { entries: number }).entries;
@@ -117,11 +112,7 @@ export class LastSignedTree {
   }
 }
 
-/**
- * Checks that a part of the state at `progress` has already processed the pruned, unarchived entries before `gapEnd`.
- *
- * @throws StateError if it has not
- */
+/** @throws StateError unless `progress` covers the pruned, unarchived entries before `gapEnd` */
 export function requireSeen(progress: number, gapEnd: number): void {
   if (gapEnd > progress)
     throw new StateError(

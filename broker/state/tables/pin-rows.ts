@@ -21,10 +21,7 @@ export interface PinRow {
   /** The sources of the old and the next PIN, as the login ledger names them (`file:/etc/…`). Never a PIN. */
   readonly old: string;
   readonly next: string;
-  /**
-   * The last write time of the `next` file before the token accepted its PIN, in Unix nanoseconds. Empty if unknown or
-   * not a file.
-   */
+  /** The `next` file's last write before the token accepted its PIN, in Unix ns. Empty if unknown or not a file. */
   readonly written: string;
 }
 

@@ -65,11 +65,7 @@ export class PlanRows {
     }));
   }
 
-  /**
-   * Atomically starts the rotations and adds their keys to the plan. The plan is created with its first key.
-   *
-   * @returns the keys that were added; the others are already rotating
-   */
+  /** Atomically starts the rotations, creating the plan with its first key. Returns the keys not already rotating. */
   add(plan: PlanTerms, keys: readonly (PlanKey & { readonly rotation: RotationRow })[]): readonly string[] {
     const { id, selectors, startedAt, deadline, atMost, isPaused, by, reason, algorithm } = plan;
     const rotations = new RotationRows(this.#store);

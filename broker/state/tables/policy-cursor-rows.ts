@@ -19,10 +19,7 @@ export class PolicyCursorRows {
     this.#store.sql('REPLACE INTO policy_followed VALUES (1, ?)').run(number);
   }
 
-  /**
-   * Deletes the cluster's policy history when the broker becomes standalone, so that a cluster it founds later does not
-   * inherit it.
-   */
+  /** Deletes the policy history on leaving a cluster, so that a cluster founded later does not inherit it. */
   forgetCluster(): void {
     if (this.#store.sql('SELECT 1 FROM policy_activated').get() === undefined) return;
     this.#store.transaction(() => {

@@ -6,13 +6,10 @@ import type { Port } from '../sqlite/port.ts';
 export interface KnownPolicy {
   /** `sha256:<hex>` of the file. */
   readonly hash: string;
-  /** True if the policy has `governance`. */
   readonly isGoverned: boolean;
 }
 
-/**
- * `next` is a policy whose activation was interrupted or failed. `inForce` is undefined if no policy was ever active.
- */
+/** `next` is a policy whose activation was interrupted or failed. `inForce` is unset if none was ever active. */
 export interface KnownPolicies {
   readonly inForce: KnownPolicy | undefined;
   readonly next: KnownPolicy | undefined;

@@ -1,7 +1,4 @@
-/**
- * Stores idempotency records for requests that made a durable reservation. A row lets a retry reuse that reservation.
- * Without the row, a retry counts as a new request and is charged again.
- */
+/** Stores the idempotency records that let a retry reuse a durable reservation instead of being charged again. */
 
 import { hash, randomBytes } from 'node:crypto';
 import type { StateStore } from '../sqlite/database.ts';
@@ -16,7 +13,6 @@ const MAX_ROWS_PER_SUBJECT = 20_000;
 export interface RequestRow {
   readonly subject: string;
   readonly id: Uint8Array;
-  /** The digest of the request's fields. */
   readonly digest: Uint8Array;
   /** Unix milliseconds. */
   readonly at: number;
@@ -49,10 +45,7 @@ export class RequestRows {
     this.#store = store;
   }
 
-  /**
-   * Returns the 32-byte random key for request digests, creating it on first use. It keeps readers of the audit log
-   * from testing guesses at a plaintext.
-   */
+  /** The 32-byte random key for request digests. It keeps audit log readers from testing guesses at a plaintext. */
   secret(): Uint8Array {
     this.#store.sql('INSERT OR IGNORE INTO request_secret VALUES (1, ?)').run(randomBytes(32));
     const { secret } = this.#store.sql('SELECT secret FROM request_secret').get() as { secret: Uint8Array };
@@ -65,10 +58,7 @@ export class RequestRows {
       .get(subject, id) as unknown as RequestRow | undefined;
   }
 
-  /**
-   * Returns true if another attempt has changed the row: it is neither the one that this attempt found nor one that it
-   * wrote.
-   */
+  /** True if the row is neither the one that this attempt found nor one that it wrote. */
   isOvertaken(subject: string, id: Uint8Array, { writer, found }: RequestAttempt): boolean {
     const row = this.find(subject, id);
     if (row === undefined) return found !== undefined;
@@ -85,7 +75,6 @@ export class RequestRows {
     this.#store.sql('DELETE FROM request WHERE subject = ? AND id = ?').run(subject, id);
   }
 
-  /** Returns true if `prune` would delete a row. */
   hasSurplus(nowMs: number): boolean {
     const { has } = this.#store
       .sql(

@@ -5,10 +5,7 @@ import type { StateStore } from '../sqlite/database.ts';
 interface RestoreRow {
   /** The origin of the audit log that the restore started. */
   readonly origin: string;
-  /**
-   * The origin of the backed-up audit log. Empty if the log continues and the row records that the broker left a
-   * cluster.
-   */
+  /** The backed-up audit log's origin. Empty if the log continues and the row records leaving a cluster. */
   readonly predecessor: string;
   /** RFC 3339. */
   readonly at: string;
@@ -18,10 +15,7 @@ interface RestoreRow {
   readonly sums: string;
 }
 
-/**
- * Uses Unix microseconds, because no log grows by one entry per microsecond. The second term covers a clock that is
- * behind.
- */
+/** Uses Unix microseconds, because no log grows that fast. The second term covers a clock that is behind. */
 export function numberFloorAt(at: string, before: RestoreRow | undefined): number {
   return Math.max(Date.parse(at) * 1000, (before?.numberFloor ?? 0) + 2 ** 40);
 }
@@ -83,10 +77,7 @@ export class RestoreRows {
       this.#store.sql(statement).run();
   }
 
-  /**
-   * Runs `replay` without reserving the numbers of the versions that it finds missing. Their ciphertexts decrypt only
-   * under those numbers, so the numbers must stay available.
-   */
+  /** Runs `replay` without reserving missing versions' numbers: their ciphertexts decrypt only under those. */
   keepingNumbersFree(replay: () => void): void {
     const before = this.#store.sql('SELECT name, version FROM key_lost').all();
     replay();

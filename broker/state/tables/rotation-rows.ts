@@ -13,14 +13,9 @@ export interface RotationRow {
   readonly since: number;
   /** The time between the new version's creation and its activation. */
   readonly overlapMs: number;
-  /**
-   * How long the previous version stays active after that. If undefined, until everything that it issued has expired.
-   */
+  /** How long the previous version stays active after that. By default, until all that it issued has expired. */
   readonly keepMs: number | undefined;
-  /**
-   * How long to wait after the overlap for workloads that have not fetched the new version. If undefined, there is no
-   * wait.
-   */
+  /** How long to wait after the overlap for workloads that have not fetched the new version. By default, not at all. */
   readonly waitMs: number | undefined;
   readonly isPaused: boolean;
   /** The operator's SPIFFE ID, or `lastmile` if the policy triggered the rotation. */
@@ -39,10 +34,7 @@ export interface RotationRow {
 /** A key has at most one rotation at a time across the cluster. */
 export type RotationStore = Port<RotationRows>;
 
-/**
- * Returns true if a new rotation may replace this one, because only the old version's deactivation remains, possibly
- * months away.
- */
+/** A new rotation may replace one that only awaits the old version's deactivation, possibly months away. */
 export function isSupersedable({ step, isPaused }: RotationRow): boolean {
   return step === 'deactivate' && !isPaused;
 }
@@ -91,7 +83,6 @@ export class RotationRows {
     this.#store = store;
   }
 
-  /** @param key restricts the result to this key */
   all(key?: string): readonly RotationRow[] {
     const [where, values] = key === undefined ? ['', []] : ['WHERE key = ?', [key]];
     const rows = this.#store
@@ -140,10 +131,7 @@ export class RotationRows {
     );
   }
 
-  /**
-   * @param inactive a version that must not have been activated meanwhile
-   * @returns false if it was activated, or the row no longer equals `before`
-   */
+  /** Returns false if version `inactive` has been activated, or the row no longer equals `before`. */
   end(key: string, before?: RotationRow, inactive = 0): boolean {
     const active = this.#store.sql(
       "SELECT 1 FROM key_version WHERE name = ? AND version = ? AND state = 'active'",

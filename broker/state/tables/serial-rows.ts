@@ -6,9 +6,7 @@
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-/**
- * Brokers take turns to log in, because a broker cannot know whether another is trying the same, possibly wrong, PIN.
- */
+/** Brokers take turns to log in, because none can know whether another is trying the same wrong PIN. */
 export interface LoginTurn {
   /** The number of the last turn, or 0. */
   readonly number: number;
@@ -27,10 +25,7 @@ export interface LoginTurn {
 export interface PinPlan {
   /** The number of the last plan, or 0. */
   readonly number: number;
-  /**
-   * `joining`: waiting for the other brokers to confirm that they hold their logins. `changing`: C_SetPIN may have been
-   * called.
-   */
+  /** `joining`: the peers have yet to confirm that they hold logins. `changing`: C_SetPIN may have been called. */
   readonly step: 'none' | 'joining' | 'changing';
   /** The origin of the broker that runs the last plan. Empty after an operator's release. */
   readonly changer: string;
@@ -38,7 +33,6 @@ export interface PinPlan {
   readonly rowNumber: number;
   /** Set by `tokens hold`. */
   readonly isHeld: boolean;
-  /** The number of completed PIN changes. */
   readonly changes: number;
 }
 
@@ -79,11 +73,8 @@ export class SerialRows {
   }
 
   /**
-   * Takes the turn after `last`. If that is still open, it is superseded and its outcome counts as unknown.
-   *
-   * @param last the turn on which the broker based its decision
-   * @param changes the number of PIN changes that the broker has applied
-   * @returns false if the turn or the PIN has changed since, or if a rejection, hold or plan blocks the login
+   * Takes the turn after `last`, which counts as unknown if still open. Returns false if a later turn exists, the PIN
+   * has changed more than `changes` times, or a rejection, hold or plan blocks the login.
    */
   takeTurn(
     serial: string,
@@ -178,10 +169,8 @@ export class SerialRows {
   }
 
   /**
-   * Ends the plan if it is still at the given step.
-   *
-   * @param guess the source of the changer's next PIN. If the PIN is unchanged, a rejection of it is cleared, because
-   * it says nothing about the PIN that the brokers still use
+   * Ends the plan if it is still at the given step. `guess` is the source of the changer's next PIN. If the PIN is
+   * unchanged, a rejection of `guess` is cleared, because it says nothing about the PIN that the brokers still use.
    */
   endPlan(serial: string, at: Pick<PinPlan, 'number' | 'step'>, isChanged: boolean, guess: string): void {
     const [plan, turn] = [this.plan(serial), this.turn(serial)];

@@ -43,12 +43,7 @@ export class SharedApprovalRows {
     this.#writer = new WriteRows(store);
   }
 
-  /**
-   * Inserts and opens an approval whose audit entry is durable, unless an identical request is already open. It is
-   * atomic, so no broker leaves an incomplete row.
-   *
-   * @returns the id of the request's open approval
-   */
+  /** Atomically inserts and opens an audited approval, unless an identical request is open. Returns the open one's id. */
   publish(
     row: NewApproval,
     attachment: Uint8Array | undefined,
@@ -70,10 +65,8 @@ export class SharedApprovalRows {
   }
 
   /**
-   * Reserves one use. If another broker reserved `number` first, it takes the next free one, because a retrying caller
-   * could starve.
-   *
-   * @returns the use's number, or undefined if the approval is closed or exhausted
+   * Reserves `number`, or the next free use if a peer was first, because a retrying caller could starve. Returns the
+   * number, or undefined if the approval is closed or exhausted.
    */
   takeUse({ approval, number, uses, at, writes, notice }: UseRequest): number | undefined {
     return this.#store.transaction(() => {
@@ -94,10 +87,8 @@ export class SharedApprovalRows {
   }
 
   /**
-   * Stores the result of counting an open approval's votes. If several brokers report the same result, only the first
-   * changes the row and queues a notification.
-   *
-   * @returns the positions of the votes that are newly marked as lost
+   * Stores a vote count, and returns the positions of newly lost votes. If several brokers report the same count, only
+   * the first changes the row and queues a notification.
    */
   tally({ id, isApproved, lost, toldAt }: Tally): readonly string[] {
     return this.#store.transaction(() => {
@@ -123,7 +114,6 @@ export class SharedApprovalRows {
     });
   }
 
-  /** Returns the votes that are marked as lost. */
   lostVotes(): readonly { readonly approval: string; readonly place: string }[] {
     return this.#store.sql(`SELECT approval, ${PLACE} AS place FROM approval_vote WHERE lost`).all() as {
       approval: string;

@@ -9,10 +9,7 @@ export interface TokenCursor {
   readonly changes: number;
   /** True if the local drain mirrors the cluster's drain, and ends with it. */
   readonly isDrained: boolean;
-  /**
-   * Set if the local hold mirrors the cluster's hold. It names the PIN to use afterwards: the current one or
-   * `next_pin`.
-   */
+  /** Set if the local hold mirrors the cluster's hold. It names the PIN to use afterwards. */
   readonly afterHold: '' | 'same' | 'next_pin';
 }
 

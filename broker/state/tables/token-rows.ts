@@ -14,11 +14,9 @@ export class TokenRows {
   }
 
   /**
-   * Records a new login attempt, unless the previous one with this PIN was rejected or unfinished. It is atomic, so
-   * only one of several concurrent logins tries an unverified PIN.
-   *
-   * @param isUncounted the token's flags show no failed attempt, so an unfinished attempt was harmless
-   * @returns the attempt's number, from 1, or the outcome that blocks it
+   * Atomically records an attempt, so that only one concurrent login tries an unverified PIN. Returns its number, from
+   * 1, or the rejected or unfinished outcome that blocks it. `isUncounted` means that the token's flags show no failed
+   * attempt, so an unfinished one was harmless.
    */
   beginLogin(
     tokenSerial: string,
@@ -67,10 +65,7 @@ export class TokenRows {
       .run(tokenSerial, pinReference, outcome, new Date().toISOString(), number);
   }
 
-  /**
-   * Clears the attempts that block a login. Keeps accepted outcomes, and the numbers that match attempts to audit
-   * entries.
-   */
+  /** Clears the attempts that block a login. Keeps accepted outcomes, and the numbers that audit entries cite. */
   clearLogins(tokenSerial: string): void {
     this.#store
       .sql("UPDATE login_attempt SET outcome = 'cleared' WHERE token_serial = ? AND outcome <> 'accepted'")
@@ -117,10 +112,7 @@ export interface DeviceRow {
   readonly mode: string;
 }
 
-/**
- * Maps token names and labels to devices. The tables are local and have no port, because the mapping is specific to the
- * machine.
- */
+/** Maps token names and labels to devices. The mapping is specific to the machine, so it has no port. */
 export class KnownTokenRows {
   readonly #store: StateStore;
 

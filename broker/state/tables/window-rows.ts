@@ -8,9 +8,7 @@
 
 import type { Tables } from './tables.ts';
 
-/**
- * Returns how long a lease lasts, counted from the broker's request. All Lastmile versions must use the same formula.
- */
+/** How long a lease lasts from the broker's request. All Lastmile versions must use the same formula. */
 export function leaseMs(perMs: number): number {
   return Math.min(Math.max(perMs / 4, 20_000), 600_000);
 }
@@ -24,7 +22,6 @@ export interface WindowExpiry {
   readonly heldUpTo: number;
 }
 
-/** The window of one limit for one subject. */
 export interface SharedWindow extends WindowExpiry {
   readonly counter: string;
   readonly subject: string;
@@ -39,10 +36,7 @@ export interface WindowClaim extends SharedWindow {
   readonly amount: number;
 }
 
-/**
- * Reports a lease's usage and requests its renewal. Any part of the old lease that is neither kept nor used is
- * released.
- */
+/** Reports a lease's usage and requests renewal. Any part that is neither kept nor used is released. */
 export interface LeaseRequest extends SharedWindow {
   /** Identifies one run of one broker. */
   readonly holder: string;
@@ -145,8 +139,7 @@ export class WindowRows {
       const before = this.#store
         .sql(`DELETE FROM window_use WHERE ${OF_WINDOW} AND holder = ? RETURNING amount`)
         .get(...windowKey(ask), ask.holder);
-      // May be less than the broker reports, if its lease has expired or it is repeating a report after a lost
-      // response.
+      // Can be less than reported, if the lease has expired or the report is a retry after a lost response.
       const had = Number(before?.['amount'] ?? 0);
       const kept = Math.min(ask.keeps, had);
       const spent = Math.min(ask.used, had - kept);
@@ -159,7 +152,6 @@ export class WindowRows {
     });
   }
 
-  /** Deletes the expired rows of all limits and subjects. */
   prune(all: readonly WindowExpiry[]): void {
     this.#store.transaction(() => {
       for (const { perMs, spentUpTo, heldUpTo } of all)
@@ -180,10 +172,7 @@ export class WindowRows {
     return window.max - Number(row?.['taken']);
   }
 
-  /**
-   * Adds a spent amount. A row that it is merged with gets the new number, and so expires later.
-   * @returns the row's original number
-   */
+  /** A merged row gets the new number, and so expires later. Returns the row's original number. */
   #spend(ask: LeaseRequest, amount: number): number {
     const joined = this.#store
       .sql(

@@ -29,15 +29,9 @@ export type Write =
       readonly id: Uint8Array;
       readonly by: RequestAttempt;
     }
-  /**
-   * Releases a claim, only if its operation provably did not run. Send it once: a second release would free another
-   * request's claim.
-   */
+  /** Only for an operation that provably did not run. Send it once, or it would free another request's claim. */
   | { readonly kind: 'give-back'; readonly claim: Claim }
-  /**
-   * Releases uses of an approval by number. An exhausted approval becomes approved again, or is closed if it has ended
-   * meanwhile.
-   */
+  /** An exhausted approval becomes approved again, or is closed if it has ended meanwhile. */
   | {
       readonly kind: 'give-uses';
       readonly approval: string;
@@ -63,11 +57,8 @@ export interface StateWriter {
 /** A port for the reservations that a key use makes before it reaches a token. */
 export interface ReservationStore extends StateWriter {
   /**
-   * Reserves all claims atomically with `writes`, or does nothing. Resolves to undefined once the reservation is
-   * durable.
-   *
-   * As with `write`, a rejected call may have succeeded. The claims then stay reserved, and only a retry of the same
-   * request can use them, through its idempotency record.
+   * Durably reserves all claims with `writes`, or does nothing. A rejected call may have succeeded. Its claims then
+   * stay reserved, and only a retry of the same request can use them, through its idempotency record.
    */
   reserve(claims: readonly Claim[], writes: readonly Write[]): Promise<Refusal | undefined>;
   /** A dry run of `reserve`, which returns its refusal and reserves nothing. */
@@ -124,8 +115,7 @@ export class WriteRows {
 
   reserve(claims: readonly Claim[], writes: readonly Write[]): Refusal | undefined {
     return this.#catchRollback(() => {
-      // Check ownership first, so that a retry is not refused as over the limit when its own earlier attempt took the
-      // last unit.
+      // Check ownership first, so that a retry is not refused because its own earlier attempt took the last unit.
       this.within(writes.filter(({ kind }) => kind === 'own-request'));
       this.#reserveClaims(claims);
       this.within(writes.filter(({ kind }) => kind !== 'own-request'));

@@ -12,11 +12,7 @@ const MUST_BE_EMPTY = ['key_version', 'freeze', 'limit_budget', 'guard_history',
 const DUPLICATE_WATCH_MS = 2500;
 const DUPLICATE_POLL_MS = 250;
 
-/**
- * Founds, joins or rejoins the cluster. Only an existing member can start while the database is unreachable.
- *
- * @throws StateError
- */
+/** Founds, joins or rejoins the cluster. Only an existing member can start without the database. @throws StateError */
 export async function foundOrJoin(parts: SnapshotParts, name: string): Promise<ReplicaMetadata> {
   const { replica, journal, statements } = parts;
   const known = replica.remembered();

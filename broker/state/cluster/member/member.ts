@@ -18,12 +18,10 @@ export interface MemberOptions {
   readonly store: StateStore;
   /** The member closes it, even if `open` fails. */
   readonly journal: Journal;
-  /** The cluster's name. */
   readonly name: string;
   readonly origin: string;
   /** An Ed25519 key. `members` lists its public key under `origin`. */
   readonly privateKey: KeyObject;
-  /** Returns the currently configured members. */
   readonly members: () => Members;
   /** Returns true if writes are allowed even though a database failover could lose them. */
   readonly acceptsLoss: () => boolean;
@@ -52,12 +50,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     this.#exchange = exchange;
   }
 
-  /**
-   * Founds or joins the cluster if the state is not yet clustered, and catches up. From then on the ports of `store`
-   * are replicated.
-   *
-   * @throws StateError
-   */
+  /** Founds or joins the cluster if needed, and catches up. The ports of `store` then replicate. @throws StateError */
   static async open(options: MemberOptions): Promise<Member> {
     const {
       store,
@@ -240,12 +233,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     });
   }
 
-  /**
-   * Tests a database before it replaces the current one. If the current one is unreachable, an unreachable replacement
-   * is accepted.
-   *
-   * @returns the reason why the broker must not switch to it, or undefined
-   */
+  /** Returns why the broker must not switch to this database. If the current one is unreachable, the new one may be too. */
   async checkReplacement(journal: Journal): Promise<string | undefined> {
     const exchange = this.#exchange;
     try {

@@ -44,7 +44,6 @@ export class Peers {
     }
   }
 
-  /** The origins of the other members. */
   get origins(): readonly string[] {
     return [...this.#statements.members().keys()].filter((origin) => origin !== this.#statements.origin);
   }

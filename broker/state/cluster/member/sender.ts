@@ -45,9 +45,7 @@ export class Sender {
   #waiting: QueuedCall[] = [];
   /** Starts from the clock, so that it exceeds the numbers that the previous process abandoned and never stored. */
   #number = Date.now();
-  /**
-   * True while an earlier record from this origin, abandoned or sent by the previous process, could still take effect.
-   */
+  /** True while an abandoned record, or one from the previous process, could still take effect. */
   #needsFence = true;
   #hasUnsent = true;
   outgoing: Outgoing | undefined;
@@ -135,20 +133,14 @@ export class Sender {
     return this.outgoing;
   }
 
-  /**
-   * Returns the statement of the record in flight if both id and signature match. Accepting a copy with another
-   * signature would store, and later restore, a record that no other broker accepts.
-   */
+  /** Requires the signature to match too: a copy with another one would be stored, but no peer would accept it. */
   signedHere(id: string, signature: Uint8Array): Statement<'record'> | undefined {
     const { outgoing } = this;
     const isIt = outgoing?.id === id && Buffer.compare(outgoing.signed.signature, signature) === 0;
     return isIt ? outgoing.statement : undefined;
   }
 
-  /**
-   * Settles the callers' promises if this is the record in flight.
-   * @returns the applied calls that have no local caller
-   */
+  /** Settles the callers if this is the record in flight. Returns the applied calls that have no local caller. */
   applied({ id, calls, outcomes }: Applied): readonly Call[] {
     const { outgoing } = this;
     if (outgoing?.id !== id) return outcomes === undefined ? [] : calls;
@@ -184,8 +176,7 @@ export class Sender {
     this.outgoing = undefined;
     this.#needsFence = true;
     this.#hasUnsent = true;
-    // A key use was not performed even if it was charged, because it never reached a token. An operator's change may
-    // have been applied.
+    // A key use never reached a token, even if it was charged. An operator's change may have been applied.
     for (const { step, caller } of outgoing.waiting)
       caller?.reject(unavailable(why, outgoing.wasSent && step !== 'spend' ? 'unknown' : 'no'));
   }

@@ -1,7 +1,4 @@
-/**
- * Publishes and installs snapshots of the shared tables. The leader publishes them so that the journal can be pruned,
- * and a broker that is new or far behind installs one.
- */
+/** The leader publishes snapshots so that the journal can be pruned, and a new or lagging broker installs one. */
 
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -19,7 +16,6 @@ export interface SnapshotParts {
   readonly replica: Replica;
   readonly journal: Journal;
   readonly statements: Statements;
-  /** The temporary file for creating or installing a snapshot. */
   readonly scratchFile: string;
 }
 
@@ -51,10 +47,7 @@ export async function adoptSnapshot(
   await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content: snapshot.content });
 }
 
-/**
- * Waits for a snapshot: brokers often start together, and the founder may serve before publishing one.
- * @throws StateError
- */
+/** Brokers often start together, and the founder may serve before it publishes a snapshot. @throws StateError */
 async function waitForSnapshot(journal: Journal): Promise<Snapshot> {
   for (const until = performance.now() + SNAPSHOT_WAIT_MS; performance.now() < until; await sleep(POLL_MS)) {
     const snapshot = await journal.snapshot();

@@ -1,7 +1,4 @@
-/**
- * Signs and verifies the records, heartbeats and snapshot descriptors that brokers exchange. Each broker has its own
- * Ed25519 key.
- */
+/** Signs and verifies records, heartbeats and snapshot descriptors. Each broker has its own Ed25519 key. */
 
 import { type KeyObject, sign, verify } from 'node:crypto';
 import { z } from 'zod';
@@ -49,9 +46,7 @@ const SCHEMAS = {
     isBehindLog: z.boolean().optional(),
     /** A random challenge, present while the broker suspects a rollback. All peers must answer it. */
     asks: z.string().optional(),
-    /**
-     * The peers' challenges that this broker answers: after reading them, it saw all its own records in the database.
-     */
+    /** The peers' challenges that this broker answers: it has since seen all its own records in the database. */
     answers: z.array(z.string()),
     reports: z.record(z.string(), z.unknown()),
   }),
@@ -81,10 +76,7 @@ export class Statements {
     return { origin, body, signature: sign(null, body, this.#privateKey) };
   }
 
-  /**
-   * Verifies and parses a message.
-   * @returns the statement, or a rejection reason to append to a subject ("record 7 …")
-   */
+  /** Returns the verified statement, or a rejection reason to append to a subject ("record 7 …"). */
   read<K extends Kind>(kind: K, cluster: string, { origin, body, signature }: Signed): Statement<K> | string {
     const key = this.members().get(origin);
     // The origin is untrusted input until the signature is verified.

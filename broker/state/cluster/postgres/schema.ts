@@ -4,17 +4,11 @@ import { JournalError } from '../journal.ts';
 
 export interface Migration {
   readonly sql: string;
-  /**
-   * The oldest schema version whose brokers still work after this migration. Two versions run side by side during an
-   * upgrade.
-   */
+  /** The oldest schema version whose brokers still work afterwards. Two versions run together during an upgrade. */
   readonly serves: number;
 }
 
-/**
- * Each `Journal` method is one function call, and so one transaction that never holds a lock across a network round
- * trip.
- */
+/** Each `Journal` method is one function call, so no transaction holds a lock across a network round trip. */
 const FIRST = `
 CREATE TABLE lastmile.journal (
   one boolean PRIMARY KEY DEFAULT true CHECK (one),

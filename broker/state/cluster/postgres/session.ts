@@ -1,7 +1,4 @@
-/**
- * A connection to the primary among the configured PostgreSQL servers. Every wait has a timeout, even if the network
- * hangs.
- */
+/** A connection to the primary among the configured PostgreSQL servers. Every wait has a timeout. */
 
 import { isIP, Socket } from 'node:net';
 import { type ConnectionOptions, checkServerIdentity, createSecureContext } from 'node:tls';
@@ -34,10 +31,7 @@ export interface DatabaseSettings {
   readonly timeoutMs: number;
 }
 
-/**
- * SQLSTATEs that guarantee a rollback: syntax, privilege, schema and constraint errors, a read-only transaction, a lock
- * timeout.
- */
+/** SQLSTATEs that guarantee a rollback: syntax, privilege, schema, constraint, read-only and lock timeout errors. */
 const ROLLED_BACK = /^(42|3F|23|25006|55P03)/;
 
 /** The journal detects a fail-over or a restore with these functions. Some managed services withhold them. */
@@ -64,10 +58,8 @@ export class Session {
   }
 
   /**
-   * Connects to all servers in parallel and keeps the primary. Given two primaries, it keeps the one promoted last.
-   *
-   * @param limitMs the timeout for each statement
-   * @throws JournalError
+   * Connects to all servers in parallel and keeps the primary that was promoted last. `limitMs` is the timeout for each
+   * statement. @throws JournalError
    */
   static async open(settings: DatabaseSettings, limitMs: number): Promise<Session> {
     const { hosts, name: database, user, timeoutMs } = settings;
@@ -147,11 +139,8 @@ export class Session {
   }
 
   /**
-   * Runs a statement in one round trip and one transaction. A failure closes the session.
-   *
-   * @param statement with a `name`, the server keeps it prepared
-   * @returns the first row
-   * @throws JournalError
+   * Runs one transaction in one round trip, and returns its first row. The server keeps a named statement prepared. A
+   * failure closes the session. @throws JournalError
    */
   async run(
     effect: 'reads' | 'writes',
