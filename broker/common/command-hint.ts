@@ -1,15 +1,9 @@
 /**
- * Formats the `lastmile` commands that errors, warnings and descriptions suggest.
- *
- * Every suggested command must go through this file, so that test/conformance/advised-commands.test.ts can find it and
- * check it against the CLI. That test rejects commands written any other way. The file has no imports, so any module
- * can use it.
+ * Formats the `lastmile` commands that messages suggest. test/conformance/advised-commands.test.ts checks them against
+ * the CLI, and rejects commands written any other way. The file has no imports, so any module can use it.
  */
 
-/**
- * Formats a command in backticks: `tokens undrain ${name} --reason '…'`. Each interpolated value becomes one
- * shell-quoted word.
- */
+/** Formats a command in backticks. Each interpolated value becomes one shell-quoted word. */
 export function lastmile(parts: TemplateStringsArray, ...words: readonly (string | number)[]): string {
   return `\`${lastmileLine(parts, ...words)}\``;
 }

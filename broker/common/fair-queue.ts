@@ -57,11 +57,7 @@ export class FairQueue<T> {
     }
   }
 
-  /**
-   * Removes the first item, in fair order, that `serve` accepts. Skips a flow if `serve` rejects its first item.
-   *
-   * @returns true if an item was removed
-   */
+  /** Removes the first item, in fair order, that `serve` accepts, and returns true. Tries only each flow's first. */
   take(serve: (item: T) => boolean): boolean {
     const passed: Flow<T>[] = [];
     let taken = false;

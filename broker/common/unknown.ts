@@ -1,6 +1,5 @@
 /** Helpers for values of unknown type, such as parsed JSON and caught errors. */
 
-/** True for an object that is neither null nor an array. */
 export function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }

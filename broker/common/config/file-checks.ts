@@ -1,7 +1,4 @@
-/**
- * Checks the files that lastmile.yaml references for existence, ownership, permissions and development-only material.
- * The checks run at startup and again on each reload.
- */
+/** Checks lastmile.yaml's files for existence, ownership, mode and development material, at startup and reload. */
 
 import { X509Certificate } from 'node:crypto';
 import { type Stats, statSync } from 'node:fs';
@@ -20,13 +17,11 @@ export const DEVELOPMENT_MARKER = 'DEVELOPMENT';
 
 export type FileFinding = string | undefined;
 
-/** Collects configuration problems. */
 export interface Findings {
   /** Ignores an undefined `message`. */
   add(path: YamlPath, message: FileFinding, expected?: string): void;
 }
 
-/** The checks that apply to one kind of path. */
 interface PathRequirements {
   /** Other users must not be able to read it. Without this flag they only must not be able to change it. */
   readonly isSecret?: true;
@@ -34,15 +29,10 @@ interface PathRequirements {
   readonly isNeeded?: true;
   /** Rejected in production if `DEVELOPMENT_MARKER` is in the same directory. */
   readonly isMarked?: true;
-  /**
-   * The file's own permissions are checked in development too. Its parent directories are checked only in production.
-   */
+  /** Its own permissions are checked in development too. Its parent directories are checked only in production. */
   readonly isAlways?: true;
-  /** The path may be a directory. */
   readonly isDirectory?: true;
-  /**
-   * A token worker may own it and its parent directories, because the worker already has full control of that token.
-   */
+  /** A token worker may own it and its parent directories, because it already controls that token. */
   readonly mayBeWorkers?: true;
 }
 
@@ -75,7 +65,6 @@ const REQUIREMENTS: Readonly<Record<ConfiguredPathKind, PathRequirements>> = {
   'sink-file': {},
 };
 
-/** The settings that determine how strict the checks are. */
 export interface FileCheckSettings {
   readonly profile: 'development' | 'production';
   readonly isolation: { readonly uidBase: number };
@@ -137,8 +126,7 @@ function findUnsafePermissions(
 ): FileFinding {
   const { isSecret, isDirectory } = REQUIREMENTS[kind];
   if (isSecret === true) return findExposedSecret(path);
-  // The metrics file is replaced and never read, so only its parent directories matter. A sink file belongs to the
-  // egress process.
+  // The metrics file is never read, so only its directories matter. A sink file belongs to the egress process.
   if (kind === 'metrics' || kind === 'sink-file') return undefined;
   // The egress process executes hooks, so a hook must not be group-writable even in development.
   return findWritableByOthers(path, production || kind === 'hook', {
@@ -161,10 +149,7 @@ function findMissing(path: string): FileFinding {
   return found.isFile() ? undefined : `${path} is not a file`;
 }
 
-/**
- * Lists the missing files that the token's worker needs. Startup continues with the other tokens, but a reload is
- * rejected.
- */
+/** If any are missing, startup continues with the other tokens, but a reload is rejected. */
 export function missingFilesOf({ name, module, pin, directory }: TokenConfig): readonly string[] {
   return [
     findMissing(module),
@@ -189,11 +174,7 @@ function findExposedSecret(path: string): FileFinding {
 /** User ids that are acceptable as owners, besides root and this process's user. */
 type Owners = { readonly from: number; readonly to: number } | 'anybody' | undefined;
 
-/**
- * Checks that other users cannot change the file. A missing file passes.
- *
- * @param groups also reject a group-writable file
- */
+/** Checks that other users, and with `groups` the file's group, cannot change the file. A missing file passes. */
 export function findWritableByOthers(
   path: string,
   groups: boolean,
@@ -212,11 +193,9 @@ export function findWritableByOthers(
 }
 
 /**
- * Checks the directories and symbolic links that `path` resolves through, because write access to any of them allows
- * replacing the file. Each must be owned by root, this process's user or one of `owners`. A directory must not be
- * group- or world-writable unless it has the sticky bit, like /tmp.
- *
- * @returns the first problem, with the directory or link that causes it
+ * Checks the directories and links that `path` resolves through, because write access to any allows replacing the file.
+ * Each must be owned by root, this process's user or one of `owners`. A directory may be group- or world-writable only
+ * with the sticky bit, like /tmp. Returns the first problem.
  */
 export function findUnsafeAncestor(
   path: string,

@@ -27,7 +27,6 @@ export type ConfiguredPathKind =
   | 'pin'
   /** Read only by the egress process. */
   | 'webhook-secret'
-  /** The password of the cluster's database. */
   | 'password'
   /** A systemd credential, given by name. */
   | 'password-credential'
@@ -41,10 +40,7 @@ export type ConfiguredPathKind =
   /** A path in an environment variable of a module, often the module's configuration file. */
   | 'module-variable'
   | 'token-directory'
-  /**
-   * An HSM's own usage log. Workers must not be able to change it, because it is the evidence against a compromised
-   * worker.
-   */
+  /** An HSM's own usage log. It is evidence against a compromised worker, so workers must not be able to change it. */
   | 'token-log'
   | 'state-directory'
   | 'log-directory'
@@ -68,7 +64,6 @@ export const credential = (kind: ConfiguredPathKind) =>
 export const program = (kind: ConfiguredPathKind) =>
   markAsPath(kind, z.array(z.string().min(1).max(4096)).min(1).max(64));
 
-/** A path found in lastmile.yaml. */
 export interface ConfiguredPath {
   readonly kind: ConfiguredPathKind;
   /** The setting, such as `tokens[0].pin.file`. Empty for lastmile.yaml itself. */
@@ -85,10 +80,7 @@ export function credentialFile(name: string): string {
   return resolve(process.env['CREDENTIALS_DIRECTORY'] ?? CREDENTIALS, name);
 }
 
-/**
- * Returns all paths in a document that is valid for `schema`, in schema order. Relative paths resolve against
- * `directory`.
- */
+/** Returns all paths in a valid document, in schema order. Relative paths resolve against `directory`. */
 export function configuredPathsOf(
   schema: z.ZodType,
   document: unknown,
@@ -167,7 +159,6 @@ function* markedValues(
   }
 }
 
-/** Unwraps an optional, defaulted or transformed schema to its input schema. */
 function innerSchema(schema: z.ZodType): z.ZodType | undefined {
   if (schema instanceof z.ZodOptional || schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault)
     return schema.unwrap() as z.ZodType;

@@ -15,7 +15,6 @@ import { isPkcs1Encoding, isPssEncoding } from './rsa-encoding.ts';
 import { VerifierError } from './verifier-error.ts';
 import type { VerifyInput } from './verify-input.ts';
 
-/** OpenSSL's curve names. */
 const OPENSSL_CURVES = {
   'P-256': 'prime256v1',
   'P-384': 'secp384r1',
@@ -25,17 +24,12 @@ const OPENSSL_CURVES = {
 /** Returns true if `signature` is valid for `data`. Malformed input returns false and never throws. */
 type Check = (data: Uint8Array, signature: Uint8Array) => boolean;
 
-/** The verification functions for one public key and algorithm. */
 type Checks = Readonly<Record<VerifyInput['content'], Check>>;
 
 /**
- * Parses an SPKI (DER, RFC 5280 section 4.1.2.7) and returns its verification functions for `algorithm`.
- *
- * For Ed25519 and ML-DSA the `digest` function throws `unsupported`: their pre-hash variants (Ed25519ph, HashML-DSA)
- * are separate algorithms.
- *
- * @throws VerifierError `key-rejected` if the key is malformed, has trailing bytes, has the wrong type or curve, or is
- * a weak RSA key
+ * Parses a DER SPKI (RFC 5280, section 4.1.2.7). For Ed25519 and ML-DSA, `digest` throws `unsupported`: Ed25519ph and
+ * HashML-DSA are separate algorithms.
+ * @throws VerifierError `key-rejected` for a malformed key, trailing bytes, the wrong type or curve, or weak RSA
  */
 export function prepare(publicKey: Uint8Array, algorithm: SignatureAlgorithm): Checks {
   const key = parse(publicKey);
@@ -55,10 +49,7 @@ export function prepare(publicKey: Uint8Array, algorithm: SignatureAlgorithm): C
   }
 }
 
-/**
- * Caches the results of `prepare`. The cache key is the identity of the SPKI array, and an entry lives as long as that
- * array.
- */
+/** Caches `prepare` by the identity of the SPKI array. An entry lives as long as that array. */
 export class CheckCache {
   readonly #keys = new WeakMap<Uint8Array, Map<SignatureAlgorithm, Checks>>();
 

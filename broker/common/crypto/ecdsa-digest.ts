@@ -19,10 +19,7 @@ const CURVES = {
 
 const MESSAGE = new Uint8Array(0);
 
-/**
- * Returns a function that verifies a signature over a digest with `key`. The caller checks the lengths: r and s in r ‖
- * s each have the field's length, and the digest has the hash's length.
- */
+/** The caller checks the lengths: r and s each have the field's length, and the digest has the hash's. */
 export function ecdsaDigestCheck(
   key: KeyObject,
   curve: Curve,
@@ -44,8 +41,7 @@ export function ecdsaDigestCheck(
     if (!Fn.isValidNot0(r)) return false;
     const scalar = Fn.create((integer(digest) - messageDigest) * Fn.inv(r));
     const shifted = point.add(timesGenerator?.(scalar) ?? Point.BASE.multiplyUnsafe(scalar));
-    // The point at infinity is not a valid key. Only the holder of the private key can choose a digest and r that
-    // produce it.
+    // The point at infinity is not a valid key. Only the key's holder can choose a digest and r that produce it.
     if (shifted.is0()) {
       const options = { prehash: false, lowS: false, format: 'compact' } as const;
       return library.verify(signature, digest, encodedPoint, options);
@@ -57,10 +53,7 @@ export function ecdsaDigestCheck(
   };
 }
 
-/**
- * Computes scalar·G with OpenSSL, whose P-256 assembly is 15 times faster than the library. On the other curves it is
- * slower.
- */
+/** OpenSSL's P-256 assembly computes scalar·G 15 times faster than the library. On other curves it is slower. */
 function timesGeneratorOfP256(scalar: bigint): InstanceType<typeof p256.Point> {
   const { Point } = p256;
   if (scalar === 0n) return Point.ZERO;

@@ -11,9 +11,8 @@ const DIGEST_INFO = {
 } as const satisfies Record<HashName, Buffer>;
 
 /**
- * Returns true if `encoded`, which has the modulus' length, is the EMSA-PKCS1-v1_5 encoding of `digest` (RFC 8017,
- * sections 8.2.2 and 9.2). It builds and compares the complete expected encoding, because parsing the padding is a
- * known source of forgeries.
+ * EMSA-PKCS1-v1_5 (RFC 8017, sections 8.2.2 and 9.2); `encoded` has the modulus' length. Builds and compares the whole
+ * expected encoding, because parsing the padding is a known source of forgeries.
  */
 export function isPkcs1Encoding(encoded: Uint8Array, digest: Uint8Array, hash: HashName): boolean {
   const prefix = DIGEST_INFO[hash];

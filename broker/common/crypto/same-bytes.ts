@@ -1,7 +1,4 @@
-/**
- * Compares byte strings of equal length in constant time, so that timing does not reveal how much of a MAC or plaintext
- * matched.
- */
+/** Compares byte strings of equal length in constant time, so that timing does not reveal how much matched. */
 
 import { timingSafeEqual } from 'node:crypto';
 

@@ -24,10 +24,7 @@ interface SignatureVerifierOptions {
   readonly isIdleInline?: boolean;
 }
 
-/**
- * Algorithms too slow to run inline. The others take under 0.1 ms with RSA keys up to 4096 bits and messages of a few
- * KiB.
- */
+/** Too slow to run inline. The others take under 0.1 ms with RSA up to 4096 bits and messages of a few KiB. */
 const SLOW: ReadonlySet<SignatureAlgorithm> = new Set(['ES384', 'ES512', ...ML_DSA]);
 const QUICK: ReadonlySet<SignatureAlgorithm> = new Set(
   SIGNATURE_ALGORITHMS.filter((algorithm) => !SLOW.has(algorithm)),
@@ -46,12 +43,9 @@ function isQuick({ algorithm, content, data, signature }: VerifyInput): boolean 
 }
 
 /**
- * Verifies signatures on a pool of worker threads. The requests of one event loop turn are batched into one message per
- * thread. With `isIdleInline`, the first fast request of a turn runs inline if nothing is pending.
- *
- * Invariants:
- * - A promise resolves to true only if the signature is valid. If verification cannot complete, the promise rejects.
- * - When a thread dies, all its pending requests reject and a new thread replaces it.
+ * Verifies on worker threads, with one batch per thread and event loop turn. A promise resolves to true only for a
+ * valid signature, and rejects if verification cannot complete. When a thread dies, its pending requests reject and a
+ * new thread replaces it.
  */
 export class SignatureVerifier {
   readonly #threads: (VerifierThreadHandle | undefined)[];
@@ -83,10 +77,7 @@ export class SignatureVerifier {
     for (const index of this.#threads.keys()) this.#start(index);
   }
 
-  /**
-   * Resolves to false for any invalid signature, including one of the wrong length. Rejects with `VerifierError` if
-   * verification could not complete; the caller must then withhold the signature.
-   */
+  /** Any invalid signature yields false. If it rejects with `VerifierError`, withhold the signature. */
   verify(input: VerifyInput): Promise<boolean> {
     if (this.#isClosed) return Promise.reject(new VerifierError('closed', 'verifier is closed'));
     let pending = 0;

@@ -61,10 +61,8 @@ export function isRetryableAdapterError(error: unknown): boolean {
 }
 
 /**
- * Like `toFailure`, but includes the token's own error for operators.
- *
- * @param writing the token that was creating an object, if any. Modules have no error code for unwritable storage: they
- * report a generic failure or create an incomplete object, so the message adds a hint
+ * Like `toFailure`, but includes the token's own error. Pass `writing` if a token was creating an object: modules have
+ * no error code for unwritable storage, so the message adds a hint.
  */
 export function toOperatorFailure(error: unknown, writing?: TokenAdapter): Failure {
   if (error instanceof Failure) return error;

@@ -13,7 +13,6 @@ export function isDiskFull(error: unknown): boolean {
   );
 }
 
-/** Describes a failed write to the state, for use in a message. */
 export function describeWriteFailure(cause: unknown): string {
   return isDiskFull(cause)
     ? "the state's disk is full (see docs/runbooks/disk-full.md)"

@@ -21,7 +21,6 @@ export class Failure extends Error {
   }
 }
 
-/** The requirements that the caller's identity does not meet, from a `Decision`. */
 interface UnmetRequirements {
   readonly missing?: readonly string[] | undefined;
   readonly lacksProof?: boolean | undefined;

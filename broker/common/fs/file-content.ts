@@ -8,7 +8,6 @@ import { readOpenFile } from '../text/read-file.ts';
 
 export interface FileContent {
   readonly path: string;
-  /** Undefined if the read failed. */
   readonly bytes: Buffer | undefined;
   /** SHA-256 in hex. Empty if the read failed. */
   readonly sha256: string;
@@ -16,10 +15,7 @@ export interface FileContent {
   readonly problem: string;
 }
 
-/**
- * Reads a whole file, up to `maxBytes` even if it grows meanwhile. A directory or a named pipe is reported as a
- * problem, without blocking.
- */
+/** Reads at most `maxBytes`, even if the file grows. A directory or a named pipe is a problem and never blocks. */
 export async function readContent(path: string, maxBytes: number): Promise<FileContent> {
   try {
     // Without O_NONBLOCK, opening a named pipe would wait for a writer.
@@ -32,10 +28,7 @@ export async function readContent(path: string, maxBytes: number): Promise<FileC
   }
 }
 
-/**
- * Returns a string that changes when the file is written, replaced or has its mode changed. Use it to watch files that
- * this process must not read.
- */
+/** Changes when the file is written, replaced or changes mode. For watching files that must not be read. */
 export function fileChangeStamp(path: string): string {
   try {
     const { dev, ino, size, ctimeNs } = statSync(path, { bigint: true });

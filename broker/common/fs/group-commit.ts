@@ -1,9 +1,8 @@
 /** Implements group commit: concurrent callers share one durable write. */
 
 /**
- * Returns a function that adds an item to the next batch. A batch holds the items from one event loop turn, or those
- * that arrived during the previous write. `write` must return one result per item, in order. If it rejects, all calls
- * in the batch reject.
+ * A batch holds the items from one event loop turn, or those that arrived during the previous write. `write` must
+ * return one result per item, in order. If it rejects, all calls in the batch reject.
  */
 export function groupCommit<In, Out>(
   write: (items: readonly In[]) => Promise<readonly Out[]>,

@@ -9,13 +9,9 @@ const SUFFIXES = ['', '-wal', '-shm', '-journal'];
 const OWNER_ONLY = 0o600;
 
 /**
- * Opens a database in exclusive locking mode, accessible only to its owner regardless of the umask. Also restricts the
- * mode of files that older versions created under the umask.
- *
- * @param path `:memory:` for an in-memory database
- * @throws ForeignDatabaseError if the database belongs to another application; its content and mode are left unchanged
- * @throws a system error if another user's file needs a mode change, or a SQLite error, as when another process has it
- * open
+ * Opens `path` (or `:memory:`) with an exclusive lock, and restricts new and old files to their owner.
+ * @throws ForeignDatabaseError, leaving content and mode unchanged; a system error if another user's file needs a mode
+ * change; a SQLite error, as when another process has it open
  */
 export function openPrivateDatabase(path: string, own: DatabaseIdentity): DatabaseSync {
   if (path !== ':memory:') createIfMissing(path);
@@ -35,10 +31,7 @@ export function openPrivateDatabase(path: string, own: DatabaseIdentity): Databa
 const SQLITE_BUSY = 5;
 const SQLITE_FULL = 13;
 
-/**
- * Explains to an operator why a database could not be opened or written. Suggests another broker only for a lock
- * conflict.
- */
+/** Explains an open or write failure to an operator. Suggests another broker only for a lock conflict. */
 export function describeDatabaseError(cause: unknown): string {
   if (!(cause instanceof Error)) return String(cause);
   const { code, errcode = 0 } = cause as { readonly code?: string; readonly errcode?: number };
@@ -54,9 +47,7 @@ export function openTemporaryDatabase(): DatabaseSync {
 }
 
 /**
- * Locks an empty file that only its owner can open. Node has no flock(2), so this uses SQLite's fcntl(2) lock, which is
- * released when the process exits.
- *
+ * Locks an empty, owner-only file until the process exits. Node has no flock(2), so this uses SQLite's fcntl(2) lock.
  * @throws a system or SQLite error; SQLITE_BUSY if the lock is already held
  */
 export function lockPrivateFile(path: string): Disposable {

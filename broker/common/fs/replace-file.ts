@@ -10,20 +10,15 @@ import { basename, dirname, join } from 'node:path';
 interface ReplaceOptions {
   /** The mode of a new file; defaults to 0600. An existing file keeps its mode and owner. */
   readonly mode?: number;
-  /**
-   * Whether to follow a symbolic link; defaults to true. Use false to replace the link itself, where another user could
-   * plant one.
-   */
+  /** Defaults to true. Use false to replace a symbolic link itself, where another user could plant one. */
   readonly throughLink?: boolean;
   /** The content that the caller read earlier. The file is not replaced if it has changed since. */
   readonly expected?: Uint8Array;
 }
 
 /**
- * Replaces a file atomically and durably: readers see either the old or the new content. By default a symbolic link is
- * kept and its target is replaced. A crash leaves the old file and at most a hidden temporary file.
- *
- * @returns false, without writing, if the content differs from `expected`
+ * Replaces a file atomically and durably. A crash leaves the old file and at most a hidden temporary file. Returns
+ * false, without writing, if the content differs from `expected`.
  */
 export async function replaceFile(
   file: string,
@@ -53,11 +48,7 @@ export async function replaceFile(
   return true;
 }
 
-/**
- * Creates a new file durably. A crash may leave it incomplete.
- *
- * @returns false if the name already exists; that file is left unchanged
- */
+/** Creates a file durably, or returns false if the name exists. A crash may leave it incomplete. */
 export async function createFile(file: string, content: string | Uint8Array, mode = 0o600): Promise<boolean> {
   try {
     await writeNew(file, content, (handle) => handle.chmod(mode));

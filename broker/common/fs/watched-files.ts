@@ -14,17 +14,13 @@ export interface WatchedFilesOptions {
   readonly read?: ((path: string) => FileContent) | undefined;
   /** The SHA-256 (hex), by path, of content that the caller has already read. Any other content counts as a change. */
   readonly known?: ReadonlyMap<string, string> | undefined;
-  /**
-   * Called when a file has changed, or has become unreadable or readable. Calls never overlap. If it rejects, it is
-   * called again at the next check.
-   */
+  /** Also called when readability changes. Calls never overlap, and a rejected one is repeated at the next check. */
   readonly changed?: ((files: readonly FileContent[]) => void | Promise<void>) | undefined;
   /** Called after every check, even without a change, for logic that also depends on time. */
   readonly looked?: ((files: readonly FileContent[]) => void) | undefined;
   /** Receives errors from the two callbacks above, and problems that delay change detection. */
   readonly onTrouble: (message: string, error: unknown) => void;
   readonly intervalMs?: number | undefined;
-  /** Replaces `fs.watch` in tests. */
   readonly watchDirectory?: typeof watch | undefined;
 }
 
@@ -38,11 +34,9 @@ const MAX_DEBOUNCE_MS = 1_000;
 const MAX_WATCH_ATTEMPTS = 8;
 
 /**
- * Detects content changes from any cause: a write in place, a rename, a retargeted symbolic link (as when a kubelet
- * swaps `..data`), a replaced directory, or deletion and re-creation.
- *
- * It watches every directory that a path resolves through, but events only trigger a comparison of the content. Polling
- * finds the changes that produce no event.
+ * Detects any content change: a write, a rename, a retargeted link (as when a kubelet swaps `..data`), a replaced
+ * directory, or re-creation. Events from every directory that a path resolves through only trigger a comparison of the
+ * content. Polling finds the changes that produce no event.
  */
 export class WatchedFiles {
   readonly #options: WatchedFilesOptions;
@@ -67,10 +61,7 @@ export class WatchedFiles {
     return this.look();
   }
 
-  /**
-   * Checks the files now. Resolves once a check that began after this call has finished, including its `changed`
-   * callback. Never rejects.
-   */
+  /** Resolves once a check that began after this call has finished, including `changed`. Never rejects. */
   look(): Promise<void> {
     // A check in progress may already have read the files, so queue another.
     this.#next ??= this.#running.then(() => {
@@ -116,7 +107,6 @@ export class WatchedFiles {
     }
   }
 
-  /** Watches every directory that the paths currently resolve through. */
   async #updateWatchers(): Promise<void> {
     for (let attempt = 0; attempt < MAX_WATCH_ATTEMPTS; attempt++) {
       const wanted = await this.#directories();

@@ -23,10 +23,7 @@ export interface ConnectOptions {
   readonly tls: ConnectionOptions;
 }
 
-/**
- * Resolves once connected, after the TLS handshake if the scheme uses TLS. Aborting `signal` destroys the socket at any
- * time.
- */
+/** Resolves once connected, after any TLS handshake. Aborting `signal` destroys the socket at any time. */
 export async function connect(
   url: URL,
   { egress, tls }: ConnectOptions,
@@ -45,8 +42,7 @@ export async function connect(
 }
 
 async function established(socket: Socket, event: string, signal: AbortSignal): Promise<Socket> {
-  // The socket's current owner handles its errors. This listener keeps an error during a handover from crashing the
-  // process.
+  // The socket's owner handles its errors. This keeps an error during a handover from crashing the process.
   addAbortSignal(signal, socket).on('error', () => undefined);
   await once(socket, event);
   return socket;

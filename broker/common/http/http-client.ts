@@ -1,7 +1,4 @@
-/**
- * The outbound HTTP client of the fetcher and the egress process: one request per connection, with limits and without
- * redirects.
- */
+/** The HTTP client of the fetcher and the egress process: one request per connection, with limits and no redirects. */
 
 import { request as httpRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
@@ -24,11 +21,7 @@ interface HttpResponse {
   readonly read: (maxBytes: number) => Promise<Buffer>;
 }
 
-/**
- * Sends one request, passes the response to `handle`, and closes the connection.
- *
- * @throws EgressError, an error named `TimeoutError`, the system's error, or the error of `checkPeer` or `handle`
- */
+/** @throws EgressError, an error named `TimeoutError`, a system error, or the error of `checkPeer` or `handle` */
 export async function request<T>(
   url: URL,
   options: HttpRequest,

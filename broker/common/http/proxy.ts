@@ -1,7 +1,4 @@
-/**
- * Decides which outbound connections use the forward proxy. It opens no sockets, so the broker can use it to validate
- * settings.
- */
+/** Decides which connections use the forward proxy. It opens no sockets, so the broker can validate settings with it. */
 
 import { BlockList, isIP } from 'node:net';
 
@@ -28,10 +25,7 @@ export function usesTls({ protocol }: URL): boolean {
   return protocol === 'https:' || protocol === 'tls:';
 }
 
-/**
- * Returns the proxy, or undefined for a direct connection. Cleartext URLs are loopback-only, so they never use the
- * proxy.
- */
+/** Undefined means a direct connection. Cleartext URLs are loopback-only, so they never use the proxy. */
 export function proxyFor(url: URL, egress: Egress | undefined): URL | undefined {
   if (egress === undefined || !usesTls(url)) return undefined;
   const { host, port } = addressOf(url);

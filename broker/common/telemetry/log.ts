@@ -6,10 +6,7 @@ export type LogLevel = 'info' | 'warn' | 'error';
 /** `message` must be constant. Put variable data in `fields`. */
 export type Log = (level: LogLevel, message: string, fields?: Record<string, string | number>) => void;
 
-/**
- * Creates a logger that writes JSON lines to standard error. It is separate from the audit log and is not evidence.
- * Fields whose names suggest a secret are redacted here, at the single point of output.
- */
+/** Writes JSON lines to standard error, and redacts fields whose names suggest a secret. This log is not evidence. */
 export function createLog(): Log {
   const logger = pino(
     {

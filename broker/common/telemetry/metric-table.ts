@@ -8,7 +8,6 @@
 import type { Attributes } from '@opentelemetry/api';
 import { VERSION } from './version.ts';
 
-/** One value of a metric, with its labels. */
 interface Sample {
   readonly value: number;
   readonly attributes?: Attributes;
@@ -16,7 +15,6 @@ interface Sample {
 
 /** The functions that supply the metrics at collection time. Counters run from the broker's start. */
 export interface MetricSources {
-  /** Absent on a standalone broker. */
   readonly cluster?: (() => ClusterMetrics) | undefined;
   readonly requests: () => Iterable<{
     readonly method: string;
@@ -75,7 +73,6 @@ export interface MetricSources {
   readonly filesNotInForce: () => Promise<Readonly<Record<string, boolean>>>;
   /** The number of `status` warnings, by component. */
   readonly problems: () => Readonly<Record<string, number>>;
-  /** By kind. */
   readonly freezes: () => Readonly<Record<string, number>>;
   readonly rotations: () => Readonly<Record<'running' | 'paused' | 'stopped', number>>;
 }
@@ -89,7 +86,6 @@ interface DiskMetrics {
 interface TokenMetrics {
   readonly name: string;
   readonly state: string;
-  /** All possible states. */
   readonly states: readonly string[];
   readonly inFlight: number;
   readonly sessions: number;

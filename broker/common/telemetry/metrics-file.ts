@@ -43,12 +43,7 @@ export async function startMetricsFile({
   };
 }
 
-/**
- * Checks that the file is empty or holds Lastmile's metrics, so that a mistyped path logs an error instead of
- * destroying data.
- *
- * @throws Error if the file has other content or is unreadable
- */
+/** @throws Error unless the file is empty or holds Lastmile's metrics, so that a mistyped path destroys no data */
 async function requireMetricsFile(file: string): Promise<void> {
   // Another user may own the directory, so a symbolic link is never followed, for reading or for writing.
   if ((await lstat(file).catch(ignoreMissing))?.isFile() !== true) return;

@@ -28,18 +28,12 @@ export class Metrics {
     this.#sources = sources;
   }
 
-  /**
-   * Records the time from a request's arrival in the broker to its response. Does nothing before the first collection.
-   */
+  /** Records the time from a request's arrival to its response. Does nothing before the first collection. */
   took(method: string, milliseconds: number): void {
     this.#duration?.record(milliseconds / 1000, { method });
   }
 
-  /**
-   * Collects all metrics. Counters and the histogram are cumulative. Concurrent callers share one collection.
-   *
-   * @throws the error of a failing source
-   */
+  /** Counters and the histogram are cumulative. Concurrent callers share one collection. @throws if a source does */
   collect(): Promise<ResourceMetrics> {
     this.#collecting ??= this.#started()
       .then((sdk) => sdk.collect())
@@ -103,10 +97,7 @@ async function startSdk(sources: MetricSources): Promise<Sdk> {
   };
 }
 
-/**
- * Starts the SDK without exporters, and hides `OTEL_*` variables, which could make it open connections or disable the
- * metrics.
- */
+/** Starts the SDK without exporters. Hides `OTEL_*` variables, which could open connections or disable metrics. */
 function meterOf(
   { NodeSDK, api, resourceFromAttributes }: Awaited<ReturnType<typeof loadMetricsSdk>>,
   reader: MetricReader,

@@ -2,10 +2,7 @@
 
 import type { ResourceMetrics } from '@opentelemetry/sdk-metrics';
 
-/**
- * @param resource replaces the collection's resource attributes
- * @returns the encoded request and its number of data points
- */
+/** `resource` replaces the collection's resource attributes. */
 export async function otlpMetrics(
   { scopeMetrics }: ResourceMetrics,
   resource: Readonly<Record<string, string>>,

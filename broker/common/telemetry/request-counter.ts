@@ -2,10 +2,7 @@
 export class RequestCounter {
   readonly #counts = new Map<string, Map<string, number>>();
 
-  /**
-   * @param method the operation name used in audit entries, such as `KeyUse.Sign`
-   * @param outcome `OK`, or the reason returned to the caller
-   */
+  /** `method` is the audited operation name, such as `KeyUse.Sign`. `outcome` is `OK` or the failure's reason. */
   count(method: string, outcome: string, times = 1): void {
     let outcomes = this.#counts.get(method);
     if (outcomes === undefined) {

@@ -12,9 +12,7 @@ const manifest = JSON.parse(readFileSync(new URL('package.json', ROOT), 'utf8'))
 
 export const VERSION: string = manifest.version;
 
-/**
- * Returns the commit of the build or clone, with `-dirty` if tracked files differ from it. Undefined if it is unknown.
- */
+/** Returns the commit of the build or clone, if known, with `-dirty` if tracked files differ from it. */
 export function sourceCommit(): string | undefined {
   // Without this check, git would report a repository that merely contains the installation.
   if (manifest.gitHead !== undefined || !existsSync(new URL('.git', ROOT))) return manifest.gitHead;

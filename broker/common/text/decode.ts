@@ -6,13 +6,9 @@ export class InputFileError extends Error {
 }
 
 /**
- * Decodes UTF-8, or UTF-16 with a byte-order mark. Drops the mark and turns CRLF and CR into LF. Never use it for bytes
- * that are signed, encrypted or hashed as given.
- *
- * @param name names the input in errors
- * @param invalid how to handle malformed sequences. Replace them where they can only be in comments, as in a PEM file
- * with a Latin-1 header. Refuse them where they could change a name or a secret
- * @throws InputFileError
+ * Decodes UTF-8, or UTF-16 with a byte-order mark. Drops the mark and turns CRLF and CR into LF, so never use it for
+ * bytes that are signed, encrypted or hashed. Have `invalid` replace malformed sequences only where they can be nothing
+ * but comments, as in a PEM header, and never in a name or a secret. @throws InputFileError
  */
 export function decodeText(
   bytes: Uint8Array,

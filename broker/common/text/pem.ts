@@ -5,10 +5,7 @@ export type PemPurpose = 'clientAuth' | 'serverAuth';
 interface PemCertificates {
   /** Unparsed PEM blocks, each with the label `CERTIFICATE`. */
   readonly blocks: readonly string[];
-  /**
-   * True if a block has no END line, as while the file is being written. A truncated trust bundle must not pass for a
-   * complete one.
-   */
+  /** True if a block has no END line, so that a half-written trust bundle cannot pass for a complete one. */
   readonly isCutOff: boolean;
   /** The line number and reason for each skipped block. */
   readonly unused: readonly string[];
@@ -102,9 +99,8 @@ function beginProblem(line: string): string {
 }
 
 /**
- * A `TRUSTED CERTIFICATE` is a certificate followed by OpenSSL's X509_CERT_AUX: SEQUENCE { trusted uses, [0] rejected uses, … }.
- *
- * @returns the certificate alone in base64; undefined if the settings exclude `purpose` or are malformed
+ * A `TRUSTED CERTIFICATE` ends in OpenSSL's X509_CERT_AUX: SEQUENCE { trusted uses, [0] rejected uses, … }. Returns the
+ * certificate alone in base64, or undefined if the settings exclude `purpose` or are malformed.
  */
 function trustedBody(base64: string, purpose: PemPurpose): string | undefined {
   const [certificate, auxiliary] = derValues(Buffer.from(base64, 'base64')) ?? [];
@@ -121,9 +117,7 @@ function trustedBody(base64: string, purpose: PemPurpose): string | undefined {
   return certificate.whole.toString('base64').replace(/.{64}(?=.)/g, '$&\n');
 }
 
-/**
- * Locates the content of the DER value at offset `at`. Returns undefined if its tag differs or its length is invalid.
- */
+/** Locates the content of the DER value at `at`. Undefined if its tag differs or its length is invalid. */
 export function derElement(
   der: Buffer,
   at: number,
@@ -149,7 +143,6 @@ function derValues(bytes: Buffer): { readonly whole: Buffer; readonly content: B
   return values;
 }
 
-/** Formats the first skip reason as a suffix for a "no certificate" error. */
 export function unusedSuffix([first]: readonly string[]): string {
   return first === undefined ? '' : `; ${first}`;
 }

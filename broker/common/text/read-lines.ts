@@ -4,9 +4,8 @@ import { createReadStream } from 'node:fs';
 import { InputFileError } from './decode.ts';
 
 /**
- * Accepts the encodings and line ends of `decodeText`. NUL characters are kept, because a crash can leave them in a log.
- *
- * @throws InputFileError for a line of more than `maxLength` characters, or the system's error
+ * Decodes like `decodeText`, but keeps NUL characters, because a crash can leave them in a log.
+ * @throws InputFileError for a line of more than `maxLength` characters, or a system error
  */
 export async function* readLines(path: string, maxLength: number): AsyncGenerator<string> {
   let decoder: InstanceType<typeof TextDecoder> | undefined;

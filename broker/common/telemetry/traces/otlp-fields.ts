@@ -1,11 +1,7 @@
-/**
- * Encodes the OTLP protobuf fields that many spans share. Field numbers are from
- * opentelemetry/proto/trace/v1/trace.proto.
- */
+/** Encodes the OTLP fields that spans share. Field numbers are from opentelemetry/proto/trace/v1/trace.proto. */
 
 import protobuf from 'protobufjs';
 
-/** Span.SpanKind. */
 export const SpanKind = { Internal: 1, Server: 2, Client: 3 } as const;
 const STATUS_CODE_ERROR = 2;
 
@@ -65,10 +61,7 @@ export function errorFields(reason: string): Uint8Array {
   return Buffer.concat([attributeFields({ 'error.type': reason }), status]);
 }
 
-/**
- * Encodes an integer Span.attributes entry without its value. The caller appends the value as a varint of `valueBytes`
- * bytes.
- */
+/** Encodes an integer Span.attributes entry. The caller appends its value as a varint of `valueBytes` bytes. */
 export function integerAttributeHead(key: string, valueBytes: number): Uint8Array {
   const value = Buffer.concat([Buffer.of(3 << 3), Buffer.alloc(valueBytes)]);
   return field(9, field(1, key), field(2, value)).subarray(0, -valueBytes);

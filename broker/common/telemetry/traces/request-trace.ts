@@ -53,7 +53,6 @@ export class RequestTrace implements TokenTrace {
   /** When the gateway passed the response to HTTP/2. */
   departedAt = 0;
   readonly steps: Step[] = [];
-  /** The failure reason returned to the caller, or undefined on success. */
   reason: Reason | undefined;
   leafIndex: number | undefined;
   readonly #traceparent: string;
@@ -82,9 +81,7 @@ export class RequestTrace implements TokenTrace {
     this.#method = method;
   }
 
-  /**
-   * Returns `this` if the request is traced. The first call decides. `traceparent` is that of a stream message, if any.
-   */
+  /** Returns `this` if the request is traced. The first call decides. `traceparent` is a stream message's. */
   ifSampled(traceparent = ''): this | undefined {
     if (!this.#isDecided)
       this.#context = this.#tracer?.sample(this.#workload, traceparent || this.#traceparent);
@@ -130,10 +127,7 @@ export class RequestTrace implements TokenTrace {
     step.calls.push({ name: this.#call, start, end: clamp(ended, start, now) });
   }
 
-  /**
-   * Called when the broker has responded or the caller has disconnected. Returns true if `departed` must be called
-   * next.
-   */
+  /** Called after the response or a disconnect. Returns true if `departed` must be called next. */
   answered(): boolean {
     if (this.ifSampled() === undefined) return false;
     this.answeredAt = this.leave(this.reason);

@@ -19,9 +19,7 @@ const TRACEPARENT = /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f
  * Without a limit, a `traceparent` in a stream message could pin megabytes.
  */
 const MAX_TRACEPARENT_LENGTH = 128;
-/**
- * The total limit, as a multiple of `perWorkload`. It is needed because one rule can admit any number of SPIFFE IDs.
- */
+/** The total limit, as a multiple of `perWorkload`. One rule can admit any number of SPIFFE IDs. */
 const TOTAL_QUOTA_FACTOR = 10;
 const TRACE_ID_BYTES = 16;
 
@@ -38,10 +36,7 @@ export class Sampler {
     this.#sampling = sampling;
   }
 
-  /**
-   * Returns undefined if the request is not traced. Ignores a malformed `traceparent` (section 3.2.2). `now` is in
-   * milliseconds.
-   */
+  /** Undefined means not traced. Ignores a malformed `traceparent` (section 3.2.2). `now` is in milliseconds. */
   sample(workload: string, traceparent: string, now: number): TraceContext | undefined {
     const match = traceparent.length > MAX_TRACEPARENT_LENGTH ? null : TRACEPARENT.exec(traceparent);
     const [, version, traceId, parentId, flags = '0', more] = match ?? [];

@@ -40,7 +40,6 @@ const NO_PARENT = -2;
 const MAX_SPAN_BYTES = 1024;
 const WORD = 2 ** 32;
 
-/** The ids of the request whose spans are being written. */
 class Ids {
   /** The trace id, followed by the id of the caller's span. */
   readonly bytes = Buffer.alloc(24);
@@ -57,10 +56,7 @@ class Ids {
   }
 }
 
-/**
- * Writes the ScopeSpans.spans of one kind of process directly into a buffer. Protobuf allows fields in any order, so a
- * span is written as its ids and times, followed by pre-encoded fields.
- */
+/** Writes ScopeSpans.spans directly. Protobuf allows any field order, so pre-encoded fields follow ids and times. */
 class Spans {
   readonly #resource: Uint8Array;
   readonly #ids: Ids;
@@ -133,10 +129,7 @@ class Spans {
     this.length += 10;
   }
 
-  /**
-   * Writes nanoseconds as fixed64. A double is accurate to a quarter of a microsecond here, and is cheaper than a
-   * BigInt.
-   */
+  /** Writes fixed64 nanoseconds. A double is accurate to 0.25 µs here, and cheaper than a BigInt. */
   #time(tag: number, milliseconds: number): void {
     const nanoseconds = milliseconds * 1e6;
     const high = Math.floor(nanoseconds / WORD);
@@ -209,10 +202,7 @@ export class SpanBatch {
   }
 }
 
-/**
- * Prefers `timeOrigin`, which is more precise than `Date.now()`, unless the system clock has been adjusted since
- * startup.
- */
+/** Prefers the more precise `timeOrigin` to `Date.now()`, unless the clock has been adjusted since startup. */
 function clockOrigin(): number {
   const now = Date.now() - performance.now();
   return Math.abs(now - performance.timeOrigin) < 2 ? performance.timeOrigin : now;
