@@ -13,7 +13,7 @@ import type { SinkConfig, SinkSource } from './sink-protocol.ts';
  * | Configure  | broker | 0            | JSON `EgressProcessConfiguration` |
  * | Ready      | egress | 0            | JSON `{ queued }`: the previous process's queue is loaded |
  * | Failed     | egress | 0            | UTF-8: why the process cannot start. It then exits |
- * | Tell       | broker | notification | JSON `Notice` |
+ * | Tell       | broker | notification | JSON `Notification` |
  * | Taken      | egress | notification | none: on disk for every subscribed destination |
  * | Full       | egress | notification | UTF-8: the destinations that did not fit. On disk for the others |
  * | NotWritten | egress | notification | UTF-8: the system error. May be on disk for some destinations |

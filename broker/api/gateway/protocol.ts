@@ -29,7 +29,7 @@ import { BROKEN_RULES } from '../../identity/identity.ts';
  * | Drain               | broker  | linger ms   | none: stop accepting, finish and exit. Idle connections get the linger time to send a request |
  * | Draining            | gateway | 0           | none: it has stopped accepting and sent GOAWAY |
  * | PageCall            | gateway | page call   | JSON `PageCall` (proto/page-calls.ts) |
- * | PageAnswer          | broker  | page call   | JSON `PageAnswer` |
+ * | PageResponse          | broker  | page call   | JSON `PageResponse` |
  * | RefusedPeer         | gateway | 0           | JSON `RefusedPeer`: details of one counted refusal, for the operational log |
  * | Renewed             | gateway | update      | none: acknowledges Certificates, Limits, Health or Metrics |
  * | Documents           | broker  | parts left  | the next part of JSON `StaticDocument[]`. The last part replaces all documents |
@@ -68,7 +68,7 @@ export const GatewayFrame = {
   Certificates: 12,
   Drain: 13,
   PageCall: 14,
-  PageAnswer: 15,
+  PageResponse: 15,
   RefusedPeer: 16,
   Renewed: 17,
   Documents: 18,

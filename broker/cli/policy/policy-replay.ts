@@ -1,6 +1,6 @@
 /** Defines `lastmile policy simulate` and `policy suggest`, which replay a broker's audit log or a copy of it. */
 
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { Simulation, type SimulationReport } from '../../../policy/replay/replay.ts';
 import { SuggestionBuilder } from '../../../policy/replay/suggest.ts';
 import { type Gap, gapsIn, restoreIn, WITH_DIRECTORY } from '../../audit/query/completeness.ts';
@@ -38,11 +38,13 @@ function addSimulate(policy: Command, context: CliContext): void {
       'Replay logged requests against a new policy. Lists the decisions that would change by workload, key and rule, with their audit entries. Limits are counted from the first replayed request. Exits with code 0 even if decisions change. Requires read access to the whole audit log.',
     )
     .argument('<new>', 'policy file')
-    .option(
-      '--since <time>',
-      'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
-      timeOrAgo,
-      timeOrAgo('30d'),
+    .addOption(
+      new Option(
+        '--since <time>',
+        'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
+      )
+        .argParser(timeOrAgo)
+        .default(timeOrAgo('30d'), '30d'),
     )
     .option(
       '--directory <dir>',
@@ -67,11 +69,13 @@ function addSuggest(policy: Command, context: CliContext): void {
     .description(
       'Generate a starter policy that allows exactly the logged requests. Requires read access to the whole audit log.',
     )
-    .option(
-      '--since <time>',
-      'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
-      timeOrAgo,
-      timeOrAgo('30d'),
+    .addOption(
+      new Option(
+        '--since <time>',
+        'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
+      )
+        .argParser(timeOrAgo)
+        .default(timeOrAgo('30d'), '30d'),
     )
     .option('--workload <spiffe-id>', "use only this workload's requests (repeatable)", collect, [])
     .option(
