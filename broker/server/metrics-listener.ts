@@ -1,6 +1,6 @@
 /**
- * Runs the `listen.metrics` gateway for the lifetime of a broker process, including startup, handover and shutdown. The
- * broker pushes health and metrics to the gateway on a timer, so scrapes and probes put no load on the broker.
+ * Runs the `listen.metrics` gateway, including during startup, handover and shutdown. The broker pushes health and
+ * metrics on a timer, so scrapes and probes put no load on it.
  */
 
 import { treeRoot } from '../../hsm-adapters/processes/isolation.ts';
@@ -15,9 +15,7 @@ import type { Core } from './wiring/core.ts';
 
 const STARTING = 'the broker is starting';
 const HEALTH_MS = 250;
-/**
- * Well below any scrape interval. If counters were updated at about the scrape rate, their computed rates would jump.
- */
+/** Well below any scrape interval. Counters updated at about the scrape rate would give jumpy rates. */
 const METRICS_MS = 5_000;
 
 export class MetricsListener {
@@ -30,10 +28,7 @@ export class MetricsListener {
   /** Undefined while no core is open, in which case metrics cannot be collected. */
   #core: Core | undefined;
   #collectedAt = 0;
-  /**
-   * Readiness and the gateway's process at the last collection. A change in either triggers a new collection
-   * immediately.
-   */
+  /** Readiness and the gateway's process at the last collection. A change in either triggers another. */
   #collectedFor = '';
   #isCollecting = false;
   #isFailing = false;
@@ -52,11 +47,7 @@ export class MetricsListener {
       });
   }
 
-  /**
-   * Reports the broker as live but not ready. The first call starts the gateway without waiting for it.
-   *
-   * @param isWaiting true if another broker's gateway answers until `watch` is called
-   */
+  /** Reports the broker as live but not ready. With `isWaiting`, another broker's gateway answers until `watch`. */
   starting({ isWaiting }: { readonly isWaiting: boolean }): void {
     this.#setNotServing([STARTING]);
     if (this.#running !== undefined) return;
@@ -67,10 +58,7 @@ export class MetricsListener {
     this.#running = { gateway, started, timer: setInterval(() => this.#push(gateway), HEALTH_MS).unref() };
   }
 
-  /**
-   * Resolves once the gateway serves the health and metrics of `core`. Call `starting` first.
-   * @throws GatewayError if the gateway cannot listen
-   */
+  /** Resolves once the gateway serves `core`. Call `starting` first. @throws GatewayError if it cannot listen */
   async watch(core: Core): Promise<MetricsGateway> {
     const { gateway, started } = this.#running!;
     await started;
@@ -90,10 +78,7 @@ export class MetricsListener {
     this.#setNotServing([SHUTTING_DOWN]);
   }
 
-  /**
-   * Stops the gateway. Idempotent.
-   * @param lingerMs how long to keep answering probes that have just connected, when another broker takes over
-   */
+  /** Idempotent. During a handover, keeps answering probes that have just connected for `lingerMs`. */
   async close(lingerMs = 0): Promise<void> {
     clearInterval(this.#running?.timer);
     this.#closed ??= this.#running?.gateway.drain(lingerMs);

@@ -11,18 +11,12 @@ import { rollbackBlocker } from './upgrade/rollback.ts';
 import { openCore } from './wiring/broker.ts';
 import { Gateways } from './wiring/gateways.ts';
 
-/**
- * How long to wait for the old publication gateway to stop. This exceeds that gateway's own time limit, and prevents a
- * hung old broker from locking operators out.
- */
+/** Exceeds the old publication gateway's own stop limit, and prevents a hung old broker from locking operators out. */
 const UNPUBLISH_MS = 5_000;
 
 /**
- * Takes over from the old broker. If that broker dies at any step, this one continues and recovers the audit log as on
- * a normal start.
- *
- * @returns undefined if this broker was told to stop before it began holding requests
- * @throws if it cannot take over, after releasing all its resources
+ * If the old broker dies at any step, this one continues and recovers the audit log as on a normal start.
+ * Returns undefined if told to stop before it holds requests. Releases all resources before it throws.
  */
 export async function takeOver(
   config: LastmileConfig,
@@ -35,8 +29,7 @@ export async function takeOver(
   const relay = new Relay(peer, () => reportUpgradeStep('logging-in', log));
   await using opened = new AsyncDisposableStack();
   const standby = opened.use(await openStandby(config, offer, relay, context));
-  // Wait for the logins before any step that can fail, even when stopping, so that the outcome of every attempt is
-  // recorded.
+  // Wait for the logins before any step that can fail, even when stopping, so that every outcome is recorded.
   const proving = () => Promise.race([standby.report(), peer.gone.then(() => [])]);
   await proving();
   context.metricsListener?.starting({ isWaiting: true });

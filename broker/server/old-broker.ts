@@ -16,10 +16,7 @@ import { reportUpgradeStep, type TokenReport, type Upgrade } from './upgrade/mes
 import { serveRelayedCalls } from './upgrade/relay.ts';
 import type { Core } from './wiring/core.ts';
 
-/**
- * The upgrade is aborted if the new broker makes no call, such as a login or a key self-test, for this long while it
- * prepares.
- */
+/** The upgrade aborts if the new broker makes no call, such as a login or self-test, for this long. */
 const INACTIVITY_TIMEOUT_MS = 60_000;
 /** How long to wait for a change in progress, such as key creation. */
 const CHANGE_MS = 30_000;
@@ -33,10 +30,7 @@ const GRACE_MS = 25;
 const MIN_FREE_BYTES = 16 << 20;
 
 /**
- * Hands over to a new broker, and resumes serving if the upgrade fails.
- *
- * @returns the broker that now serves in this process, or undefined if the new broker took over or the service is
- * stopping
+ * Resumes serving if the upgrade fails. Returns the broker that now serves in this process, if any.
  * @throws if the new broker failed after the handover and this one cannot restart
  */
 export async function handOver(
@@ -98,8 +92,7 @@ export async function handOver(
   const problem = await awaitReply(peer, 'serving').then(() => undefined, messageOf);
   const looks = core.consumers.handOver();
   peer.send('consumers', { looks });
-  // Stop the child processes only now. Doing so earlier would slow the new broker, and verifiers need the old
-  // publication gateway until the new one serves.
+  // Stop the children only now: earlier would slow the new broker, and verifiers need the old publication gateway.
   const unpublished = Promise.resolve(serving.publication?.stop({ lingerMs: 1_000 })).then(() =>
     peer.send('unpublished', {}),
   );
@@ -111,8 +104,7 @@ export async function handOver(
       return undefined;
     }
     context.metricsListener?.starting({ isWaiting: false });
-    // Restarting on a full disk would fail and terminate the service, so wait for free space. Connections queue
-    // meanwhile.
+    // Restarting on a full disk would terminate the service, so wait for free space while connections queue.
     for (
       let full = await fullDisk(core);
       full !== undefined && !link.isStopped;
@@ -131,14 +123,10 @@ export async function handOver(
   }
 }
 
-/**
- * Waits until the new broker is ready and holds requests. This broker keeps serving throughout.
- * @throws Error with the reason to abort the upgrade
- */
+/** This broker keeps serving while it waits. @throws Error with the reason to abort the upgrade */
 async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Promise<void> {
   const { config } = core;
-  // End the segment early too. On an idle broker, the next segment begins only with the entries for the new broker's
-  // logins.
+  // End the segment early too: on an idle broker, only the new broker's logins would start the next one.
   core.audit.endSegment();
   const silent = Promise.withResolvers<never>();
   const timer = setTimeout(
@@ -175,10 +163,7 @@ async function shortenTail(audit: Core['audit']): Promise<void> {
   for (let round = 0; round < 2; round++) await Promise.allSettled([audit.publish()]);
 }
 
-/**
- * Waits for a reply from the new broker.
- * @throws Error if none arrives in time; the new broker has exited by then
- */
+/** @throws Error if no reply arrives in time; the new broker has exited by then */
 async function awaitReply(peer: Peer, name: 'holding' | 'serving'): Promise<void> {
   const [answer] = (await waitAtMost(TAKE_OVER_MS, Promise.all([peer.expect(name)]))) ?? ['late'];
   if (typeof answer === 'object') return;
@@ -188,10 +173,7 @@ async function awaitReply(peer: Peer, name: 'holding' | 'serving'): Promise<void
   );
 }
 
-/**
- * Refuses to upgrade on a full disk. A running broker recovers from one, but a starting broker may fail to open the
- * state and the log.
- */
+/** A running broker recovers from a full disk, but a starting one may fail to open the state and the log. */
 async function requireDiskSpace(core: Core): Promise<void> {
   const full = await fullDisk(core);
   if (full !== undefined) throw new Error(`the disk of ${full} is full: free some space`);
@@ -204,10 +186,7 @@ async function fullDisk({ config }: Core): Promise<string | undefined> {
   return undefined;
 }
 
-/**
- * Lists the tokens and keys that work in this broker but not in the new one. Those that fail in both do not block the
- * upgrade.
- */
+/** Lists the tokens and keys that work here but not in the new broker. Those that fail in both do not count. */
 function findRegressions(reports: readonly TokenReport[], keys: TokenKeys): readonly string[] {
   return keys.tokens.filter(isLoggedIn).flatMap((token) => {
     const { problem, unusable } = reports.find(({ name }) => name === token.name) ?? {

@@ -1,7 +1,4 @@
-/**
- * Checks the privileges and directories that the broker needs, before it opens anything. Otherwise each problem would
- * appear as a bare errno in the first process that hit it.
- */
+/** Checks privileges and directories before the broker opens anything, so that no problem appears as a bare errno. */
 
 import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -52,12 +49,7 @@ export function requirePrivileges(
   );
 }
 
-/**
- * Checks that `directory` is writable or can be created.
- *
- * @param key the key of lastmile.yaml that names the directory
- * @throws CliError if the file system is read-only or this user lacks permission
- */
+/** Also accepts a directory that can be created. `key` names it in lastmile.yaml. @throws CliError */
 export function requireWritable(key: string, directory: string): void {
   let nearest = directory;
   while (!existsSync(nearest)) nearest = dirname(nearest);

@@ -27,7 +27,6 @@ import type { Core } from './wiring/core.ts';
 export interface Service {
   /** The bound `address:port` for each key under `listen`. */
   readonly addresses: { readonly workloads: string; readonly control: string };
-  /** The warnings at startup. */
   readonly warnings: readonly string[];
   /** Resolves when no broker is left. */
   readonly ended: Promise<unknown>;
@@ -120,8 +119,7 @@ async function run(first: Serving, context: ProcessContext): Promise<void> {
 
 /** Runs a broker that the supervisor process started. */
 async function serveUnderSupervisor(configPath: string, start: Start, log: Log): Promise<void> {
-  // If the supervisor dies, the service manager considers the service dead, and its restart needs the lock and the
-  // ports.
+  // If the supervisor dies, the service manager restarts the service, which needs the lock and the ports.
   const die = (): void => void process.kill(process.pid, 'SIGKILL');
   if (!process.connected) die();
   const link = new SupervisorLink((message) => process.send?.(message));
@@ -184,10 +182,7 @@ function reloadFiles(core: Core, log: Log): void {
   );
 }
 
-/**
- * Runs until SIGTERM or SIGINT. SIGHUP reloads the configuration, policy, certificates and trust bundles, and logs any
- * changes that need a restart.
- */
+/** Runs until SIGTERM or SIGINT. SIGHUP reloads the configuration, policy, certificates and trust bundles. */
 export async function serve(configPath: string, stdout: { write(text: string): unknown }): Promise<void> {
   const start = process.env[START_VARIABLE];
   delete process.env[START_VARIABLE];

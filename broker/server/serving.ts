@@ -36,10 +36,7 @@ export interface Serving {
 }
 
 /**
- * Starts a broker when no other is serving, and resolves once it accepts requests.
- *
- * @param isListening true if earlier gateways used the sockets; connections then queue until the new gateways can
- * answer
+ * Starts a broker when no other is serving. With `isListening`, connections queue until the new gateways answer.
  * @param unpublished resolves when the previous broker's publication gateway has exited
  */
 export async function startServing(
@@ -50,8 +47,7 @@ export async function startServing(
 ): Promise<Serving> {
   const { sockets, control, log } = context;
   await using opened = new AsyncDisposableStack();
-  // Start this first, so that probes do not mistake a slow start, such as one that reads the entire audit log, for a
-  // dead broker.
+  // Start this first, so that probes do not mistake a slow start for a dead broker.
   context.metricsListener?.starting({ isWaiting: false });
   const core = opened.adopt(await openCore(config, log, { control }), (open) => open.close());
   await core.announce();
@@ -68,10 +64,8 @@ export async function startServing(
 }
 
 /**
- * Starts the file watchers and the remaining listeners, after workloads are served and before operators are.
- *
- * Operators must wait until the previous publication gateway has stopped. Otherwise it could still serve a key or
- * certificate as valid after the broker had confirmed its withdrawal or revocation.
+ * Runs after workloads are served and before operators are. Operators must wait for the previous publication
+ * gateway to stop, or it could still serve a key or certificate whose withdrawal the broker has confirmed.
  */
 export async function beginServing(
   core: Core,

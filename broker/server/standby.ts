@@ -1,7 +1,6 @@
 /**
- * Performs the slow parts of startup while the old broker still serves, without modifying its state or audit entries:
- * checks formats, compiles the policy, indexes the audit log, logs in to tokens and self-tests keys. `openCore`
- * continues from there once the lock is free.
+ * Performs the slow parts of startup while the old broker still serves, without modifying its state or audit
+ * entries. `openCore` continues once the lock is free.
  */
 
 import { copyFile } from 'node:fs/promises';
@@ -44,10 +43,7 @@ import type { PreopenedComponents } from './wiring/parts.ts';
 import { describeProgram } from './wiring/runtime-manifest.ts';
 import { verifierKeysIn } from './wiring/signed-log.ts';
 
-/**
- * Attempts to read the audit log. The writer deletes segments and partial tiles concurrently, so only a persistent
- * failure indicates damage.
- */
+/** The writer deletes segments and partial tiles concurrently, so only a persistent failure indicates damage. */
 const MAX_LOG_READS = 8;
 /** Well below the inactivity timeout after which the old broker aborts the upgrade. */
 const HEARTBEAT_MS = 5_000;
@@ -167,10 +163,7 @@ export async function openStandby(
   };
 }
 
-/**
- * Returns a function to call often during long work. It sends heartbeats to the old broker, and throws if the service
- * is stopping.
- */
+/** Call the result often during long work. It signals the old broker, and throws if the service is stopping. */
 function heartbeat(relay: Relay, link: ProcessContext['link']): () => void {
   let dueAt = 0;
   return () => {
@@ -193,10 +186,7 @@ async function untilCaughtUp(round: () => Promise<number>): Promise<void> {
   }
 }
 
-/**
- * Runs the startup checks on the audit log, up to its last entry.
- * @returns the number of published entries
- */
+/** Runs the startup checks on the audit log, and returns the number of published entries. */
 async function readLog(
   config: LastmileConfig,
   store: StateStore,
@@ -234,8 +224,7 @@ async function compilePolicy(
       `${file} is not the active policy: fix it, or restore it from the output of ${lastmile`policy show`}`,
     );
   const compiled = compileActivePolicy(bytes, { file, administrators, trustDomain });
-  // Apply the same restriction as a reload. The new broker checks it, because its reading of lastmile.yaml becomes the
-  // active one.
+  // Restrict this as for a reload. The new broker checks, because its copy of lastmile.yaml becomes the active one.
   const added = administrators.filter((id) => !offer.administrators.includes(id));
   if (added.length > 0 && compiled.policy.governance !== undefined)
     throw new Error(
@@ -258,10 +247,7 @@ function tokenRows(store: StateStore): string {
   return JSON.stringify(tables.map(({ name }) => store.sql(`SELECT * FROM ${name}`).all()));
 }
 
-/**
- * Self-tests key versions that were created or moved since the state was copied, and forgets those that were taken out
- * of use.
- */
+/** Self-tests versions created or moved since the state was copied, and forgets those taken out of use. */
 async function selfTestChanged(
   keys: TokenKeys,
   before: readonly KeyVersion[],

@@ -28,7 +28,6 @@ export class AcceptError extends Error {
 }
 
 interface Accepted {
-  /** Index of the audit entry that records the decision. */
   readonly leafIndex: number;
   /** The inconsistency that stopped the broker from using the log. */
   readonly finding: string;
@@ -43,13 +42,10 @@ const LOG_TRACKING_FILES = ['audit-index.db', 'audit-index.db-wal', 'audit-index
 const MAX_REASON_BYTES = 256;
 
 /**
- * Accepts a log that is shorter than the tree the broker last signed, as after restoring an older copy, or that names a
- * different active policy than the state. The broker must be stopped.
- * The log must be internally consistent: its tiles, its tree head and a checkpoint signed by one of its keys. The
- * broker discards its remembered tree and its index, and preserves both with a copy of the log. A checkpoint of the
- * longer log still proves that entries are missing.
- * If interrupted, it leaves the log inconsistent and can be run again.
- * @throws AcceptError, AuditError, ConfigError
+ * Accepts a log that is shorter than the last signed tree, or that names another active policy than the state.
+ * The broker must be stopped, and the log internally consistent and signed by one of its keys. The remembered tree
+ * and index are set aside with a copy of the log. A checkpoint of the longer log still proves that entries are
+ * missing. An interrupted run leaves the log inconsistent and can be repeated.
  */
 export async function acceptLog(configPath: string, why: string, now: Date = new Date()): Promise<Accepted> {
   if (why.trim() === '' || Buffer.byteLength(why) > MAX_REASON_BYTES)

@@ -1,7 +1,4 @@
-/**
- * Implements `backup create`. It copies the state before the log, so the log covers everything in the state and a
- * restore can replay the changes made in between.
- */
+/** Implements `backup create`. It copies the state before the log, so a restore can replay changes made in between. */
 
 import { hash } from 'node:crypto';
 import { copyFile, mkdir, open, rm, stat } from 'node:fs/promises';
@@ -31,10 +28,7 @@ import { FORMAT, MANIFEST, type Manifest, STATE_FILE } from './manifest.ts';
 import type { BackupReport, CreateOptions } from './reports.ts';
 import { verifyBackup } from './verify.ts';
 
-/**
- * Creates a backup. A failure removes the directory; a kill leaves it without a manifest.
- * @throws CliError, or an error from loading the configuration
- */
+/** A failure removes the directory; a kill leaves it without a manifest. */
 export async function createBackup({
   configPath,
   directory,
@@ -140,10 +134,7 @@ async function copyLogAndFiles(
   for (const path of await filesBesideState(state)) await copy.ifPresent('state', state, path);
 }
 
-/**
- * Lists the state files that are outside the database and cannot be rebuilt from the log: policies, fetched trust
- * bundles and PIN changes.
- */
+/** Lists the files outside the database that the log cannot rebuild: policies, fetched bundles and PIN changes. */
 export async function filesBesideState(state: Storage): Promise<readonly string[]> {
   const notices = (await state.list('.')).filter((name) => /^pin-notice-\w+\.json$/.test(name));
   return [...(await pathsIn(state, 'policies')), ...(await pathsIn(state, 'bundles')), ...notices];
@@ -165,7 +156,6 @@ function* tilesOf(treeSize: number, prunedBefore: number): Generator<TileName> {
     }
 }
 
-/** Writes the backup directory and collects the manifest's file list. */
 class BackupWriter {
   readonly #directory: string;
   readonly #files: Manifest['files'] = {};

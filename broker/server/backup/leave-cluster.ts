@@ -1,7 +1,4 @@
-/**
- * Implements `lastmile cluster leave`, which converts a stopped cluster member's state to a standalone one and audits
- * the change.
- */
+/** Implements `lastmile cluster leave`, which converts a stopped member's state to a standalone one. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -27,10 +24,7 @@ import type { ExhaustedAllowances, LeaveOptions } from './reports.ts';
 
 const MAX_REASON_BYTES = 256;
 
-/**
- * The conversion is atomic.
- * @throws CliError, ConfigError, PolicyError, StateError, AuditError
- */
+/** The conversion is atomic and audited. */
 export async function leaveCluster(
   options: LeaveOptions,
 ): Promise<ExhaustedAllowances & { readonly leafIndex: number }> {

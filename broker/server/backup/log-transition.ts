@@ -1,6 +1,6 @@
 /**
- * Moves a restored state from its old log to a new one. It first replays the readable part of the old log, as at
- * startup. Later activity is unknown, so every approval, budget and guard is treated as exhausted.
+ * Moves a restored state to a new log, after replaying the readable part of the old one. Later activity is
+ * unknown, so every approval, budget and guard is treated as exhausted.
  */
 
 import { rm } from 'node:fs/promises';
@@ -49,10 +49,7 @@ export interface LogTransition {
   readonly gaps: readonly (readonly [number, number])[];
   /** The active policy for the new log. If undefined, the policy file applies at the first start. */
   readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
-  /**
-   * The `detail` of each fetched trust bundle's latest entry, keyed by `credential`. Every startup compares the bundles
-   * with these.
-   */
+  /** The `detail` of each fetched bundle's latest entry, by `credential`. Startup compares the bundles with these. */
   readonly bundles: ReadonlyMap<string, NonNullable<Entry['detail']>>;
 }
 
@@ -72,10 +69,7 @@ const OUT_OF_USE_STATES: readonly string[] = [
   'destroyed',
 ];
 
-/**
- * @param next the new log's origin and start time (RFC 3339)
- * @throws CliError from `oldEntries`
- */
+/** @param next the new log's origin and start time (RFC 3339) */
 export async function transitionToNewLog(
   config: LastmileConfig,
   store: StateStore,
@@ -183,9 +177,8 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
 }
 
 /**
- * Runs `replay` over unauthenticated entries without letting them destroy or revive a key. A version that they mark
- * `destroying` would be deleted at the first start, so it becomes `destroy-scheduled` instead. A version that was
- * already scheduled never returns to use.
+ * Stops unauthenticated entries from destroying or reviving a key. `destroying` would delete a version at the first
+ * start, so it becomes `destroy-scheduled`. A version that was already scheduled never returns to use.
  */
 function withDeferredDestructions(keys: KeyRows, replay: () => void): void {
   const before = keys.all();
@@ -218,10 +211,7 @@ function activatedBy({ kind, operation, decision, detail }: Entry): readonly Kno
   return [{ hash: String(detail?.['after']), isGoverned: detail?.['governed'] === true }];
 }
 
-/**
- * Returns the newest policy whose text is available, and the rules of every policy that may have been active since the
- * backup.
- */
+/** Returns the newest policy whose text is available, and the rules of all that may have been active since the backup. */
 async function policiesOf(config: LastmileConfig, store: StateStore, activations: readonly Activation[]) {
   const history = await PolicyHistory.open(join(config.state, 'policies'));
   const file = await readPolicyFile(config.policy);
@@ -232,8 +222,7 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
   /** Activations after `policy` whose text is missing. */
   let missing: KnownPolicy[] = [];
   for (const one of known) {
-    // An attacker who could add an unsigned entry could also add its text, so accept it only if it matches the
-    // operator's policy file.
+    // An attacker could add both an unsigned entry and its text, so it must match the operator's policy file.
     const kept = one.isUnsigned === true ? undefined : await history.read(one.hash);
     const bytes = one.hash === policyHash(file) ? file : kept;
     if (bytes === undefined) {

@@ -1,7 +1,4 @@
-/**
- * Reads `manifest.json`, which is written last and lists every other file in a backup. See
- * docs/guides/backup-restore.md.
- */
+/** Reads `manifest.json`, which is written last and lists a backup's other files (docs/guides/backup-restore.md). */
 
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -34,7 +31,6 @@ const manifestSchema = z.object({
 
 export type Manifest = z.infer<typeof manifestSchema>;
 
-/** @throws CliError */
 export async function readManifest(directory: string): Promise<Manifest> {
   const file = join(directory, MANIFEST);
   let value: unknown;

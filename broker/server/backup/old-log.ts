@@ -1,7 +1,4 @@
-/**
- * Reads the surviving entries of the log that a restore replaces: first from a copy of its directory, then from a
- * sink's export.
- */
+/** Reads the surviving entries of the log that a restore replaces: from its directory, then from a sink's export. */
 
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
@@ -43,11 +40,7 @@ export class CheckpointedStorage extends FileStorage {
   }
 }
 
-/**
- * Yields entries in order, without duplicates. The pruned range has only the permanently retained entries, and a sink's
- * export may have gaps.
- * @throws CliError if the exported lines belong to another log
- */
+/** Yields entries in order, without duplicates but with any gaps. @throws CliError if the export is of another log */
 export async function* oldEntries(log: OldLog): AsyncGenerator<OldEntry> {
   for await (const bytes of entriesInDirectory(log)) {
     const entry = parseEntry(bytes);
@@ -70,9 +63,7 @@ async function* entriesInDirectory({ storage, recovered }: OldLog): AsyncGenerat
 
 const MAX_LINE_LENGTH = 16 << 20;
 
-/**
- * Sinks deliver in order and at least once. A crash can leave a partial line, which the complete entry then follows.
- */
+/** Sinks deliver in order and at least once. A crash can leave a partial line before the complete entry. */
 async function* entriesInLines(file: string, origin: string, after: Uint8Array): AsyncGenerator<OldEntry> {
   const refused = (what: string): CliError =>
     new CliError(EXIT.usage, `${file} ${what}`, {

@@ -1,7 +1,4 @@
-/**
- * Defines the options and reports of `lastmile backup` and `lastmile restore`. Paths are absolute, and methods throw
- * CliError.
- */
+/** Defines the options and reports of `backup` and `restore`. Paths are absolute, and methods throw CliError. */
 
 export interface Backups {
   create(options: CreateOptions): Promise<BackupReport>;
@@ -48,9 +45,7 @@ export interface RestoreOptions {
 }
 
 export interface RestoreReport {
-  /** Origin of the log that the broker writes after the restore. */
   readonly origin: string;
-  /** Index of the audit entry that records the restore. */
   readonly leafIndex: number;
   /** Absent if the existing log continues. */
   readonly newLog?: {
@@ -73,7 +68,6 @@ export interface ExhaustedAllowances {
   readonly frozenRules: readonly string[];
 }
 
-/** The restrictions that a restore imposed, and the items that it could not recover. */
 export interface RestoreRestrictions extends ExhaustedAllowances {
   /** Number of active freezes, including those of `frozenRules`. */
   readonly freezes: number;

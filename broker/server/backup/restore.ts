@@ -1,6 +1,6 @@
 /**
- * Implements `lastmile restore`. A backup cannot prove that nothing was signed after it, so its log is never continued.
- * Each restore starts a new log with a unique random origin.
+ * Implements `lastmile restore`. A backup cannot prove that nothing was signed after it, so a restore never
+ * continues its log, and starts a new one with a random origin.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -53,17 +53,13 @@ interface RestoreContext {
   readonly options: RestoreOptions;
   readonly config: LastmileConfig;
   readonly manifest: Manifest;
-  /** The tree head of the backup's log. */
   readonly tree: TreeHead;
   readonly store: StateStore;
   /** The verifier keys of the backup's log, according to the restored state. */
   readonly verifierKeys: readonly string[];
 }
 
-/**
- * Restores atomically, without modifying the backup.
- * @throws CliError, ConfigError, StateError, AuditError
- */
+/** Restores atomically, without modifying the backup. */
 export async function restore(options: RestoreOptions): Promise<RestoreReport> {
   const { backup, reason, keepLog } = options;
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
@@ -242,10 +238,7 @@ async function openOldLog({
   }
 }
 
-/**
- * Handles `--keep-log`, where only the state was lost. At startup the broker replays the log into the restored state,
- * as for any stale state.
- */
+/** Handles `--keep-log`, where only the state was lost. Startup replays the log into the restored state. */
 async function continueLog(restoring: RestoreContext): Promise<RestoreReport> {
   const { config, manifest, tree, store, verifierKeys } = restoring;
   const { origin, directory } = config.audit;

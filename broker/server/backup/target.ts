@@ -1,7 +1,4 @@
-/**
- * Guards the directories that a restore writes. They must be empty beforehand, and a broker cannot use them until the
- * restore finishes.
- */
+/** Guards a restore's directories: they must start empty, and no broker can use them until it finishes. */
 
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -16,10 +13,8 @@ import type { LastmileConfig } from '../config/config.ts';
 import { RESTORE_MARKER } from '../recovery/restored.ts';
 
 /**
- * Runs `write` while holding the log's lock. If it throws, its output is removed; if the process is killed, the next
- * restore removes it. Nothing else is ever deleted or overwritten.
- * @param log the origin of the log that `write` creates, or `kept` to preserve the log directory
- * @throws CliError; AuditError if a broker is running
+ * Runs `write` under the log's lock. Its output is removed if it throws, or by the next restore after a kill.
+ * Nothing else is deleted or overwritten. `log` is the new log's origin, or `kept` to preserve the log directory.
  */
 export async function withRestoreTarget<T>(
   config: LastmileConfig,
@@ -72,9 +67,7 @@ async function holdsAnotherLog(directory: string, origin: string): Promise<boole
   return heads.some((head) => head !== undefined && !Buffer.from(head).toString().startsWith(`${origin}\n`));
 }
 
-/**
- * Requires that the current user owns the directory. Files are owner-only, so the broker could not read another user's.
- */
+/** Files are owner-only, so the broker could not read another user's. */
 async function requireOwnedDirectory(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const { uid } = await stat(directory);
@@ -88,10 +81,7 @@ async function requireOwnedDirectory(directory: string): Promise<void> {
     );
 }
 
-/**
- * Lists a directory, ignoring `lost+found`, the lock, the restore marker, and the state or log directory if nested
- * inside.
- */
+/** Ignores `lost+found`, the lock, the restore marker, and a nested state or log directory. */
 async function contentOf(directory: string, { state, audit }: LastmileConfig): Promise<readonly string[]> {
   return (await readdir(directory)).filter(
     (name) =>

@@ -1,7 +1,4 @@
-/**
- * Implements `backup verify`, which checks that a backup is complete, signed by the log's key and restorable by this
- * version.
- */
+/** Implements `backup verify`, which checks that a backup is complete, signed and restorable by this version. */
 
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -26,10 +23,7 @@ import type { BackupReport } from './reports.ts';
 
 const MAX_LISTED_FILES = 5;
 
-/**
- * Ignores files that the manifest does not list.
- * @throws CliError; AuditError if the log's format is too new
- */
+/** Ignores files that the manifest does not list. @throws CliError, or AuditError if the log's format is too new */
 export async function verifyBackup(
   directory: string,
   verifierKeys: readonly string[] | undefined,

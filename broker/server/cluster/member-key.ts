@@ -5,11 +5,7 @@ import { writeFile } from 'node:fs/promises';
 import { readText } from '../../common/text/read-file.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 
-/**
- * Generates the key unless the file exists.
- * @returns its `public_key`
- * @throws StateError
- */
+/** Generates the key unless the file exists, and returns its `public_key`. @throws StateError */
 export async function ensureMemberKey(file: string): Promise<string> {
   const pem = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
   await writeFile(file, pem, { mode: 0o600, flag: 'wx', flush: true }).catch(
@@ -21,7 +17,6 @@ export async function ensureMemberKey(file: string): Promise<string> {
   return publicKeyText(await readMemberKey(file));
 }
 
-/** @throws StateError */
 export async function readMemberKey(file: string): Promise<KeyObject> {
   try {
     const key = createPrivateKey(await readText(file));

@@ -1,7 +1,4 @@
-/**
- * Joins the cluster described by `cluster` in lastmile.yaml and applies reloads of that section. Standalone brokers
- * never load this module.
- */
+/** Joins the cluster in lastmile.yaml and applies reloads of `cluster`. Standalone brokers never load this module. */
 
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
@@ -41,10 +38,7 @@ function keyMismatchErrors({ members }: Keys, origin: string, privateKey: KeyObj
     : [];
 }
 
-/**
- * @returns the private key in `cluster.key`
- * @throws StateError if it does not match this broker's entry in `cluster.members`
- */
+/** @throws StateError if `cluster.key` does not match this broker's entry in `cluster.members` */
 export async function requireOwnKey(cluster: Keys, origin: string): Promise<KeyObject> {
   const privateKey = await readMemberKey(cluster.key);
   const [objection] = keyMismatchErrors(cluster, origin, privateKey);
@@ -52,7 +46,6 @@ export async function requireOwnKey(cluster: Keys, origin: string): Promise<KeyO
   return privateKey;
 }
 
-/** @throws StateError */
 export async function openMembership(options: MembershipOptions): Promise<Membership> {
   const { config, cluster, store, seenVersion, log } = options;
   const { origin } = config.audit;

@@ -34,8 +34,7 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
           'REQUEST_INVALID',
           `${unknownOrigin.slice(0, 255)} is not one of the other brokers: ${listed.join(', ')}`,
         );
-      // Check this now as well as at commit, so that the state read below includes all records of the remaining
-      // brokers.
+      // Check now as well as at commit, so that the state read below has all records of the remaining brokers.
       const others = cluster.awaited().filter((origin) => !origins.includes(origin));
       if (others.length > 0)
         throw new Failure(

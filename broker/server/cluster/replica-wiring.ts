@@ -1,7 +1,4 @@
-/**
- * Connects freezes, audit entries, status and the control listener to the local replica of the cluster's state, if the
- * broker is in a cluster.
- */
+/** Connects freezes, audit entries, status and the control listener to the local replica of the cluster's state. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { clusterMiddleware } from '../../api/control/cluster/cluster-middleware.ts';

@@ -1,7 +1,4 @@
-/**
- * Shares digests of this broker's build, modules and configuration, and warns when a peer's differ. Skew is normal
- * during a rolling change and is a problem only if it persists.
- */
+/** Warns when a peer's build, modules or configuration differ. Skew is normal during a rolling change. */
 
 import { hash } from 'node:crypto';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -49,10 +46,7 @@ export class VersionSkewMonitor implements Disposable {
     this.#reporting[Symbol.dispose]();
   }
 
-  /**
-   * Returns digests keyed by display name. From lastmile.yaml it covers only settings that affect decisions and contain
-   * no machine-specific path or address.
-   */
+  /** Covers only the settings that affect decisions and contain no machine-specific path or address. */
   #digests(): Record<string, string> {
     const { program, configuration, tls, tokens } = this.#sources;
     const { administrators, attestation, limits, cluster } = configuration.current;

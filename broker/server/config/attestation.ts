@@ -1,7 +1,4 @@
-/**
- * Defines the `attestation` section of lastmile.yaml: its schema, the defaults for each issuer type, and its
- * validation.
- */
+/** Defines and validates the `attestation` section of lastmile.yaml. */
 
 import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
@@ -21,9 +18,7 @@ const claim = z
   .string()
   .regex(/^(?!__proto__$)[!-z~]{1,128}$/, 'must be the name of a claim, or a JSON Pointer');
 
-/**
- * These JWS header parameters carry or locate a key, or change how the JWS is processed, so they are unsafe to ignore.
- */
+/** These JWS header parameters supply a key or change the processing, so they are unsafe to ignore. */
 const RESERVED_HEADERS = ['crit', 'b64', 'cty', 'enc', 'zip', 'jku', 'jwk', 'x5c', 'x5u'];
 const extraHeader = z
   .string()
@@ -261,8 +256,7 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
 function issuerConflict(one: Issuer, other: Issuer): FileFinding {
   const name = quoteSource(other.name);
   if (one.name === other.name) return `another issuer is named ${name}`;
-  // A JWT must never be valid for both a workload and a subject, or the recipient of a subject's JWT could authenticate
-  // with it.
+  // If a JWT were valid for both a workload and a subject, its recipient could authenticate with it.
   if (one.issuer === other.issuer && (one.vouchesFor === other.vouchesFor || one.audience === other.audience))
     return `has the same \`issuer\` as ${name}, which needs another \`vouches_for\` and another \`audience\``;
   if (

@@ -7,10 +7,7 @@ import type { ConfigDocument } from './schema.ts';
 /** A list item that is identified by a field instead of by its position. */
 type Named = { name: string } | { origin: string };
 
-/**
- * The key paths of a document, as the configuration reference spells them. A group counts as a key only if it is
- * optional.
- */
+/** Key paths as the configuration reference spells them. A group counts as a key only if it is optional. */
 type KeysOf<Group, Prefix extends string = ''> = {
   [Name in keyof Group & string]-?: KeysAt<Group[Name], `${Prefix}${Name}`>;
 }[keyof Group & string];
@@ -30,10 +27,7 @@ const LOG = 'it identifies the audit log';
 const CLUSTER = 'a broker can only join or leave a cluster while it is stopped';
 const USERS = 'a process cannot change its user';
 
-/**
- * The reason why each key needs a restart, or `LIVE`. A key that is added to the schema must be listed here, or type
- * checking fails.
- */
+/** Why each key needs a restart, or `LIVE`. Type checking fails if a schema key is missing here. */
 const NEEDS_RESTART: Readonly<Record<string, string>> = {
   version: 'it determines how the file is parsed',
   profile: 'the startup checks depend on it',
@@ -221,21 +215,14 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'telemetry.log_level': LIVE,
 } satisfies Record<KeysOf<ConfigDocument>, string>;
 
-/**
- * URLs, arguments and environment variables may contain credentials, so their values are never logged or returned to
- * callers.
- */
+/** These values may contain credentials, so they are never logged or returned to callers. */
 const REDACTED_KEYS = /\.(url|jwks_url|hook|command|environment)$/;
 
-/**
- * Returns the reason why a key such as `tokens[].sessions` needs a restart. The result is empty for a reloadable key,
- * and undefined for a key that only groups others.
- */
+/** Returns the reason for a restart, an empty string for a reloadable key, or undefined for a group. */
 export function needsRestart(key: string): string | undefined {
   return NEEDS_RESTART[key];
 }
 
-/** The content of lastmile.yaml or of one of its sections, both parsed and as written. */
 export interface Settings {
   /** Normalised with defaults and units, so that `60s` equals `1m`. */
   readonly parsed: unknown;

@@ -1,7 +1,4 @@
-/**
- * Validates the constraints on lastmile.yaml that the schema cannot express: conflicting keys, and settings that would
- * weaken the deployment profile. Reads no other files.
- */
+/** Validates the constraints on lastmile.yaml that the schema cannot express. Reads no other files. */
 
 import { isAbsolute, resolve } from 'node:path';
 import { productionRejectionReason } from '../../../hsm-adapters/profiles/profiles.ts';
@@ -18,7 +15,6 @@ import type { ConfigDocument } from './schema.ts';
 import { checkOtlp, checkSinks } from './sinks.ts';
 import { checkTrustDomains } from './trust-domains.ts';
 
-/** Adds every problem in `document` to `findings`. */
 export function checkDocument(document: ConfigDocument, findings: Findings): void {
   for (const [i, administrator] of document.administrators.entries()) {
     findings.add(['administrators', i], administratorFinding(administrator, document.trust_domain));
@@ -84,10 +80,7 @@ function checkListeners(document: ConfigDocument, findings: Findings): void {
   }
 }
 
-/**
- * An upper bound on the user ids allocated from `uid_base`. The range must not include 65534 (`nobody`) or 65535
- * (invalid).
- */
+/** Bounds the user ids allocated from `uid_base`, which must not include 65534 (`nobody`) or 65535 (invalid). */
 const MAX_USERS = 130;
 
 function checkIsolation({ profile, isolation }: ConfigDocument, findings: Findings): void {
@@ -110,10 +103,7 @@ function checkIsolation({ profile, isolation }: ConfigDocument, findings: Findin
 
 type TokenDocument = ConfigDocument['tokens'][number];
 
-/**
- * Requires a region on the broker and on every token, or on none. With a default, a remote token could be treated as
- * local and receive region-pinned keys.
- */
+/** Requires regions everywhere or nowhere. With a default, a remote token could receive region-pinned keys. */
 function checkRegions({ region, tokens }: ConfigDocument, findings: Findings): void {
   for (const [i, token] of tokens.entries()) {
     if (region !== undefined && token.region === undefined)
@@ -175,10 +165,7 @@ function checkPin(pin: TokenDocument['pin'], path: YamlPath, findings: Findings)
   }
 }
 
-/**
- * Rejects invalid variable names, variables that can load code into the worker, and names that suggest an inline
- * secret.
- */
+/** Rejects invalid names, variables that can load code into the worker, and names that suggest an inline secret. */
 function environmentFinding(name: string): FileFinding {
   if (!/^[A-Za-z_][A-Za-z0-9_]{0,127}$/.test(name))
     return `${quoteSource(name)} is not the name of a variable`;

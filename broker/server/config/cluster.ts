@@ -1,7 +1,4 @@
-/**
- * Defines the `cluster` section of lastmile.yaml: the member brokers and the database through which they replicate
- * state.
- */
+/** Defines the `cluster` section of lastmile.yaml: the member brokers and their shared database. */
 
 import { isIP } from 'node:net';
 import { z } from 'zod';

@@ -31,7 +31,6 @@ import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
 
 /** The validated content of lastmile.yaml. All paths are absolute. */
 export interface LastmileConfig {
-  /** The path of lastmile.yaml. */
   readonly file: string;
   /** The base directory for relative paths. */
   readonly directory: string;
@@ -59,7 +58,6 @@ export interface LastmileConfig {
     /** The IP addresses and networks of load balancers that send a PROXY header. */
     readonly balancers: readonly string[];
     readonly control: ListenAddress;
-    /** The listener for the approval pages. */
     readonly pages: HttpsListenerConfig | undefined;
     /** The listener that publishes public keys to unauthenticated verifiers. */
     readonly publication: HttpsListenerConfig | undefined;
@@ -97,7 +95,6 @@ export interface LastmileConfig {
   };
   readonly tokens: readonly TokenConfig[];
   readonly reconciliation: ReconciliationConfig;
-  /** Undefined for a standalone broker. */
   readonly cluster?: ClusterConfig | undefined;
   readonly isolation: {
     /** With `users`, the broker refuses to start unless it can give each process its own user. */
@@ -113,13 +110,12 @@ export interface LastmileConfig {
     readonly maxRequestsPerWorkload: number;
   };
   readonly telemetry: {
-    /** Undefined if no metrics file is written. */
     readonly metricsFile: string | undefined;
     readonly intervalMs: number;
     readonly otlp: OtlpConfig | undefined;
   };
   readonly logLevel: LogLevel;
-  /** Every configured path, including lastmile.yaml itself, with the kind of file it names. */
+  /** Every configured path, including lastmile.yaml itself. */
   readonly places: readonly ConfiguredPath[];
   /** The input to `changesBetween`. */
   readonly settings: Settings;
@@ -138,11 +134,8 @@ export class ConfigError extends Error {
 export const MAX_CONFIG_BYTES: number = 1024 * 1024;
 
 /**
- * Loads the configuration and checks the files that it names: missing files, secrets that other users can read, and
- * development keys in production. A missing PIN file affects only its token, so the token's worker reports it instead.
- *
- * @param bytes the file's content, if the caller has already read it
- * @throws ConfigError
+ * Also checks the named files: missing ones, secrets that other users can read, and development keys in production.
+ * A missing PIN file affects only its token, whose worker reports it. @throws ConfigError
  */
 export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
   const { config, source, document } = parse(bytes, resolve(path), path);
@@ -176,7 +169,6 @@ function readBytes(path: string): Uint8Array {
   }
 }
 
-/** Builds an issue about a configured file, positioned at the key that names the file. */
 export function issueAt(
   { file }: LastmileConfig,
   { key, yaml }: ConfiguredPath,
@@ -193,11 +185,7 @@ function remedyFor(cause: unknown): string {
   return `; put it there (in a container, mount its directory), or create one with ${commandName('init')} (add --production for a production instance)`;
 }
 
-/**
- * Like `loadConfig`, but reads no files. `shown` is the file name to use in messages.
- *
- * @throws ConfigError
- */
+/** Like `loadConfig`, but reads no files. `shown` is the file name for messages. @throws ConfigError */
 export function parseConfig(bytes: Uint8Array, options: { file: string; shown?: string }): LastmileConfig {
   return parse(bytes, resolve(options.file), options.shown ?? options.file).config;
 }
@@ -222,7 +210,6 @@ function parse(
   };
 }
 
-/** Collects validation problems with their source positions. */
 class Issues implements Findings {
   readonly #issues: SourceIssue[] = [];
   readonly #source: YamlSource;

@@ -7,9 +7,7 @@ import type { ReloadableComponent } from './reloadable.ts';
 /** Canonical JSON by configuration key. An upgrade passes it between versions, so it must not depend on defaults. */
 export type AuthenticationSettings = Readonly<Record<string, string>>;
 
-/**
- * Returns the settings that determine who can authenticate. The content of the files that they name is not included.
- */
+/** Returns the settings that determine who can authenticate, without the content of the files that they name. */
 export function authenticationSettings(config: LastmileConfig): AuthenticationSettings {
   const { attestation, trustDomains, workloadApi, settings } = config;
   const written = settings.written as { attestation?: { issuers?: readonly { name: string }[] } };

@@ -34,9 +34,8 @@ export async function processUsers(config: LastmileConfig): Promise<ProcessUsers
 }
 
 /**
- * Returns each token worker's user, in the order of `tokens`. A worker runs as the worker user that owns its token's
- * files. If there is none, the token's position selects the user, or the first free one if that user belongs to another
- * token or is in `taken`.
+ * A worker runs as the worker user that owns its token's files. Otherwise the token's position selects the user,
+ * or the first free one if that user belongs to another token or is in `taken`.
  */
 export async function workerUsers(
   { isolation, tokens }: Pick<LastmileConfig, 'isolation' | 'tokens'>,
@@ -53,10 +52,7 @@ export async function workerUsers(
   });
 }
 
-/**
- * Returns the index of the worker user that owns the token's files, which keeps the user stable when tokens are
- * reordered in lastmile.yaml. Checks the working directory first, then the token's storage.
- */
+/** File ownership keeps the user stable when tokens are reordered. The working directory wins over the storage. */
 export async function owningWorkerIndex(token: TokenLocation, uidBase: number): Promise<number | undefined> {
   for (const path of [token.directory, ...(await tokenPathsOf(token)).map((store) => store.path)]) {
     const number = ((await ownerOf(path)) ?? 0) - uidBase - 10;
@@ -69,8 +65,7 @@ async function ownerOf(path: string): Promise<number | undefined> {
   try {
     return (await stat(path)).uid;
   } catch (error) {
-    // The path is missing or inaccessible. The worker reports that at startup (token-files.ts), and other tokens still
-    // serve.
+    // The worker reports a missing or inaccessible path at startup (token-files.ts), and other tokens still serve.
     if ((error as NodeJS.ErrnoException).code === undefined) throw error;
     return undefined;
   }

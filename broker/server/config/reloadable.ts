@@ -1,34 +1,18 @@
-/**
- * Defines the two-phase protocol for reloading lastmile.yaml, so that either every component applies a change or none
- * does.
- */
+/** Defines the two-phase reload of lastmile.yaml, in which either every component applies a change or none does. */
 
 import type { LastmileConfig } from './config.ts';
 
-/** A component that depends on reloadable keys of lastmile.yaml. */
 export interface ReloadableComponent {
-  /**
-   * Returns the reasons to reject `next`. Must not access files that `next` names, because a caller of `config diff`
-   * may have supplied it.
-   */
+  /** Returns the reasons to reject `next`. Must not access the files it names, since `config diff` callers supply it. */
   objections?(next: LastmileConfig): Promise<readonly string[]>;
-  /**
-   * Performs every step that can fail. Returns undefined if this component is unaffected.
-   * @throws Error with the reason to reject `next`
-   */
+  /** Performs every step that can fail, and throws to reject `next`. Returns undefined if unaffected. */
   prepare(next: LastmileConfig, before: LastmileConfig): Promise<PreparedReload | undefined>;
-  /**
-   * Lists the settings of `current` that the component has reverted by itself. If there are any, `reload` retries even
-   * an unchanged file.
-   */
+  /** Lists settings that the component reverted by itself. If there are any, `reload` retries an unchanged file. */
   revertedSettings?(current: LastmileConfig): readonly string[];
 }
 
 export interface PreparedReload {
-  /**
-   * Rechecks conditions that may have changed while later components prepared, and throws to reject the reload. Runs in
-   * the same event-loop turn as `commit`.
-   */
+  /** Rechecks what may have changed since `prepare`, and throws to reject. Runs in the same tick as `commit`. */
   check?(): void;
   /** Applies the change before its first `await`. The result settles when child processes have applied it too. */
   commit(): unknown;

@@ -1,8 +1,6 @@
 /**
- * Defines the schema of lastmile.yaml. `npm run docs` generates
- * docs/reference/configuration.md and the JSON Schema for editors from the descriptions.
- *
- * The configuration only refers to secrets and never contains them.
+ * Defines the schema of lastmile.yaml, which refers to secrets but never contains them. `npm run docs` generates
+ * docs/reference/configuration.md and the JSON Schema from the descriptions.
  */
 
 import { z } from 'zod';

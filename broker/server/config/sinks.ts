@@ -1,6 +1,4 @@
-/**
- * Defines and validates the export settings of lastmile.yaml: `audit.sinks`, `telemetry.otlp` and `telemetry.traces`.
- */
+/** Defines and validates `audit.sinks`, `telemetry.otlp` and `telemetry.traces` in lastmile.yaml. */
 
 import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
@@ -35,7 +33,6 @@ const SCHEMES = { otlp: ['https', 'http'], syslog: ['tls', 'tcp'], jsonl: ['http
 
 const path = (kind: ConfiguredPathKind) => markAsPath(kind, z.string().min(1).max(4096)).optional();
 
-/** The TLS and authentication keys that sinks and the OTLP collector have in common. */
 const CREDENTIAL_KEYS = {
   ca: path('roots').describe(
     'A PEM file with the CA certificates that verify the receiver, replacing the public roots.',
@@ -220,7 +217,6 @@ interface TelemetryDocument {
 export interface OtlpConfig {
   readonly collector: CollectorConfig;
   readonly sendsMetrics: boolean;
-  /** Undefined if tracing is disabled. */
   readonly traces: Sampling | undefined;
 }
 

@@ -1,7 +1,4 @@
-/**
- * Defines the keys of lastmile.yaml for accepted trust domains, and for the sources of their bundles and of the
- * broker's SVID.
- */
+/** Defines the keys of lastmile.yaml for trust domains, their bundle sources and the broker's SVID. */
 
 import { z } from 'zod';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';

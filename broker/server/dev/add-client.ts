@@ -9,12 +9,7 @@ import { InitError } from './init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 import { requireAuthority } from './renew.ts';
 
-/**
- * Issues an X.509-SVID for a workload or person, and writes a client profile for `--as NAME`. Never overwrites an
- * existing file.
- *
- * @throws InitError
- */
+/** Issues an X.509-SVID and writes a client profile for `--as NAME`. Never overwrites a file. @throws InitError */
 export async function addClient(
   directory: string,
   client: { readonly name: string; readonly spiffeId: string },

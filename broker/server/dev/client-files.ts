@@ -16,7 +16,6 @@ import {
 import { InitError } from './init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 
-/** Updates the managed client profiles to the broker's current addresses and identity. */
 export async function syncClientProfiles(
   config: LastmileConfig,
   listening: { readonly workloads: string; readonly control: string },
@@ -27,11 +26,7 @@ export async function syncClientProfiles(
     log('info', 'client profiles updated to match the configuration', { names: names.join(' ') });
 }
 
-/**
- * Adds an identity with the same connection settings as the existing client profiles.
- *
- * @throws InitError, ConfigError
- */
+/** Reuses the connection settings of the existing client profiles. */
 export async function addClientTo({
   directory,
   name,
@@ -41,8 +36,7 @@ export async function addClientTo({
   readonly name: string;
   readonly spiffeId: string;
 }): Promise<{ readonly certificate: string; readonly key: string; readonly profile: string }> {
-  // Check this before loading the configuration, so that a production instance gets this error instead of a
-  // configuration error.
+  // Check this first, so that a production instance gets this error instead of a configuration error.
   await requireDevelopmentInstance(directory).catch((cause: unknown) => {
     if (!(cause instanceof InitError)) throw cause;
     throw new InitError(
@@ -67,7 +61,6 @@ export async function addClientTo({
   };
 }
 
-/** Derives the clients' connection settings from the broker's configuration. */
 async function connectionSettingsOf(
   config: LastmileConfig,
   { workloads, control }: Readonly<Record<'workloads' | 'control', string>>,

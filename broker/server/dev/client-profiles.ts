@@ -9,7 +9,6 @@ import { readBytes } from '../../common/text/read-file.ts';
 import { BROKER_DNS_NAME, BROKER_ID } from './demo-identities.ts';
 import { InitError } from './init-error.ts';
 
-/** The broker's addresses and expected identity, which are the same for all clients. */
 export interface ConnectionSettings {
   /** `host:port` of KeyUse. */
   readonly target: string;
@@ -23,10 +22,7 @@ export interface ConnectionSettings {
   readonly trustBundle: string;
 }
 
-/**
- * The content of `client/<name>.json`: one identity's connection settings, used by `--as NAME`, the demo and custom
- * clients. Paths are relative to the instance.
- */
+/** The content of `client/<name>.json`. Paths are relative to the instance. */
 export interface ClientProfile extends ConnectionSettings {
   readonly certificate: string;
   readonly key: string;
@@ -38,7 +34,6 @@ export interface ClientProfile extends ConnectionSettings {
 const MAINTAINED =
   'the broker rewrites this file to match lastmile.yaml: remove this line to manage the file yourself';
 
-/** Returns the connection settings of a new development instance, which listens on loopback. */
 export function loopbackConnectionSettings(ports: {
   readonly workloadsPort: number;
   readonly controlPort: number;
@@ -52,11 +47,7 @@ export function loopbackConnectionSettings(ports: {
   };
 }
 
-/**
- * Writes the client profile for the identity whose certificate is `pki/<name>.crt`.
- *
- * @throws InitError (`NAME_TAKEN`) if the profile exists; the file is not modified
- */
+/** Writes the profile for `pki/<name>.crt`. @throws InitError (`NAME_TAKEN`) instead of overwriting one */
 export async function createClientProfile(
   directory: string,
   name: string,
@@ -73,12 +64,7 @@ export async function createClientProfile(
   }
 }
 
-/**
- * Updates the connection settings in every managed profile, and leaves other profiles alone. A profile is managed if it
- * has the `maintained` field, or if it matches the output of a version that predates that field.
- *
- * @returns the names of the changed profiles
- */
+/** A profile is managed if it has `maintained` or is an unedited legacy one. Returns the changed profiles' names. */
 export async function updateManagedProfiles(
   directory: string,
   reach: ConnectionSettings,
@@ -96,7 +82,6 @@ export async function updateManagedProfiles(
   return changed;
 }
 
-/** Returns the broker's addresses from the first managed profile, or undefined if there is none. */
 export async function managedProfileAddresses(
   directory: string,
 ): Promise<{ readonly workloads: string; readonly control: string } | undefined> {

@@ -1,7 +1,4 @@
-/**
- * Lists the identities and keys of a new development instance. The demo, the docs and the generated files refer to
- * these names.
- */
+/** Lists a new development instance's identities and keys. The demo, docs and generated files use these names. */
 export const TRUST_DOMAIN = 'example.org';
 export const BROKER_ID = 'spiffe://example.org/lastmile/broker';
 /** Standard gRPC clients verify a DNS name. Only the broker's certificate has this one. */

@@ -1,7 +1,4 @@
-/**
- * Holds the templates for a development instance's text files. `lastmile init` writes them once, and users may then
- * edit them.
- */
+/** Holds the templates for a development instance's text files, which `lastmile init` writes once. */
 
 import { commandName } from '../../common/command-hint.ts';
 import {
@@ -25,10 +22,7 @@ export function tokenLabel(token: string): string {
   return `lastmile-${token}`;
 }
 
-/**
- * Paths are relative to the working directory of the token's worker, so that the instance can be moved.
- * SoftHSM2 writes its objects with mode 0600: they belong to the user that the worker runs as.
- */
+/** Paths are relative, so that the instance can be moved. SoftHSM2 writes objects with mode 0600 as the worker's user. */
 export const SOFTHSM2_CONF = `directories.tokendir = objects
 objectstore.backend = file
 log.level = ERROR

@@ -64,12 +64,8 @@ export const DEFAULT_CONTROL_PORT = 7444;
 export const DEFAULT_UID_BASE = 64000;
 
 /**
- * Creates a development instance.
- *
- * Writes everything to `<directory>.unfinished` and renames it at the end, so a partial instance never appears at
- * `directory`. Files left by a crash have never been used, and the next run removes them.
- *
- * @throws InitError
+ * Writes to `<directory>.unfinished` and renames it at the end, so a partial instance never appears. Files left by
+ * a crash have never been used, and the next run removes them. @throws InitError
  */
 export async function createInstance(
   options: InstanceOptions,
@@ -131,17 +127,11 @@ async function inspect(directory: string): Promise<'nothing' | 'instance' | 'som
   return names.includes('lastmile.yaml') ? 'instance' : 'something else';
 }
 
-/**
- * `DIRECTORIES` are an instance's subdirectories. `CONTENTS` lists everything that an interrupted `init` can leave
- * behind.
- */
+/** `CONTENTS` lists everything that an interrupted `init` can leave behind. */
 const DIRECTORIES = ['pki', 'client', 'secrets', 'tokens', 'state', 'audit'] as const;
 const CONTENTS: readonly string[] = [...DIRECTORIES, 'lastmile.yaml', 'policy.yaml', PID_FILE];
 
-/**
- * Creates the temporary directory and claims it with a PID file. Removes the leftovers of a crashed `init`, but no
- * other files.
- */
+/** Claims the temporary directory with a PID file. Removes the leftovers of a crashed `init`, but no other files. */
 async function claim(unfinished: string): Promise<void> {
   await mkdir(dirname(unfinished), { recursive: true });
   if (!(await makeDirectory(unfinished))) {
@@ -153,9 +143,7 @@ async function claim(unfinished: string): Promise<void> {
   await writeFile(join(unfinished, PID_FILE), `${process.pid}\n`, { mode: 0o600, flag: 'wx' });
 }
 
-/**
- * Removes the directory only if it is empty, or has a PID file and contains nothing except files that `init` writes.
- */
+/** Removes the directory only if it is empty, or has a PID file and only files that `init` writes. */
 async function clear(unfinished: string, isClaimed: boolean): Promise<void> {
   const isDirectory = (await lstat(unfinished)).isDirectory();
   const names = isDirectory ? await readdir(unfinished) : [];

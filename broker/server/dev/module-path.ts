@@ -3,10 +3,7 @@
 import { statSync } from 'node:fs';
 import { InitError } from './init-error.ts';
 
-/**
- * The paths at which distributions install the SoftHSM2 library. A test checks that deploy/bootstrap.sh has the same
- * list.
- */
+/** A test checks that deploy/bootstrap.sh has the same list. */
 export const SOFTHSM2_PATHS = [
   '/usr/lib/softhsm/libsofthsm2.so',
   '/usr/lib/x86_64-linux-gnu/softhsm/libsofthsm2.so',
@@ -16,11 +13,7 @@ export const SOFTHSM2_PATHS = [
   '/opt/homebrew/lib/softhsm/libsofthsm2.so',
 ] as const;
 
-/**
- * Returns the first of `places` that exists.
- *
- * @throws InitError if none exists. A system error for an inaccessible path is rethrown, not treated as a missing file.
- */
+/** @throws InitError if none of `places` exists. An inaccessible path rethrows its system error. */
 export function findSoftHsm2(places: readonly string[] = SOFTHSM2_PATHS): string {
   const present = places.find((place) => statSync(place, { throwIfNoEntry: false }) !== undefined);
   if (present === undefined) {

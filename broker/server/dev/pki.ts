@@ -1,8 +1,6 @@
 /**
- * Implements the certificate authority that issues a development instance's X.509-SVIDs.
- *
- * Its private key is a file, so it is only suitable for experiments on one machine, and a production configuration
- * rejects it by name. Production deployments get SVIDs from their SPIFFE issuer and do not load this module.
+ * Implements the CA that issues a development instance's X.509-SVIDs. Its key is a plain file, so a production
+ * configuration rejects it by name.
  */
 
 import 'reflect-metadata';
@@ -48,7 +46,6 @@ export interface SvidRequest {
   readonly ipAddresses?: readonly string[] | undefined;
 }
 
-/** Creates a CA for `trustDomain`, with a P-256 key and a self-signed certificate that is valid for ten years. */
 export async function createDevelopmentCa(trustDomain: string, now: number): Promise<PemPair> {
   const uri = parseSpiffeId(`spiffe://${trustDomain}`).id;
   const crypto = provider();
@@ -75,9 +72,7 @@ export async function createDevelopmentCa(trustDomain: string, now: number): Pro
 }
 
 /**
- * Issues an X.509-SVID (SPIFFE X509-SVID.md, sections 2 to 4). It expires `SVID_LIFE_MS` after `now`, or with the CA if
- * that is sooner.
- *
+ * Follows SPIFFE X509-SVID.md, sections 2 to 4. The SVID expires after `SVID_LIFE_MS`, or with the CA if sooner.
  * @throws SpiffeIdError if `spiffeId` is malformed; Error if it has no path or is outside the CA's trust domain
  */
 export async function issueX509Svid(ca: PemPair, request: SvidRequest, now: number): Promise<PemPair> {
@@ -117,10 +112,7 @@ export async function issueX509Svid(ca: PemPair, request: SvidRequest, now: numb
   return { certificatePem: pem(certificate), keyPem: await exportKey(keys.privateKey) };
 }
 
-/**
- * Reissues a certificate with a new serial number and the validity period of a new SVID. Keeps its key, subject and
- * extensions, even if another tool created it. The caller must check that this CA issued it.
- */
+/** Changes only the serial number and validity. The caller must check that this CA issued the certificate. */
 export async function reissueCertificate(ca: PemPair, certificatePem: string, now: number): Promise<string> {
   const crypto = provider();
   const issuer = new X509Certificate(ca.certificatePem);
@@ -137,7 +129,6 @@ export async function reissueCertificate(ca: PemPair, certificatePem: string, no
   return pem(certificate);
 }
 
-/** Returns the fields and signing parameters that all issued certificates have in common. */
 async function issuanceParameters(ca: PemPair, issuer: X509Certificate, now: number) {
   return {
     serialNumber: newSerialNumber(),
@@ -149,7 +140,6 @@ async function issuanceParameters(ca: PemPair, issuer: X509Certificate, now: num
   };
 }
 
-/** Returns the trust domain in a CA certificate's URI SAN. */
 export function trustDomainOf(certificatePem: string): string {
   const ca = new X509Certificate(certificatePem);
   const names = ca.getExtension(SubjectAlternativeNameExtension)?.names.items ?? [];

@@ -13,27 +13,18 @@ import { requireDevelopmentInstance } from './instance.ts';
 import type { PemPair } from './pki.ts';
 
 const DAY_MS = 24 * 60 * 60 * 1000;
-/**
- * A third of an SVID's lifetime, so that an instance that is started occasionally renews its certificates before they
- * expire.
- */
+/** A third of an SVID's lifetime, so that an instance that is rarely started still renews in time. */
 const RENEWAL_WINDOW_MS = 10 * DAY_MS;
 
 interface Renewal {
   /** The names of the renewed files in `pki/`, without `.crt`. */
   readonly renewed: readonly string[];
-  /** The files in `pki/` that could not be renewed, each with the reason. */
   readonly left: readonly { readonly name: string; readonly why: string }[];
 }
 
 /**
- * Renews each certificate that expires within ten days and has a valid signature from the instance's CA. Never modifies
- * a certificate from another issuer, regardless of its path and names, or a file that does not contain exactly one
- * certificate.
- *
- * The key pair, subject and extensions stay the same. Only the certificate file is replaced, so a concurrent reader
- * never sees a mismatched key, and a crash leaves either the old certificate or the new one.
- *
+ * Renews only files with exactly one certificate, validly signed by the instance's CA. The key stays the same, so a
+ * concurrent reader never sees a mismatch, and a crash leaves either the old certificate or the new one.
  * @throws InitError if `lastmile init` did not create the instance
  */
 export async function renewSvids(directory: string, now: number = Date.now()): Promise<Renewal> {
@@ -79,10 +70,6 @@ async function renewIfDue(
   return { why: 'another process changed it during the renewal' };
 }
 
-/**
- * Loads the development CA.
- * @throws InitError if it is missing or invalid
- */
 export async function requireAuthority(directory: string, now: number): Promise<PemPair> {
   const authority = await readAuthority(directory, now);
   if (typeof authority !== 'string') return authority;
@@ -103,9 +90,7 @@ function parseCertificates(text: string): (X509Certificate | undefined)[] {
   );
 }
 
-/**
- * Returns the CA that `init` created, or the reason why it is unusable. `ca.crt` may contain other certificates too.
- */
+/** Returns the CA that `init` created, or why it is unusable. `ca.crt` may contain other certificates too. */
 async function readAuthority(directory: string, now: number): Promise<Authority | string> {
   const keyPem = await readIfPresent(join(directory, 'pki', 'ca.key'));
   if (keyPem === undefined) return 'the key of the development CA, pki/ca.key, is missing';
@@ -127,7 +112,6 @@ async function readAuthority(directory: string, now: number): Promise<Authority 
   return 'pki/ca.crt has no certificate for the key pki/ca.key';
 }
 
-/** Returns the reason why this CA must not renew the certificate, or undefined if it may. */
 function renewalRejection(certificate: X509Certificate, authority: Authority): string | undefined {
   if (
     !certificate.checkIssued(authority.certificate) ||

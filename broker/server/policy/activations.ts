@@ -10,7 +10,6 @@ import { StateError } from '../../state/sqlite/database.ts';
 import type { KnownPolicies, KnownPolicy } from '../../state/tables/policy-rows.ts';
 import type { PolicyHistoryStore } from './history.ts';
 
-/** The parts of the audit log that `PolicyHolder` uses. */
 export interface PolicyLog {
   append(draft: EntryDraft): Promise<Appended>;
   /** Set if the log cannot be written. */
@@ -41,7 +40,6 @@ interface LoggedActivation {
   };
 }
 
-/** One policy activation from the audit log. */
 export interface PolicyActivation {
   readonly policyHash: string;
   /** Hash of the replaced policy, or empty for the first activation. */
@@ -61,7 +59,6 @@ export interface PolicyActivation {
   readonly isKept: boolean;
 }
 
-/** The fields of an activation entry other than the two policy hashes. */
 export interface ActivationNote {
   /** The operator's SPIFFE ID, or empty for a file change. */
   readonly by: string;
@@ -79,10 +76,7 @@ const MAX_DIFFERENCES = 100;
 const MAX_DIFFERENCES_BYTES = 4096;
 const FURTHER_BYTES = 64;
 
-/**
- * Builds the audit entry for an activation. It must be durable before the policy takes effect.
- * @throws Error if the fields that must be read back do not fit
- */
+/** The entry must be durable before the policy takes effect. @throws Error if the essential fields do not fit */
 export function activationEntry(
   activation: ActivationNote & {
     /** Hash of the replaced policy, or empty if there is none. */
@@ -139,9 +133,7 @@ export async function listActivations(
   }));
 }
 
-/**
- * Returns the latest activation, or undefined if there is none. Scans every entry, because the index is not trusted.
- */
+/** Scans every entry, because the index is not trusted. */
 export async function scanLastActivation(
   reader: Pick<ActivationReader, 'read'>,
 ): Promise<KnownPolicy | undefined> {
@@ -156,10 +148,8 @@ export async function scanLastActivation(
 }
 
 /**
- * Returns the last activated policy, on which the log and the state must agree, or undefined if there has never been
- * one.
- * Scans the whole log if the index disagrees with the state, or if the state has no record yet. The index alone is
- * never trusted to show that a policy has no governance.
+ * Scans the whole log if the index disagrees with the state or the state has no record. The index alone is never
+ * trusted to show that a policy has no governance.
  * @throws StateError if the log and the state disagree; AuditError if the log has also failed
  */
 export async function lastActivatedPolicy(
@@ -183,7 +173,6 @@ export async function lastActivatedPolicy(
   );
 }
 
-/** Describes how the log and the state disagree about the active policy, or returns undefined if they agree. */
 export function describePolicyMismatch(
   logged: KnownPolicy | undefined,
   { inForce, next }: KnownPolicies,
@@ -213,8 +202,7 @@ function isSame(a: KnownPolicy | undefined, b: KnownPolicy | undefined): boolean
 }
 
 /**
- * Returns the text of the last activated policy if it has governance, because the log and state then override the
- * policy file. Otherwise returns undefined, and the file applies.
+ * Returns the last activated policy's text if it has governance, which overrides the policy file.
  * @throws StateError if the text is no longer stored, since falling back to the file would bypass governance
  */
 export async function governedPolicy(

@@ -1,7 +1,6 @@
 /**
- * Freezes rules that have allowed no request within their `dormant-after` period. Idle time comes from the audit log,
- * so a restart or a restored state does not reset it. In a cluster each log covers only one broker, so all brokers must
- * report a rule as dormant.
+ * Freezes rules that have allowed no request within `dormant-after`. Idle time comes from the audit log, so it
+ * survives restarts and restores. Each log covers one broker, so in a cluster all must report the rule as dormant.
  */
 
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -29,10 +28,7 @@ const REPORT = 'dormantRules';
 const MAX_REPORTED = 256;
 const DAY_MS = 86_400_000;
 const OWN = { subject: 'lastmile', decision: 'allow' } as const;
-/**
- * Written daily for an idle rule. Its `since` preserves the time of the last use after that use's entry has been
- * pruned.
- */
+/** Written daily for an idle rule. Its `since` preserves the time of the last use after pruning. */
 const IDLE = { kind: 'policy', operation: 'rule.idle' } as const;
 
 export class DormantRules implements AsyncDisposable {
@@ -131,10 +127,7 @@ export class DormantRules implements AsyncDisposable {
     }
   }
 
-  /**
-   * True on the leader if every peer reports the rule as dormant or has been stopped for the whole period. A merely
-   * silent peer may still be serving.
-   */
+  /** True on the leader if every peer reports the rule dormant or was stopped throughout. A silent peer may be serving. */
   #isDormantElsewhere(id: string, dormantAfterMs: number): boolean {
     const { cluster } = this.#options;
     if (cluster === undefined) return true;
@@ -148,10 +141,7 @@ export class DormantRules implements AsyncDisposable {
     );
   }
 
-  /**
-   * Returns when the rule became idle and when the log last recorded its status, in epoch milliseconds, or 0 if
-   * unknown.
-   */
+  /** Returns when the rule became idle and when the log last noted that, in epoch milliseconds (0 if unknown). */
   async #lastActivity(rule: string): Promise<{ readonly idleSince: number; readonly notedAt: number }> {
     const log = this.#options.reader.questions({ signal: this.#ended.signal });
     const [note] = (await firstEntries(log, { ...IDLE, rule }, { limit: 1 })).entries;

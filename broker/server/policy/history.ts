@@ -25,9 +25,8 @@ const MAX_PROPOSED = 64;
 export type PolicyHistoryStore = Port<PolicyHistory>;
 
 /**
- * A content-addressed store of every policy ever activated, as immutable `<hex>.yaml` files with mode 0600. Reads
- * verify the hash.
- * A proposal is stored as `<hex>.proposed.yaml` until it is activated or evicted by newer proposals.
+ * Stores every activated policy as an immutable `<hex>.yaml` with mode 0600, and verifies the hash on read.
+ * A proposal is stored as `<hex>.proposed.yaml` until it is activated or evicted.
  */
 export class PolicyHistory {
   readonly #directory: string;
@@ -46,10 +45,7 @@ export class PolicyHistory {
     return new PolicyHistory(directory);
   }
 
-  /**
-   * Stores a policy durably. Call it before activating the policy.
-   * @returns the hash
-   */
+  /** Stores a policy durably and returns its hash. Call it before activating the policy. */
   async keep(bytes: Uint8Array): Promise<string> {
     const hash = policyHash(bytes);
     // Rewrite the file if it is missing or corrupt.
@@ -110,15 +106,11 @@ function fileName(hash: string, suffix: string): string {
   return `${hash.slice('sha256:'.length)}${suffix}`;
 }
 
-/** True for a file name that this class creates. */
 function isOurs(name: string): boolean {
   return /^[0-9a-f]{64}(\.proposed)?\.yaml$/.test(name);
 }
 
-/**
- * Returns the exact bytes, which the policy hash covers.
- * @throws PolicyError if the file is too large, or a system error
- */
+/** Returns the exact bytes, which the policy hash covers. @throws PolicyError if the file is too large */
 export async function readPolicyFile(file: string): Promise<Buffer> {
   try {
     return await readBytes(file, MAX_POLICY_BYTES);
@@ -130,10 +122,8 @@ export async function readPolicyFile(file: string): Promise<Buffer> {
 }
 
 /**
- * Replaces the policy file. An edit that was never activated is first saved as a proposal, so that an operator's work
- * is not lost.
- * @returns the hash of the saved edit, or undefined if there was nothing to save
- * @throws a system error, including when the policy file does not exist
+ * Replaces the file, which must exist. An edit that was never activated is first saved as a proposal, so that it is
+ * not lost, and its hash is returned.
  */
 export async function writePolicyFile(
   file: string,
@@ -148,10 +138,7 @@ export async function writePolicyFile(
   return isKept ? undefined : hash;
 }
 
-/**
- * Call this before auditing a change, because the policy file is often mounted read-only.
- * @throws Failure CONFLICT
- */
+/** Call this before auditing a change, because the file is often mounted read-only. @throws Failure CONFLICT */
 export async function requireWritable(file: string): Promise<void> {
   try {
     await access(dirname(await realpath(file)), constants.W_OK);

@@ -1,6 +1,6 @@
 /**
- * Warns before the issuer of a certificate profile expires, since the profile then stops issuing. Expiry never
- * invalidates a policy, because a restrictive change must not have to wait for a renewed certificate.
+ * Warns before a certificate profile's issuer expires. Expiry never invalidates a policy, because a restrictive
+ * change must not have to wait for a renewed certificate.
  */
 
 import { createHash, X509Certificate } from 'node:crypto';
@@ -73,10 +73,7 @@ function termWarnings(profile: CertificateProfile, now: number): readonly string
   });
 }
 
-/**
- * Returns, per issuer key, the validity of the certificate whose expiry stops or has stopped issuance. Omits keys that
- * have never been valid.
- */
+/** Returns, per issuer key that was ever valid, the validity of the certificate whose expiry stops issuance. */
 export function issuerValidityPeriods(profile: CertificateProfile, now: number): readonly Term[] {
   return issuerKeys(profile).flatMap(({ terms }) => {
     const { end, lifetimeMs } = coverage(terms, now);
@@ -86,10 +83,7 @@ export function issuerValidityPeriods(profile: CertificateProfile, now: number):
   });
 }
 
-/**
- * Warns if an issuer has a different key on each token and some of those keys lack a certificate. Such tokens cannot
- * sign for the profile.
- */
+/** With a different issuer key on each token, a token whose key lacks a certificate cannot sign for the profile. */
 export function issuerKeyWarnings(
   profile: CertificateProfile,
   keys: readonly PerTokenKeys[],
@@ -105,10 +99,7 @@ export function issuerKeyWarnings(
   });
 }
 
-/**
- * Returns an error message if an issuer key's next version has no certificate and so could not issue anything,
- * otherwise undefined.
- */
+/** Returns an error message if an issuer key's next version has no certificate, and so could not issue. */
 export function checkNextIssuerKey(
   profiles: readonly CertificateProfile[],
   next: PerTokenKeys,
@@ -128,10 +119,7 @@ function digest(spki: Uint8Array): string {
   return createHash('sha256').update(spki).digest('hex');
 }
 
-/**
- * Returns the identifier in hex. Searches for the extension's DER prefix, because `X509Certificate` does not expose it
- * and this module loads no ASN.1 parser.
- */
+/** Searches the DER, because `X509Certificate` hides the extension and this module loads no ASN.1 parser. */
 function subjectKeyIdentifierOf({ raw }: X509Certificate): string | undefined {
   // OBJECT IDENTIFIER 2.5.29.14, then an OCTET STRING that wraps another.
   const at = raw.indexOf('0603551d0e04', 0, 'hex');
@@ -164,7 +152,7 @@ function issuerKeys(profile: CertificateProfile): readonly IssuerKey[] {
 }
 
 /**
- * Computes the continuous validity from `now`. `end` is when it stops, or undefined if no certificate is valid now.
+ * `end` is when continuous validity from `now` stops, or undefined if no certificate is valid now.
  * `lifetimeMs` is the last certificate's lifetime, and `next` is the earliest future start.
  */
 function coverage(

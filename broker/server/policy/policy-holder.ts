@@ -1,5 +1,5 @@
 /**
- * Holds the active policy and replaces it. Security depends on the order of the steps: validate, approve, store the
+ * Holds and replaces the active policy. Security depends on the order of the steps: validate, approve, store the
  * text, update the state, audit, and only then enforce.
  */
 
@@ -53,10 +53,7 @@ interface PolicyHolderOptions {
   readonly store: PolicyStore;
   /** Known keys and workloads, used to warn about rules that match none of them. */
   readonly names?: (() => Pick<KnownNames, 'trustDomains' | 'knownKeys' | 'knownWorkloads'>) | undefined;
-  /**
-   * A new policy that requires other evidence is rejected. An already active one stays, and the affected rules do not
-   * match.
-   */
+  /** A new policy that requires other evidence is rejected. An active one stays, but the affected rules do not match. */
   readonly evidenceSources?: KnownNames['evidenceSources'];
   /** Keys that have different material on each of their tokens. */
   readonly severalKeys?: (() => readonly PerTokenKeys[]) | undefined;
@@ -64,15 +61,11 @@ interface PolicyHolderOptions {
   readonly approvals?: (() => ProposalApprovals | undefined) | undefined;
   /** A policy precompiled by the new process during an upgrade. Used if it turns out to be the active one. */
   readonly compiled?: CompiledPolicy | undefined;
-  /** Set if the broker's cluster already has a policy. */
   readonly shared?: SharedStart | undefined;
   readonly log: Log;
 }
 
-/**
- * The cluster's policy, which replaces the file at startup, and the note to audit if it differs from the previous
- * policy.
- */
+/** The cluster's policy, which replaces the file at startup, and the note to audit if that is a change. */
 export interface SharedStart {
   readonly bytes: Uint8Array;
   readonly note: ActivationNote;
@@ -83,7 +76,6 @@ export interface CompiledPolicy {
   readonly policy: PolicySet;
 }
 
-/** @throws PolicyError */
 export function compileActivePolicy(
   bytes: Uint8Array,
   names: Pick<PolicyHolderOptions, 'file' | 'administrators' | 'trustDomain'>,
@@ -106,13 +98,9 @@ export interface PolicyProposal {
 const RETRY_MS = 1000;
 
 /**
- * Holds the active policy and applies changes one at a time. A new file is validated in full first. If it is invalid,
- * the old policy stays, and the rejection is audited and shown in `status` until a valid file appears.
- * A policy takes effect only after its text is stored and its audit entry is durable, so the rules behind every
- * decision can be shown.
- * Under `governance`, the last activated policy stays active across restarts regardless of the file. A replacement must
- * be proposed, approved and activated by hash. In a cluster the file is also ignored: `cluster/` decides and calls
- * `adopt`.
+ * Applies changes one at a time. An invalid file leaves the old policy active, and is audited and shown in `status`.
+ * Under `governance` the file is ignored, even across restarts: a replacement must be proposed, approved and
+ * activated by hash. A cluster also ignores the file: `cluster/` decides and calls `adopt`.
  */
 export class PolicyHolder {
   #options: PolicyHolderOptions;
@@ -148,10 +136,8 @@ export class PolicyHolder {
   }
 
   /**
-   * @throws PolicyError if there is no valid policy, without which the broker does not start
-   * @throws AuditError if the policy changed and the change cannot be audited
-   * @throws StateError if the log and the state disagree about the active policy, or a governed policy's text is
-   * missing
+   * @throws PolicyError if there is no valid policy; AuditError if a change cannot be audited; StateError if the log
+   * and the state disagree about the active policy, or a governed policy's text is missing
    */
   static async open(options: PolicyHolderOptions): Promise<PolicyHolder> {
     const { administrators, trustDomain, file, history, compiled, shared } = options;
@@ -192,14 +178,11 @@ export class PolicyHolder {
     return holder;
   }
 
-  /** Registers a callback for policy changes. */
   follow(follower: () => void): void {
     this.#listeners.push(follower);
   }
 
-  /**
-   * Also retries a rejected policy file, which may have been saved just before the issuer that it names was configured.
-   */
+  /** Also retries a rejected policy file, which may have been saved just before its issuer was configured. */
   setEvidenceSources(evidenceSources: KnownNames['evidenceSources']): void {
     this.#options = { ...this.#options, evidenceSources };
     void this.#serialize(async () => {
@@ -217,10 +200,7 @@ export class PolicyHolder {
     return this.#loadedAt;
   }
 
-  /**
-   * Issues that an older version accepted and this one would reject, with their source positions. The policy stays
-   * active.
-   */
+  /** Issues that an older version accepted and this one would reject. The policy stays active. */
   get tolerated(): readonly SourceIssue[] {
     return this.#tolerated;
   }
@@ -250,11 +230,7 @@ export class PolicyHolder {
     return this.#watched.start();
   }
 
-  /**
-   * Reloads the policy file now.
-   * @throws Failure REQUEST_INVALID listing every error with its line and column
-   * @throws AuditError if the change cannot be audited; the old policy stays active and the reload is retried
-   */
+  /** @throws Failure REQUEST_INVALID listing every error; AuditError, after which the old policy stays until a retry */
   reload(): Promise<PolicySet> {
     return this.#serialize(async () => {
       let hash = '';
@@ -300,10 +276,7 @@ export class PolicyHolder {
     return this.#readAgainst(bytes, before, true);
   }
 
-  /**
-   * Activates a policy that the cluster has activated or staged on this broker.
-   * @throws PolicyError, AuditError, in which case nothing has changed
-   */
+  /** Activates a policy that the cluster has activated or staged here. If it throws, nothing has changed. */
   adopt(bytes: Uint8Array, note: ActivationNote): Promise<void> {
     return this.#serialize(async () => {
       const { file, administrators, trustDomain, history, log } = this.#options;
@@ -315,10 +288,7 @@ export class PolicyHolder {
     });
   }
 
-  /**
-   * Records the cluster's policy, after which the file has no effect. A file that contains the previous policy is
-   * updated. An edited file is kept and reported.
-   */
+  /** From now on the file has no effect. It is updated if it has the previous policy, or kept and reported if edited. */
   async setClusterPolicy(hash: string): Promise<void> {
     const { file, history, log } = this.#options;
     const superseded = this.#clusterHash ?? this.#superseded;
@@ -351,10 +321,7 @@ export class PolicyHolder {
     return describeCheck(loaded, options);
   }
 
-  /**
-   * Warnings about the active policy for `status`: lifecycle methods that are left unguarded, and rules that match no
-   * existing key. To a workload, a missing key looks the same as a forbidden one.
-   */
+  /** Warns of unguarded lifecycle methods, and of rules that match no key, which workloads cannot tell from a denial. */
   async ruleWarnings(): Promise<readonly string[]> {
     const knownKeys = this.#options.names?.().knownKeys;
     if (knownKeys === undefined) return [];
@@ -380,10 +347,7 @@ export class PolicyHolder {
   }
 
   /**
-   * Validates and stores a proposed policy, and requests the approval that `governance` requires.
-   * @param content defaults to the current policy file
-   * @param by SPIFFE ID of the proposer, who cannot approve it
-   * @param why the justification shown to approvers
+   * Stores a proposal (by default the policy file) and requests approval, which the proposer `by` cannot give.
    * @throws Failure REQUEST_INVALID listing every error in the policy, or if no approval is required
    */
   propose(content: Uint8Array | undefined, by: string, why = ''): Promise<PolicyProposal> {
@@ -409,10 +373,8 @@ export class PolicyHolder {
   }
 
   /**
-   * Activates an earlier or proposed policy and writes it to the policy file.
-   * @param by SPIFFE ID of the caller, who must be the proposer under `governance`
-   * @throws Failure REQUEST_INVALID if the policy is not stored or no longer valid for this broker; APPROVAL_REQUIRED,
-   * with `approval`, until the quorum is met
+   * Activates a stored policy and writes it to the file. Under `governance`, `by` must be the proposer.
+   * @throws Failure REQUEST_INVALID if it is missing or no longer valid; APPROVAL_REQUIRED until the quorum is met
    */
   activate(hash: string, by: string): Promise<PolicySet> {
     return this.#serialize(async () => {
@@ -438,10 +400,8 @@ export class PolicyHolder {
   }
 
   /**
-   * Applies `edit` to the active policy, activates the result and writes the policy file. This is one serialised step,
-   * so concurrent edits cannot undo each other.
-   * @throws PolicyError; Failure CONFLICT if the file has an unapplied change that would be overwritten;
-   * APPROVAL_REQUIRED
+   * Edits, activates and writes the policy in one serialised step, so that concurrent edits cannot undo each other.
+   * @throws PolicyError; Failure APPROVAL_REQUIRED, or CONFLICT if the file has an unapplied change
    */
   amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<PolicySet> {
     return this.#serialize(async () => {
@@ -456,10 +416,7 @@ export class PolicyHolder {
     });
   }
 
-  /**
-   * Validates the active policy against a new `administrators` list from lastmile.yaml. Under `governance`, additions
-   * are rejected while the broker runs, since they would grant a role without approval. Removals need no approval.
-   */
+  /** Under `governance`, a running broker rejects additions, which would grant a role without approval. */
   async tryAdministrators(
     administrators: readonly string[],
   ): Promise<{ readonly objections: readonly string[]; readonly loaded?: LoadedPolicy }> {
@@ -481,10 +438,7 @@ export class PolicyHolder {
     };
   }
 
-  /**
-   * Prepares a change of administrators, blocking other policy changes until `commit` or `undo` is called.
-   * @throws Error listing the reasons for rejection
-   */
+  /** Blocks other policy changes until `commit` or `undo` is called. @throws Error listing the reasons for rejection */
   prepareAdministrators(administrators: readonly string[]): Promise<{ commit(): void; undo(): void }> {
     return new Promise((prepared, refused) => {
       this.#serialize(async () => {
@@ -516,10 +470,7 @@ export class PolicyHolder {
     this.#watched?.close();
   }
 
-  /**
-   * @param hash the hash of `bytes`
-   * @throws PolicyError, AuditError, or the error from `write`; the active policy is then unchanged
-   */
+  /** If this throws, the active policy is unchanged. */
   async #replaceBy(
     bytes: Uint8Array,
     hash: string,
@@ -598,11 +549,7 @@ export class PolicyHolder {
     }
   }
 
-  /**
-   * Returns the approval requirement for a change, with the approval service, or undefined if none applies.
-   * @throws Failure BUSY if approvals are unavailable; REQUEST_INVALID if the differences cannot be computed for
-   * approvers
-   */
+  /** @throws Failure BUSY if approvals are unavailable; REQUEST_INVALID if the differences cannot be computed */
   #approvalRequirement(
     policy: PolicySet,
     { isCompared, differences }: PolicyReadResult,
@@ -623,10 +570,7 @@ export class PolicyHolder {
     return { petition, approvals };
   }
 
-  /**
-   * Reports a policy file that differs from the active policy. Used in a cluster and after a governed startup, where
-   * the file has no effect.
-   */
+  /** Reports a file that differs from the active policy, in a cluster or after a governed startup. */
   async #checkFile(): Promise<void> {
     try {
       await this.reload();
@@ -710,7 +654,6 @@ const GOVERNED_FILE_MESSAGE =
   'the policy file differs from the active policy, and `governance` does not allow changes by file: propose it, or revert the file';
 const CLUSTER_FILE_MESSAGE = `the policy file differs from the cluster's policy, which a file cannot change: submit it with ${commandName('policy propose')}, or replace it with the output of ${commandName('policy show')}`;
 
-/** Rethrows a PolicyError as REQUEST_INVALID for the caller who submitted the policy. */
 export function rethrowAsInvalidRequest(cause: unknown): never {
   if (!(cause instanceof PolicyError)) throw cause;
   throw new Failure('REQUEST_INVALID', `policy refused: ${cause.message}`, { cause });

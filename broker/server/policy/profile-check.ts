@@ -9,7 +9,6 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { PerTokenKeys } from '../../keys/public-keys.ts';
 import { issuerKeyWarnings, issuerWarnings } from './issuer-validity.ts';
 
-/** Errors and warnings about certificate profiles, with their source positions. */
 interface ProfileFindings {
   /** Any issue rejects the policy, which would otherwise fail at the first issuance. */
   readonly issues: readonly SourceIssue[];
@@ -23,11 +22,7 @@ interface Finding {
 
 const NO_FINDINGS: ProfileFindings = { issues: [], warnings: [] };
 
-/**
- * Checks the profiles, loading the certificate parser only if there are any.
- * @param now milliseconds since the epoch; if undefined, expiry is not checked
- * @param several keys known to have different material on each of their tokens
- */
+/** Checks expiry only if `now` (epoch milliseconds) is given. `several` lists keys whose material differs per token. */
 export async function profileFindings(
   bytes: Uint8Array,
   file: string | undefined,
@@ -57,8 +52,7 @@ export async function profileFindings(
     // `checkProfile` also parses the issuer, so skip it to avoid reporting the same error twice.
     if (issues.length === before) attempt(path, () => checkProfile(profile));
     if (issues.length > before) continue;
-    // Revocations are stored by this identifier, so a tenant that copied another issuer's could write to that issuer's
-    // CRL.
+    // Revocations are stored by this identifier, so a tenant that copied another issuer's could write to its CRL.
     const isTenants = profile.keyPrefix !== undefined && profile.issuer !== 'self';
     if (isTenants && !issuersOf(profile).every(({ isIdentifierOwn }) => isIdentifierOwn))
       issues.push({

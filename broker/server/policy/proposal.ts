@@ -10,7 +10,6 @@ const MAX_ATTACHED_BYTES = 1024 * 1024;
 export const POLICY_ACTIVATE = 'policy.activate';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
 
-/** Returns the approval requirement for a policy change under `governance`. */
 export function policyApprovalRequirement(change: {
   /** SPIFFE ID of the proposer. */
   readonly by: string;
@@ -32,15 +31,11 @@ export function policyApprovalRequirement(change: {
   };
 }
 
-/** Returns the first lines of the text that approvers sign. */
 export function changeHeading(before: string, after: string): string {
   return `in force: ${before}\nproposed: ${after}\n`;
 }
 
-/**
- * Renders both hashes and all differences for approvers. Activation renders them again, which ties the approval to this
- * exact change and voids it once another policy is active.
- */
+/** Activation renders this again, which ties the approval to this exact change and voids it after any other. */
 function showPolicyChange(
   before: string,
   after: string,

@@ -15,8 +15,7 @@ const { bytes, options, before, several, asksForGain } = workerData as PolicyToR
 // An audit entry fits only a few lines of differences, so limit the pairs compared in a large policy.
 const MAX_PAIRS = 1000;
 const RULES_IN_PIECE = 16;
-// The YAML parser reads an environment variable for every token. This thread has none, and a plain object is much
-// faster to query.
+// The YAML parser reads an environment variable for every token, and a plain object is much faster to query.
 process.env = {};
 const text = readPolicyText(bytes, options);
 const { loaded } = text;

@@ -19,7 +19,6 @@ export interface PolicyToRead {
   readonly before: Uint8Array | undefined;
   /** Keys that have different material on each of their tokens. */
   readonly several?: readonly PerTokenKeys[] | undefined;
-  /** Whether to compute `possibleGain`. */
   readonly asksForGain?: boolean;
 }
 
@@ -29,23 +28,15 @@ export interface PolicyReadResult {
   readonly isCompared: boolean;
   /** Human-readable lines. Empty if there is no previous policy. */
   readonly differences: readonly string[];
-  /**
-   * Describes access that the change may grant. If it was requested and `isCompared` is true, its absence proves that
-   * the change grants none.
-   */
+  /** Access that the change may grant. With `asksForGain` and `isCompared`, its absence proves that there is none. */
   readonly possibleGain?: string;
 }
 
-/**
- * The thread's response. Rules are packed separately because a message is deserialised synchronously, which takes 250
- * ms for 10,000 rules.
- */
+/** Rules are packed separately because a message is deserialised synchronously: 250 ms for 10,000 rules. */
 export interface PackedReadResult {
   /** The result without its rules. */
   readonly reading: PolicyReadResult;
-  /**
-   * Small batches of rules from `v8.serialize`, concatenated because hundreds of separate buffers are slow to receive.
-   */
+  /** Batches of rules from `v8.serialize`, concatenated because hundreds of buffers are slow to receive. */
   readonly pieces: Uint8Array;
   /** The byte length of each batch, in order. */
   readonly lengths: readonly number[];
@@ -65,8 +56,7 @@ const MAX_INLINE_BYTES = 8 * 1024;
 const BYTES_IN_COPY = 64 * 1024;
 
 /**
- * Parses a policy in a worker thread, so that the broker keeps signing during the second or two that 10,000 rules take.
- * The result is plain data, from which the caller compiles the conditions.
+ * Parses in a worker thread, because 10,000 rules take a second or two. The caller compiles the conditions.
  * @throws Error if the thread exits without a result, for example when it runs out of memory
  */
 export async function readPolicy(policy: PolicyToRead): Promise<PolicyReadResult> {
@@ -83,20 +73,14 @@ export async function readPolicy(policy: PolicyToRead): Promise<PolicyReadResult
   return { ...reading, loaded: { ...reading.loaded, rules } };
 }
 
-/**
- * Like `compileLoadedPolicy`, but yields so that the active policy keeps serving requests.
- * @throws PolicyError
- */
+/** Like `compileLoadedPolicy`, but yields so that requests are still served. @throws PolicyError */
 export async function compileInSlices(loaded: LoadedPolicy, hash: string): Promise<PolicySet> {
   const table = new RuleTable(hash);
   await inSlices(loaded.rules, (rule) => table.add(rule));
   return policySetOf(loaded, table);
 }
 
-/**
- * Compiles a policy that another broker has already accepted, as quickly as possible.
- * @throws PolicyError
- */
+/** Compiles a policy that another broker has already accepted, as quickly as possible. @throws PolicyError */
 export async function compileWhileServing(
   bytes: Uint8Array,
   names: Pick<PolicyOptions, 'file' | 'administrators' | 'trustDomain'>,

@@ -22,16 +22,10 @@ export const HEAP_FLAGS: readonly string[] = [
   '--heap-growing-percent=50',
 ];
 
-/**
- * When running from source, every thread loads Node's type stripper. These flags skip optimising it and allow its
- * garbage to be collected.
- */
+/** From source, every thread loads Node's type stripper. These flags skip optimising it and let it be collected. */
 const SOURCE_FLAGS = import.meta.url.endsWith('.ts') ? ['--liftoff-only', '--expose-gc'] : [];
 
-/**
- * Uses a single malloc arena. Per-thread arenas would each retain their peak usage, such as that of a compiler or the
- * policy parser.
- */
+/** Uses a single malloc arena, because per-thread arenas would each retain their peak usage. */
 export const HEAP_ENVIRONMENT: Readonly<Record<string, string>> = {
   MALLOC_ARENA_MAX: '1',
   ...MALLOC_THRESHOLDS,
@@ -51,18 +45,14 @@ interface Startable {
 }
 
 /**
- * Re-executes the program with `HEAP_FLAGS` and `HEAP_ENVIRONMENT`, which V8 and glibc read only at startup. The
- * process keeps its id, parent and standard streams. Flags and variables that are already set take precedence. Call
- * this before opening anything.
- *
- * Returns only if the settings are already active or cannot be applied.
+ * Re-executes in the same process, because V8 and glibc read these settings only at startup. Existing settings win.
+ * Call this before opening anything. Returns only if the settings are already active or cannot be applied.
  */
 export function reexecWithHeapFlags(program: Startable): void {
   const { execPath, execArgv, argv, env, execve } = program;
   const isMarked = env[REEXEC_MARKER] !== undefined;
   delete env[REEXEC_MARKER];
-  // Node has already marked systemd's sockets close-on-exec, so a re-exec would lose them. The systemd unit sets these
-  // options itself.
+  // A re-exec would lose systemd's sockets, which Node marks close-on-exec. The unit sets these options itself.
   if (env['LISTEN_FDS'] !== undefined) return;
   const missing = missingHeapFlags(program);
   // Cached code is not covered by the recorded software digest, so the broker restarts without the cache.

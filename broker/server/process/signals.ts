@@ -6,13 +6,9 @@ import { constants } from 'node:os';
 const DUPLICATE_WINDOW_MS = 1_000;
 
 /**
- * Resolves on the first of `signals`. Another signal at least a second later exits the process immediately.
- *
- * Earlier repeats are ignored because one Ctrl-C can arrive twice: terminals and many supervisors signal the whole
- * process group, and npm also forwards the signal to its script.
- *
- * The forced exit calls `exit` instead of relying on the default action, which the kernel does not apply to PID 1. It
- * also lets the supervisor's exit handler kill its brokers.
+ * Resolves on the first signal; another at least a second later exits at once. Earlier repeats are ignored, because
+ * one Ctrl-C can arrive twice: through the process group and through npm. The forced exit calls `exit`, since the
+ * default action does not apply to PID 1 and the supervisor's exit handler must kill its brokers.
  */
 export function waitForStopSignal(
   signals: readonly NodeJS.Signals[],

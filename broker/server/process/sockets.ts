@@ -20,10 +20,7 @@ export interface NamedDescriptor {
   readonly descriptor: number;
 }
 
-/**
- * @param others how to handle a configured address that has no inherited socket
- * @throws GatewayError if a socket cannot be opened, or if an inherited one matches no configured address
- */
+/** `others` handles addresses with no inherited socket. @throws GatewayError, also for an unmatched inherited socket */
 export function openSockets(
   listen: LastmileConfig['listen'],
   inherited: readonly NamedDescriptor[],
@@ -61,9 +58,7 @@ export function openSockets(
   return sockets;
 }
 
-/**
- * Call only when this process will start no more gateways on the sockets, because their descriptor numbers get reused.
- */
+/** Call only when this process will start no more gateways on the sockets, because descriptors get reused. */
 export function closeSockets(sockets: Sockets, except?: Listener): void {
   for (const [listener, socket] of sockets) if (listener !== except) socket.close();
 }

@@ -6,10 +6,7 @@ import type { NamedDescriptor } from './sockets.ts';
 
 const SD_LISTEN_FDS_START = 3;
 
-/**
- * Returns the sockets that systemd passed to process `pid`. Removes their variables from `env` so that children do not
- * inherit them.
- */
+/** Removes the activation variables from `env`, so that children do not inherit them. */
 export function activatedSockets(env: NodeJS.ProcessEnv, pid: number): readonly NamedDescriptor[] {
   const { LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES = '' } = env;
   for (const name of ['LISTEN_PID', 'LISTEN_FDS', 'LISTEN_FDNAMES']) delete env[name];
@@ -21,9 +18,7 @@ export function activatedSockets(env: NodeJS.ProcessEnv, pid: number): readonly 
   }));
 }
 
-/**
- * Sends assignments such as `READY=1` by running `systemd-notify`, because Node does not support Unix datagram sockets.
- */
+/** Runs `systemd-notify`, because Node does not support Unix datagram sockets. */
 export function systemdNotifier(env: NodeJS.ProcessEnv, log: Log): (...assignments: string[]) => void {
   const { NOTIFY_SOCKET } = env;
   delete env['NOTIFY_SOCKET'];

@@ -1,7 +1,4 @@
-/**
- * Restores bearer token bindings from the audit log. Without its binding, a stolen token could be bound to the
- * attacker's key.
- */
+/** Restores bearer token bindings from the audit log, so that an attacker cannot rebind a stolen token. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { BearerRow, BearerRows } from '../../state/tables/bearer-rows.ts';

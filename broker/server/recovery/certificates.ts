@@ -1,7 +1,4 @@
-/**
- * Restores issued and revoked certificates from the audit log. A missing row would omit a revoked certificate from the
- * CRL, or let an issued one escape revocation by workload.
- */
+/** Restores issued and revoked certificates from the audit log, so that none escapes revocation or the CRL. */
 
 import { digestsOf } from '../../audit/entry/digests.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';

@@ -5,7 +5,6 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { EntryPosition } from './restrictions.ts';
 
-/** Singular and plural labels for each kind of restored item. */
 const DIFFERENCES = {
   freeze: ['a freeze', 'freezes'],
   bearer: ['the key of a bearer token', 'keys of bearer tokens'],
@@ -47,7 +46,6 @@ interface Group {
 const MAX_LISTED_NAMES = 20;
 const MAX_NAME = 256;
 
-/** The differences found between the state and the audit log at startup, and how they were handled. */
 export class StateDifferences {
   readonly #groups = new Map<DifferenceKind | NotRestoredKind, Group>();
   /** True if the state has seen more entries than the log contains. */
@@ -125,7 +123,6 @@ export class StateDifferences {
     return found;
   }
 
-  /** Returns the `detail` of the `state.replay` audit entry. */
   detail(): { readonly [name: string]: EntryValue } {
     return Object.fromEntries(
       [...this.#groups].map(([kind, { count, first, last, names }]) => [
@@ -154,7 +151,6 @@ export class StateDifferences {
   }
 }
 
-/** Restores one kind of state row from the audit log. */
 export interface Replayer {
   /** Receives, in order, each entry that the state may not have seen. */
   look(entry: Entry): void;

@@ -1,7 +1,4 @@
-/**
- * Exhausts all approvals, budgets and guards when their recent use is unknown, as after a restore or the loss of a
- * cluster member.
- */
+/** Exhausts approvals, budgets and guards whose recent use is unknown, as after a restore or a member's loss. */
 
 import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../policy/load/load-rule.ts';
@@ -54,10 +51,7 @@ export function lifetimeAllowancesOf(
   };
 }
 
-/**
- * Returns the calls that exhaust the allowances, without running them. The caller applies them locally or through the
- * cluster.
- */
+/** Only returns the calls. The caller applies them locally or through the cluster. */
 export function planExhaustion(
   store: StateStore,
   { budgets: spent, guarded }: LifetimeAllowances,

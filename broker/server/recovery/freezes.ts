@@ -1,7 +1,4 @@
-/**
- * Restores freezes from the audit log. A missing row would admit a frozen workload, and a row attributed to a tenant
- * could be lifted by that tenant.
- */
+/** Restores freezes from the audit log, including their authors, because a tenant can lift its own. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { FreezeRow, FreezeRows } from '../../state/tables/freeze-rows.ts';

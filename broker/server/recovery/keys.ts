@@ -11,10 +11,7 @@ import { type EntryPosition, entryPosition, Restrictions, stageOf } from './rest
 
 /** Ordered from strictest to least strict. */
 const VERIFICATIONS: readonly string[] = ['always', 'sampled', 'never'];
-/**
- * Key states in lifecycle order. Replay never moves back from `suspended`, so an operator has to resume the version
- * again.
- */
+/** In lifecycle order. Replay never moves back from `suspended`, so an operator must resume the version again. */
 const STATES: readonly string[] = [
   'pre-activation',
   'active',
@@ -29,17 +26,11 @@ const STATES: readonly string[] = [
 /** The states that an operator can reverse. */
 const REVERSIBLE_STATES: readonly string[] = ['suspended', 'destroy-scheduled'];
 
-/**
- * Restores a key version's state, `verify`, `decrypt_only` and `raw_signing`. Entries that create or change a version
- * carry all of them in `settings`.
- */
+/** Restores `state`, `verify`, `decrypt_only` and `raw_signing`, which every change's entry carries in `settings`. */
 export class KeySettingsReplay implements Replayer {
   readonly #rows: KeyRows;
   readonly #last = new Map<string, EntryPosition & { readonly settings: KeySettingsRow }>();
-  /**
-   * Unfinished state changes, keyed by the leaf index of their first entry. An interrupted retirement is treated as
-   * complete.
-   */
+  /** Unfinished changes, by the leaf index of their first entry. An interrupted retirement counts as complete. */
   readonly #begun = new Map<unknown, EntryPosition & Pick<KeySettingsRow, 'name' | 'version' | 'state'>>();
 
   /** When each version was marked compromised, regardless of its later states. */
@@ -125,9 +116,7 @@ function readSettings(name: string, value: unknown): KeySettingsRow | undefined 
   return { name, version, state, verify, decryptOnly, rawSigning };
 }
 
-/**
- * Restores rotation pauses and rollbacks, so that a stale state cannot activate a version that an operator held back.
- */
+/** Restores pauses and rollbacks, so that a stale state cannot activate a version that an operator held back. */
 export class RotationReplay implements Replayer {
   readonly #rows: RotationRows;
   /** Keyed by key name. */
@@ -159,10 +148,7 @@ export class RotationReplay implements Replayer {
   }
 }
 
-/**
- * Drops stale destruction plans, so that a cancelled and rescheduled destruction does not run on its old schedule. The
- * broker then creates a new plan with the full cancellation period.
- */
+/** Drops stale plans, so that a rescheduled destruction gets a new plan with the full cancellation period. */
 export class DestructionReplay implements Replayer {
   readonly #keys: KeyRows;
   readonly #plans: DestructionRows;
@@ -202,10 +188,7 @@ export class DestructionReplay implements Replayer {
   }
 }
 
-/**
- * One reservation block: the most encryptions that may have run unaudited between a lost reservation and the end of the
- * log.
- */
+/** One reservation block: the most encryptions that may have run unaudited after a lost reservation. */
 const UNAUDITED_MARGIN = 65_536;
 
 interface EncryptionTally extends EntryPosition {

@@ -7,10 +7,7 @@ import { type EntryPosition, entryPosition, stageOf } from './restrictions.ts';
 
 export class MinDecryptReplay implements Replayer {
   readonly #rows: MinDecryptRows;
-  /**
-   * The last completed change per key name, plus raises with an unknown outcome, keyed by the leaf index of their first
-   * entry.
-   */
+  /** The last completed change by key name, plus raises with an unknown outcome by their first leaf index. */
   readonly #held = new Map<unknown, MinDecryptRow & EntryPosition & { readonly isRaise: boolean }>();
 
   constructor(rows: MinDecryptRows) {

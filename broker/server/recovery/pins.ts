@@ -1,6 +1,4 @@
-/**
- * Restores PIN holds and PIN changes from the audit log, so that a stale state does not send a token an outdated PIN.
- */
+/** Restores PIN holds and changes from the audit log, so that a stale state never sends an outdated PIN. */
 
 import { redactPinCommand } from '../../../hsm-adapters/pin-command-name.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';

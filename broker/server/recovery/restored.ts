@@ -8,10 +8,7 @@ import { StateError, type StateStore } from '../../state/sqlite/database.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
-/**
- * Marker file in the state directory while a restore runs. If the restore creates a log, the file contains its origin,
- * a newline and its path.
- */
+/** Exists in the state directory while a restore runs. For a new log, it holds the origin, a newline and the path. */
 export const RESTORE_MARKER = 'restoring';
 /** Marker file in a backup's log directory. */
 export const BACKUP_LOG_MARKER = 'backup';
@@ -19,10 +16,7 @@ export const BACKUP_LOG_MARKER = 'backup';
 export const RESTORE_ENTRY = { kind: 'log', operation: 'log.restore' } as const;
 const NAMED_KEYS = 5;
 
-/**
- * Call this before appending to the log.
- * @throws StateError if appending would fork the history of this origin
- */
+/** Call this before appending. @throws StateError if appending would fork the history of this origin */
 export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state'>, store: StateStore): void {
   if (existsSync(join(config.state, RESTORE_MARKER)))
     throw new StateError(
@@ -36,7 +30,6 @@ export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state
     );
 }
 
-/** @throws StateError */
 export function requireOwnLog(directory: string): void {
   if (existsSync(join(directory, BACKUP_LOG_MARKER)))
     throw new StateError(
@@ -44,10 +37,7 @@ export function requireOwnLog(directory: string): void {
     );
 }
 
-/**
- * Makes the log inherit the totals of its predecessors.
- * @throws StateError if the state predates the restore that created this log
- */
+/** Inherits the totals of earlier logs. @throws StateError if the state predates the restore that created this log */
 export async function resumeAfterRestore(store: StateStore, audit: Sequencer): Promise<void> {
   const last = new RestoreRows(store).last();
   if (last !== undefined) audit.reader.inherit(JSON.parse(last.sums));
@@ -58,7 +48,6 @@ export async function resumeAfterRestore(store: StateStore, audit: Sequencer): P
     );
 }
 
-/** Returns the `status` warning about keys that need rotation after a restore. */
 export function restoreWarnings(store: StateStore): readonly string[] {
   const restores = new RestoreRows(store);
   const keys = restores.last() === undefined ? [] : restores.keysToRotate();

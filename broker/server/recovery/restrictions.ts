@@ -2,12 +2,10 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 
-/** The progress of an operator's change according to one audit entry. */
 type ChangeStage =
   /** The change is about to be applied. */
   | 'begun'
   | 'made'
-  /** The outcome is unknown. */
   | 'unknown'
   | 'not-made';
 
@@ -41,8 +39,8 @@ interface Subject<T> {
 }
 
 /**
- * The current restriction per subject. It fails closed on unknown outcomes: a restriction applies once begun unless its
- * final entry says that it failed, and is lifted only by an entry that confirms success.
+ * Fails closed: a restriction applies once begun unless its final entry reports failure, and is lifted only by an
+ * entry that confirms success.
  */
 export class Restrictions<T> {
   readonly #subjects = new Map<string, Subject<T>>();
@@ -70,7 +68,6 @@ export class Restrictions<T> {
     this.#subjects.set(about, { held: undefined, lifted: entryPosition(entry) });
   }
 
-  /** Yields the active restrictions. */
   *held(): Generator<ActiveRestriction<T> & { readonly about: string }> {
     for (const [about, { held }] of this.#subjects) if (held !== undefined) yield { about, ...held };
   }

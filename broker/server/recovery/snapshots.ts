@@ -1,6 +1,4 @@
-/**
- * Creates state snapshots for backups. A snapshot is a single file, marked so that no broker opens it as live state.
- */
+/** Creates single-file state snapshots for backups, marked so that no broker opens one as live state. */
 
 import { createHash, randomBytes } from 'node:crypto';
 import { createReadStream } from 'node:fs';
@@ -13,10 +11,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { putApplicationId } from '../../common/fs/database-identity.ts';
 import { removeStateCopy, STATE_IDS, type StateStore } from '../../state/sqlite/database.ts';
 
-/**
- * Matches snapshot names in the state directory. Names are unique, so a backup never copies a file that is being
- * written.
- */
+/** Snapshot names are unique, so a backup never copies a file that is being written. */
 export const SNAPSHOT_FILE: RegExp = /^snapshot-[0-9a-f]{16}$/;
 
 export async function writeSnapshot(store: StateStore, file: string): Promise<void> {
@@ -59,8 +54,7 @@ export function stateSnapshots(directory: string, store: StateStore, audit: Sequ
         isTaking = false;
       }
     },
-    // Ignore failures: the log is published even if its key is unavailable, and the backup shows how much of it is
-    // signed.
+    // Ignore failures: the log is published even without its key, and the backup shows how much is signed.
     publish: () => Promise.allSettled([audit.publish()]),
   };
 }

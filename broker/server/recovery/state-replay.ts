@@ -42,10 +42,8 @@ import {
 import { UnsentFreezeReplay } from './unsent-freezes.ts';
 import { UnstoredRestrictionReplay } from './unstored-restrictions.ts';
 
-/** The name of the state's progress mark. */
 const PROGRESS = 'state';
 
-/** The parts of the audit log that replay uses. */
 interface ReplayedLog {
   /** Set if the log cannot be written. */
   readonly failure: AuditError | undefined;
@@ -54,7 +52,6 @@ interface ReplayedLog {
     readonly size: number;
     /** Returns the base64 root hash of the first `size` entries. */
     rootAt(size: number): Promise<string>;
-    /** Reads entries in order, starting at `fromLeaf`. */
     read(fromLeaf: number, onGap: (end: number) => void): AsyncIterable<{ readonly entry: Entry }>;
   };
 }
@@ -66,17 +63,13 @@ interface ReplayOptions {
   readonly differences: StateDifferences;
   /** The labels of the tokens in lastmile.yaml, keyed by token name. */
   readonly labels: ReadonlyMap<string, string>;
-  /**
-   * True in a cluster. Shared tables are then restored from the journal, because this log has only one broker's part of
-   * their history.
-   */
+  /** In a cluster, shared tables are restored from the journal, because this log has only part of their history. */
   readonly isShared?: boolean;
 }
 
 /**
- * Brings the state up to date with the audit log. Call it before reading the state or logging in to a token.
- * @throws errors from reading the log; AuditError if the log is inconsistent, because a broker that does not know its
- * restrictions must not serve
+ * Call this before reading the state or logging in to a token.
+ * @throws AuditError if the log is inconsistent, because a broker must not serve without its restrictions
  */
 export async function replayState(options: ReplayOptions): Promise<void> {
   const { store, audit, differences, labels, isShared = false } = options;
@@ -114,7 +107,6 @@ export async function replayState(options: ReplayOptions): Promise<void> {
   });
 }
 
-/** @param labels see `ReplayOptions` */
 export function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): readonly Replayer[] {
   const keys = new KeyRows(store);
   return [
@@ -146,7 +138,6 @@ function ownReplayersOf(store: StateStore, labels: ReadonlyMap<string, string>):
   ];
 }
 
-/** Returns the audit entry that reports the differences, or undefined if there were none. */
 export function replayEntry(differences: StateDifferences): EntryDraft | undefined {
   if (differences.isEmpty) return undefined;
   return {
@@ -162,16 +153,11 @@ export function replayEntry(differences: StateDifferences): EntryDraft | undefin
 interface StateMarkOptions {
   readonly store: StateStore;
   readonly writes: RestrictionWrites;
-  /**
-   * Returns the number of durable entries, or undefined while a change is unfinished, so that the mark stays before it.
-   */
+  /** Returns the number of durable entries, or undefined during a change, so that the mark stays before it. */
   readonly logSize: () => number | undefined;
   /** Returns the base64 root hash at the size that `logSize` just returned. */
   readonly logRoot: (size: number) => string;
-  /**
-   * Writes data that must commit with the mark, and returns a callback to run after the commit. See
-   * `EncryptionCounter.mark`.
-   */
+  /** Writes data that must commit with the mark, and returns a post-commit callback. See `EncryptionCounter.mark`. */
   readonly alongside: () => () => void;
 }
 

@@ -150,10 +150,7 @@ export class KnownTokenReplay implements Replayer {
   }
 }
 
-/**
- * Restores each token's last accepted firmware and mode. A stale state would let a drained token return with its
- * previous firmware.
- */
+/** Restores the last accepted firmware and mode, so that a drained token cannot return with its old firmware. */
 export class DeviceReplay implements Replayer {
   readonly #rows: KnownTokenRows;
   readonly #last = new Map<string, EntryPosition & { readonly name: string; readonly device: DeviceRow }>();
@@ -180,10 +177,7 @@ export class DeviceReplay implements Replayer {
   }
 }
 
-/**
- * Restores replicas added by `keys bind`. Without them, a version could be reported as destroyed while a token still
- * has it.
- */
+/** Restores replicas added by `keys bind`, so that no version is reported destroyed while a token still has it. */
 export class RestoredReplicaReplay implements Replayer {
   readonly #rows: KeyRows;
   readonly #bound: Entry[] = [];

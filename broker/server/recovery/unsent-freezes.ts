@@ -9,10 +9,7 @@ import { FreezeRows } from '../../state/tables/freeze-rows.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 
-/**
- * The operation of the entry confirming that all earlier freezes in this log are replicated. Later changes to them may
- * appear in other brokers' logs.
- */
+/** Confirms that all earlier freezes in this log are replicated. Later changes to them may be in other logs. */
 export const FREEZES_SENT = 'freezes.sent';
 
 export class UnsentFreezeReplay implements Replayer {

@@ -1,7 +1,4 @@
-/**
- * Audits each fetched trust bundle. At startup, compares the cache in the state's `bundles/` directory with the audit
- * log, so that a stale copy cannot restore a withdrawn authority.
- */
+/** Audits fetched trust bundles, and checks the cache at startup so that it cannot restore a withdrawn authority. */
 
 import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -33,10 +30,7 @@ export class TrustBundleAuditor {
     this.#log = log;
   }
 
-  /**
-   * Checks the cached bundles and starts auditing. Call before serving any request.
-   * @throws if the audit log cannot be read
-   */
+  /** Call before serving any request. @throws if the audit log cannot be read */
   async open(audit: Audit): Promise<void> {
     const { domains } = this.#trust();
     const behind: string[] = [];
@@ -57,8 +51,8 @@ export class TrustBundleAuditor {
           trustDomains: behind.join(' '),
         },
       );
-      // Endpoints were fetched before the audit log was open, so a withdrawn root may have authenticated any
-      // `https_spiffe` server.
+      // Endpoints were fetched before the log opened, so a withdrawn root may have authenticated an `https_spiffe`
+      // server.
       const doubtful = domains.filter(
         ({ config }) => behind.includes(config.name) || config.endpoint?.spiffeId,
       );
@@ -69,10 +63,7 @@ export class TrustBundleAuditor {
     this.write();
   }
 
-  /**
-   * Writes an audit entry for each bundle that has none. Does not wait for the write, so that a withdrawal takes effect
-   * immediately.
-   */
+  /** Audits each new bundle without waiting for the write, so that a withdrawal takes effect immediately. */
   write(): void {
     if (this.#audit === undefined) return;
     for (const { config, endpoint } of this.#trust().domains) {
@@ -94,10 +85,7 @@ export class TrustBundleAuditor {
   }
 }
 
-/**
- * Returns the fields that identify an endpoint's entries. The indexed `credential` field holds the digest of the
- * endpoint's settings, which also names its cache file.
- */
+/** The indexed `credential` field holds the digest of the endpoint's settings, which also names its cache file. */
 function entriesOf({ file }: BundleEndpoint) {
   return { ...BUNDLE_ENTRY, credential: basename(file, '.json') } as const;
 }

@@ -28,17 +28,11 @@ interface ConfigReloaderOptions {
   readonly log: Log;
 }
 
-/**
- * Length limits in characters. A rejection reason must fit in gRPC trailers, and the list of changes in a 64 KiB audit
- * entry.
- */
+/** In characters. A rejection reason must fit in gRPC trailers, and the changes in a 64 KiB audit entry. */
 const MAX_REFUSAL = 1500;
 const MAX_RECORDED = 8000;
 
-/**
- * Applies one reload at a time. A rejected file is retried only when it changes or on request. It is never retried on a
- * timer, because an attempt can start workers and log in to tokens.
- */
+/** Applies one reload at a time. Never retries on a timer, because an attempt can start workers and log in to tokens. */
 export class ConfigReloader {
   readonly #options: ConfigReloaderOptions;
   readonly #parts: ReloadableComponent[] = [];
@@ -88,9 +82,7 @@ export class ConfigReloader {
   }
 
   /**
-   * Reloads the file now. Resolves when every process uses the new configuration.
-   *
-   * @param by the SPIFFE ID or signal name to record in the audit entry
+   * Resolves when every process uses the new configuration. `by` is the SPIFFE ID or signal name to audit.
    * @throws Failure BUSY while the broker starts or stops; Failure CONFLICT or AuditError if nothing was applied
    */
   async reload(by: string): Promise<void> {
@@ -98,12 +90,7 @@ export class ConfigReloader {
     if (refusal !== undefined) throw refusal;
   }
 
-  /**
-   * Returns the changes that a file would make and the reasons to reject it, judging only by its text.
-   *
-   * @param content defaults to the content of the broker's own file
-   * @throws Failure REQUEST_INVALID if the file is invalid
-   */
+  /** Judges only the text, which defaults to the broker's own file. @throws Failure REQUEST_INVALID */
   async diff(
     content?: Uint8Array,
     name = this.#current.file,

@@ -51,7 +51,6 @@ export class EgressReloader implements ReloadableComponent {
     return this.#config.courier && this.#courier;
   }
 
-  /** Undefined if no configured feature needs an egress process. */
   get courier(): EgressProcess | undefined {
     return this.#courier;
   }
@@ -70,10 +69,7 @@ export class EgressReloader implements ReloadableComponent {
     return this.#watched.start();
   }
 
-  /**
-   * Checks the files now. Also retries rejected files, because the cause may have been a parent directory's
-   * permissions.
-   */
+  /** Also retries rejected files, because the cause may have been a parent directory's permissions. */
   async look(): Promise<void> {
     if (this.#refusal !== '') this.#watched?.forget();
     await this.#watched?.look();
@@ -83,10 +79,7 @@ export class EgressReloader implements ReloadableComponent {
     if (this.#unreachable === before) this.#unreachable = now;
   }
 
-  /**
-   * Lists the peers that were unreachable when the settings changed and at every `look` since. This is only a warning,
-   * because the outage may be temporary.
-   */
+  /** Lists peers that have been unreachable since the settings changed. The outage may be temporary. */
   warnings(): readonly string[] {
     return this.#unreachable;
   }

@@ -6,7 +6,6 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { expiryWarningLevel, fromNow, type Lifetime, validityStage } from '../../identity/x509/lifetime.ts';
 import type { TrustBundle } from '../../identity/x509/trust-bundle.ts';
 
-/** The validity period of a certificate or root that clients or the broker depend on. */
 export interface CertificateExpiry extends Lifetime {
   /** The key in lastmile.yaml that configures it. */
   readonly key: string;
@@ -25,10 +24,8 @@ export function certificateExpiry(
 }
 
 /**
- * Returns the roots whose expiry matters: the one that expires last, and any that open connections depend on. A root
- * that has been replaced can expire without a warning.
- *
- * @param connections counts the open connections that depend on a root, given the hex SHA-256 of its DER
+ * Returns the root that expires last, and any that open connections depend on; others can expire silently.
+ * @param connections counts the connections that depend on a root, given the hex SHA-256 of its DER
  */
 export function rootExpiries(
   { key, path }: Pick<ConfiguredPath, 'key' | 'path'>,
@@ -65,7 +62,6 @@ export function expiryWarning(ending: CertificateExpiry, now: number): string | 
 /** Logs an expiry once at each level of urgency, instead of at every check. */
 export class ExpiryLogger {
   readonly #log: Log;
-  /** The urgency of each expiry at the last check. */
   #lastUrgency: ReadonlyMap<string, number> = new Map();
 
   constructor(log: Log) {

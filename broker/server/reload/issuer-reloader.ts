@@ -1,6 +1,4 @@
-/**
- * Updates the JWT verifier when the `attestation` settings, an issuer's JWK Set or a trust bundle's JWT keys change.
- */
+/** Updates the JWT verifier when `attestation`, an issuer's JWK Set or a trust bundle's JWT keys change. */
 
 import { hash } from 'node:crypto';
 import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';
@@ -29,7 +27,6 @@ interface IssuersOptions {
     readonly fetcher: { readonly fetch: Fetch };
   };
   readonly log: Log;
-  /** For tests. */
   readonly timers?: Timers;
   readonly verifier?: IssuerReloader['verifier'];
 }
@@ -58,10 +55,7 @@ export class IssuerReloader implements ReloadableComponent {
     this.appraiser = new JwtAppraiser(this.verifier);
   }
 
-  /**
-   * Resolves after one attempt to load each JWK Set. A failure is only a warning, so that other workloads are still
-   * served.
-   */
+  /** Tries each JWK Set once. A failure is only a warning, so that other workloads are still served. */
   static async open(options: IssuersOptions, held: IssuerReloader['held'] = {}): Promise<IssuerReloader> {
     const opened = new IssuerReloader(options);
     options.tls.follow(() => opened.#changed());
@@ -69,10 +63,7 @@ export class IssuerReloader implements ReloadableComponent {
     return opened;
   }
 
-  /**
-   * Audits each issuer's keys now and whenever they change.
-   * @returns a function that stops the auditing
-   */
+  /** Audits each issuer's keys now and on every change. Returns a function that stops it. */
   recordTo(audit: Pick<AuditLog, 'append'>): () => void {
     this.#audit = audit;
     this.#record();
@@ -81,9 +72,7 @@ export class IssuerReloader implements ReloadableComponent {
     };
   }
 
-  /**
-   * The cached keys. An upgrade passes them to the new broker's `open`, in case a JWK Set is unreachable at that time.
-   */
+  /** An upgrade passes these to the new broker's `open`, in case a JWK Set is unreachable at that time. */
   get held(): Readonly<Record<string, CachedJwks>> {
     return Object.fromEntries([...this.#caches].map(([id, cache]) => [id, cache.held]));
   }
@@ -239,10 +228,7 @@ export class IssuerReloader implements ReloadableComponent {
     });
   }
 
-  /**
-   * Does not wait for the audit write, so that a withdrawal takes effect immediately. Entries that depend on a new key
-   * still follow this one.
-   */
+  /** Does not wait, so that a withdrawal takes effect at once. Entries that depend on a new key still follow this one. */
   #record(): void {
     for (const { issuer, cache } of this.#issuers()) {
       const sha256 = hash('sha256', JSON.stringify(cache.keys));

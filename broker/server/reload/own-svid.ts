@@ -11,10 +11,7 @@ export class OwnSvid {
   refusal = '';
   readonly #answers: Pick<AgentCache, 'svid'>;
 
-  /**
-   * @param before the certificate that the broker currently presents
-   * @throws NotTaken
-   */
+  /** `before` is the certificate that the broker currently presents. @throws NotTaken */
   constructor(
     answers: Pick<AgentCache, 'svid'>,
     trustDomain: string,
@@ -29,10 +26,7 @@ export class OwnSvid {
       );
   }
 
-  /**
-   * Switches to the agent's latest SVID if it is new and valid, and returns true if it did. Rechecks a rejected SVID,
-   * which may have become valid since.
-   */
+  /** Returns true if it switched to a new, valid SVID. Rechecks a rejected one, which may have become valid. */
   look(now: number): boolean {
     this.refusal = '';
     if (this.#answers.svid?.certificate === this.value.certificate) return false;

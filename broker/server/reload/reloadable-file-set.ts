@@ -13,7 +13,6 @@ export class NotTaken extends Error {
 
 export const MAX_FILE_BYTES: number = 1 << 20;
 
-/** Reads the files into the map by path that `ReloadableFileSet` expects. */
 export async function readFiles(
   places: readonly ConfiguredPath[],
 ): Promise<ReadonlyMap<string, FileContent>> {
@@ -21,25 +20,16 @@ export async function readFiles(
   return new Map(contents.map((content) => [content.path, content]));
 }
 
-/** Describes files that must be applied together, such as a certificate and its key. */
 interface FileSetOptions<T> {
   readonly places: readonly [ConfiguredPath, ...ConfiguredPath[]];
   readonly judging: FileCheckSettings;
   /** The purpose of the certificates in the first file. Defaults to `serverAuth`. */
   readonly purpose?: PemPurpose;
-  /**
-   * Parses and validates the files' text.
-   *
-   * @param before the active value, or undefined at startup
-   * @throws NotTaken
-   */
+  /** Parses and validates the files. `before` is the active value, or undefined at startup. @throws NotTaken */
   readonly read: (texts: readonly string[], before: T | undefined) => T;
 }
 
-/**
- * The result of `offer`: no change (`kept`), applied (`taken`), rejected (`refused`), or restored to the active content
- * after a rejection (`put-back`). A repeated rejection with the same content and reason is `kept`.
- */
+/** `put-back`: rejected files were restored to the active content. `kept`: no change, or a repeated rejection. */
 export type Outcome = 'kept' | 'taken' | 'refused' | 'put-back';
 
 interface Contents<T> {
@@ -48,7 +38,6 @@ interface Contents<T> {
   readonly warnings: readonly string[];
 }
 
-/** Holds the value parsed from the last valid version of the files. Invalid files change only `refusal`. */
 export class ReloadableFileSet<T> {
   readonly #options: FileSetOptions<T>;
   #active: Contents<T>;
@@ -84,10 +73,7 @@ export class ReloadableFileSet<T> {
     return this.#active.sha256;
   }
 
-  /**
-   * Applies the files if they have changed and are valid. Offer rejected files again later, because the cause may have
-   * been the time or a file mode.
-   */
+  /** Offer rejected files again later, because the cause may have been the time or a file mode. */
   offer(files: ReadonlyMap<string, FileContent>): Outcome {
     if (this.#digests(files).every((digest, i) => digest === this.#active.sha256[i])) {
       const wasRefused = this.#refusal !== '';

@@ -9,11 +9,7 @@ import {
 } from '../../identity/x509/server-certificate.ts';
 import { NotTaken } from './reloadable-file-set.ts';
 
-/**
- * Parses a certificate and its key.
- * @throws NotTaken if they are invalid, or if they replace `before` and are outside their validity period or change the
- * SPIFFE ID
- */
+/** @throws NotTaken if the pair is invalid, or replaces `before` outside its validity or with another SPIFFE ID */
 export function readReplacementCertificate(
   certificate: string,
   key: string,

@@ -1,7 +1,4 @@
-/**
- * Detects changes to files that a worker reads only at startup. `status` lists them until the worker restarts, so that
- * operators do not mistake them for applied changes.
- */
+/** Detects changes to files that a worker reads only at startup, which `status` lists until it restarts. */
 
 import { stat } from 'node:fs/promises';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -14,13 +11,9 @@ interface StaleFileSources {
   readonly tokens: readonly Pick<TokenAdapter, 'name' | 'worker'>[];
 }
 
-/**
- * The process that reads each kind of file once, at startup. Undefined if changes apply without a restart, or if only
- * Lastmile writes the file.
- */
+/** Undefined if changes apply without a restart, or if only Lastmile writes the file. */
 const READ_ONCE_BY: Readonly<Record<ConfiguredPathKind, 'worker' | undefined>> = {
-  // ConfigReloader, the policy reloader, TlsReloader and EgressReloader watch these files and report their own
-  // rejections.
+  // The reloaders watch these files and report their own rejections.
   configuration: undefined,
   policy: undefined,
   'witness-policy': undefined,
@@ -60,8 +53,7 @@ export class StaleFileDetector {
   async warnings(): Promise<readonly string[]> {
     const { places } = this.#sources.config();
     const found: (string | undefined)[] = [];
-    // Check sequentially. On a hung file system each `stat` blocks one of the four pool threads that also write the
-    // audit log.
+    // Check sequentially: a hung `stat` blocks one of the four pool threads that also write the audit log.
     for (const place of places) found.push(await this.#warning(place));
     return [...new Set(found.filter((warning) => warning !== undefined))];
   }
@@ -81,10 +73,7 @@ export class StaleFileDetector {
   }
 }
 
-/**
- * Compares the ctime, which also changes on a rename or a new link. Does not read the content, because a module is
- * large.
- */
+/** Compares the ctime, which also changes on a rename or a new link. A module is too large to read. */
 async function hasChangedSince(path: string, time: number): Promise<boolean> {
   try {
     return (await stat(path)).ctimeMs > time;

@@ -28,7 +28,6 @@ import { formatValidityTime } from './replacement-certificate.ts';
 import { openTlsSources, type TlsSources } from './tls-sources.ts';
 import type { TrustContext, TrustSources } from './trust-sources.ts';
 
-/** The TLS files are unusable, so the broker cannot start. */
 export class TlsError extends Error {
   override readonly name = 'TlsError';
 }
@@ -42,12 +41,10 @@ interface TlsReloaderOptions {
   readonly now?: () => number;
 }
 
-/** Describes how the active TLS material changed since followers were last called. */
 export interface TlsChange {
   readonly isBundleNew: boolean;
 }
 
-/** The reload status of one file. */
 interface TlsFile {
   readonly place: ConfiguredPath;
   /** The hex SHA-256 of the active content. */
@@ -60,11 +57,8 @@ interface TlsFile {
 type TlsFollower = (change: TlsChange) => unknown;
 
 /**
- * Watches the trust bundles, and the certificates and keys of the broker, the approval pages and the publication
- * listener.
- *
- * Each source reloads atomically. An invalid file is rejected and reported, and its previous version stays active.
- * Sources reload independently, so an invalid certificate cannot delay the removal of a root.
+ * Each source reloads atomically; an invalid file is reported, and its previous version stays active. Sources
+ * reload independently, so an invalid certificate cannot delay the removal of a root.
  */
 export class TlsReloader {
   /** Fetches from bundle endpoints and issuers' JWKS URLs. */
@@ -99,8 +93,7 @@ export class TlsReloader {
     return new WatchedFiles({
       paths: this.#all().flatMap(({ places }) => places.map(({ path }) => path)),
       maxBytes: MAX_FILE_BYTES,
-      // Runs at every check, because a file rejected for its validity period or mode can become valid without its
-      // content changing.
+      // Runs at every check, because a file rejected for its validity period or mode can become valid unchanged.
       looked: (contents) => {
         this.#offer(contents);
         this.#expiryLogger.tell(this.endings(), this.#now());
@@ -109,10 +102,7 @@ export class TlsReloader {
     });
   }
 
-  /**
-   * Loads all sources. A certificate outside its validity period is accepted with a warning.
-   * @throws TlsError if a required source is unusable
-   */
+  /** A certificate outside its validity period is only a warning. @throws TlsError if a required source is unusable */
   static async open(options: TlsReloaderOptions): Promise<TlsReloader> {
     const opened = new TlsReloader(options);
     try {
@@ -138,10 +128,7 @@ export class TlsReloader {
     return this.#bundles;
   }
 
-  /**
-   * The control listener accepts only the broker's own trust domain, to which all operators, auditors and approvers
-   * belong.
-   */
+  /** The control listener accepts only the broker's own trust domain, where all operators, auditors and approvers are. */
   bundlesFor(role: GatewayConfiguration['role']): readonly SpiffeBundle[] {
     return role === 'workload' ? this.#bundles : [this.bundle];
   }
@@ -151,10 +138,7 @@ export class TlsReloader {
     return this.bundles.find((bundle) => bundle.trustDomain === trustDomain)?.jwtAuthorities ?? [];
   }
 
-  /**
-   * A hex SHA-256 over all bundles. For a single bundle, this is its digest in `trustDomains`. Otherwise it is the hash
-   * of one sorted `NAME DIGEST` line per bundle.
-   */
+  /** The hex SHA-256 of one sorted `NAME DIGEST` line per bundle, or a single bundle's digest in `trustDomains`. */
   get bundleSha256(): string {
     const lines = this.#active.map(({ bundle, sha256 }) => `${bundle.trustDomain} ${sha256}\n`);
     return lines.length === 1 ? this.#active[0]!.sha256 : hash('sha256', lines.sort().join(''));
@@ -172,7 +156,6 @@ export class TlsReloader {
     }));
   }
 
-  /** The child processes that have been started, by name. */
   processes() {
     const all = { fetcher: this.fetcher.process, 'workload API client': this.#sources.trust.agent?.process };
     return Object.entries(all).flatMap(([name, child]) =>
@@ -180,9 +163,7 @@ export class TlsReloader {
     );
   }
 
-  /**
-   * Returns the TLS material for a gateway role. A private key goes only to the processes that present its certificate.
-   */
+  /** A private key goes only to the processes that present its certificate. */
   material(role: GatewayConfiguration['role'] | 'publication'): TlsMaterial {
     if (role === 'publication') {
       if (this.#sources.publication === undefined) throw new Error('lastmile.yaml has no listen.publication');
@@ -218,7 +199,6 @@ export class TlsReloader {
     return validityStage(this.#own, this.#now()) === 'ended';
   }
 
-  /** Subscribes to changes, and returns a function that unsubscribes. */
   follow(follower: TlsFollower): () => void {
     this.#followers.add(follower);
     return () => this.#followers.delete(follower);
@@ -236,15 +216,11 @@ export class TlsReloader {
       .catch((error) => this.#log('warn', 'old bundles cannot be removed', { error: String(error) }));
   }
 
-  /** Fetches from every bundle endpoint now. */
   fetchBundles(): Promise<unknown> {
     return Promise.all(this.#sources.trust.domains.map(({ endpoint }) => endpoint?.refresh()));
   }
 
-  /**
-   * Called when a JWT-SVID is signed by an unknown key. Refreshes the trust domain's bundle if it comes from an
-   * endpoint.
-   */
+  /** Called when a JWT-SVID has an unknown signing key. Refreshes the bundle if it comes from an endpoint. */
   async missedJwtKey(trustDomain: string): Promise<void> {
     await this.#sources.trust.domains.find(({ config }) => config.name === trustDomain)?.endpoint?.missed();
   }
@@ -259,10 +235,7 @@ export class TlsReloader {
     return this.#followed;
   }
 
-  /**
-   * Opens the sources that a reload changes. They must pass the same checks as a replaced file.
-   * @throws NotTaken
-   */
+  /** Changed sources must pass the same checks as a replaced file. @throws NotTaken */
   async prepare(config: LastmileConfig): Promise<PreparedReload | undefined> {
     const before = this.#sources;
     const keysOf = ({ trustDomains, workloadApi, broker, listen }: LastmileConfig) => [
@@ -309,7 +282,6 @@ export class TlsReloader {
     );
   }
 
-  /** Warnings about the PEM blocks in the active files that are not used. */
   unusedBlocks(): readonly string[] {
     return this.#all().flatMap(({ warnings }) => warnings);
   }
@@ -384,10 +356,7 @@ export class TlsReloader {
     this.#apply(lines);
   }
 
-  /**
-   * Applies the sources' current values, and notifies followers in the same event-loop turn. Logs `lines` once the
-   * followers have applied them.
-   */
+  /** Notifies followers in the same event-loop turn, and logs `lines` once they have applied the change. */
   #apply(lines: (() => void)[], areSourcesNew = false): void {
     if (!this.#isOpen) return;
     this.record.write();
@@ -414,8 +383,7 @@ export class TlsReloader {
     this.#loggedProblems = problems;
     if (lines.length === 0 && !areSourcesNew) return;
     this.#followed = Promise.all([...this.#followers].map((follower) => follower({ isBundleNew })));
-    // Log only after the followers have finished, because a reader of the log may connect with the new material
-    // immediately.
+    // Log only after the followers finish, because a reader of the log may connect immediately.
     void this.#followed.then(() => {
       for (const line of lines) line();
     });

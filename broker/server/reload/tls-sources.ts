@@ -19,10 +19,7 @@ export interface TlsSources {
   readonly publication: ReloadableFileSet<ServerCertificate> | undefined;
 }
 
-/**
- * Reuses the sources in `before` whose settings are unchanged.
- * @throws NotTaken, after closing any sources that it opened
- */
+/** Reuses the unchanged sources in `before`. @throws NotTaken, after closing any sources that it opened */
 export async function openTlsSources(
   config: LastmileConfig,
   context: TrustContext,

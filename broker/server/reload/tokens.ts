@@ -84,12 +84,9 @@ export function tokenChanges(sources: TokenSources): ReloadableComponent {
 }
 
 /**
- * Reconfigures the logged-in tokens one at a time, so that a wrong PIN shared by several tokens costs only one attempt.
- * If one fails, rolls back the earlier ones.
- *
- * @returns `undo`, which rolls them all back, and `unproven`, the settings of tokens that are not logged in. Those are
- * applied only at commit: such a token might log in with the new settings, and could not then roll back to settings
- * under which login fails.
+ * Reconfigures logged-in tokens one at a time, so that a shared wrong PIN costs one attempt, and rolls back on
+ * failure. `unproven` has the settings of the other tokens, which apply only at commit: such a token might log in
+ * with them, and could not then roll back to settings under which login fails.
  */
 async function reconfigureServing(
   tokens: ConfiguredTokens,

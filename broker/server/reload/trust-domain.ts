@@ -22,7 +22,6 @@ import { asNotTaken } from './replacement-certificate.ts';
 
 interface Context {
   readonly judging: FileCheckSettings;
-  /** The directory that caches fetched bundles. */
   readonly directory: string;
   readonly fetch: Fetch;
   readonly now: () => number;
@@ -34,17 +33,11 @@ export class TrustDomain {
   readonly file: ReloadableFileSet<SpiffeBundle> | undefined;
   readonly ca: ReloadableFileSet<SpiffeBundle> | undefined;
   endpoint: BundleEndpoint | undefined;
-  /**
-   * Looks up any trust domain's current bundle, because an `https_spiffe` server may belong to another one.
-   * `TrustSources` sets it.
-   */
+  /** Set by `TrustSources`. An `https_spiffe` server may belong to another trust domain. */
   bundleOf: (trustDomain: string) => SpiffeBundle = emptyBundle;
   readonly #context: Context;
 
-  /**
-   * @param replaced the bundle that was active under the previous configuration
-   * @throws NotTaken
-   */
+  /** `replaced` was active under the previous configuration. @throws NotTaken */
   constructor(
     config: TrustDomainConfig,
     context: Context,
@@ -74,9 +67,7 @@ export class TrustDomain {
     return this.endpoint?.bundle ?? this.file?.value;
   }
 
-  /**
-   * Discards the fetched bundle and starts again from the file. This lets an operator recover from a faulty endpoint.
-   */
+  /** Discards the fetched bundle in favour of the file, so that an operator can recover from a faulty endpoint. */
   startOver(): void {
     const { name, endpoint } = this.config;
     if (endpoint === undefined) return;

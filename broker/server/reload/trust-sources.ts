@@ -40,10 +40,7 @@ export class TrustSources {
     [this.domains, this.agent, this.#directory] = [domains, agent, directory];
   }
 
-  /**
-   * Reads the files without contacting any source. Reuses the sources in `before` whose settings are unchanged.
-   * @throws NotTaken
-   */
+  /** Reads files without contacting any source. Reuses the unchanged sources in `before`. @throws NotTaken */
   static async read(
     config: LastmileConfig,
     context: TrustContext,
@@ -79,10 +76,8 @@ export class TrustSources {
   }
 
   /**
-   * Waits for the first response from each new source. An unreachable endpoint is tolerated at startup but fails a
-   * reload, so that a mistyped URL cannot close existing connections.
-   *
-   * @throws NotTaken
+   * Waits for each new source's first response. An unreachable endpoint is tolerated at startup but fails a reload,
+   * so that a mistyped URL cannot close existing connections. @throws NotTaken
    */
   async connect(before?: TrustSources): Promise<void> {
     const { agent } = this;
@@ -117,10 +112,7 @@ export class TrustSources {
     this.agent?.answers.bundle(name) ??
     emptyBundle(name);
 
-  /**
-   * Returns each current bundle with its source and digest. The digest covers the file for a file source, and the
-   * authorities otherwise.
-   */
+  /** The digest covers the file for a file source, and the authorities otherwise. */
   current() {
     return this.domains.map(({ config: { name, endpoint, file: place }, file }) => {
       const bundle = this.bundleOf(name);
@@ -167,11 +159,7 @@ export class TrustSources {
   }
 }
 
-/**
- * Fetches from every endpoint, and retries failures as long as a round makes progress, because verifying one server may
- * need the bundle from another.
- * @returns the trust domains whose fetch failed
- */
+/** Retries while a round makes progress, since one server may need another's bundle. Returns the failed domains. */
 export async function fetchAll(domains: readonly TrustDomain[]): Promise<readonly TrustDomain[]> {
   let waiting = domains.filter(({ endpoint }) => endpoint !== undefined);
   for (let count = 0; count !== waiting.length; ) {

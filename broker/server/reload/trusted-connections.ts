@@ -6,9 +6,8 @@ import { hasAuthority, type TrustBundles } from '../../identity/x509/trust-bundl
 import { verifyX509Svid } from '../../identity/x509/x509-svid.ts';
 
 /**
- * Tracks one listener's open connections and the authority that each depends on. The broker verifies each chain itself,
- * on connection and after a bundle change. It does not trust the gateway to verify chains, or even to close connections
- * when told.
+ * Tracks the authority behind each of a listener's connections. The broker verifies each chain itself, because it
+ * does not trust the gateway to do so, or even to close connections when told.
  */
 export class TrustedConnections {
   readonly #open = new Map<number, { readonly chain: readonly Uint8Array[]; readonly caller: Caller }>();
@@ -38,24 +37,17 @@ export class TrustedConnections {
     this.#open.delete(connection);
   }
 
-  /**
-   * Revalidates all connections against the current bundles. A caller that fails is distrusted immediately, so its
-   * queued requests and open streams are refused along with its new requests.
-   *
-   * @returns the connections to close
-   */
+  /** Returns the connections to close. Their callers are distrusted at once, even for queued requests and streams. */
   revalidateAll(): readonly number[] {
     const bundle = this.#bundle();
     const now = this.#now();
     const distrusted: number[] = [];
     for (const [connection, { chain, caller }] of this.#open) {
-      // There may be thousands of connections. Skip those whose authority remains, since their signatures were verified
-      // on connection.
+      // There may be thousands of connections. Skip those whose authority remains, as they were already verified.
       const { spiffeId, credential } = caller.identity;
       if (hasAuthority(bundle, spiffeId.trustDomain, credential.authority ?? '')) continue;
       try {
-        // The chain may now verify under another authority. Update the identity, so that new credentials depend on that
-        // one.
+        // The chain may now verify under another authority, on which new credentials must then depend.
         Object.assign(caller, { identity: verifyX509Svid(chain, bundle, now) });
       } catch (error) {
         if (!(error instanceof IdentityError)) throw error;

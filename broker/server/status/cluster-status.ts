@@ -1,6 +1,4 @@
-/**
- * Builds this broker's heartbeat report, and derives cluster status, warnings and metrics from all brokers' reports.
- */
+/** Builds this broker's heartbeat report, and derives cluster status, warnings and metrics from all reports. */
 
 import { z } from 'zod';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -70,7 +68,6 @@ export class ClusterStatus implements Disposable {
     return reportOf(peer)?.graceMs ?? this.#options.freshness.graceMs();
   }
 
-  /** Returns the cluster fields of `GetStatusResponse`. */
   status(): { readonly brokers: readonly object[]; readonly durability: string } {
     const { cluster } = this.#options;
     const own = this.#own();
@@ -123,10 +120,7 @@ export class ClusterStatus implements Disposable {
   }
 }
 
-/**
- * Returns the reason why a stale replica stops key use. The text must not vary during an outage, because callers
- * forward it whenever it changes.
- */
+/** The text must not vary during an outage, because callers forward it whenever it changes. */
 export function graceExceededMessage(freshness: Pick<Freshness, 'graceMs'>): string {
   return `the local replica of the cluster's state is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
 }
@@ -175,10 +169,7 @@ function peerWarnings(peer: Peer): readonly string[] {
   return obstacle === '' ? [] : [`${origin} says: ${obstacle}`];
 }
 
-/**
- * If this clock differs from several peers that agree with each other, blames this clock. Otherwise reports each
- * difference, since either side may be wrong.
- */
+/** Blames this clock if several peers agree against it. Otherwise reports each difference, as either may be wrong. */
 function clockWarnings(peers: readonly Peer[]): readonly string[] {
   const live = peers.filter(({ isLive }) => isLive);
   const off = live.filter(({ skewMs }) => Math.abs(skewMs) >= CLOCK_SKEW_WARNING_MS);

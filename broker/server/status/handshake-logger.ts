@@ -10,10 +10,8 @@ const MAX_LINES = 30;
 const MAX_LINES_PER_ADDRESS = 10;
 
 /**
- * Logs each rejected certificate's digest, claimed SPIFFE ID, peer address and rejection reason.
- *
- * Unauthenticated peers can cause any number of rejections, so repeats are logged once a minute, and lines are limited
- * per address and in total. A summary line counts the suppressed ones.
+ * Unauthenticated peers can cause any number of rejections, so repeats are logged once a minute, and lines are
+ * limited per address and in total. A summary line counts the suppressed ones.
  */
 export class RefusedHandshakeLogger {
   readonly #log: Log;

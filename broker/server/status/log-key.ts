@@ -1,7 +1,4 @@
-/**
- * Warns when the log key cannot sign checkpoints. Entries are still written in that case, so nothing else reveals the
- * problem.
- */
+/** Warns when the log key cannot sign checkpoints. Entries are still written, so nothing else reveals it. */
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';

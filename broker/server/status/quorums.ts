@@ -1,7 +1,4 @@
-/**
- * Warns when freezes leave too few approvers for a quorum. Approval requests would otherwise expire without
- * explanation.
- */
+/** Warns when freezes leave too few approvers for a quorum, since requests would expire without explanation. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { Approver } from '../../../policy/quorum.ts';

@@ -13,10 +13,8 @@ interface RefusedHandshakesOptions {
 }
 
 /**
- * Unauthenticated peers can open any number of connections, so each window gets a single entry with a count per reason.
- * A window without refusals gets none.
- *
- * A crash loses the current window's counts. The audit log's own entry at the next start notes that counts may be lost.
+ * Unauthenticated peers can open any number of connections, so a window gets at most one entry, with a count per
+ * reason. A crash loses the current window's counts, which the log notes at the next start.
  */
 export class RefusedHandshakes {
   /** A change applies from the next window. */

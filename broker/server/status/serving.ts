@@ -1,7 +1,4 @@
-/**
- * Decides whether the broker can serve key use. `status` and its exit code, the health check, the metrics and the
- * readiness reported to service managers all use this one decision.
- */
+/** Decides whether the broker can serve key use, for `status`, health checks, metrics and readiness alike. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 
@@ -9,7 +6,6 @@ export const SHUTTING_DOWN = 'the broker is shutting down';
 
 interface ServingSources {
   readonly isClosing: boolean;
-  /** Undefined while the audit log is writable. */
   readonly auditFailure: string | undefined;
   /** A message for each mandatory sink that is too far behind. */
   readonly overdueSinks?: readonly string[];

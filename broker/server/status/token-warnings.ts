@@ -1,7 +1,4 @@
-/**
- * Builds warnings about unavailable tokens and missing key replicas. Error counts do not reveal these while another
- * replica serves. The functions are stateless, and query their sources on every call.
- */
+/** Warns about unavailable tokens and missing replicas, which cause no errors while another replica serves. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -35,10 +32,7 @@ export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly stri
   ];
 }
 
-/**
- * Warns about keys on tokens outside their allowed regions. This happens if a key is pinned after its creation, or
- * restored onto a token elsewhere.
- */
+/** A key can be outside its allowed regions if it was pinned after its creation, or restored elsewhere. */
 export function residencyWarnings(
   catalog: Sources['catalog'],
   keys: Pick<TokenKeys, 'tokens' | 'regions'>,
@@ -128,7 +122,6 @@ function underReplicatedWarnings(holdings: readonly VersionReplicas[]): readonly
   return [`keys with fewer replicas than they were created with: ${listed(counted)}`];
 }
 
-/** The most keys to name in one warning, which keeps it readable. The rest are counted. */
 const MAX_LISTED = 16;
 
 function names(holdings: readonly VersionReplicas[]): string {

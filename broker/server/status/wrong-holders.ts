@@ -8,10 +8,7 @@ const DESCRIPTIONS = {
   CREDENTIAL_WRONG_HOLDER: 'a credential was presented with another certificate',
 };
 
-/**
- * Counts these refusals by reason since startup. Uses the request counters, which stay exact even when the audit log
- * only summarises a flood.
- */
+/** Counts since startup. The request counters stay exact even when the audit log only summarises a flood. */
 export function wrongHolders(requests: RequestCounter): Readonly<Record<string, number>> {
   const timesOf = (reason: string): number =>
     [...requests.all()].reduce((sum, { outcome, count }) => sum + (outcome === reason ? count : 0), 0);

@@ -77,20 +77,14 @@ export class UpgradeControl implements BrokerControl {
     setTimeout(this.#options.stop, afterMs).unref();
   }
 
-  /**
-   * Marks this broker as the new broker of `upgrade`.
-   * @param noWayBack the reason why a rollback is impossible, or empty if it is possible
-   */
+  /** `noWayBack` is the reason why a rollback is impossible, or empty. */
   markAsNewBroker(upgrade: Upgrade, noWayBack: string): void {
     this.#last = { upgrade, state: 'running', problem: '' };
     this.#previous = noWayBack === '' ? upgrade.previous : '';
     this.#noWayBack = noWayBack;
   }
 
-  /**
-   * Audits the outcome of the running upgrade, and allows the next one to start.
-   * @param problem empty if the upgrade succeeded
-   */
+  /** Audits the upgrade's outcome, and allows the next one to start. `problem` is empty on success. */
   async conclude(audit: Pick<AuditLog, 'append'>, problem: string): Promise<void> {
     if (this.#last?.state !== 'running') return;
     const { log } = this.#options;

@@ -30,10 +30,7 @@ export class Peer {
     if (!this.#isGone) this.#post({ type: 'peer', name, body });
   }
 
-  /**
-   * Resolves to the named message, even if it has already arrived, or to undefined if the peer exits without sending
-   * it.
-   */
+  /** Also resolves to a message that has already arrived, or to undefined if the peer exits without sending it. */
   expect<Name extends keyof PeerMessages>(name: Name): Promise<PeerMessages[Name] | undefined> {
     return Promise.race([
       this.#slot(name).promise as Promise<PeerMessages[Name]>,
@@ -82,7 +79,6 @@ export class SupervisorLink {
     this.peer = new Peer(post);
   }
 
-  /** Resolves when this broker is told to stop. */
   get stopped(): Promise<undefined> {
     return this.#stopped.promise;
   }

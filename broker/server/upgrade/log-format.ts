@@ -1,7 +1,6 @@
 /**
- * Maintains the `format` file in the audit log's directory. It lists the entry version and kinds that the log may
- * contain, and the Lastmile version that began writing them. Without it, an older version would mistake unknown entries
- * for corruption.
+ * Maintains the audit log's `format` file: the entry version, the kinds, and the Lastmile version that began writing
+ * them. Without it, an older version would mistake unknown entries for corruption.
  */
 
 import { join } from 'node:path';
@@ -14,16 +13,10 @@ import { VERSION } from '../../common/telemetry/version.ts';
 import { FREEZE_KINDS } from '../../state/freezes.ts';
 
 const FILE = 'format';
-/**
- * Includes the freeze kinds, because a version that does not know one would list the freeze as active without enforcing
- * it.
- */
+/** Includes freeze kinds, because a version that does not know one would list it as active without enforcing it. */
 const KINDS: ReadonlySet<string> = new Set([...ENTRY_KINDS, ...FREEZE_KINDS.map((kind) => `freeze:${kind}`)]);
 
-/**
- * @returns true if the file already lists everything that this version writes
- * @throws AuditError if the log may contain entries that this version cannot read
- */
+/** True if the file covers all that this version writes. @throws AuditError if the log may have unreadable entries */
 export async function checkLogFormat(directory: string): Promise<boolean> {
   const bytes = await readIfPresent(new FileStorage(directory), FILE);
   if (bytes === undefined) return false;
@@ -47,10 +40,7 @@ export async function checkLogFormat(directory: string): Promise<boolean> {
   return Number(version) === ENTRY_VERSION && kinds.length === KINDS.size;
 }
 
-/**
- * Records this version's format. Call it with the state lock held, before writing the first entry.
- * @throws if `checkLogFormat` throws, or if the file cannot be written
- */
+/** Call this with the state lock held, before writing the first entry. */
 export async function claimLogFormat(directory: string): Promise<void> {
   if (await checkLogFormat(directory)) return;
   await replaceFile(

@@ -46,9 +46,7 @@ export interface Offer extends Upgrade {
   readonly authentication?: AuthenticationSettings;
   /** Not sent by earlier versions. */
   readonly issuerKeys?: IssuerReloader['held'];
-  /**
-   * The format of the audit log's index. Not sent by earlier versions, which also wrote no snapshots of chain heads.
-   */
+  /** Not sent by earlier versions, which also wrote no snapshots of chain heads. */
   readonly indexFormat?: number;
 }
 
@@ -90,10 +88,7 @@ export type ToSupervisor =
   | { readonly type: 'end-peer'; readonly graceMs: number }
   /** The sender is now the only broker and is serving. It needs at most `stopLimitMs` to shut down gracefully. */
   | { readonly type: 'settled'; readonly stopLimitMs: number }
-  /**
-   * A `hang_limit` has changed. The supervisor ignores a decrease, because calls may still be running under the old
-   * limit.
-   */
+  /** A `hang_limit` changed. The supervisor ignores a decrease, as calls may still run under the old limit. */
   | { readonly type: 'stop-limit'; readonly stopLimitMs: number }
   | { readonly type: 'stop' };
 
@@ -114,10 +109,7 @@ export interface Start {
   readonly hasPeer: boolean;
 }
 
-/**
- * The upgrade steps in order, each with the broker that reaches it. test/with-tools/upgrade kills each broker at every
- * step.
- */
+/** The steps in order, each with the broker that reaches it. test/with-tools/upgrade kills each broker at every step. */
 export const STEPS = {
   offered: 'old',
   'logging-in': 'new',

@@ -1,7 +1,4 @@
-/**
- * Builds the audit log's index in this version's format while a broker with another format still serves. Otherwise the
- * new broker would have to index the entire log while requests are held.
- */
+/** Builds the audit index in this version's format while the old broker serves, instead of while requests are held. */
 
 import { rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -36,10 +33,7 @@ export class NextIndex implements AsyncDisposable {
     })(offer.logDirectory);
   }
 
-  /**
-   * Extends the index to the last published entry.
-   * @throws if the audit log cannot be read or a write fails
-   */
+  /** Extends the index to the last published entry. */
   async extend(recovered: Recovered): Promise<void> {
     if (!this.isNeeded) return;
     // An index left by an interrupted upgrade may belong to another log.
@@ -70,10 +64,7 @@ export class NextIndex implements AsyncDisposable {
   }
 }
 
-/**
- * A serving broker only warns about these errors. Here they are fatal, because the work would otherwise be done while
- * requests are held.
- */
+/** A serving broker only warns. Here the error is fatal, or the work would be done while requests are held. */
 function fail(message: string, cause: unknown): never {
   throw new Error(`${message}: ${String(cause)}`, { cause });
 }

@@ -1,7 +1,6 @@
 /**
- * Resolves and checks the program that an upgrade runs. Choosing it amounts to code execution as the broker's user, so
- * callers cannot supply a path. An upgrade uses the current target of the service's startup path, which the next
- * restart would run anyway.
+ * Resolves the program that an upgrade runs. Choosing it amounts to code execution, so callers cannot supply a path.
+ * An upgrade uses the current target of the service's startup path, which the next restart would run anyway.
  */
 
 import { existsSync } from 'node:fs';
@@ -10,10 +9,8 @@ import { dirname, join } from 'node:path';
 import { findUnsafeAncestor, findWritableByOthers } from '../../common/config/file-checks.ts';
 
 /**
- * @param path the path of a `broker/main.js`, which may contain symbolic links
- * @param isProduction requires that only root and the broker's user can modify the build or the path to it
- * @returns the real path
- * @throws Error with the reason why the program must not be run
+ * Returns the real path of a `broker/main.js`, or throws the reason not to run it. In production, only root and
+ * the broker's user may be able to modify the build or the path to it.
  */
 export async function checkProgram(path: string, isProduction: boolean): Promise<string> {
   const program = await realpath(path);

@@ -1,7 +1,4 @@
-/**
- * Relays the new broker's writes during an upgrade. Its token logins and key self-tests must be recorded before it
- * holds the lock, so the old broker writes for it until the handover.
- */
+/** Lets the old broker record the new broker's logins and self-tests, which happen before it holds the lock. */
 
 import type { LoginLedger } from '../../../hsm-adapters/supervisor/login-ledger.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
@@ -29,10 +26,7 @@ async function perform(writer: Writer, { method, parameters }: Call): Promise<un
   return await Reflect.apply(run, target, parameters);
 }
 
-/**
- * Performs the new broker's calls in the old broker.
- * @returns a function that waits until all calls received so far are answered
- */
+/** Runs in the old broker. Returns a function that waits until all calls received so far are answered. */
 export function serveRelayedCalls(peer: Peer, writer: Writer, onCall: () => void): () => Promise<void> {
   let answered: Promise<void> = Promise.resolve();
   peer.on('call', (call) => {
@@ -55,9 +49,7 @@ export class Relay {
   #own: Writer | undefined;
   #lastId = 0;
 
-  /**
-   * @param onAttempt called after the old broker has recorded a login attempt, just before the PIN is sent to the token
-   */
+  /** @param onAttempt called after the old broker has recorded a login attempt, just before the PIN is sent */
   constructor(peer: Peer, onAttempt: () => void) {
     this.#peer = peer;
     peer.on('answer', ({ id, value, error }) => {
@@ -98,8 +90,8 @@ export class Relay {
       recordNoOutcome: relayed('recordNoOutcome'),
       lookup: async (serial, pin) => {
         const last = await relayed<Awaited<ReturnType<LoginLedger['lookup']>>>('lookup')(serial, pin);
-        // Earlier versions identify a PIN command differently (`redactPinCommand`). The local copy has the migrated
-        // rows, so check it too.
+        // Earlier versions identify a PIN command differently (`redactPinCommand`), so check the migrated local rows
+        // too.
         return last === 'clear' && pin.startsWith('command:') ? await own.lookup(serial, pin) : last;
       },
       recordFinding: relayed('recordFinding'),
@@ -112,10 +104,7 @@ export class Relay {
     this.#peer = undefined;
   }
 
-  /**
-   * Switches to local writes once this broker holds the lock. Performs the queued calls, and any that the old broker
-   * left unanswered when it died.
-   */
+  /** Switches to local writes once the lock is held. Performs the queued calls and any that were left unanswered. */
   writeWith(own: Writer): void {
     this.#own = own;
     for (const call of this.#unanswered.values()) call.resolve(perform(own, call));

@@ -1,7 +1,4 @@
-/**
- * Determines whether the previous build can still read the state and the audit log after this build has written to
- * them.
- */
+/** Determines whether the previous build can still read the state and the audit log after this one writes them. */
 
 import { stateCopyPath } from '../../state/open-state.ts';
 import { STATE_SCHEMA } from '../../state/sqlite/database.ts';
@@ -16,10 +13,8 @@ export function preMigrationStatePath({ stateDirectory, stateSchema }: Offered):
 }
 
 /**
- * Call this before taking the lock, while the log's `format` file is still the previous build's.
- *
- * @returns the reason why a rollback is impossible and the operator's options, or an empty string if it is possible
- * @throws AuditError if this build cannot read the audit log
+ * Call this before taking the lock, while the log's `format` file is still the previous build's. Returns an empty
+ * string if a rollback is possible. @throws AuditError if this build cannot read the log
  */
 export async function rollbackBlocker(offer: Offered): Promise<string> {
   if (!(await checkLogFormat(offer.logDirectory)))

@@ -1,10 +1,7 @@
 /**
- * Implements the supervisor, the part of the first process that outlives its own broker.
- *
- * A terminal, systemd or a container runtime tracks only the first process, so that process stays alive across
- * upgrades. It holds the listening sockets, starts later brokers as its children, forwards signals, and exits after the
- * last broker. A broker kills itself if its supervisor dies. The supervisor is never upgraded, so it relays messages
- * between brokers without interpreting them.
+ * Implements the supervisor. A terminal, systemd or container runtime tracks only the first process, so that one
+ * outlives upgrades: it holds the sockets, starts later brokers, forwards signals, and exits after the last broker.
+ * A broker kills itself if its supervisor dies. The supervisor is never upgraded, so it relays messages unread.
  */
 
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
@@ -36,7 +33,6 @@ interface SupervisorOptions {
 }
 
 export class BrokerSupervisor {
-  /** The link for the broker that runs in this process. */
   readonly link: SupervisorLink;
   readonly #options: SupervisorOptions;
   readonly #first: Broker;
@@ -59,12 +55,7 @@ export class BrokerSupervisor {
     });
   }
 
-  /**
-   * Supervises brokers until none is left.
-   *
-   * @param first settles when the broker in this process has stopped
-   * @returns the last broker's failure, or undefined after a clean shutdown
-   */
+  /** Runs until no broker is left, and returns the last one's failure. `first` settles when this process's broker stops. */
   keep(first: Promise<void>): Promise<string | undefined> {
     first.then(
       () => this.#onBrokerExit(this.#first, undefined),

@@ -1,6 +1,4 @@
-/**
- * Assembles the broker. This folder and main.ts form the composition root, the only code that depends on every module.
- */
+/** Assembles the broker. This folder and main.ts are the composition root, which alone depends on every module. */
 
 import { mkdir } from 'node:fs/promises';
 import { KeyUse } from '../../api/workload/key-use.ts';
@@ -66,9 +64,8 @@ import { TelemetryExporter } from './telemetry.ts';
 import { LogWitnesses } from './witnesses.ts';
 
 /**
- * Opens the state and the audit log and starts the token workers. Resolves once each token is ready or known to be
- * unavailable. Resources close in reverse order, including after a failed startup.
- * @throws if the state, the policy or the configured isolation is unavailable
+ * Resolves once each token is ready or known to be unavailable. Resources close in reverse order, even after a
+ * failed startup. @throws if the state, the policy or the configured isolation is unavailable
  */
 export async function openCore(
   config: LastmileConfig,
@@ -236,8 +233,7 @@ export async function openCore(
   });
 
   tokens.watch((token) => generation.tokenChanged(token));
-  // Hash the program while the workers start. Do not wait during an upgrade: requests are on hold, and unavailable
-  // tokens have already been retried.
+  // Hash the program while the workers start. An upgrade does not wait: requests are held, and tokens were retried.
   if (adopted === undefined || prepared?.handedOverSize === undefined)
     await Promise.all([tokens.settled(), describeProgram()]);
   opened.defer(() => tokens.workers.close());

@@ -18,19 +18,13 @@ export interface Core extends BrokerComponents, Omit<GatewayBackend, keyof Broke
   readonly audit: Sequencer;
   readonly metrics: Pick<Metrics, 'text'>;
   readonly warnings: () => readonly string[];
-  /**
-   * Implements `lastmile config reload`.
-   * @throws Failure, AuditError
-   */
+  /** Implements `lastmile config reload`. @throws Failure, AuditError */
   readonly reload: (by: string) => Promise<unknown>;
   /** Audits the runtime manifest, which request entries refer to. */
   readonly announce: () => Promise<void>;
   readonly store: Pick<StateStore, 'copyTo'>;
   readonly writer: Writer;
-  /**
-   * Runs the first half of `close`: releases the state and the log to another process while the token workers keep
-   * running.
-   */
+  /** The first half of `close`: releases the state and the log while the token workers keep running. */
   release(): Promise<void>;
   close(): Promise<void>;
 }

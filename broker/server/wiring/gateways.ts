@@ -25,27 +25,20 @@ export interface ConnectionControl {
   attested(connection: number, spiffeId: string): void;
 }
 
-/** The parts of the broker that the gateways use. */
 export interface GatewayBackend {
   readonly config: LastmileConfig;
-  /**
-   * The server certificate and trust bundles. Each handshake and connection uses the ones that are current when it
-   * starts.
-   */
+  /** Each handshake and connection uses the certificate and bundles that are current when it starts. */
   readonly tls: TlsReloader;
   readonly router: (connections: ConnectionControl) => Router;
   readonly refused: (reason: Refusal, count: number) => void;
   readonly refusedPeer: (peer: RefusedPeer) => void;
   /** Counts requests that a gateway rejects itself. The router counts all others. */
   readonly requests: Pick<RequestCounter, 'count'>;
-  /** The approval pages and notifications. */
   readonly pagesAndCourier: PagesAndEgress;
   readonly pages: () => PagesWiring | undefined;
-  /** Publishes keys to external verifiers. */
   readonly publication: PublicationService;
   /** Stops dispatching requests to tokens. */
   readonly closePool: () => void;
-  /** Registers the gateways whose processes `status` shows. */
   readonly registerGateways: (gateways: readonly Pick<Gateway, 'processes'>[]) => void;
 }
 
@@ -72,10 +65,7 @@ const GO_AWAY_MS = 1_000;
 /** Added to a token's time limit to cover the audit entry and the response. */
 const MARGIN_MS = 1_000;
 
-/**
- * Runs one gateway group for workloads and one for operators, approvers and the approval pages. Each queues its
- * requests until `answer` is called.
- */
+/** Runs one gateway group for workloads and one for control. Each queues requests until `answer` is called. */
 export class Gateways {
   readonly #groups = new Map<Role, Group>();
   readonly #routers: Router[] = [];
@@ -108,8 +98,8 @@ export class Gateways {
   }
 
   /**
-   * Sends GOAWAY and resolves once every request has a response. After `graceMs`, requests not yet sent to a token get
-   * `performed: no`. Those that a token does not finish within its `hang_limit` get `performed: unknown`.
+   * Sends GOAWAY and waits for every response. Requests still unsent after `graceMs` get `performed: no`, and those
+   * that exceed a token's `hang_limit` get `performed: unknown`.
    */
   async finish(core: GatewayBackend, graceMs: number): Promise<void> {
     const atTokenMs = tokenLimitMs(core.config) + MARGIN_MS;
@@ -121,10 +111,7 @@ export class Gateways {
     for (const router of this.#routers) router.abandon();
   }
 
-  /**
-   * Waits for the gateway processes to exit after `finish`, or stops them otherwise. Queued requests get `performed:
-   * no`.
-   */
+  /** Waits for the processes to exit after `finish`, or else stops them. Queued requests get `performed: no`. */
   async stop(): Promise<void> {
     await Promise.all([...this.#groups.values()].map((group) => group.stop()));
   }

@@ -28,7 +28,6 @@ export interface KeysOnTokens {
   readonly pool: TokenPool;
   readonly administration: KeyAdministration;
   readonly lifecycle: KeyLifecycle;
-  /** Undefined on a standalone broker. */
   readonly sharedKeys: SharedKeys | undefined;
 }
 
@@ -73,7 +72,6 @@ export function keysOnTokens(options: {
   readonly catalog: KeyCatalog;
   readonly signedLog: SignedLog;
   readonly freezes: Freezes;
-  /** Returns a workload's weight in the queue. */
   readonly weight: (workload: string) => number;
   readonly tenantOf: (key: string) => TenantShare | undefined;
   readonly residencyOf: Regions['residencyOf'];

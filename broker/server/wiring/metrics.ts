@@ -20,10 +20,7 @@ import type { StatusReport } from './status-report.ts';
 
 const DISK_LIMIT_MS = 1_000;
 
-/**
- * Creates the broker's metrics and maintains the metrics file while lastmile.yaml names one. Disposing of `opened`
- * writes the file a final time.
- */
+/** Also maintains the metrics file, if configured. Disposing of `opened` writes it a final time. */
 export async function openMetrics(
   parts: BrokerComponents,
   report: StatusReport,
@@ -180,8 +177,8 @@ function spaceOf(directory: string, path: string) {
 }
 
 /**
- * Wraps a file system query so that it yields undefined if it fails or hangs, which drops its own series but keeps all
- * others available. A hung query is not repeated, because each call occupies a thread.
+ * Yields undefined if the query fails or hangs, which drops only its own series. A hung query is not repeated,
+ * because each call occupies a thread.
  */
 function guardedDiskQuery<Answer>(ask: () => Promise<Answer>): () => Promise<Answer | undefined> {
   let asking: Promise<Answer | undefined> | undefined;

@@ -15,8 +15,7 @@ interface Directories {
 const RESTORE_STATE = `${lastmile`restore BACKUP --keep-log --reason '…'`}. Without a backup, set a new audit.origin and audit.directory, and import the keys again`;
 
 /**
- * Call it before opening `state.db`: that would create an empty one, and `restore` needs an empty directory.
- *
+ * Call this before opening `state.db`, which would create one in the directory that `restore` needs empty.
  * @throws StateError if there is a signed log and no state
  */
 export function requireState({ state, audit: { directory } }: Directories): void {
@@ -29,10 +28,7 @@ export function requireState({ state, audit: { directory } }: Directories): void
   );
 }
 
-/**
- * @param known the open state's information about the log
- * @throws StateError if the state is new but the log is signed, or the state records a log whose directory is empty
- */
+/** @throws StateError if the state is new but the log is signed, or the state records a log whose directory is empty */
 export function requireStateAndLog(
   { state, audit: { directory } }: Directories,
   known: { readonly hasLogKey: boolean; readonly signedSize: number },

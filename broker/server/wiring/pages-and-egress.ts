@@ -19,7 +19,6 @@ import { sha256Text } from '../../keys/algorithms.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { EgressReloader } from '../reload/egress-reloader.ts';
 
-/** The handlers that the control gateway needs to serve the approval pages. */
 export type PagesWiring = { readonly [Name in 'onPage' | 'onPagesGone']: NonNullable<GatewayEvents[Name]> };
 
 interface PagesDependencies {
@@ -153,7 +152,6 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
   };
 }
 
-/** Returns the warnings about undelivered notifications. */
 export function egressWarnings(status: EgressProcessStatus | undefined): readonly string[] {
   if (status === undefined) return [];
   const { isReady, untaken, lost, queued, failing } = status;

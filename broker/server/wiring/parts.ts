@@ -51,17 +51,12 @@ export interface PreopenedComponents extends Pick<BrokerComponents, 'tls' | 'iss
   readonly policy: CompiledPolicy;
   /** The log size that the old process handed over, or undefined if it crashed. */
   readonly handedOverSize: number | undefined;
-  /**
-   * Call this once the state is consistent with the log. Returns undefined, and stops the workers, if the state has
-   * changed since they started.
-   */
+  /** Call this after replay. Stops the workers and returns undefined if the state has changed since they started. */
   adoptTokens(audit: Sequencer, cluster: Cluster | undefined): Promise<SelfTestedKeys | undefined>;
 }
 
 export interface BrokerComponents extends KeysOnTokens {
-  /**
-   * The configuration at startup, for settings that require a restart. Read all others from `configuration.current`.
-   */
+  /** Only for settings that require a restart. Read all others from `configuration.current`. */
   readonly config: LastmileConfig;
   readonly configuration: ConfigReloader;
   readonly users: ProcessUsers;
@@ -72,14 +67,12 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly signedLog: SignedLog;
   readonly witnessing: LogWitnesses;
   readonly state: StateRecovery;
-  /** Undefined on a standalone broker. */
   readonly cluster: (Cluster & ClusterRepair) | undefined;
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;
-  /** Undefined on a standalone broker. */
   readonly freshness: Freshness | undefined;
   readonly policy: PolicyHolder;
-  /** Undefined on a standalone broker. In a cluster, only this object changes `policy`. */
+  /** In a cluster, only this object changes `policy`. */
   readonly clusterPolicy: ClusterPolicy | undefined;
   readonly consumption: Enforcement;
   readonly approvals: ApprovalService;
@@ -98,7 +91,6 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly publication: PublicationService;
   readonly certificates: Certificates;
   readonly generation: RuntimeManifest;
-  /** Undefined on a standalone broker. */
   readonly versionSkew: VersionSkewMonitor | undefined;
   readonly refusedHandshakes: RefusedHandshakes;
   readonly requests: RequestCounter;

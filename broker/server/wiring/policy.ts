@@ -27,7 +27,6 @@ interface PolicyParts {
   readonly audit: Sequencer;
   readonly catalog: KeyCatalog;
   readonly tls: TlsReloader;
-  /** The policy precompiled by the new process during an upgrade. */
   readonly compiled: CompiledPolicy | undefined;
   /** Returns undefined until the approval service has started. */
   readonly approvals: () => ApprovalService | undefined;

@@ -1,7 +1,4 @@
-/**
- * Builds the documents that external verifiers fetch, from the catalog and policy, and starts the gateway that serves
- * them.
- */
+/** Builds the documents that external verifiers fetch, and starts the gateway that serves them. */
 
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import type { DrainOptions } from '../../api/gateway/parent/listener-process.ts';
@@ -124,10 +121,7 @@ export class PublicationService {
     return this.#publication.placeOf(key);
   }
 
-  /**
-   * Starts the publication gateway, if configured. Resolves once it serves the current documents.
-   * @throws GatewayError if it cannot listen
-   */
+  /** Resolves once the gateway, if configured, serves the current documents. @throws GatewayError */
   async listen(
     tls: Pick<TlsReloader, 'material' | 'follow'>,
     refused: (reason: Refusal, count: number) => void,
@@ -213,7 +207,6 @@ export class PublicationService {
     ];
   }
 
-  /** Returns PublicationStatus of admin.proto, or undefined if nothing is published. */
   status(): object | undefined {
     if (this.#gateway === undefined) return undefined;
     const { shown: keySets, leftOut } = this.#publication;

@@ -20,9 +20,7 @@ export interface ReconciliationService extends AsyncDisposable {
   warnings(): readonly string[];
 }
 
-/**
- * Call this before the first key use. The caller schedules the reconciler once the keys have passed their self-tests.
- */
+/** Call this before the first key use, and schedule the reconciler once the keys have passed their self-tests. */
 export function openReconciliation(parts: {
   readonly configuration: ConfigReloader;
   readonly audit: Sequencer;
@@ -36,8 +34,7 @@ export function openReconciliation(parts: {
   readonly log: Log;
 }): ReconciliationService {
   const { configuration, audit, tokens, pool, keys, pagesAndCourier, log } = parts;
-  // A counter shared with other brokers cannot distinguish their uses from a bypass, because all tallies are never
-  // known at the same instant.
+  // A shared counter cannot tell other brokers' uses from a bypass, as the tallies are never known at one instant.
   const isCompared = ({ isWithoutOthers }: UsageCountSource): boolean =>
     configuration.current.cluster === undefined || isWithoutOthers === true;
   const compared = () => configuration.current.reconciliation.tokens.filter(isCompared);

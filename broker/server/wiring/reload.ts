@@ -1,7 +1,4 @@
-/**
- * Connects each reloadable setting in lastmile.yaml to the component that uses it. The gateways subscribe in
- * serving.ts.
- */
+/** Connects each reloadable setting to the component that uses it. The gateways subscribe in serving.ts. */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
@@ -77,10 +74,8 @@ function administratorChanges({ configuration, policy }: Parts): ReloadableCompo
 }
 
 /**
- * Reloads lastmile.yaml, certificates, trust bundles, issuer keys and the egress process's files. Each reloads
- * independently, so an error in lastmile.yaml cannot keep a removed root trusted.
+ * Each source reloads independently, so an error in lastmile.yaml cannot keep a removed root trusted.
  * @returns ReloadConfigurationResponse of admin.proto
- * @throws the errors of `ConfigReloader.reload`
  */
 export async function reloadAll(parts: Parts, by: string): Promise<object> {
   const { configuration, tls, pagesAndCourier, generation, tokens, catalog, keys } = parts;

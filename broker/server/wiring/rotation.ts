@@ -104,8 +104,7 @@ export async function openRotationComponents({
   const hasLeftoverVersion = (key: string): boolean =>
     rotations.of(key) === undefined &&
     needs.catalog.versions(key).filter(({ state }) => isInService(state)).length > 1;
-  // Skip this in a cluster, where the state is not replayed that way and the extra version may belong to another
-  // broker's work.
+  // Skip this in a cluster, where replay works differently and the extra version may be another broker's.
   if (logKey !== undefined && needs.cluster === undefined && hasLeftoverVersion(logKey.key))
     await logKey
       .rollBack({ key: logKey.key, version: 0, by: AUTOMATIC, reason: 'its rotation has ended' })

@@ -25,10 +25,6 @@ interface GenerationOptions {
   readonly log: Log;
 }
 
-/**
- * Creates the reloadable configuration and the runtime manifest, which is audited again when the configuration or trust
- * bundle changes.
- */
 export function openRuntimeManifest(
   sources: Pick<GenerationOptions, 'audit' | 'log'> & {
     readonly config: LastmileConfig;
@@ -54,9 +50,8 @@ export function openRuntimeManifest(
 }
 
 /**
- * Writes the runtime manifest: digests of the build, lockfile, Node, configuration, policy, trust bundle and modules,
- * plus each token's self-reported identity. It is written at every start and whenever a token's identity, the trust
- * bundle or lastmile.yaml changes. All other entries refer to it.
+ * Records the digests of the software, configuration, policy and trust bundle, and each token's reported identity.
+ * Written at every start and when a token, the bundle or lastmile.yaml changes. All other entries refer to it.
  */
 export class RuntimeManifest {
   readonly #options: GenerationOptions;
@@ -77,10 +72,6 @@ export class RuntimeManifest {
     return this.#current;
   }
 
-  /**
-   * Appends a manifest entry.
-   * @throws AuditError
-   */
   async announce(): Promise<void> {
     const { audit, configSha256, policyHash, trustBundle, tokens } = this.#options;
     this.#announced.clear();

@@ -1,6 +1,4 @@
-/**
- * Opens the audit log, connects the HSM key that signs its checkpoints, and records the last signed tree in the state.
- */
+/** Opens the audit log, connects its signing key, and records the last signed tree in the state. */
 
 import { join } from 'node:path';
 import { openAuditLog, type Sequencer } from '../../audit/sequencer.ts';
@@ -23,10 +21,7 @@ import { configureRetention } from './retention.ts';
 export interface SignedLog {
   readonly audit: Sequencer;
   readonly signers: LogSigners;
-  /**
-   * Connects the log's signing key if the catalog has one. Call it again after creating the key. Never rejects, because
-   * the broker keeps serving while the log is unsigned.
-   */
+  /** Call this again after creating the key. Never rejects, because the broker serves while the log is unsigned. */
   connectSigner(keys: TokenKeys): Promise<void>;
   /** `listener` is called whenever a new checkpoint is durable. */
   onSigned(listener: () => void): void;

@@ -28,11 +28,9 @@ interface StateInStepOptions {
   readonly store: StateStore;
   readonly audit: Sequencer;
   readonly log: Log;
-  /** The shared queue of restrictive state writes. */
   readonly writes: RestrictionWrites;
 }
 
-/** Maps token names to labels, for the tokens that are configured by label. */
 export function labelsOf({ tokens }: Pick<LastmileConfig, 'tokens'>): ReadonlyMap<string, string> {
   return new Map(tokens.flatMap(({ name, label }) => (label === undefined ? [] : [[name, label] as const])));
 }
@@ -64,10 +62,7 @@ export class StateRecovery {
     this.snapshots = stateSnapshots(options.config.state, options.store, options.audit);
   }
 
-  /**
-   * Replays the log into a stale state. Call it before relying on the state.
-   * @throws errors from reading the log; StateError
-   */
+  /** Replays the log into a stale state. Call it before relying on the state. */
   static async open(options: StateInStepOptions): Promise<StateRecovery> {
     const { config, store, audit, log } = options;
     const { cluster } = config;
@@ -100,25 +95,19 @@ export class StateRecovery {
     return this.#options.writes;
   }
 
-  /** Undefined on a standalone broker. */
   get cluster(): (Cluster & ClusterRepair) | undefined {
     return this.#membership?.member;
   }
 
-  /** Undefined on a standalone broker. */
   get repairs(): Membership['repairs'] | undefined {
     return this.#membership?.repairs;
   }
 
-  /** The components that apply reloads of `cluster` in lastmile.yaml. */
   get configParts(): readonly ReloadableComponent[] {
     return this.#membership === undefined ? [] : [this.#membership];
   }
 
-  /**
-   * Reports the differences and starts updating the progress mark. Call it after all modules have compared their rows
-   * with the log.
-   */
+  /** Reports the differences and starts the progress mark. Call it after all modules have compared their rows. */
   async settle(encryptions: EncryptionCounter): Promise<void> {
     const { store, audit, log, writes } = this.#options;
     const counts = new EncryptionRows(store);

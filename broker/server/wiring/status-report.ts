@@ -26,9 +26,7 @@ const READS: readonly KeyUseMethod[] = ['Verify', 'GetPublicKey', 'ListKeys', 'W
 
 const SHOWN_RULES = 8;
 
-/** Reports the broker's status to operators. It queries the components on every call and makes no decisions. */
 export class StatusReport {
-  /** Undefined on a standalone broker. */
   readonly cluster: ClusterStatus | undefined;
   readonly #parts: BrokerComponents;
   #gateways: readonly Pick<Gateway, 'processes'>[] = [];
@@ -38,7 +36,6 @@ export class StatusReport {
     this.#parts = parts;
   }
 
-  /** Registers the gateways whose processes the report shows. */
   setGateways(gateways: readonly Pick<Gateway, 'processes'>[]): void {
     this.#gateways = gateways;
   }

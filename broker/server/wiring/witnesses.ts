@@ -46,10 +46,8 @@ export class LogWitnesses implements ReloadableComponent {
   }
 
   /**
-   * Consults the witnesses before serving. If the checkpoint on disk lets them detect a fork, this happens before the
-   * log's key can sign one. Unreachable witnesses do not block startup.
-   * @param isHandedOver true during an upgrade, when the log comes from a running broker and requests are waiting
-   * @throws AuditError AUDIT_INCONSISTENT
+   * Consults the witnesses before serving and, if the stored checkpoint can reveal a fork, before the log's key signs.
+   * Unreachable ones do not block startup. `isHandedOver` is true in an upgrade. @throws AuditError AUDIT_INCONSISTENT
    */
   async start(connectSigner: () => Promise<void>, isHandedOver: boolean): Promise<void> {
     const rounds = isHandedOver ? undefined : this.#rounds;
@@ -86,7 +84,6 @@ export class LogWitnesses implements ReloadableComponent {
     }
   }
 
-  /** Returns the witness fields of GetStatusResponse in admin.proto. */
   status(): { readonly witnessedSize: number; readonly witnesses: readonly WitnessStatus[] } {
     return { witnessedSize: this.#rounds?.witnessed?.treeSize ?? 0, witnesses: this.#rounds?.status() ?? [] };
   }

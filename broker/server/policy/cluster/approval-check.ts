@@ -1,6 +1,6 @@
 /**
- * Verifies the approvers' signatures on a policy change instead of trusting the broker that counted them. Freezes and
- * the time of approval cannot be rechecked, because only that broker knows them.
+ * Verifies the approvers' signatures on a policy change instead of trusting the broker that counted them. Only that
+ * broker knows the freezes and the time of approval, so they are not rechecked.
  */
 
 import { governanceQuorum } from '../../../../policy/decide/rule-quorum.ts';
@@ -23,9 +23,7 @@ import {
 import type { Activation, ActivationApproval } from '../../../state/tables/activation-rows.ts';
 import { changeHeading, POLICY_ACTIVATE } from '../proposal.ts';
 
-/**
- * @returns the problem, phrased to follow "the activation", or undefined if the change is approved or needs no approval
- */
+/** Returns the problem, phrased to follow "the activation", or undefined if there is none. */
 export async function checkActivationApproval(
   inForce: ApprovalPolicy,
   { hash, by, agreement }: Pick<Activation, 'hash' | 'by' | 'agreement'>,

@@ -59,7 +59,6 @@ export class CanaryRun {
   }
 }
 
-/** Simulates the recent requests in this broker's audit log under both policies. */
 export async function simulateRecentRequests(
   audit: { readonly size: number; readonly reader: Pick<ActivationReader, 'read'> },
   policies: { readonly inForce: PolicySet; readonly staged: PolicySet },

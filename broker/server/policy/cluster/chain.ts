@@ -1,7 +1,4 @@
-/**
- * Verifies the cluster's policy activations as a chain. Starting from this broker's last accepted activation, each must
- * be authorised by the policy before it.
- */
+/** Verifies that each policy activation since the last accepted one is authorised by the policy before it. */
 
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
@@ -33,10 +30,8 @@ export class ActivationChain {
   }
 
   /**
-   * Opens the chain. A new broker trusts the cluster's current policy, unless it has a governed policy of its own.
-   * @param store must already contain a policy
-   * @param own the active policy according to this broker's log
-   * @throws StateError
+   * A new broker trusts the cluster's current policy, unless `own`, the active policy in its log, is governed.
+   * `store` must already contain a policy. @throws StateError
    */
   static async open(
     store: ActivationStore,
@@ -76,11 +71,7 @@ export class ActivationChain {
     return { latest: rows.at(-1)!, inForce, objection };
   }
 
-  /**
-   * Returns why `next` may not replace `inForce`, or undefined if it may. Activation IDs prove nothing, because the
-   * sender chooses them.
-   * @param number the number of the change that contains `next`
-   */
+  /** Returns why `next`, in change `number`, may not replace `inForce`. Senders choose the IDs, so those prove nothing. */
   async objection(inForce: Activation, next: Activation, number: number): Promise<string | undefined> {
     if (next.hash === inForce.hash) return undefined;
     const first = next.agreement && (await this.#store.firstUnder(next.agreement.id));
@@ -91,7 +82,6 @@ export class ActivationChain {
     return lack && `the activation of ${next.hash} at ${next.origin} ${lack}`;
   }
 
-  /** @throws PolicyError, StateError */
   async policy(hash: string): Promise<ApprovalPolicy> {
     const atHand = this.atHand();
     if (atHand?.hash === hash) return atHand;

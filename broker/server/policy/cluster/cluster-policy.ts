@@ -1,7 +1,6 @@
 /**
- * Manages the policy of a broker in a cluster. An activation carries the policy text to all brokers, and each verifies,
- * stores and audits it before enforcing it. Policy files have no effect, except the first broker's when the cluster is
- * created.
+ * Manages a cluster member's policy. Each broker verifies, stores and audits an activation before enforcing it.
+ * Policy files have no effect, except the first broker's when the cluster is created.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -56,10 +55,7 @@ export class ClusterPolicy implements AsyncDisposable {
     this.#staging = new StagedRollout(options, following);
   }
 
-  /**
-   * Works without the database unless the cluster has no policy yet.
-   * @throws StateError, PolicyError, AuditError
-   */
+  /** Works without the database unless the cluster has no policy yet. @throws StateError, PolicyError, AuditError */
   static async open(options: ClusterPolicyOptions): Promise<ClusterPolicy> {
     const { store, followed, known, openHolder } = options;
     let holder = (await store.number()) === 0 ? await found(options) : undefined;
@@ -84,10 +80,7 @@ export class ClusterPolicy implements AsyncDisposable {
     if (trial !== undefined && !READS.has(method)) trial.count(reason, milliseconds);
   }
 
-  /**
-   * Returns the text of a policy activated or proposed on any broker. An empty hash selects this broker's active
-   * policy.
-   */
+  /** Reads a policy activated or proposed on any broker. An empty hash selects this broker's active policy. */
   async read(hash: string): Promise<Uint8Array | undefined> {
     return (await this.holder.read(hash)) ?? (await sharedText(this.#options.store, hash));
   }
@@ -121,10 +114,7 @@ export class ClusterPolicy implements AsyncDisposable {
     return { hash, stage: stage?.id === id && stage.state !== 'completed' ? stage : undefined };
   }
 
-  /**
-   * Applies a tenant's edit. Conflict errors are generic, so that tenants learn nothing about other changes.
-   * @throws PolicyError if the edited policy is invalid; Failure
-   */
+  /** Applies a tenant's edit. Conflict errors are generic, so that tenants learn nothing about other changes. */
   async amend(
     edit: (inForce: Uint8Array) => Uint8Array,
     by: string,
@@ -166,10 +156,7 @@ export class ClusterPolicy implements AsyncDisposable {
   }
 }
 
-/**
- * Initialises the cluster's policy, or waits for the founding broker to do so.
- * @returns undefined if another broker initialised it
- */
+/** Initialises the cluster's policy, or waits for the founding broker to do so and returns undefined. */
 async function found(options: ClusterPolicyOptions): Promise<PolicyHolder | undefined> {
   const { cluster, store, isFounder, openHolder } = options;
   if (!isFounder) {

@@ -1,7 +1,4 @@
-/**
- * Proposes and activates a cluster's policy. A change rolls out in one of three ways: as a restrictive change, all at
- * once, or in stages.
- */
+/** Proposes and activates a cluster's policy: as a restrictive change, all at once, or in stages. */
 
 import { randomUUID } from 'node:crypto';
 import { quorumForPolicyChange } from '../../../../policy/decide/governance.ts';
@@ -38,17 +35,11 @@ export interface ClusterPolicyChangesOptions extends PolicyFollowerOptions {
 /** If undefined, a restrictive change applies at once and any other change is rejected. */
 export type Rollout = StagePlan | 'at-once' | undefined;
 
-/**
- * Added to the differences that approvers sign, so that approving a staged rollout does not also approve an immediate
- * one.
- */
+/** Added to the text that approvers sign, so that approving a staged rollout does not approve an immediate one. */
 const AT_ONCE = 'may come into force at all brokers at once, without stages';
 /** A stage that is shorter than this, or requires no traffic, needs the same approval as an immediate rollout. */
 const LEAST_HOLD_MS = 60_000;
-/**
- * The rollout for a tenant's change. It needs no traffic, because the tenant's keys may have none, and is short because
- * it blocks other changes.
- */
+/** A tenant's rollout needs no traffic, as its keys may have none. It is short because it blocks other changes. */
 const AMENDMENT: StagePlan = { steps: [1], holdMs: LEAST_HOLD_MS, minRequests: 0, expectsDenials: false };
 
 interface ActivationRequest {
@@ -89,18 +80,12 @@ export class ClusterPolicyChanges {
     return { policyHash: hash, differences, approval: id, isApproved, possibleGain: gain };
   }
 
-  /**
-   * Resolves once the policy is active on this broker or its staged rollout has started.
-   * @throws Failure CONFLICT, REQUEST_INVALID, APPROVAL_REQUIRED, STATE_UNAVAILABLE
-   */
+  /** Resolves once the policy is active here or its staged rollout has started. @throws Failure */
   async activate(bytes: Uint8Array, by: string, why: string, rollout: Rollout): Promise<Activation> {
     return this.#activate(await this.#readChain(), bytes, { by, why, rollout, isAmendment: false });
   }
 
-  /**
-   * Activates the result of applying `edit` to the active policy: at once if restrictive, otherwise through a short
-   * staged rollout.
-   */
+  /** Activates the edited policy at once if the edit is restrictive, otherwise through a short staged rollout. */
   async amend(edit: (inForce: Uint8Array) => Uint8Array, by: string, why: string): Promise<Activation> {
     const believed = await this.#readChain();
     refuseDuringStage(believed.latest);

@@ -29,16 +29,11 @@ export interface PolicyFollowerOptions {
   readonly log: Log;
 }
 
-/** The name of a broker's `StageReport` in its heartbeat. */
 export const STAGE_REPORT = 'policyStage';
-/**
- * After losing contact for this long, a canary broker rolls back by itself, and the other brokers roll back the stage
- * without it.
- */
+/** After losing contact for this long, a canary rolls back by itself, and the others roll back without it. */
 export const SILENCE_TIMEOUT_MS = 10_000;
 /** `Cluster.catchUp` waits no longer than this for a large policy to load. */
 const LOAD_MS = 500;
-/** Delay before retrying a policy that failed to load. */
 const RETRY_MS = 2000;
 const LOADING = 'the activated policy is still loading';
 const STAGE_ENTRY = { kind: 'policy', subject: 'lastmile', operation: 'stage', decision: 'allow' } as const;
@@ -233,9 +228,7 @@ export class PolicyFollower {
     cluster.announce();
   }
 
-  /**
-   * Audits each rollout step. Every broker does this, because the one that decided the step may crash right afterwards.
-   */
+  /** Every broker audits each step, because the one that decided it may crash right afterwards. */
   async #recordStages(): Promise<void> {
     const { store, audit, log } = this.#options;
     for (const { number, stage } of await store.from(this.#recorded + 1)) {

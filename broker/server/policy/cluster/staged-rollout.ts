@@ -1,7 +1,4 @@
-/**
- * Advances or rolls back a staged rollout. The current leader decides, so the rollout does not depend on the broker
- * that started it.
- */
+/** Advances or rolls back a staged rollout. The current leader decides, whichever broker started it. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { ActivationRecord, Stage } from '../../../state/tables/activation-rows.ts';
@@ -44,7 +41,6 @@ export class StagedRollout {
     this.#open.use(options.cluster.watch(() => this.#tick()));
   }
 
-  /** Returns the latest rollout, or undefined if there has never been one. */
   view(): StageView | undefined {
     const { stage } = this.#following.believed.latest;
     if (stage === undefined) return undefined;
@@ -145,7 +141,6 @@ export class StagedRollout {
   }
 }
 
-/** Builds the change that follows `latest`, with the given stage starting now. */
 export function withNextStage(latest: ActivationRecord, stage: Omit<Stage, 'since'>): ActivationRecord {
   return { ...latest, number: latest.number + 1, stage: { ...stage, since: new Date().toISOString() } };
 }

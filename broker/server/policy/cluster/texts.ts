@@ -21,7 +21,6 @@ export async function sharedText(
   return bytes !== undefined && policyHash(bytes) === hash ? bytes : undefined;
 }
 
-/** @throws StateError */
 export async function activatedText(store: Pick<ActivationStore, 'text'>, hash: string): Promise<Uint8Array> {
   const bytes = await sharedText(store, hash);
   if (bytes === undefined) throw new StateError(`the cluster has activated ${hash} and lacks its text`);

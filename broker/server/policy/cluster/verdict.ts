@@ -1,7 +1,4 @@
-/**
- * Decides from the brokers' reports whether a staged rollout waits, advances, completes or rolls back. It has no side
- * effects.
- */
+/** Decides, without side effects, whether a staged rollout waits, advances, completes or rolls back. */
 
 import { z } from 'zod';
 import { formatDuration } from '../../../../policy/names/duration.ts';
@@ -15,9 +12,7 @@ const traffic = z.object({
   denied: amount,
   failed: amount,
   served: amount,
-  /**
-   * Sum of ln(1 + milliseconds) over served requests. The logarithm keeps a few approval waits from skewing the mean.
-   */
+  /** Sum of ln(1 + ms) over served requests. The logarithm keeps a few approval waits from skewing the mean. */
   logMs: amount,
 });
 
@@ -58,15 +53,9 @@ export type RolloutVerdict =
 
 /** How long to wait for a running broker that does not send the expected report. */
 const REPORT_TIMEOUT_MS = 120_000;
-/**
- * A rate counts as higher only if it exceeds the expected one by this margin plus three standard deviations, and by at
- * least three requests.
- */
+/** A rate is higher only if it exceeds the expected one by this plus three standard deviations, and by three requests. */
 const SLACK = 0.01;
-/**
- * Latency is compared once each side has served `served` requests. It counts as higher above twice the baseline plus
- * `slackMs`.
- */
+/** Latency is higher above twice the baseline plus `slackMs`, once each side has served `served` requests. */
 const LATENCY = { served: 100, slackMs: 10 } as const;
 
 /** Returns undefined if the report is for another rollout or in another version's format. */
@@ -80,10 +69,7 @@ export function typicalMs({ served, logMs }: Traffic): number {
   return served === 0 ? 0 : Math.expm1(logMs / served);
 }
 
-/**
- * @param brokers every cluster member
- * @param waitedMs time since the deciding broker first saw this step
- */
+/** `brokers` has every member. `waitedMs` runs from when the deciding broker first saw this step. */
 export function judgeRollout(
   stage: Stage,
   brokers: readonly BrokerStageStatus[],
@@ -130,8 +116,7 @@ function judgeStep(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): Rol
   const at = stage.brokers.join(', ');
   const compared = (what: 'denied' | 'failed'): string =>
     `${ours[what]} of ${ours.requests} requests ${what} at ${at}, ${theirs[what]} of ${theirs.requests} at the others`;
-  // Include the canaries' own history in the baseline, because a load balancer may pin an always-denied client to one
-  // broker.
+  // Include the canaries' own history, because a load balancer may pin an always-denied client to one broker.
   const denials = Math.max(
     share(theirs.denied, theirs.requests) + share(simulated.nowDenied, simulated.requests),
     share(simulated.denied, simulated.requests),
