@@ -190,10 +190,7 @@ export interface PublicKey {
 export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts'> {
   /** Puts every public key in `pem`, if each token holds its own key pair. */
   readonly all?: boolean;
-  /**
-   * Declares that your verifier also accepts the keys in `next`, so a rotation need not wait for it. Cannot be combined
-   * with `version`.
-   */
+  /** Declares that your verifier also accepts `next`, so a rotation need not wait for it. Not allowed with `version`. */
   readonly withNext?: boolean;
 }
 
@@ -244,10 +241,7 @@ export interface Receipt {
 
 /** Sends concurrent signing requests over one gRPC stream. Create it with `LastmileClient.signStream`. */
 export interface SigningStream extends AsyncDisposable {
-  /**
-   * Signs a message or a digest. A refused request does not end the stream.
-   * @throws LastmileError
-   */
+  /** Signs a message or a digest. A refused request does not end the stream. @throws LastmileError */
   sign(input: SignInput, options?: CallOptions): Promise<Signed>;
   /** Rejects new requests, waits for those in flight, and closes the stream. */
   end(): Promise<void>;
@@ -297,10 +291,7 @@ export async function connect(options: ConnectOptions): Promise<LastmileClient> 
   return new LastmileClient(await openTransport(options, MAX_RESPONSE_BYTES));
 }
 
-/**
- * A workload's connection to the broker. Calls retry transient failures until their deadline, and reject only with
- * `LastmileError`.
- */
+/** A workload's connection. Calls retry transient failures until their deadline, and reject only with `LastmileError`. */
 export class LastmileClient implements AsyncDisposable {
   readonly #transport: Transport;
   readonly #closed = new AbortController();
@@ -321,10 +312,8 @@ export class LastmileClient implements AsyncDisposable {
   }
 
   /**
-   * Returns a client that acts on behalf of the token's subject (RFC 8693). It shares this client's connection but has
-   * its own credential. Reuse it for the same subject, because each new one must attest. Closing it leaves this client
-   * open.
-   *
+   * Returns a client that acts for the token's subject (RFC 8693), sharing this connection but not its credential.
+   * Reuse it for the same subject, because each new one must attest. Closing it leaves this client open.
    * @param subjectToken a JWT from an OIDC issuer, or a source that is read again at each renewal
    * @throws LastmileError REQUEST_INVALID
    */
@@ -350,11 +339,7 @@ export class LastmileClient implements AsyncDisposable {
     );
   }
 
-  /**
-   * Opens a stream for high-throughput signing. Call `end` on it when you finish.
-   *
-   * @param stream `maxInFlight` limits concurrent requests (default 256); further requests wait in a queue
-   */
+  /** Opens a stream for high-throughput signing; `end` it when done. Requests beyond `maxInFlight` (default 256) queue. */
   signStream(stream: { readonly maxInFlight?: number } = {}): SigningStream {
     const inner = new SignStream(
       this.#transport,
@@ -419,11 +404,7 @@ export class LastmileClient implements AsyncDisposable {
     };
   }
 
-  /**
-   * Returns random bytes from a token's generator, mixed with bytes from the broker's operating system.
-   *
-   * @param length 1 to 1024 bytes
-   */
+  /** Returns 1 to 1024 random bytes from a token's generator, mixed with bytes from the broker's operating system. */
   async generateRandom(
     length: number,
     options: CallOptions = {},
@@ -481,11 +462,7 @@ export class LastmileClient implements AsyncDisposable {
     return watchKeys(this.#transport, options, stopped);
   }
 
-  /**
-   * Returns an inclusion proof for one of the caller's own audit entries.
-   *
-   * @param leafIndex `log.leafIndex` from the operation's result
-   */
+  /** Returns an inclusion proof for one of the caller's own audit entries, given `log.leafIndex` from its result. */
   async getReceipt(leafIndex: number, options: CallOptions = {}): Promise<Receipt> {
     // Validate it here, because the broker would read a missing value as entry 0.
     const request = { leafIndex: checkedInteger(leafIndex, 'leafIndex', Number.MAX_SAFE_INTEGER) };
@@ -498,10 +475,7 @@ export class LastmileClient implements AsyncDisposable {
     return this.#transport.unary(GET_TRAIL, question, options);
   }
 
-  /**
-   * Builds and signs a JWT (RFC 7519). The broker sets the header, `iat`, `exp` and `jti`; rules can check the other
-   * claims.
-   */
+  /** Signs a JWT (RFC 7519). The broker sets the header, `iat`, `exp` and `jti`; rules can check the other claims. */
   async signJwt(input: SignJwtInput, options: CallOptions = {}): Promise<SignedJwt> {
     const { jwt, version, log } = await this.#transport.unary(SIGN_JWT, jwtMessage(input), options);
     return { jwt, version, log: position(log) };

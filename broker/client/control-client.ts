@@ -32,7 +32,6 @@ export class ControlClient implements AsyncDisposable {
   /** In a cluster, reports which brokers have applied a change, before the call resolves. Must not throw. */
   onConfirmation: ((confirmation: Confirmation__Output) => void) | undefined;
 
-  /** Call `connectControl` to create a client. */
   constructor(transport: Transport) {
     this.#transport = transport;
   }

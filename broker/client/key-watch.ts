@@ -16,10 +16,7 @@ export interface WatchedVersion {
   readonly algorithms: readonly string[];
   /** RFC 7638 thumbprints: usually one, several if each token has its own key pair, and none for a secret key. */
   readonly kids: readonly string[];
-  /**
-   * The public keys as JWKs (RFC 7517). Empty once the version is compromised or scheduled for destruction; discard the
-   * keys in `kids` then.
-   */
+  /** JWKs (RFC 7517). Empty once the version is compromised or scheduled for destruction; then discard its `kids`. */
   readonly jwks: readonly Readonly<Record<string, unknown>>[];
   /** For a version in pre-activation, its earliest activation time. Undefined if none is scheduled. */
   readonly usedFrom: Date | undefined;

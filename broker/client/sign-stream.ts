@@ -41,11 +41,8 @@ interface Pipe {
 }
 
 /**
- * Sends concurrent signing requests over one stream. They resolve independently, in any order.
- *
- * At most `maxInFlight` requests are outstanding; the rest queue until their deadline. If the stream breaks,
- * outstanding requests are retried on a new one with the same idempotency key. After an SVID renewal, new requests use
- * a new connection while the old stream drains.
+ * Requests resolve in any order; those beyond `maxInFlight` queue until their deadline. If the stream breaks, they
+ * are retried on a new one with the same idempotency key. After an SVID renewal, the old stream drains.
  */
 export class SignStream {
   readonly #transport: Transport;
@@ -64,7 +61,6 @@ export class SignStream {
     this.#maxInFlight = maxInFlight;
   }
 
-  /** Signs one message or digest. @throws LastmileError */
   sign(request: SignRequest, options: CallOptions = {}): Promise<SignResponse__Output> {
     // Validate before queueing, because an encoding failure would end the stream for every request.
     const requestId = requestIdFor(checkedOptions(options));
@@ -268,10 +264,7 @@ export class SignStream {
   }
 }
 
-/**
- * Sets `performed` to `unknown`, because a stream's final status says nothing about its individual requests. The
- * exception is `BROKER_UNREACHABLE`, where the broker never accepted the stream.
- */
+/** A stream's status says nothing about its requests, so `performed` is `unknown`, except for BROKER_UNREACHABLE. */
 function asStreamFailure(error: LastmileError): LastmileError {
   if (error.performed === 'unknown' || error.reason === 'BROKER_UNREACHABLE') return error;
   return new LastmileError(error.reason, error.message, {

@@ -1,9 +1,6 @@
 /** Defines the types for paging through a workload's own audit trail. */
 
-/**
- * The input of `getTrail`. For the first page, set `since` and `until` (RFC 3339; `until` defaults to now). For later
- * pages, set `pageToken`.
- */
+/** The input of `getTrail`. Set `since` and `until` (RFC 3339, default now) at first, and `pageToken` afterwards. */
 export interface TrailQuestion {
   readonly since?: string;
   readonly until?: string;

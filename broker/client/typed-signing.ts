@@ -17,25 +17,17 @@ interface TypedKey {
 
 /** The input of `signJwt`. */
 export type SignJwtInput = TypedKey & {
-  /**
-   * The claims, as an object or as UTF-8 JSON, at most 16 KiB. Omit `iat`, `exp`, `jti` and `nbf`, which the broker
-   * controls.
-   */
+  /** An object or UTF-8 JSON, at most 16 KiB. Omit `iat`, `exp`, `jti` and `nbf`, which the broker controls. */
   readonly claims: Readonly<Record<string, unknown>> | Uint8Array;
   /** The time from `iat` to `exp`: 1 second to 366 days. */
   readonly lifetimeSeconds: number;
   /** The `typ` header parameter, such as `at+jwt`. Defaults to `JWT`. */
   readonly type?: string;
-  /**
-   * `now` sets `nbf` to the signing time, and `none` omits it. Defaults to the policy rule's setting, or else `none`.
-   */
+  /** `now` sets `nbf` to the signing time, and `none` omits it. Defaults to the rule's setting, or else `none`. */
   readonly notBefore?: 'now' | 'none';
 };
 
-/**
- * The key and names to certify: a CSR, which proves possession, or a bare public key if the certificate profile allows
- * one.
- */
+/** What to certify: a CSR, which proves possession, or a bare public key if the certificate profile allows one. */
 export type CertificateApplicant =
   | {
       /** A PKCS#10 request, as DER bytes or a PEM string. */

@@ -5,13 +5,11 @@ import { codec, messageType } from '../proto/codec.ts';
 import { checkedMessage } from './transport/arguments.ts';
 import type { UnaryMethod } from './transport/transport.ts';
 
-/** The request type of a method in a generated service definition. */
 export type RequestOf<Definition> =
   Definition extends MethodDefinition<infer Request, infer _Response, infer _Received, infer _Output>
     ? Request
     : never;
 
-/** The decoded response type of a method in a generated service definition. */
 export type ResponseOf<Definition> =
   Definition extends MethodDefinition<infer _Request, infer _Response, infer _Received, infer Output>
     ? Output

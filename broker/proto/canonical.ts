@@ -3,10 +3,7 @@
 import protobuf from 'protobufjs';
 import { messageType } from './codec.ts';
 
-/**
- * Returns an encoder that gives equivalent messages the same bytes, whichever client built them. It writes fields in a
- * fixed order, and omits default values and the fields in `without`.
- */
+/** Writes fields in a fixed order, and omits default values and the fields in `without`. */
 export function canonicalEncoder(fullName: string, without: readonly string[]): (value: object) => Buffer {
   const type = messageType(fullName);
   const fields = fieldsOf(type, without);

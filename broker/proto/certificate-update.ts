@@ -26,7 +26,7 @@ export type CertificateUpdate =
     };
 
 /**
- * Sends an update to one gateway process; only one may be in flight. Resolves once the update is served, with the
- * number of certificates that exceeded the process's capacity, or with undefined if the process has exited.
+ * Only one update may be in flight. Resolves once it is served, with the number of certificates that exceeded the
+ * gateway's capacity, or with undefined if the process has exited.
  */
 export type SendCertificateUpdate = (update: CertificateUpdate) => Promise<number | undefined>;

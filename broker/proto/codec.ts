@@ -18,10 +18,7 @@ class WireReader extends protobuf.BufferReader {
     return asNumber(super.int64());
   }
 
-  /**
-   * @throws RangeError if the string's declared length exceeds the remaining bytes. protobufjs would truncate it, which
-   * could turn one name into another.
-   */
+  /** @throws RangeError if the length exceeds the remaining bytes. protobufjs would truncate one name into another. */
   override string(): string {
     const start = this.pos;
     const length = this.uint32();
@@ -32,9 +29,8 @@ class WireReader extends protobuf.BufferReader {
 }
 
 /**
- * Converts a Long to a number. protobufjs returns a Long only if the `long` package is loaded, although its types
- * always declare one. No precision is lost: callers choose no uint64 value, and tree sizes and counts stay below 2^53
- * (14,000 years at 20,000 entries a second).
+ * protobufjs returns a Long only if the `long` package is loaded. No precision is lost: callers choose no uint64
+ * value, and tree sizes and counts stay below 2^53.
  */
 function asNumber(value: protobuf.Long | number): protobuf.Long {
   const number =
@@ -42,14 +38,10 @@ function asNumber(value: protobuf.Long | number): protobuf.Long {
   return number as unknown as protobuf.Long;
 }
 
-/** Encodes and decodes one protobuf message type. */
 export interface Codec<In, Out> {
   /** @throws Error if `value` has a field of the wrong type */
   encode(value: In): Buffer;
-  /**
-   * Unset scalar fields decode as their proto3 defaults.
-   * @throws Error if `bytes` is not a message of this type
-   */
+  /** Unset scalar fields decode as their proto3 defaults. @throws Error if `bytes` is not a message of this type */
   decode(bytes: Uint8Array): Out;
 }
 
@@ -73,10 +65,7 @@ root.loadSync(
   { keepCase: false },
 );
 
-/**
- * Makes an unset uint64 decode as the number 0 instead of a Long, and unset `bytes` as an empty Uint8Array instead of
- * an empty array, which APIs that expect bytes reject.
- */
+/** Makes an unset uint64 decode as 0 instead of a Long, and unset `bytes` as a Uint8Array instead of an array. */
 function setDefaults(namespace: protobuf.NamespaceBase): void {
   for (const nested of namespace.nestedArray) {
     if (nested instanceof protobuf.Type) {
@@ -108,7 +97,6 @@ function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** Returns the reflection type for a fully qualified message name. */
 export function messageType(fullName: string): protobuf.Type {
   return root.lookupType(fullName);
 }

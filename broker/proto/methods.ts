@@ -1,6 +1,6 @@
 /**
- * The table of RPCs, in the order of the .proto files (a test compares the two). Policy, cluster and tenant code derive
- * their method lists from it. It imports nothing, because gateways and `policy/` need the names without the messages.
+ * Lists the RPCs in .proto order, which a test checks. It imports nothing, because gateways and `policy/` need the
+ * names without the messages.
  */
 
 export type ServiceName = 'KeyUse' | 'Attestation' | 'Admin' | 'Audit' | 'Approvals' | 'Health';
@@ -38,7 +38,6 @@ const KEY_USE = [
 ] as const;
 const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
 
-/** How the control listener treats a method. */
 interface ControlTraits {
   /**
    * The effect on a cluster. A replicated change waits for the other brokers to confirm it. A broker with a stale replica
@@ -181,7 +180,6 @@ export const CONTROL_TRAITS: ReadonlyMap<string, ControlTraits> = new Map(
   ),
 );
 
-/** Lists the control methods that have a trait. */
 export function methodsWith<Trait extends keyof ControlTraits>(
   trait: Trait,
 ): readonly ControlMethod<Record<Trait, unknown>>[] {

@@ -1,6 +1,6 @@
 /**
- * Defines the calls from the approvers' pages to the broker. A page posts JSON to `/api/<name>` on the control gateway,
- * which forwards it unparsed. The broker makes every decision, in `api/console/server/webauthn-pages.ts`.
+ * Defines the calls from the approvers' pages. The control gateway forwards JSON posted to `/api/<name>` unparsed,
+ * and `api/console/server/webauthn-pages.ts` makes every decision.
  */
 export const PAGE_CALLS = [
   'sign-in-challenge',
@@ -84,7 +84,6 @@ export interface ApprovalSummary {
   readonly notAfter: string;
   readonly approvals: number;
   readonly approvalsNeeded: number;
-  /** This approver's vote so far. */
   readonly vote: 'approve' | 'reject' | 'none';
   readonly isEmergency: boolean;
 }
@@ -108,7 +107,6 @@ export interface ApprovalDetail extends ApprovalSummary {
   /** `document` for display, with invisible characters escaped. */
   readonly documentText: string;
   readonly hasAttachment: boolean;
-  /** True if this approver's passkey can approve the request. */
   readonly canApprove: boolean;
 }
 
@@ -120,10 +118,7 @@ export interface AttachedContent {
   readonly text: string;
 }
 
-/**
- * The response to `approve` and `reject`. The body of `approve` has `id`, a `PasskeyAssertion` and, if there is an
- * attachment, `contentProof`. The body of `reject` is `{ id, reason }`.
- */
+/** Answers `reject` (`{ id, reason }`) and `approve` (`id`, a `PasskeyAssertion` and any `contentProof`). */
 export interface VoteResult {
   readonly state: string;
 }

@@ -21,11 +21,7 @@ export function proofDigest(content: string | Uint8Array): string {
   return hash('sha256', content, 'base64url');
 }
 
-/**
- * Builds the bytes that one stream message's proof signs.
- * @param jti the `jti` of the proof that opened the stream
- * @param message the encoded message without its `proof` field
- */
+/** `jti` is that of the proof that opened the stream. `message` is encoded without its `proof` field. */
 export function streamSigningInput(jti: string, sequence: bigint, message: Uint8Array): Buffer {
   return Buffer.from(`lastmile-stream-v1\n${jti}\n${sequence}\n${proofDigest(message)}`);
 }

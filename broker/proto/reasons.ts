@@ -89,7 +89,7 @@ export const REASONS = [
 export type Reason = (typeof REASONS)[number];
 
 /**
- * Whether the key was used. `unknown`: it may have been; the same request under the same `requestId` uses up nothing twice.
- * `yes`: it was, and the result is withheld: it did not verify, or its entry could not be written.
+ * Whether the key was used. After `unknown`, a retry with the same `requestId` is not charged twice. With `yes`,
+ * the result was withheld because it failed verification or could not be audited.
  */
 export type Performed = 'no' | 'unknown' | 'yes';

@@ -1,9 +1,6 @@
 /**
- * Decides which errors can be retried unchanged, and after how long. `google.rpc.RetryInfo`, gRPC's pushback trailer
- * and the SDK all use these rules.
- *
- * A retry is suggested only if the request provably did not run, because a generic gRPC client cannot check that
- * itself.
+ * Decides which errors can be retried, and when, for `google.rpc.RetryInfo`, gRPC pushback and the SDK. A retry is
+ * suggested only if the request provably did not run, because a generic gRPC client cannot check that.
  */
 
 /** Transient reasons, each with the base retry delay in milliseconds. */
@@ -18,7 +15,6 @@ export function isTransient(reason: string): boolean {
   return TRANSIENT.has(reason);
 }
 
-/** The fields of an error that determine its retry delay. */
 interface Refused {
   readonly reason: string;
   readonly performed: string;
@@ -35,10 +31,8 @@ export function rateLimitDelayMs({ reason, performed, metadata }: Refused): numb
 }
 
 /**
- * Returns the retry delay in milliseconds, or undefined if the error is permanent or the key may have been used.
- *
- * @param random returns a number in [0, 1) for jitter. Generic clients wait exactly the suggested time, so without
- * jitter they would all retry together.
+ * Returns undefined if the error is permanent or the key may have been used. `random`, in [0, 1), adds jitter,
+ * because generic clients wait exactly the suggested time.
  */
 export function retryAfterMs(refused: Refused, random: () => number = Math.random): number | undefined {
   const limitMs = rateLimitDelayMs(refused);

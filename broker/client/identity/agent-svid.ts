@@ -25,11 +25,8 @@ const missing = (text: string): LastmileError =>
   new LastmileError('SVID_MISSING', text, { code: 'UNAUTHENTICATED', performed: 'no' });
 
 /**
- * Waits up to `waitMs` for the first SVID, because an agent needs time to discover a new workload. If the agent later
- * becomes unavailable or has no SVID, the last one is used until it expires. If the broker's bundle is missing, calls
- * fail.
- *
- * @param wanted `trustDomain` is the broker's; only that domain's bundle may authenticate the broker
+ * Waits up to `waitMs`, because an agent needs time to discover a new workload. If the agent fails later, the last
+ * SVID is used until it expires. Only the bundle of `trustDomain` authenticates the broker; calls fail without it.
  */
 export async function agentOrigin(
   api: WorkloadApi,

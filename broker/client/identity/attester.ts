@@ -1,7 +1,4 @@
-/**
- * Maintains one credential: attests before the first call, renews in the background, and attests again if the broker
- * rejects it.
- */
+/** Maintains one credential: attests before the first call, renews in the background, and reattests on rejection. */
 
 import type { Channel } from '../transport/channel.ts';
 import { type Connection, clientClosed, type Route, type Routes } from '../transport/connection.ts';
@@ -15,9 +12,7 @@ import { attest, gatherEvidence, type PresentedJwt, toCallError } from './attest
 interface HeldCredential {
   readonly credential: string;
   readonly jwts: readonly PresentedJwt[];
-  /**
-   * The channel whose certificate the credential is bound to. It is retained, so it stays open after an SVID renewal.
-   */
+  /** The credential is bound to this channel's certificate, so the channel stays open after an SVID renewal. */
   channel: Channel;
   renewAt: number;
   usableUntil: number;
@@ -25,10 +20,7 @@ interface HeldCredential {
   readonly timer: NodeJS.Timeout;
 }
 
-/**
- * Timeout for one attestation, including fetching evidence. Calls share an attestation, so their deadlines do not
- * apply.
- */
+/** Includes fetching evidence. Calls share an attestation, so their deadlines do not apply. */
 const ATTEST_TIMEOUT_MS = 15_000;
 /** How long a rejection is cached before the client contacts the issuer and the broker again. */
 const REJECTION_CACHE_MS = 1000;
@@ -43,9 +35,8 @@ const haveSameCertificate = (a: Channel, b: Channel): boolean =>
   a === b || a.svid.chain[0]?.fingerprint256 === b.svid.chain[0]?.fingerprint256;
 
 /**
- * Adds a credential to every route; this is the Attester of RFC 9334. Only calls trigger attestation, so an idle client
- * does nothing. The first call after half of the credential's lifetime starts a renewal and proceeds with the current
- * credential. No call is sent without one.
+ * The Attester of RFC 9334. No call is sent without a credential, and an idle client does nothing. The first call
+ * after half of the credential's lifetime starts a renewal, and proceeds with the current one.
  */
 export class Attester implements Routes {
   readonly #connection: Connection;
@@ -57,7 +48,6 @@ export class Attester implements Routes {
   #triedWith: Channel | undefined;
   #failure: { readonly error: LastmileError; readonly channel: Channel; readonly until: number } | undefined;
   readonly #abandoned = new AbortController();
-  /** Number of calls waiting in `acquire`. */
   #waiting = 0;
   #isClosed = false;
 
@@ -97,8 +87,7 @@ export class Attester implements Routes {
     if (!(error instanceof LastmileError)) return error;
     if (STALE_CREDENTIAL_REASONS.test(error.reason)) {
       const held = this.#held;
-      // When several calls are rejected together, the later ones must not discard the credential that the first one
-      // obtained.
+      // When several calls are rejected together, later ones must not discard the credential that the first obtained.
       if (held !== undefined && held.credential === route.credential)
         held.usableUntil = Number.NEGATIVE_INFINITY;
       return new Retryable(error);
@@ -173,8 +162,7 @@ export class Attester implements Routes {
     for (const one of [newest, old]) one.retain();
     try {
       let jwts = await gatherEvidence(channel, this.#options, context);
-      // The broker treats a JWT already presented with the old key as a replay, so keep using the old SVID while it is
-      // valid.
+      // The broker treats a JWT already presented with the old key as a replay, so keep the old SVID while it is valid.
       const isRepeated = jwts.some(({ content }) => before?.jwts.some((jwt) => jwt.content.equals(content)));
       if (
         isRepeated &&

@@ -17,12 +17,7 @@ class Outage extends Error {}
 
 const MAX_BYTES = 64 * 1024;
 
-/**
- * Reads and decodes one JWT.
- *
- * @param keyThumbprint the RFC 7638 thumbprint of the key that the credential will be bound to
- * @throws LastmileError EVIDENCE_UNAVAILABLE, which is retryable if the failure is transient
- */
+/** `keyThumbprint` follows RFC 7638. @throws LastmileError EVIDENCE_UNAVAILABLE, retryable if transient */
 export async function fetchJwt(
   from: EvidenceSource,
   keyThumbprint: string,

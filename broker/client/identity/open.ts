@@ -70,7 +70,6 @@ function originOf(options: ConnectOptions, seams: TransportTestHooks): SvidFiles
   );
 }
 
-/** The required property of each kind of source. */
 const REQUIRED_PROPERTY: ReadonlyMap<unknown, string> = new Map(
   Object.entries({
     file: 'path',
@@ -81,10 +80,7 @@ const REQUIRED_PROPERTY: ReadonlyMap<unknown, string> = new Map(
   }),
 );
 
-/**
- * Validates a source at run time, because options often come from JSON. A missing subject must fail rather than fall
- * back to the workload's own identity.
- */
+/** Options often come from JSON. A missing subject must fail rather than fall back to the workload's identity. */
 function checkSource(source: EvidenceSource | undefined, option: string): void {
   const members: Record<string, unknown> = { ...source };
   const needed = REQUIRED_PROPERTY.get(members['from']);

@@ -19,9 +19,7 @@ import { readPem, type SvidOrigin } from '../transport/svid.ts';
 const DAY_MS = 86_400_000;
 
 /**
- * Uses one key for the client's lifetime, and issues a new certificate for it each day.
- *
- * @param wall returns milliseconds since the epoch
+ * Uses one key for the client's lifetime, with a new certificate each day. `wall` returns epoch milliseconds.
  * @throws LastmileError SVID_INVALID if `keyFile` cannot be used
  */
 export async function selfSignedOrigin(

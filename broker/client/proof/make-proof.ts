@@ -5,9 +5,7 @@ import { codec } from '../../proto/codec.ts';
 import { algorithmOfKey, signWithKey } from '../../proto/key-signature.ts';
 import { PROOF_TYPE, proofDigest, SEQUENCE_BYTES, streamSigningInput } from '../../proto/proof-format.ts';
 
-/** The inputs that every proof needs. */
 export interface ProofContext {
-  /** The workload's private key. */
   readonly key: KeyObject;
   /** The broker's SPIFFE ID followed by the gRPC path. */
   readonly htu: string;
@@ -41,9 +39,7 @@ export function unaryProof(proving: ProofContext, request: Uint8Array, seal?: ob
   return jws(proving, { jti: randomUUID(), rqh: proofDigest(request), seal });
 }
 
-/**
- * Returns a stream's `lastmile-proof` value. Call `signed` on each message, in send order, to append its `proof` field.
- */
+/** Returns a stream's `lastmile-proof` value. Call `signed` on each message in send order, to append its `proof`. */
 export function streamProof(proving: ProofContext): {
   readonly proof: string;
   readonly signed: (message: Uint8Array) => Buffer;

@@ -1,13 +1,8 @@
-/**
- * Generates a single-use key to which the broker encrypts a plaintext. It uses node:crypto to avoid a JOSE dependency.
- */
+/** Generates a single-use key to which the broker encrypts a plaintext, without a JOSE dependency. */
 
 import { createDecipheriv, createECDH, createHash } from 'node:crypto';
 
-/**
- * Concat KDF inputs (RFC 7518, section 4.6.2): the round number, then OtherInfo (A256GCM, no party information, 256
- * bits).
- */
+/** Concat KDF inputs (RFC 7518, section 4.6.2): the round, then OtherInfo (A256GCM, no parties, 256 bits). */
 const ROUND = Buffer.from([0, 0, 0, 1]);
 const OTHER_INFO = Buffer.from('\0\0\0\x07A256GCM\0\0\0\0\0\0\0\0\0\0\x01\0', 'latin1');
 const UNCOMPRESSED = Buffer.from([4]);

@@ -1,8 +1,7 @@
 /**
- * Checks the SDK's arguments at run time. JavaScript callers have no compiler, and protobufjs coerces without an error: it
- * decodes a string as base64, encodes an ArrayBuffer as no bytes, and wraps a number modulo 2^32.
- *
- * Every function throws LastmileError REQUEST_INVALID. Messages name the argument and never quote it, since it may be a secret.
+ * Checks the SDK's arguments at run time, because protobufjs silently decodes a string as base64, encodes an
+ * ArrayBuffer as no bytes, and wraps a number modulo 2^32. Errors are REQUEST_INVALID, and never quote a value,
+ * which may be a secret.
  */
 
 import { types } from 'node:util';
@@ -114,7 +113,6 @@ const FUNCTION: OptionRule = ['a function', (value) => typeof value === 'functio
 /** Also accepts false, as in `svid: isProduction && files`. */
 const OBJECT: OptionRule = ['an object', (value) => typeof value === 'object' || value === false];
 
-/** Type checks for the options of `connect`, calls and streams. */
 const OPTION_RULES = Object.entries<OptionRule>({
   deadlineMs: NUMBER,
   maxAttempts: NUMBER,

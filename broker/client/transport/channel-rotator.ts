@@ -4,14 +4,12 @@ import { type Channel, waitUntilConnected } from './channel.ts';
 import type { LastmileError } from './errors.ts';
 import type { Svid } from './svid.ts';
 
-/** Connect timeout for a replacement channel. */
 const CONNECT_TIMEOUT_MS = 10_000;
 /** Delay before retrying an SVID that the broker rejected, while the previous one still works. */
 const REJECTED_SVID_RETRY_MS = 5000;
 
 interface RotatorOptions {
   readonly make: (svid: Svid) => Channel;
-  /** Explains why the channel could not connect. */
   readonly diagnose: (channel: Channel) => Promise<LastmileError>;
   /** Returns monotonic milliseconds. */
   readonly now: () => number;
@@ -20,12 +18,9 @@ interface RotatorOptions {
 }
 
 /**
- * Selects the channel for new calls while the SVID is being renewed. `Connection` owns it.
- *
- * A renewed SVID gets a second connection, and calls switch once that is up. No call therefore waits for it, or fails
- * because the broker does not accept the new SVID yet. The old connection is kept only while it is up, its SVID is
- * valid, and all its roots are still in the bundle. Otherwise the switch is immediate, and callers see any error from
- * the broker. See transport-renewal.test.ts.
+ * A renewed SVID gets a second connection, and calls switch once it is up, so none waits or fails because of it.
+ * The old connection is kept only while it is up, its SVID is valid, and all its roots are still in the bundle.
+ * Otherwise the switch is immediate, and callers see any error. See transport-renewal.test.ts.
  */
 export class ChannelRotator {
   readonly #options: RotatorOptions;

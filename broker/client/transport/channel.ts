@@ -9,10 +9,7 @@ import { brokerIdentityCheck, serverName, type Target } from './handshake.ts';
 import { type CallContext, cancelled, deadlineExceeded } from './retry.ts';
 import { isValidAt, type Svid } from './svid.ts';
 
-/**
- * A reference-counted gRPC channel for one SVID. `Connection` retires it when it is replaced, and it closes after its
- * last call.
- */
+/** A reference-counted gRPC channel for one SVID. Once retired, it closes after its last call. */
 export class Channel {
   readonly client: Client;
   readonly svid: Svid;
@@ -66,10 +63,7 @@ export class Channel {
     if (this.#inUse === 0) this.client.close();
   }
 
-  /**
-   * Identifies the current TCP connection. `isOver` becomes true on GOAWAY, even though its calls may still be running
-   * and the channel may have reconnected.
-   */
+  /** Identifies the current TCP connection. `isOver` becomes true on GOAWAY, even while its calls are running. */
   get connection(): { readonly isOver: boolean } {
     if (this.#connection.isOver && this.isReady) {
       const connection = { isOver: false };
@@ -83,10 +77,7 @@ export class Channel {
     return this.#connection;
   }
 
-  /**
-   * True if the channel can keep serving although `next` is available: it is connected, its SVID is valid at `wall`
-   * (epoch milliseconds), and it trusts no root that `next` has dropped.
-   */
+  /** True if connected, valid at `wall` (epoch milliseconds), and trusting no root that `next` has dropped. */
   canServeAlongside(next: Svid, wall: number): boolean {
     if (!this.isReady || !isValidAt(this.svid, wall)) return false;
     const trusted = new Set(next.trustBundle.map((root) => root.fingerprint256));
@@ -98,10 +89,7 @@ export class Channel {
   }
 }
 
-/**
- * Waits for the channel to connect. Returns false if connecting fails.
- * @throws LastmileError if the deadline passes or the signal aborts
- */
+/** Returns false if connecting fails. @throws LastmileError if the deadline passes or the signal aborts */
 export async function waitUntilConnected(client: Client, context: CallContext): Promise<boolean> {
   const channel = client.getChannel();
   const { signal } = context;
@@ -167,10 +155,8 @@ const CALL_METHODS = [
 const asIs = (bytes: Buffer): Buffer => bytes;
 
 /**
- * Uses the channel's own call where it can: `makeUnaryRequest` takes a stack trace for every call, and wraps it in an event
- * emitter and interceptors. grpc-js documents that call as opaque, so the public API takes over if its methods change.
- *
- * @returns a function that cancels the call
+ * Avoids `makeUnaryRequest`, which adds a stack trace, an emitter and interceptors to every call. The channel's own
+ * call is opaque in grpc-js, so the public API takes over if it changes. Returns a function that cancels the call.
  */
 function startCall(
   client: Client,
@@ -208,7 +194,6 @@ function startCall(
   return () => direct.cancelWithStatus(status.CANCELLED, 'cancelled by the caller');
 }
 
-/** @throws LastmileError */
 function outcome<Out extends object>(
   ended: StatusObject,
   answer: Buffer | undefined,

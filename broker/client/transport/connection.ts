@@ -28,7 +28,6 @@ export interface Route {
 
 /** Supplies a route for each attempt. `Connection` implements it, and `Attester` wraps that to add credentials. */
 export interface Routes {
-  /** Why the last attestation failed, if it did. */
   readonly refusal?: LastmileError | undefined;
   /** Returns a route with a connected channel, which the caller must release. Errors have `performed: no`. */
   acquire(context: CallContext): Promise<Route>;
@@ -55,7 +54,6 @@ export class Connection implements Routes {
   readonly #source: SvidSource;
   readonly #channels: ChannelRotator;
   readonly #diagnoses = new Map<Target, Promise<Probe>>();
-  /** Index of the target for new channels. */
   #targetIndex: number;
   #connectMs = CONNECT_TIMEOUT_MS;
   #lastFailoverAt = Number.NEGATIVE_INFINITY;
@@ -164,8 +162,8 @@ export class Connection implements Routes {
   }
 
   /**
-   * Fails over from a broker that responds but cannot serve. A single target may be a load balancer, so the client also
-   * reconnects to it, but only on STATE_UNAVAILABLE, which shows that the broker belongs to a cluster.
+   * Leaves a broker that responds but cannot serve. A single target may be a load balancer, so it is redialled too,
+   * but only on STATE_UNAVAILABLE, which shows that the broker belongs to a cluster.
    */
   failOverIfNeeded(error: unknown, channel: Channel): void {
     if (!(error instanceof LastmileError) || !FAILOVER_REASONS.test(error.reason)) return;
@@ -175,8 +173,8 @@ export class Connection implements Routes {
   }
 
   /**
-   * Finds out why a connection failed. gRPC reports UNAVAILABLE for a rejected certificate, an untrusted server and an
-   * unreachable one alike, so a separate TLS handshake distinguishes them. Concurrent calls share that probe.
+   * gRPC reports UNAVAILABLE for a rejected certificate, an untrusted server and an unreachable one alike. A separate
+   * TLS handshake, which concurrent calls share, distinguishes them.
    */
   async diagnoseFailure(
     channel: Channel,
@@ -201,8 +199,7 @@ export class Connection implements Routes {
       this.#channels.adopt(svid);
       return svidRenewedError(cause);
     }
-    // A failed channel keeps dialling even without calls. A new one stays idle until the next call, which then also
-    // avoids the old channel's backoff.
+    // A failed channel keeps dialling. A new one stays idle until the next call, and has no backoff.
     if (!channel.isReady) this.#failOver(channel);
     if (result.outcome !== 'accepted') return this.#probeError(result, channel);
     return new LastmileError('BROKER_UNREACHABLE', `the connection to ${target.text} broke`, {
@@ -211,10 +208,7 @@ export class Connection implements Routes {
     });
   }
 
-  /**
-   * Makes an UNAUTHENTICATED error retryable if a different SVID is now available, for example after the old one
-   * expired or was frozen. Other errors pass through.
-   */
+  /** Makes an UNAUTHENTICATED error retryable if a different SVID is now available. */
   async retryIfRenewed(error: unknown, { channel }: Route): Promise<unknown> {
     if (!(error instanceof LastmileError)) return error;
     if (error.code !== 'UNAUTHENTICATED' || error.performed !== 'no' || this.#channels.isClosed) return error;
@@ -228,11 +222,9 @@ export class Connection implements Routes {
     const shakeHands = (): Promise<Probe> => probe(target, svid, this.#brokerId, timeoutMs);
     const result = await shakeHands();
     const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
-    // A gateway that exits mid-handshake looks like one that silently rejects the certificate. Probe again: only a
-    // rejection repeats.
+    // A gateway that exits mid-handshake looks like a silent rejection. Probe again: only a rejection repeats.
     const [fault] = findSvidFault(svid, this.#brokerId, Date.now()) ?? [];
-    // The broker may be configured to accept self-signed certificates or other trust domains, so those faults prove
-    // nothing.
+    // The broker may accept self-signed certificates or other trust domains, so those faults prove nothing.
     const isSure = fault !== undefined && fault !== 'SVID_FOREIGN_TRUST_DOMAIN' && svid.isSelfSigned !== true;
     return isExplained || isSure ? result : shakeHands();
   }

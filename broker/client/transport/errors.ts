@@ -56,10 +56,7 @@ export class LastmileError extends Error {
   override readonly name: string = 'LastmileError';
   /** A stable identifier of the failure, such as `POLICY_DENIED`. */
   readonly reason: LastmileReason;
-  /**
-   * The gRPC status name. It is not a number, because a gRPC server would send the numeric `code` of an uncaught error
-   * to its own clients.
-   */
+  /** The gRPC status name. Not a number, which a gRPC server would pass on to its clients if the error is uncaught. */
   readonly code: GrpcCode;
   /** Whether the key was used: `no`, `unknown`, or `yes` if the result was withheld. */
   readonly performed: Performed;
@@ -84,25 +81,18 @@ export class LastmileError extends Error {
   }
 }
 
-/**
- * Marks an error as retryable because the client knows that another attempt may succeed, for example with a new
- * credential.
- */
+/** An error after which the client knows that another attempt may succeed, for example with a new credential. */
 export class Retryable extends LastmileError {
   constructor({ reason, message, code, performed, metadata, cause }: LastmileError) {
     super(reason, message, { code, performed, metadata, cause });
   }
 }
 
-/** Returns the error for options or a request that the client rejects before sending anything. */
 export function invalidRequest(message: string): LastmileError {
   return new LastmileError('REQUEST_INVALID', message, { code: 'INVALID_ARGUMENT', performed: 'no' });
 }
 
-/**
- * True if the call can be retried unchanged. The error must be transient, and the request must either provably not have
- * run or carry an idempotency key (`hasRequestId`).
- */
+/** True if the error is transient, and the request provably did not run or has an idempotency key. */
 export function isRetryable(error: unknown, hasRequestId = false): error is LastmileError {
   if (!(error instanceof LastmileError)) return false;
   // The broker shut down while the call was waiting for approval. Resume the wait at the next broker.
@@ -156,7 +146,6 @@ export function fromStatus(status: Status__Output, cause?: unknown): LastmileErr
   return withoutDetails(code, status.message, cause);
 }
 
-/** Converts the error that grpc-js reports for a started call. */
 export function fromServiceError(error: ServiceError): LastmileError {
   const [bytes] = error.metadata?.get('grpc-status-details-bin') ?? [];
   if (bytes !== undefined && typeof bytes !== 'string') {

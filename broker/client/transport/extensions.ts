@@ -3,11 +3,10 @@
 import type { X509Certificate } from 'node:crypto';
 
 /**
- * See RFC 5280, sections 4.2.1.3 and 4.2.1.9. The parser is only for the client's own certificates, which OpenSSL has
- * already parsed. It treats a field that it cannot read as absent.
+ * RFC 5280, sections 4.2.1.3 and 4.2.1.9. Only for the client's own certificates, which OpenSSL has already parsed:
+ * an unreadable field counts as absent.
  */
 interface Extensions {
-  /** Undefined if the extension is absent. */
   readonly keyUsage: { readonly isCritical: boolean; has(bit: KeyUsageBit): boolean } | undefined;
   /** The raw cA flag. Node's `ca` is false for a CA certificate that lacks keyCertSign. */
   readonly isCa: boolean;

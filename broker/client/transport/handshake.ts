@@ -14,14 +14,10 @@ import { findSvidFault } from './svid-faults.ts';
 export interface Target {
   readonly host: string;
   readonly port: number;
-  /** The target as the user wrote it. */
   readonly text: string;
 }
 
-/**
- * Parses a comma-separated list of targets.
- * @throws LastmileError REQUEST_INVALID
- */
+/** Parses a comma-separated list. @throws LastmileError REQUEST_INVALID */
 export function parseTargets(targets: string): readonly Target[] {
   return targets.split(/, */).map(parseTarget);
 }
@@ -39,18 +35,14 @@ function parseTarget(target: string): Target {
   return { host, port, text: target };
 }
 
-/**
- * Returns the SNI name. RFC 6066 forbids IP addresses, so the trust domain replaces one. The name does not authenticate
- * the broker.
- */
+/** RFC 6066 forbids IP addresses in SNI, so the trust domain replaces one. The name authenticates nothing. */
 export function serverName(target: Target, brokerId: string): string {
   return isIP(target.host) === 0 ? target.host : (trustDomainOf(brokerId) ?? 'localhost');
 }
 
 /**
- * Accepts a server only if its single URI SAN equals `brokerId`; otherwise any workload in the trust domain could
- * impersonate the broker. The dialled host name is ignored. Node calls this after it has verified the chain against the
- * trust bundle. See "another workload" in transport.test.ts.
+ * Requires a single URI SAN equal to `brokerId`, or any workload in the trust domain could impersonate the broker.
+ * The host name is ignored. Node has already verified the chain. See "another workload" in transport.test.ts.
  */
 export function brokerIdentityCheck(
   brokerId: string,
@@ -73,7 +65,6 @@ class BrokerIdentityError extends Error {
   override readonly name: string = 'BrokerIdentityError';
 }
 
-/** The result of a diagnostic TLS handshake. */
 export type Probe =
   | { readonly outcome: 'accepted' }
   /** The broker closed the connection after the handshake, or sent a TLS alert. */
@@ -97,10 +88,8 @@ const SERVER_CHAIN_ERRORS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Performs one TLS handshake to learn why gRPC could not connect.
- *
- * In TLS 1.3 the server checks the client certificate after the client has finished its handshake. Only the first byte
- * of the server's HTTP/2 settings therefore proves acceptance. A close or an alert before that byte is a rejection.
+ * In TLS 1.3 the server checks the client certificate after the client's handshake ends, so only the first byte of
+ * its HTTP/2 settings proves acceptance. A close or an alert before that byte is a rejection.
  */
 export function probe(target: Target, svid: Svid, brokerId: string, timeoutMs: number): Promise<Probe> {
   const { promise, resolve } = deferred<Probe>();
@@ -166,7 +155,6 @@ function fingerprint(svid: Svid): string {
   return svid.chain[0]!.fingerprint256.replaceAll(':', '').toLowerCase();
 }
 
-/** Converts a failed probe into the caller's error. */
 export function probeToError(
   result: Exclude<Probe, { outcome: 'accepted' }>,
   target: string,

@@ -10,10 +10,7 @@ export interface WorkloadApiSvid {
   readonly spiffeId?: string | undefined;
 }
 
-/**
- * Makes the client generate a key and a self-signed certificate, for a workload without an X.509-SVID. Requires
- * `evidence`.
- */
+/** Generates a key and a self-signed certificate, for a workload without an X.509-SVID. Requires `evidence`. */
 export interface SelfSigned {
   /** A PEM file with the CA certificates of the broker's trust domain. It is reloaded when it changes. */
   readonly trustBundleFile: string;
@@ -47,10 +44,7 @@ export type EvidenceSource =
       readonly address?: string | undefined;
       readonly spiffeId?: string | undefined;
     }
-  /**
-   * Your own function. Put `keyThumbprint` (RFC 7638) in the JWT's `cnf.jkt`, or in the audience as
-   * `AUDIENCE#THUMBPRINT`.
-   */
+  /** Your own function. Put `keyThumbprint` (RFC 7638) in `cnf.jkt`, or in the audience as `AUDIENCE#THUMBPRINT`. */
   | ({
       readonly from: 'callback';
       readonly get: (request: {
@@ -80,18 +74,13 @@ export interface IdentityOptions {
   readonly svid?: SvidFiles | WorkloadApiSvid | undefined;
   /** Use this instead of `svid` if the workload has only a JWT. */
   readonly selfSigned?: SelfSigned | undefined;
-  /**
-   * Up to 4 sources of the workload's own evidence. With an empty list, the client attests with its X.509-SVID alone.
-   */
+  /** Up to 4 sources of the workload's evidence. With an empty list, the client attests with its X.509-SVID alone. */
   readonly evidence?: EvidenceSource | readonly EvidenceSource[] | undefined;
-  /**
-   * The token of a subject on whose behalf every call is made. For several subjects, see `LastmileClient.onBehalfOf`.
-   */
+  /** The token of a subject on whose behalf every call is made. For several, see `LastmileClient.onBehalfOf`. */
   readonly onBehalfOf?: EvidenceSource | undefined;
   /**
-   * When to sign requests with the workload's key and receive plaintexts encrypted to the client. With `when-required`
-   * (default), the client starts after the first denial by a rule with `proof: required`, and resends that request.
-   * `always` avoids that denial.
+   * When to sign requests with the workload's key and receive plaintexts encrypted. `when-required` (default) starts
+   * after the first denial by a `proof: required` rule, and resends that request. `always` avoids that denial.
    */
   readonly proof?: (typeof PROOF_MODES)[number] | undefined;
   /** Called with each JWT before it is sent, for logging and debugging. Must not throw. */

@@ -5,10 +5,7 @@ export function trustDomainOf(spiffeId: string): string | undefined {
   return /^spiffe:\/\/([a-z0-9._-]{1,255})(?:\/[a-zA-Z0-9._-]+)*$/.exec(spiffeId)?.[1];
 }
 
-/**
- * Parses the URI SANs from Node's text form, which quotes values that contain separators. Returns undefined if it is
- * malformed.
- */
+/** Parses Node's text form, which quotes values that contain separators. Returns undefined if it is malformed. */
 export function uriNames(subjectAltName: string | undefined): string[] | undefined {
   if (subjectAltName === undefined) return [];
   const name = /([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^",]*)(?:, |$)/y;

@@ -1,6 +1,4 @@
-/**
- * Attaches the credential and proof to each call and stream, tracks the broker's nonce, and decrypts sealed results.
- */
+/** Attaches the credential and proof to each call, tracks the broker's nonce, and decrypts sealed results. */
 
 import { Metadata } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
@@ -36,10 +34,7 @@ const GET_IDENTITY: Callable<object> = {
   response: { encode: () => Buffer.alloc(0), decode: () => ({}) },
 };
 
-/**
- * One `Prover` serves a connection and all its delegated clients. Once it starts sending proofs, no response can turn
- * them off.
- */
+/** Serves a connection and all its delegated clients. Once it sends proofs, no response can turn them off. */
 export class Prover {
   readonly #brokerId: string;
   readonly #clocks: Pick<SvidClocks, 'now' | 'wall'>;
@@ -56,10 +51,7 @@ export class Prover {
     this.#mode = proof;
   }
 
-  /**
-   * Makes one attempt, resending the request if the broker demands a proof or a new nonce.
-   * @throws LastmileError
-   */
+  /** Makes one attempt, resending the request if the broker demands a proof or a new nonce. */
   async call<Out extends object>(
     route: Route,
     method: Callable<Out>,
@@ -97,7 +89,6 @@ export class Prover {
     }
   }
 
-  /** @throws LastmileError */
   async stream(route: Route, path: string, context: CallContext): Promise<StreamProver> {
     if (this.#mode !== 'always') {
       return {

@@ -4,7 +4,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { deferred } from './deferred.ts';
 import { isRetryable, LastmileError, retryAfterMs } from './errors.ts';
 
-/** The deadline, cancellation signal and hooks of one call. */
 export interface CallContext {
   /** The deadline, as a `performance.now()` value. */
   readonly deadlineAt: number;
@@ -44,9 +43,8 @@ export function deadlineExceeded(performed: 'no' | 'unknown', cause?: unknown): 
 }
 
 /**
- * Retries `attempt` on transient errors while the deadline allows. After a rate limit, it waits as long as the broker
- * specifies. A request that may have run is retried only if it has an idempotency key (`hasRequestId`). Throws the last
- * attempt's error, with `performed: unknown` instead of `no` if an earlier attempt may have run.
+ * Retries transient errors until the deadline, but a request that may have run only with `hasRequestId`. Throws the
+ * last error, with `performed: unknown` instead of `no` if an earlier attempt may have run.
  */
 export async function withRetries<T>(
   attempt: () => Promise<T>,
@@ -74,7 +72,6 @@ export async function withRetries<T>(
   }
 }
 
-/** Changes `performed: no` to `unknown`, because an earlier attempt may have run. */
 function afterUnknown(error: unknown): unknown {
   if (!(error instanceof LastmileError) || error.performed !== 'no') return error;
   const { code, metadata } = error;

@@ -13,10 +13,7 @@ const ANY_EXTENDED_KEY_USAGE = '2.5.29.37.0';
 /** A reason, and a message that names the violated rule. */
 type Fault = readonly [Reason, string];
 
-/**
- * Returns the first fault that the client can detect in its own SVID. It applies the commonly violated rules of
- * broker/identity/x509/x509-svid.ts, and svid-faults.test.ts checks that the two agree.
- */
+/** Applies the commonly violated rules of identity/x509/x509-svid.ts. svid-faults.test.ts checks that they agree. */
 export function findSvidFault(svid: Svid, brokerId: string, now: number): Fault | undefined {
   if (svid.isSelfSigned === true)
     return [

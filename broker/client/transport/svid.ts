@@ -21,7 +21,6 @@ export interface Svid {
   readonly chain: readonly X509Certificate[];
   readonly trustBundle: readonly X509Certificate[];
   readonly privateKey: KeyObject;
-  /** True if this is the client's self-signed certificate rather than an X.509-SVID. */
   readonly isSelfSigned?: boolean;
   /** A TLS 1.3 context that presents this SVID and trusts only the trust bundle. */
   readonly secureContext: SecureContext;
@@ -92,10 +91,7 @@ async function readAll(origin: SvidOrigin): Promise<Contents> {
   return { ...pems, fingerprint: hash.digest('hex') };
 }
 
-/**
- * Reads the file as UTF-8 with LF line endings.
- * @throws LastmileError SVID_MISSING or SVID_INVALID
- */
+/** Normalises to UTF-8 with LF line endings. @throws LastmileError SVID_MISSING or SVID_INVALID */
 export async function readPem(file: string, what: string): Promise<Buffer> {
   try {
     // Concatenated files can have a byte-order mark before each block.
@@ -163,7 +159,6 @@ export async function loadSvid(from: SvidFiles | SvidOrigin): Promise<Svid> {
   return parse(await readAll(origin), origin.names);
 }
 
-/** Clocks that tests can replace. */
 export interface SvidClocks {
   /** Returns monotonic milliseconds, for scheduling. */
   readonly now: () => number;
@@ -174,12 +169,9 @@ export interface SvidClocks {
 export const CLOCKS: SvidClocks = { now: () => performance.now(), wall: () => Date.now() };
 
 /**
- * Provides the newest usable SVID from an origin.
- *
- * It rereads the origin on demand, at most once a second, and compares contents. Unlike a file watcher, this works on
- * every file system, with swapped symlinks and with preserved timestamps, and it does not keep the process alive. If
- * the new data is unusable (a mismatched key, a missing file, an expired certificate), `refusal` holds the error and
- * the previous SVID stays in use until a later read succeeds.
+ * Rereads the origin on demand, at most once a second. Unlike a file watcher, this works on every file system, with
+ * swapped symlinks and preserved timestamps, and does not keep the process alive. If the new data is unusable,
+ * `refusal` holds the error and the previous SVID stays in use.
  */
 export class SvidSource {
   readonly #origin: SvidOrigin;

@@ -2,10 +2,7 @@
 
 import { LastmileError } from './errors.ts';
 
-/**
- * The part of `@opentelemetry/api` 1.x that the client uses. The application passes the module in, so it is not a
- * dependency.
- */
+/** The part of `@opentelemetry/api` 1.x that the client uses. The application supplies it, so it is no dependency. */
 export interface OpenTelemetryApi {
   readonly trace: { getTracer(name: string): Tracer };
 }
@@ -29,9 +26,7 @@ const NO_TRACE = '0'.repeat(32);
 /** Runs a call and its retries in one span. `traceparent` follows W3C Trace Context, section 3.2. */
 export type Traced = <T>(path: string, call: (traceparent?: string) => Promise<T>) => Promise<T>;
 
-/**
- * Spans record the method and the error reason. They omit key names, and error messages, which may contain key names.
- */
+/** Spans record the method and error reason. They omit key names, and error messages, which may contain them. */
 export function createTracer(api: OpenTelemetryApi | undefined, host: string): Traced {
   if (api === undefined) return (_path, call) => call();
   const tracer = api.trace.getTracer('lastmile-client');

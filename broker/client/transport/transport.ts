@@ -23,10 +23,7 @@ export interface ConnectOptions extends IdentityOptions {
   readonly deadlineMs?: number;
   /** Maximum attempts per call, including the first. Defaults to as many as fit in the deadline. */
   readonly maxAttempts?: number;
-  /**
-   * The module from `import * as openTelemetry from '@opentelemetry/api'`. Each call then gets a span, and the broker's
-   * spans join its trace.
-   */
+  /** The `@opentelemetry/api` module. Each call then gets a span, and the broker's spans join its trace. */
   readonly openTelemetry?: OpenTelemetryApi;
 }
 
@@ -80,18 +77,15 @@ export function requestIdFor({ requestId }: CallOptions): Uint8Array {
   });
 }
 
-/** Returns the call options that are sent as request fields. */
 export function approvalFields({ waitForApproval, emergency }: CallOptions): object {
   return { ...(waitForApproval === true && { waitForApproval }), ...(emergency === true && { emergency }) };
 }
 
-/** Clocks and random choices that tests can replace. */
 export interface TransportTestHooks extends Partial<SvidClocks> {
   readonly backoff?: (attempt: number) => number;
   readonly firstTarget?: number;
 }
 
-/** A bidirectional call. */
 interface DuplexCall<In, Out> {
   readonly stream: ClientDuplexStream<In, Out>;
   /** False when newer calls go over another connection: the SVID was renewed, or the gateway has sent GOAWAY. */
@@ -102,15 +96,11 @@ interface DuplexCall<In, Out> {
   readonly release: () => void;
 }
 
-/** A unary RPC with its codecs. */
 export interface UnaryMethod<In extends object, Out extends object> {
   readonly path: string;
   /** True if requests carry an idempotency key, which makes it safe to retry after a lost response. */
   readonly hasRequestId: boolean;
-  /**
-   * Returns the request with each field converted to its protobuf type.
-   * @throws LastmileError REQUEST_INVALID
-   */
+  /** Converts each field to its protobuf type. @throws LastmileError REQUEST_INVALID */
   readonly check?: (request: In) => In;
   readonly request: Codec<In, never>;
   readonly response: Codec<never, Out>;
@@ -226,7 +216,6 @@ export class Transport {
       : this.#routes.retryIfRenewed(error, route);
   }
 
-  /** Waits for a connection and opens a bidirectional stream on it. */
   async duplex<In extends object, Out extends object>(
     path: string,
     request: Codec<In, never>,

@@ -7,11 +7,8 @@ import type { Writable } from 'node:stream';
 const paths = new Set<unknown>();
 
 /**
- * Enables write coalescing for every later stream of this method in the process. Other streams are unaffected.
- *
- * grpc-js passes a message to HTTP/2 only after the previous one is written, so each costs an event loop turn, a TLS
- * record, a system call and a gateway wake-up. This has no effect before Node 22.17, which added the diagnostics
- * channel.
+ * Applies to every later stream of this method in the process, on Node 22.17 or later. grpc-js otherwise writes one
+ * message at a time, each costing an event loop turn, a TLS record, a system call and a gateway wake-up.
  */
 export function writeAheadOn(path: string): void {
   if (paths.size === 0) {
@@ -26,10 +23,7 @@ export function writeAheadOn(path: string): void {
   paths.add(path);
 }
 
-/**
- * Reports a write as complete as soon as the stream has buffered it, unless the buffer is full. If a buffered write
- * fails later, the stream ends and grpc-js sees that.
- */
+/** Completes a write once it is buffered, unless the buffer is full. A later failure ends the stream. */
 export function writeAhead(stream: Writable): void {
   const write = stream.write.bind(stream) as (message: Buffer, ...rest: unknown[]) => boolean;
   stream.write = (message: Buffer, ...rest: unknown[]) => {

@@ -12,10 +12,7 @@ export interface WorkloadSvid {
   readonly key: string;
 }
 
-/**
- * Bundles by trust domain name, such as `example.org`. The map is always complete: an omitted domain is no longer
- * trusted.
- */
+/** Bundles by trust domain name. The map is always complete: an omitted domain is no longer trusted. */
 export type Bundles = ReadonlyMap<string, string>;
 
 export interface X509Context {

@@ -49,10 +49,7 @@ export class WorkloadApi {
   readonly #target: string;
   readonly #closed = new AbortController();
 
-  /**
-   * @param address as in SPIFFE_ENDPOINT_SOCKET: `unix:///path` or `tcp://IP:port` (SPIFFE Workload Endpoint, section 4)
-   * @throws WorkloadApiError `address`
-   */
+  /** Takes `unix:///path` or `tcp://IP:port` (SPIFFE Workload Endpoint, section 4). @throws WorkloadApiError */
   constructor(address: string) {
     this.#name = `the Workload API at ${address}`;
     this.#target = grpcTarget(address);
@@ -72,10 +69,7 @@ export class WorkloadApi {
     this.#watch('FetchJWTBundles', readJwtBundles, watcher);
   }
 
-  /**
-   * Fetches a JWT-SVID for `spiffeId` or the default identity. Does not retry.
-   * @throws WorkloadApiError
-   */
+  /** Uses the default identity if `spiffeId` is empty. Does not retry. @throws WorkloadApiError */
   fetchJwtSvid(audience: string, signal: AbortSignal, spiffeId = ''): Promise<string> {
     const request = workloadMessage('JWTSVIDRequest')
       .encode({ audience: [audience], spiffeId })
@@ -101,8 +95,8 @@ export class WorkloadApi {
       const startedAt = performance.now();
       const error = await this.#call(method, Buffer.alloc(0), read, watcher, signal);
       if (signal.aborted) return;
-      // Reset the backoff only after a long-lived stream, so that an agent that responds and disconnects causes no
-      // tight loop.
+      // Reset the backoff only after a long-lived stream, so that an agent that keeps disconnecting causes no tight
+      // loop.
       const waitMs = performance.now() - startedAt > LONGEST_RETRY_MS ? FIRST_RETRY_MS : retryMs;
       const again = (): void => void follow(Math.min(2 * waitMs, LONGEST_RETRY_MS));
       if (error.fault !== 'unsupported') timer = setTimeout(again, (waitMs * (1 + Math.random())) / 2);
@@ -111,10 +105,7 @@ export class WorkloadApi {
     void follow(FIRST_RETRY_MS);
   }
 
-  /**
-   * Resolves with the reason that the call ended. Also handles unary calls, which on the wire are streams of one
-   * response.
-   */
+  /** Resolves with the reason that the call ended. On the wire, a unary call is a stream of one response. */
   async #call<T>(
     method: string,
     request: Buffer,

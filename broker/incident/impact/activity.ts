@@ -1,7 +1,4 @@
-/**
- * Counts requests by caller, operation and outcome once, because each count scans the index and several report sections
- * need it.
- */
+/** Counts requests by caller, operation and outcome once for all report sections, since each count scans the index. */
 
 import type { Filter } from '../../audit/query/filter.ts';
 import type { Group } from '../../audit/query/queries.ts';

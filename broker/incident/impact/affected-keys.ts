@@ -12,10 +12,7 @@ type State = NonNullable<AffectedKey['state']>;
 
 /** Ordered by severity, worst first. */
 const HARMS: readonly Harm[] = ['exposed', 'misused', 'issued', 'data-lost'];
-/**
- * These give the caller no secret and no output over content of its choice. Any other operation counts as harmful,
- * including ones that later versions add.
- */
+/** These return no secret and no output over chosen content. All others, including future ones, count as harmful. */
 const HARMLESS = [...operationsReturning('verdict'), 're-encrypt'];
 const LESSER_HARMS = new Map<string, Harm>([
   ['decrypt', 'data-lost'],
@@ -107,10 +104,7 @@ async function harmedVersions(
   );
 }
 
-/**
- * Returns each version's state by key and version, citing the entry that set it. Every entry that completes a change to
- * a version records its `settings`.
- */
+/** Reads each version's state from `settings`, which every entry that completes a change records. */
 async function statesOf(inquiry: LogSnapshot, key: readonly string[]) {
   const states = new Map<string | undefined, Map<number, State>>(key.map((name) => [name, new Map()]));
   for (const { origin, entry } of (

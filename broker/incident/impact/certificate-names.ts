@@ -6,12 +6,7 @@ import { parseCertificate } from '../../identity/x509/certificate.ts';
 import { possibleMalleatedCertificates } from '../../identity/x509/malleability.ts';
 import type { Suspect } from './report.ts';
 
-/**
- * Returns every CA in the file, or for `credential` every leaf certificate.
- *
- * @param file PEM or DER
- * @throws Error if the file has no certificate of that kind
- */
+/** Returns every CA, or for `credential` every leaf, in a PEM or DER file. @throws Error if there is none */
 export function suspectsIn(kind: 'ca' | 'credential', file: Buffer): Suspect[] {
   const { blocks, isCutOff } = pemCertificates([file.toString()]);
   if (isCutOff) throw new Error('a certificate is cut off');

@@ -1,6 +1,6 @@
 /**
- * Assesses the scope of a compromise from the audit log alone. It uses only `Questions`, so it runs in the auditor's
- * process, respects the role's scope, and gives the same report for a copy of the log.
+ * Assesses a compromise from audit log queries alone, so it runs in the auditor's process, respects the role's
+ * scope, and gives the same report for a copy of the log.
  */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
@@ -14,26 +14,17 @@ import type { Activity, ImpactQuery, ImpactReport, Listed, Window } from './repo
 import { dataKeysOf, stillValid, useOf } from './results.ts';
 import { describeSuspects, type ResolvedSuspect, resolveSuspects, unionOf } from './suspects.ts';
 
-/**
- * Counts come from the index. This many decryptions, JWTs and certificates are also read individually, or more if the
- * limit is higher.
- */
+/** At least this many decryptions, JWTs and certificates are read individually. Counts come from the index. */
 const MIN_EXAMINED = 500;
 /** All traced credentials must fit in one query. */
 const MAX_CREDENTIALS = 10_000;
 
 interface Assessed {
   readonly report: ImpactReport;
-  /** Matches the affected entries. */
   readonly affected: Filter;
 }
 
-/**
- * Returns one report per log. Freezes, key states, revocations and data key generation are matched across all logs.
- *
- * @param now Unix milliseconds, used to decide expiry
- * @throws any error from querying a log
- */
+/** Returns one report per log, matching freezes, keys and revocations across all logs. `now` is in Unix milliseconds. */
 export async function assessImpact(
   logs: readonly NamedLog[],
   question: ImpactQuery,
@@ -123,10 +114,7 @@ async function findingsOf(inquiry: LogSnapshot, question: ImpactQuery, now: numb
   };
 }
 
-/**
- * Traces the other activity of the affected credentials. Excludes callers that only used a compromised key, token or
- * build, because they are victims.
- */
+/** Excludes callers that only used a compromised key, token or build, because they are victims. */
 async function followCredentials(
   inquiry: LogSnapshot,
   resolved: readonly ResolvedSuspect[],
@@ -155,8 +143,7 @@ async function followCredentials(
     );
   const followed = newest(credentials, MAX_CREDENTIALS).listed;
   const workload = [...new Set(followed.map((one) => one.workload))];
-  // This filter is only an optimisation: a credential has one SPIFFE ID, and only votes are logged under another
-  // subject.
+  // Only an optimisation: a credential has one SPIFFE ID, and only votes are logged under another subject.
   const holders = workload.every((name) => name.startsWith('spiffe:'))
     ? { anyOf: [{ workload }, { kind: 'approval' }] }
     : {};

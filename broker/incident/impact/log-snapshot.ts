@@ -19,10 +19,7 @@ import {
 } from '../../audit/query/queries.ts';
 import type { Citation, Span, Window } from './report.ts';
 
-/**
- * Matches uses whose result reached the caller. It ignores `performed`, which is `no` for a retry that gets a cached
- * result.
- */
+/** Matches uses whose result reached the caller. Ignores `performed`, which is `no` for a cached result. */
 export const RELEASED: Filter = { kind: 'key-use', decision: 'allow', reason: '' };
 /** Matches uses whose result was released, or whose operation ran or may have run. */
 export const USED: Filter = {
@@ -31,7 +28,6 @@ export const USED: Filter = {
   anyOf: [{ reason: '' }, { performed: ['yes', 'unknown'] }],
 };
 
-/** An entry from any of the queried logs. */
 export interface EntryWithOrigin {
   readonly entry: Entry;
   /** Undefined for the report's own log. */
@@ -45,7 +41,6 @@ export class LogSnapshot {
   readonly coverage: Coverage & { readonly start: LogStart };
   /** Time of the last entry visible to the caller. */
   readonly endsAt: string | undefined;
-  /** `gaps` and `notes` of the report. */
   readonly gaps: Set<string> = new Set();
   readonly notes: Set<string> = new Set();
   /** Messages for selectors that match nothing in this log. They become gaps only if they apply to every log. */
@@ -111,10 +106,7 @@ export class LogSnapshot {
     return found.slice(0, limit);
   }
 
-  /**
-   * Returns matching entries from all logs, newest first. A freeze, rotation or ciphertext from one broker applies to
-   * all.
-   */
+  /** Searches all logs, newest first, because a freeze, rotation or ciphertext from one broker applies to all. */
   async everywhere(allOf: readonly Filter[]): Promise<EntryWithOrigin[]> {
     const each: EntryWithOrigin[][] = [];
     for (const [origin, inquiry] of [[undefined, this] as const, ...this.others])

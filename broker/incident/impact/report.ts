@@ -39,11 +39,9 @@ export interface ImpactQuery extends Window {
   readonly split?:
     | { readonly claim: string; readonly knownGood?: ReadonlySet<string> | undefined }
     | undefined;
-  /** Maximum entries per list. */
   readonly limit: number;
 }
 
-/** The entry that supports a statement in the report. */
 export interface Citation {
   /** Set if the entry is in another log than the report's. */
   readonly origin?: string;
@@ -112,10 +110,7 @@ export interface DataKeys extends Listed<DataKey> {
   readonly generated: number;
   /** Distinct data keys that affected requests unwrapped but did not generate. */
   readonly unwrapped: number;
-  /**
-   * Decryptions that may each have exposed another data key: they were not examined, or no entry produced their
-   * ciphertext.
-   */
+  /** Decryptions that may each have exposed another data key: unexamined, or of a ciphertext with no entry. */
   readonly untraced: number;
 }
 
@@ -138,10 +133,7 @@ export interface AffectedKey {
    * - `data-lost`: it disclosed plaintexts or data keys, which rotation cannot undo.
    */
   readonly harm: 'exposed' | 'misused' | 'issued' | 'data-lost';
-  /**
-   * `replaced`: a later version is active, but this one's output is still accepted. `retired`: the same, without a
-   * successor.
-   */
+  /** `replaced`: a later version is active, but this one's output is still accepted. `retired`: no successor. */
   readonly standing: 'in-use' | 'replaced' | 'retired' | 'suspended' | 'withdrawn';
   /** The last state change. Undefined if no entry records one; the version then counts as active. */
   readonly state: (Citation & { readonly name: string }) | undefined;
@@ -153,14 +145,12 @@ export interface AffectedKey {
 }
 
 export interface SuspectReport extends Suspect {
-  /** Key uses in the window. */
   readonly uses: number;
   readonly firstUse: Citation | undefined;
   /** The last use before the window or, with a known-good list, the last known-good use before `firstUse`. */
   readonly lastGoodUse: Citation | undefined;
   /** The latest use at any time. A use after the window means that the item is still in use. */
   readonly lastUse: Citation | undefined;
-  /** The active freeze on this item. */
   readonly frozen: Citation | undefined;
 }
 
@@ -196,7 +186,6 @@ export interface ImpactReport extends Window {
   readonly certificates: Expiring;
   readonly jwts: Expiring;
   readonly suspects: readonly SuspectReport[];
-  /** Copied from the query. */
   readonly claims: Readonly<Record<string, readonly string[]>>;
   readonly split: ClaimBreakdown | undefined;
   /** Every affected entry is counted in one row. */

@@ -120,11 +120,7 @@ function* batchesOf(contents: readonly (DigestedContent | undefined)[]): Generat
   while (digests.length > 0) yield digests.splice(0, DIGESTS_PER_QUERY);
 }
 
-/**
- * Returns the JWTs or certificates that are neither expired nor revoked. One without a recorded expiry counts as valid.
- *
- * @param now Unix milliseconds
- */
+/** A JWT or certificate without a recorded expiry counts as valid. `now` is in Unix milliseconds. */
 export async function stillValid(
   inquiry: LogSnapshot,
   made: Listed<Entry>,

@@ -41,9 +41,8 @@ export class RuntimeManifests {
   }
 
   /**
-   * Returns `filter`, which matches a token's key uses while it had the suspect firmware or module, and `held`, which
-   * matches the self-tests of the keys that were on it by then. If the log is inconclusive, the token counts as
-   * affected.
+   * `filter` matches a token's uses while it had the suspect firmware or module, and `held` the self-tests of its
+   * keys by then. If the log is inconclusive, the token counts as affected.
    */
   onTokens(
     suspect: Suspect,

@@ -47,10 +47,7 @@ export async function resolveSuspects(
   return resolved;
 }
 
-/**
- * Returns a filter for all suspects. Suspects of one dimension share a condition, because a filter allows many values
- * but few parts.
- */
+/** Suspects of one dimension share a condition, because a filter allows many values but few parts. */
 export function unionOf(resolved: readonly ResolvedSuspect[]): Filter {
   const filters = resolved.map(({ filter }) => filter);
   const anyOf = [...Map.groupBy(filters, (filter) => Object.keys(filter).join())].flatMap(
@@ -127,9 +124,7 @@ async function noteLimits(
     );
 }
 
-/**
- * Records a gap if votes were pruned. A use cites votes by leaf index, and only the vote entries name the approvers.
- */
+/** A use cites votes by leaf index, and only the vote entries name the approvers. */
 async function notePrunedVotes(inquiry: LogSnapshot, window: Window): Promise<void> {
   const { prunedBefore } = inquiry.coverage;
   if (prunedBefore === 0) return;

@@ -12,13 +12,12 @@ export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls
   const { kind, key, version, operation, attempts } = entry;
   if (kind !== 'key-use' || key === undefined || version === undefined || attempts === undefined) return;
   const seals = ENCRYPTING.has(operation ?? '');
-  // Re-encryption decrypts with the ciphertext's version until an attempt succeeds, then encrypts with the entry's
-  // version.
+  // Re-encryption decrypts with the ciphertext's version until it succeeds, then encrypts with the entry's.
   let isOpening = operation === 're-encrypt';
   for (const { token, outcome } of attempts) {
     const used = catalog.find(key, isOpening ? Number(entry.inputs?.['pinned'] ?? version) : version);
-    // Results are checked before release: a MAC is recomputed and a ciphertext is decrypted. RSA encryption needs no
-    // token, so it totals one call.
+    // Before release, a MAC is recomputed and a ciphertext decrypted. RSA encrypts off the token, so it totals one
+    // call.
     const isTwice = operation === 'mac' || (seals && !isOpening && used?.spec.type === 'aes');
     reportCalls(used, token, isTwice ? 2 : 1, onCalls);
     if (outcome === 'ok') isOpening = false;

@@ -29,24 +29,21 @@ class Lagged {
 }
 
 /**
- * Keeps running balances of calls that are never reset per interval. A call that one side counts late is therefore
- * never a finding, and a bypass that in-flight calls hide in one reading shows in a later one.
+ * Balances are never reset per interval, so a call that one side counts late is never a finding, and a bypass that
+ * in-flight calls hide in one reading shows in a later one.
  */
 export class KeyAccount {
   /** Calls recorded in `key-use` entries since this broker started. */
   entries = 0;
   /** Completed calls that are overdue in the token's count. */
   behind = 0;
-  /** The last value of the token's usage counter. */
   counter: number | undefined;
   readonly #tally: Tally;
   /** Correction to `entries`: attempts that sent no request, minus requests already reported as having no entry. */
   #entriesOffset = 0;
   readonly #askedEarlier = new Lagged();
   #differenceFound = 0;
-  /**
-   * The part of the tally's `done` that the token has counted, and the part of `doubtful` that is spent or has lapsed.
-   */
+  /** The part of the tally's `done` that the token has counted, and the part of `doubtful` that is spent or lapsed. */
   #doneCounted = 0;
   #doubtSpent = 0;
   readonly #doneEarlier = new Lagged();
@@ -102,11 +99,7 @@ export class KeyAccount {
     return found;
   }
 
-  /**
-   * Returns the number of newly found calls that the broker cannot have made.
-   *
-   * @param counted calls that the token counted since the previous reading
-   */
+  /** Returns how many new calls the broker cannot have made, given those `counted` since the previous reading. */
   compareToken(counted: number, cut: TallySnapshots): number {
     const { before, after, now, delayMs } = cut;
     this.#token += counted;
@@ -127,8 +120,7 @@ export class KeyAccount {
     this.#excused += excused;
     this.#doneCounted -= excess;
     this.behind = Math.max(0, this.#doneEarlier.update(before.done, now, delayMs) - this.#doneCounted);
-    // Expire the allowance for failed calls that the token never counted. Otherwise it could accumulate and hide a
-    // broker bypass.
+    // Expire the allowance for failed calls that the token never counted, or it could grow and hide a bypass.
     if (this.#isSettled(cut) && this.#doneCounted === after.done) this.#doubtSpent = after.doubtful;
     return excess - excused;
   }
@@ -159,10 +151,7 @@ export class KeyAccount {
     };
   }
 
-  /**
-   * Returns the balance for the next broker process. Pending calls count as doubtful, because it never gets their
-   * responses.
-   */
+  /** Returns the balance for the next broker process, for which pending calls are doubtful. */
   balance(): Partial<KeyRow> {
     const { done, doubtful, pending } = this.#tally;
     const { counter } = this;

@@ -1,7 +1,4 @@
-/**
- * Periodically compares the audit log with worker and token counts, records the results, and carries balances across
- * restarts.
- */
+/** Periodically compares the audit log with worker and token counts, and carries the balances across restarts. */
 
 import type { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
@@ -23,13 +20,10 @@ interface ReconcilerOptions {
   readonly tokens: () => readonly { name: string; serial: string | undefined; pause: Pause }[];
   /** `entryGraceMs` is the maximum time between a request to a worker and its audit entry. */
   readonly settings: () => ReconciliationConfig & { readonly entryGraceMs: number };
-  /** Name of the key that signs checkpoints. */
   readonly logKey: string;
   /** Size of the log before `meter` began to count, or when this broker took over the log in an upgrade. */
   readonly firstLeaf: number;
-  /**
-   * True after an upgrade. `meter` then includes the self-tests that this broker ran while its predecessor was serving.
-   */
+  /** True after an upgrade. `meter` then includes the self-tests run while the predecessor was serving. */
   readonly isSuccessor: boolean;
   /** Receives each finding once, even if the audit log cannot be written. */
   readonly onFindings: (findings: readonly Finding[]) => void;
@@ -41,10 +35,7 @@ interface ReconcilerOptions {
 const WORKER_MS = 2000;
 /** Kept short, because an upgrade holds requests while the broker closes. */
 const CLOSING_MS = 100;
-/**
- * Interval for rewriting unchanged state. It shows that the count is still being read, and keeps the newest record from
- * being pruned.
- */
+/** Rewriting unchanged state shows that the count is still read, and keeps the newest record from being pruned. */
 const RENEW_MS = 3_600_000;
 
 export class Reconciler {
@@ -99,10 +90,7 @@ export class Reconciler {
     callsOfUse(entry, this.#options.catalog, this.#enter);
   }
 
-  /**
-   * Schedules the rounds. Call it at startup and when the settings change. Resolves once any token counts have been
-   * read, and never rejects.
-   */
+  /** Call this at startup and when the settings change. Resolves once token counts are read, and never rejects. */
   async schedule(): Promise<void> {
     const { intervalMs, tokens } = this.#options.settings();
     const round = () =>
@@ -115,10 +103,7 @@ export class Reconciler {
     if (tokens.length > 0 || this.accounts.some(({ source }) => source !== undefined)) await round();
   }
 
-  /**
-   * Runs a round that starts after this call. Callers that arrive before it starts share it.
-   * @throws AuditError
-   */
+  /** Runs a round that starts after this call, shared by callers that arrive before then. @throws AuditError */
   reconcile(): Promise<void> {
     this.#nextRound ??= this.#enqueue(async () => {
       this.#nextRound = undefined;
@@ -139,10 +124,7 @@ export class Reconciler {
     return this.#nextRound;
   }
 
-  /**
-   * Closes and returns these tokens' findings, and writes off the calls that their counts lack.
-   * @throws AuditError
-   */
+  /** Closes and returns these tokens' findings, and writes off the calls that their counts lack. @throws AuditError */
   acknowledge(accounts: readonly TokenAccount[]): Promise<readonly Finding[]> {
     return this.#enqueue(async () => {
       const findings = accounts.flatMap((account) => account.findings);
@@ -153,10 +135,8 @@ export class Reconciler {
   }
 
   /**
-   * Stops reading token counts during an upgrade and leaves them to the new broker. Its key self-tests appear in the
-   * tokens' counts but not in this broker's.
-   *
-   * @returns a function to call if the upgrade is aborted, once the new broker has exited
+   * Leaves the token counts to the new broker, whose self-tests appear in them but not in this broker's tally.
+   * Call the returned function if the upgrade is aborted, once the new broker has exited.
    */
   suspendForUpgrade(): () => void {
     const from = this.#options.audit.size;
@@ -179,9 +159,7 @@ export class Reconciler {
   }
 
   /**
-   * Appends the final record. Call it before closing the audit log, which makes the record durable. The next broker
-   * reads the token counts.
-   *
+   * Appends the final record, without reading token counts. Closing the audit log afterwards makes it durable.
    * @param proofsEnded resolves when no key self-test is running
    */
   async close(proofsEnded: Promise<void>): Promise<void> {
@@ -268,8 +246,7 @@ export class Reconciler {
     );
     const rows = records.flatMap(({ keys }) => keys);
     const state = stateOf(records);
-    // Checkpoint signatures alone do not trigger a record. Each record causes another checkpoint, so an idle log would
-    // grow forever.
+    // Checkpoint signatures alone trigger no record: each record causes another, so an idle log would grow forever.
     const isUsed = rows.some(
       ({ key, entries, worker }) =>
         entries !== undefined ||

@@ -34,7 +34,6 @@ export type TokenRecord = {
   interrupted: true;
 }>;
 
-/** Facts about the broker process that wrote a record. */
 type WriterState = Optional<{
   /** This was the broker's final record, and only the log's key was used afterwards. */
   closed: true;
@@ -56,10 +55,7 @@ export interface Finding {
 const ROWS_BYTES = 18_000;
 const COMMON = { kind: 'token', subject: 'lastmile' } as const;
 
-/**
- * Returns the entries of one record. Append them in one event loop turn, so that they are adjacent and become durable
- * together.
- */
+/** Append the entries in one event loop turn, so that they are adjacent and become durable together. */
 export function recordEntries(tokens: readonly TokenRecord[], circumstances: WriterState): EntryDraft[] {
   const parts = tokens.flatMap((token) => split(token.keys).map((keys) => ({ ...token, keys })));
   return parts.map((part, i) => ({
@@ -98,10 +94,7 @@ function split(rows: readonly KeyRow[]): KeyRow[][] {
   return parts;
 }
 
-/**
- * Returns the newest complete record before a leaf index. A token with many keys spans several `parts`.
- * @throws any error from `reader`
- */
+/** Returns the newest complete record before a leaf index. A token with many keys spans several `parts`. */
 export async function lastRecord(
   reader: Pick<LogReader, 'query' | 'getEntry' | 'prunedBefore'>,
   before: number,
@@ -126,10 +119,7 @@ export async function lastRecord(
   return { leafIndex, parts };
 }
 
-/**
- * Returns a summary of the state, whose change requires a new record even if no key was used. It is empty if no count
- * is read and no finding is open.
- */
+/** A change in this summary requires a new record. It is empty if no count is read and no finding is open. */
 export function stateOf(records: readonly TokenRecord[]): string {
   return records
     .flatMap(({ token, source, since, problem, interrupted, keys }) => [
@@ -141,10 +131,7 @@ export function stateOf(records: readonly TokenRecord[]): string {
     .join(' ');
 }
 
-/**
- * Returns the first leaf index that retention must keep. A record without state does not block pruning, because an idle
- * broker never renews it.
- */
+/** A record without state does not block pruning, because an idle broker never renews it. */
 export async function recordNeededFrom(reader: LogReader): Promise<number> {
   const { size } = reader;
   const last = await lastRecord(reader, size, new AbortController().signal);

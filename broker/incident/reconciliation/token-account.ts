@@ -32,7 +32,6 @@ export class TokenAccount {
   /** RFC 3339 times of the first and the latest reading of `source`. */
   since: string | undefined;
   until: string | undefined;
-  /** Findings that have no entry yet. */
   readonly unrecorded: (Finding & { readonly after: string | undefined })[] = [];
   readonly #catalog: Pick<KeyCatalog, 'all'>;
   readonly #now: () => number;
@@ -40,10 +39,7 @@ export class TokenAccount {
   readonly #accounts = new Map<string, KeyAccount>();
   readonly #versions = new Map<string, KeyVersion>();
   readonly #open = new Map<string, Partial<Record<FindingKind, number>>>();
-  /**
-   * Objects that were in the catalog at an earlier reading of the HSM's log. A backward clock step must not make them
-   * look new again.
-   */
+  /** Objects seen in the catalog at an earlier reading. A backward clock step must not make them look new. */
   readonly #adopted = new Set<string>();
   #cursor: Cursor | undefined;
   #readProblem: string | undefined;
@@ -92,10 +88,7 @@ export class TokenAccount {
     }
   }
 
-  /**
-   * Compares the broker's calls with the token's own count. A failed reading sets `problem`, and the next reading
-   * catches up.
-   */
+  /** A failed reading sets `problem`, and the next reading catches up. */
   async compareToken(count: UsageCountSource | undefined, reading: Reading): Promise<void> {
     this.#setSource(
       count && (count.log === undefined ? `counter 0x${count.counter.toString(16)}` : `log ${count.log}`),
@@ -133,7 +126,6 @@ export class TokenAccount {
     for (const account of this.#accounts.values()) account.writeOff();
   }
 
-  /** Returns the totals of the keys that were used since this broker started. */
   totals() {
     return [...this.#accounts]
       .filter(([, account]) => Object.values(account.totals()).some((count) => count > 0))

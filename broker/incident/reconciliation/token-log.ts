@@ -74,10 +74,7 @@ export class TokenLog implements AsyncDisposable {
     return new TokenLog(path, file, stats.size);
   }
 
-  /**
-   * Reports the uses of the token `serial` in the complete lines after `from`. After a rotation, reads the rest of
-   * `PATH.1` first.
-   */
+  /** Reports the token's uses in the complete lines after `from`. After a rotation, finishes `PATH.1` first. */
   async read(from: Cursor | undefined, serial: string, onUse: OnUse): Promise<LogReading> {
     const onLine: OnLine = (line) => readLine(line, normalised(serial), onUse);
     if (from === undefined) return await this.#skip();

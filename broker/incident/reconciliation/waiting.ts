@@ -9,9 +9,8 @@ export type Pause = () => () => void;
 const MAX_PAUSE_MS = 100;
 
 /**
- * Pauses the token, waits for its in-flight calls, and runs `read`. An in-flight call may or may not be in the token's
- * count yet, so without a pause a busy key could always hide that many bypasses. If the pause times out, only that
- * precision is lost.
+ * Waits for in-flight calls before `read`. They may or may not be counted yet, so a busy key could otherwise always
+ * hide that many bypasses. If the pause times out, only that precision is lost.
  */
 export async function whileTokenPaused<T>(
   meter: TokenMeter,

@@ -11,7 +11,6 @@ export function findingText({ kind, count, token, key, ckaId }: Finding): string
   return describeFinding(kind, count, token, key?.id ?? ckaId);
 }
 
-/** Returns the reasons why a comparison is incomplete. */
 export function problemsOf({ accounts, silent, lostState, isOverdue }: Reconciler): readonly string[] {
   return [
     ...accounts.flatMap(({ name, problem }) =>
