@@ -1,9 +1,8 @@
 /**
  * Defines `TokenAdapter`, the broker's interface to one token, which hides PKCS#11, sessions and the worker process.
  *
- * Times are milliseconds on the broker's monotonic clock (`performance.now()`). Deadlines reach the worker as
- * durations. An `ObjectRef` is a number that the broker chooses and the worker maps to an object handle. It is valid
- * for one login of one worker.
+ * Times are `performance.now()` milliseconds, and deadlines reach the worker as durations. The broker chooses each
+ * `ObjectRef`, which the worker maps to an object handle for the length of one login.
  */
 
 import type { Algorithm, KeyPurpose, KeySpec } from './algorithms.ts';
@@ -62,10 +61,7 @@ export class AdapterError extends Error {
 
 export type ObjectRef = number;
 
-/**
- * Where key material is held: in process memory (SoftHSM, NSS), in hardware, or unknown. Only `hardware` satisfies a
- * requirement for hardware keys.
- */
+/** `software` means process memory (SoftHSM, NSS). Only `hardware` satisfies a requirement for hardware keys. */
 export const CUSTODIES = ['software', 'hardware', 'unknown'] as const;
 export type Custody = (typeof CUSTODIES)[number];
 
@@ -97,9 +93,7 @@ export interface TokenInfo {
   readonly namesakes: readonly string[];
 }
 
-/**
- * Identifies a device by the values that it reports before login. `firmware` is empty if only the serial was recorded.
- */
+/** The values that a device reports before login. `firmware` is empty if only the serial was recorded. */
 export type Device = Pick<TokenInfo, 'serial' | 'firmware' | 'mode'>;
 
 /** The subset of AbortSignal that operations use, so that hot paths can pass a cheaper implementation. */
@@ -114,12 +108,8 @@ export interface OperationContext {
   readonly deadline: number;
   /** Aborted when the caller disconnects or cancels. Work that has not started is dropped. */
   readonly signal?: CancelSignal | undefined;
-  /**
-   * Marks the broker's own operations: self-tests, canaries and log key signatures. Reconciliation expects no `key-use`
-   * entry for them.
-   */
+  /** Marks self-tests, canaries and log key signatures, for which reconciliation expects no `key-use` entry. */
   readonly isOwn?: true;
-  /** Set if the request is traced. */
   readonly trace?: TokenTrace | undefined;
 }
 
@@ -128,20 +118,14 @@ export type TokenCall = 'C_Sign' | 'C_Encrypt' | 'C_Decrypt' | 'C_GenerateRandom
 /** Receives trace events for the token operations of one request, which run sequentially. */
 export interface TokenTrace {
   calls(name: TokenCall): void;
-  /**
-   * Reports when a successful operation got its session and its result. The worker supplies both times, converted to
-   * the broker's clock.
-   */
+  /** Reports when a successful operation got its session and its result, converted to the broker's clock. */
   called(began: number, ended: number): void;
 }
 
 export interface SignOperation {
   readonly object: ObjectRef;
   readonly algorithm: Algorithm;
-  /**
-   * The digest for ECDSA, RS* and PS*. The message for Ed25519, ML-DSA and HMAC, and for any algorithm that
-   * `ObjectAttributes.permitted` marks as `message`.
-   */
+  /** The digest for ECDSA, RS* and PS*, unless `permitted` says `message`. The message for Ed25519, ML-DSA and HMAC. */
   readonly data: Uint8Array;
 }
 
@@ -182,19 +166,13 @@ export interface ObjectAttributes {
   readonly alwaysAuthenticate: boolean;
   /** DER SubjectPublicKeyInfo, or empty for a secret key. It is unverified until the key passes its self-test. */
   readonly publicKey: Uint8Array;
-  /**
-   * The source of `publicKey`: the private key object, a public key object or certificate with the same CKA_ID, or the
-   * caller. `none` for a secret key.
-   */
+  /** The private key object, a public key object or certificate with its CKA_ID, or the caller. `none` if secret. */
   readonly publicKeyFrom: 'itself' | 'object' | 'certificate' | 'given' | 'none';
   /** Undefined if the object does not restrict its algorithms. */
   readonly permitted: PermittedAlgorithms | undefined;
 }
 
-/**
- * The algorithms that an object allows through CKA_ALLOWED_MECHANISMS or a hash-specific HMAC key type, with the input
- * that each takes. `message` means that the token hashes the input itself and accepts no precomputed digest.
- */
+/** From CKA_ALLOWED_MECHANISMS or a hash-specific HMAC key type. `message` means that no digest is accepted. */
 export type PermittedAlgorithms = Readonly<Partial<Record<Algorithm, 'digest' | 'message'>>>;
 
 export interface ObjectQuery {
@@ -225,42 +203,30 @@ export interface WrappedImport {
   readonly blob: Uint8Array;
   readonly unwrappingKeyId: string;
   readonly mechanism: 'rsa-oaep-sha1' | 'rsa-oaep-sha256' | 'aes-kw' | 'aes-kwp';
-  /**
-   * The private key's DER SubjectPublicKeyInfo. Required for EC and Ed25519, because a private key object does not
-   * expose its point. A wrong value fails the key's self-test.
-   */
+  /** DER SPKI. Required for EC and Ed25519, whose private objects hide the point. A wrong value fails the self-test. */
   readonly publicKey?: Uint8Array | undefined;
 }
 
 /** Manages the keys on one token. The worker serialises these calls, because object creation races in SoftHSM. */
 export interface TokenAdministration {
   /**
-   * Finds one object and maps `ref` to it.
-   *
-   * @param publicKey DER SubjectPublicKeyInfo. Used if the token has no public key for the object, or to choose among
-   * several. If the token has exactly one, that one is returned and the caller must compare.
-   * @throws AdapterError KEY_MISSING_ON_TOKEN if no object matches, or KEY_UNUSABLE with the candidates if several do
+   * Maps `ref` to one object. `publicKey` (DER SPKI) is used if the token has none or several; otherwise the caller
+   * must compare the result. @throws AdapterError KEY_MISSING_ON_TOKEN, or KEY_UNUSABLE if several objects match
    */
   bind(ref: ObjectRef, query: ObjectQuery, publicKey?: Uint8Array): Promise<ObjectAttributes>;
   /**
-   * Permanently clears the usage flags that `purpose` does not need, on the key and its public key objects, and makes
-   * the key sensitive and non-extractable. Resolves to the names of the changed attributes.
-   *
-   * @throws AdapterError KEY_UNUSABLE if an object cannot be modified
+   * Permanently makes the key sensitive and non-extractable, and clears unneeded usages, also on its public objects.
+   * Resolves to the changed attributes. @throws AdapterError KEY_UNUSABLE if an object cannot be modified
    */
   narrow(query: ObjectQuery, purpose: KeyPurpose): Promise<readonly string[]>;
   release(ref: ObjectRef): void;
   /** Generates a non-extractable key on the token. Resolves to the attributes that were read back. */
   generate(object: NewObject): Promise<ObjectAttributes>;
-  /**
-   * On a destination token, generates an RSA transport key pair as session objects. Resolves to its public key (DER
-   * SPKI) and an id for `receiveReplica`.
-   */
+  /** On a destination, generates a session RSA key pair. Resolves to its DER SPKI and an id for `receiveReplica`. */
   openReplicaTransport(): Promise<{ readonly transport: number; readonly publicKey: Uint8Array }>;
   /**
-   * On the source token, generates an extractable session key and unwraps it into a non-extractable token object. For
-   * each destination, wraps the key under a one-time key encryption key (KEK), and the KEK under the destination's
-   * transport key. All session objects are destroyed before this resolves.
+   * On the source, generates a session key and unwraps it into a non-extractable token object. Wraps it for each
+   * destination under a one-time KEK, and the KEK under the transport key. Destroys all session objects.
    */
   generateReplicated(
     object: NewObject,
@@ -273,10 +239,8 @@ export interface TokenAdministration {
   /** Destroys an object that a failed creation left behind. */
   destroy(query: ObjectQuery): Promise<void>;
   /**
-   * Destroys exactly the object that `ref` is bound to, and the public key objects that match `publicKey`. Other
-   * objects with the same CKA_ID or label are kept. `ref` dangles until it is released.
-   *
-   * @param publicKey DER SubjectPublicKeyInfo, or empty for a secret key
+   * Destroys only `ref`'s object and the public objects that match `publicKey` (DER SPKI, empty for a secret key), not
+   * others with its CKA_ID or label. `ref` dangles until it is released.
    */
   destroyBound(ref: ObjectRef, publicKey: Uint8Array): Promise<void>;
 }
@@ -284,26 +248,16 @@ export interface TokenAdministration {
 export interface TokenAdapter {
   /** The name in lastmile.yaml. */
   readonly name: string;
-  /** The region in lastmile.yaml. */
   readonly region?: string | undefined;
   readonly state: TokenState;
   /** Set once a worker has found the token, and kept across worker restarts. */
   readonly info: TokenInfo | undefined;
-  /**
-   * The expected serial: the configured one, or the one pinned to the label at the first login. Available while the
-   * token is down. Undefined if the token is selected by label and has never been logged into.
-   */
+  /** The configured serial, or the one pinned to the label at the first login. Available while the token is down. */
   readonly knownSerial: string | undefined;
-  /**
-   * Every device that has had this name, including `knownSerial`, with the firmware and mode of its latest admission.
-   */
+  /** Every device that has had this name, including `knownSerial`, with its last admitted firmware and mode. */
   readonly devices: readonly Device[];
-  /**
-   * The serial of an unrecognised device, which gets no login until `accept`. Either the serial differs from
-   * `knownSerial`, or the firmware or mode changed during a drain.
-   */
+  /** The serial of a device that needs `accept`: it is new, or its firmware or mode changed during a drain. */
   readonly stranger: string | undefined;
-  /** A hint for the operator, or undefined if no action is needed. */
   readonly advice: string | undefined;
   /** The number of operations that the worker has not answered yet. */
   readonly inFlight: number;
@@ -344,28 +298,13 @@ export interface TokenAdapter {
   watch(listener: (token: TokenAdapter) => void): () => void;
   /** Takes the token out of service until `unblock`, because it returned a wrong result or violated an invariant. */
   quarantine(finding: string): void;
-  /**
-   * Lifts a block after the operator has corrected the PIN or resolved a finding. An unrecognised device stays blocked.
-   *
-   * @param options `isCleared`: another broker has already cleared the login ledger, so keep any records that were
-   * added since
-   */
+  /** Lifts a block, except on an unrecognised device. With `isCleared`, a peer cleared the ledger, so it is kept. */
   unblock(options?: { readonly isCleared: boolean }): Promise<void>;
-  /**
-   * Durably records the unrecognised device as the expected one, then logs in.
-   *
-   * @throws AdapterError REQUEST_INVALID if no unrecognised device with this serial is present
-   */
+  /** Durably accepts the unrecognised device, then logs in. @throws AdapterError REQUEST_INVALID if it is absent */
   accept(serial: string): Promise<void>;
-  /**
-   * Replaces the worker after its pending requests finish, so that the device's identity is checked again. A rejected
-   * PIN or a finding still requires `unblock`. Does nothing while a worker is starting.
-   */
+  /** Replaces a worker, unless it is starting, once its requests finish, to recheck the device. Does not `unblock`. */
   reconnect(): Promise<void>;
-  /**
-   * Stops routing new work to the token. Its state is `draining` until `undrain`, across worker restarts. Pending
-   * operations finish, and direct calls (checkpoints, self-tests) are still served.
-   */
+  /** Stops routing work until `undrain`, across worker restarts. Pending and direct calls (checkpoints) still run. */
   drain(): void;
   undrain(): void;
   close(): Promise<void>;
@@ -395,7 +334,6 @@ export interface TokenConfig {
   readonly serial?: string | undefined;
   readonly label?: string | undefined;
   readonly pin: PinReference;
-  /** The new PIN for a PIN change. */
   readonly nextPin?: PinReference | undefined;
   readonly require?: TokenRequirement | undefined;
   readonly sessions: number;

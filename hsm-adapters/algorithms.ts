@@ -1,7 +1,4 @@
-/**
- * Lists the supported algorithms by JOSE name (RFC 7518, RFC 9864, RFC 9964) for the policy, broker, verifier and
- * workers.
- */
+/** Lists the supported algorithms by JOSE name (RFC 7518, RFC 9864, RFC 9964). */
 
 export type HashName = 'sha256' | 'sha384' | 'sha512';
 export const HASH_BYTES = { sha256: 32, sha384: 48, sha512: 64 } as const satisfies Record<HashName, number>;
@@ -50,10 +47,7 @@ export type SignatureAlgorithm = keyof typeof SIGNATURES;
 export type Algorithm = keyof typeof SCHEMES;
 
 export const SIGNATURE_ALGORITHMS = Object.keys(SIGNATURES) as readonly SignatureAlgorithm[];
-/**
- * All algorithms that a worker supports. A module may support fewer. Frames identify an algorithm by its index in this
- * list.
- */
+/** Frames identify an algorithm by its index in this list. A module may support only some. */
 export const ALGORITHMS = Object.keys(SCHEMES) as readonly Algorithm[];
 
 /** Maps `EdDSA` to its current name, `Ed25519` (RFC 9864, section 2.2). Returns any other name unchanged. */
@@ -79,7 +73,6 @@ export function purposeOf(algorithm: Algorithm): KeyPurpose {
   return Object.hasOwn(MACS, algorithm) ? 'mac' : 'encrypt';
 }
 
-/** A key's type and size, which determine its template and mechanisms. */
 export type KeySpec =
   | { readonly type: 'ec'; readonly curve: Curve }
   | { readonly type: 'ed25519' }
@@ -88,7 +81,6 @@ export type KeySpec =
   | { readonly type: 'aes'; readonly bytes: 32 }
   | { readonly type: 'hmac'; readonly bytes: 32 | 48 | 64 };
 
-/** Returns the key type and size that an algorithm needs. `modulusBits` applies only to RSA. */
 export function specFor(algorithm: Algorithm, modulusBits: number): KeySpec {
   const row = SCHEMES[algorithm];
   switch (row.scheme) {
@@ -111,10 +103,7 @@ export function specFor(algorithm: Algorithm, modulusBits: number): KeySpec {
   }
 }
 
-/**
- * True for key types that modules cannot wrap. Such a key cannot be replicated, so each token gets its own and all
- * public keys are published.
- */
+/** True for key types that modules cannot wrap. Each token then gets its own key, and all are published. */
 export function needsKeyPerToken({ type }: KeySpec): boolean {
   return type === 'ed25519' || type === 'ml-dsa';
 }

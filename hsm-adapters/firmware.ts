@@ -1,8 +1,6 @@
 /**
- * Checks a token's reported firmware version and mode against the operator's requirements.
- *
- * PKCS#11 reports two version components (CK_VERSION), while vendor advisories often use three. A comparison can
- * therefore be undecidable, and callers must report that.
+ * Checks a token's firmware version and mode against the operator's requirements. PKCS#11 reports two version
+ * components (CK_VERSION) and advisories often use three, so callers must report undecidable comparisons.
  */
 
 import type { Device, TokenConfig, TokenInfo } from './adapter.ts';
@@ -25,13 +23,7 @@ export function isFirmwareCondition(text: string): boolean {
   return CONDITION.test(text);
 }
 
-/**
- * Tests a firmware version against a condition. Components compare numerically, so 7.10 is newer than 7.9, and `=7.8`
- * matches every 7.8.x.
- *
- * @param firmware the version that the token reports, such as `7.8`
- * @returns undefined if the reported version is not precise enough to decide
- */
+/** Compares numerically (7.10 > 7.9); `=7.8` matches every 7.8.x. Undefined if `firmware` is too imprecise. */
 export function matchesFirmware(firmware: string, condition: string): boolean | undefined {
   const [, operator = '', version = ''] = CONDITION.exec(condition) ?? [];
   const holds = OPERATORS[operator];
@@ -41,10 +33,7 @@ export function matchesFirmware(firmware: string, condition: string): boolean | 
   return answers.size === 1 ? answers.has(true) : undefined;
 }
 
-/**
- * Returns a message for each requirement in lastmile.yaml that the token does not meet. The token receives the PIN only
- * if there are none.
- */
+/** Lists the unmet requirements of lastmile.yaml. The token receives the PIN only if there are none. */
 export function unmetRequirements(
   { firmware, mode }: Pick<TokenInfo, 'firmware' | 'mode'>,
   require: NonNullable<TokenConfig['require']>,

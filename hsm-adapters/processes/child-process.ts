@@ -1,6 +1,4 @@
-/**
- * Supervises a child process from the broker's side: starts it, exchanges frames with it and restarts it when it exits.
- */
+/** Supervises a child process for the broker: starts it, exchanges frames with it and restarts it when it exits. */
 
 import type { ChildProcess } from 'node:child_process';
 import type { Duplex, Readable } from 'node:stream';
@@ -12,9 +10,7 @@ import { startProcess } from './start-process.ts';
 
 export type { ChildUser };
 
-/** The settings for every start of one child process. */
 export interface ChildSpec {
-  /** Tells the entry module which role to run. */
   readonly role: string;
   readonly name: string;
   readonly entry: URL;
@@ -25,10 +21,7 @@ export interface ChildSpec {
   readonly cwd: string;
   /** The user that the child switches to after loading. Absent if processes share the broker's user id. */
   readonly user?: ChildUser | undefined;
-  /**
-   * Adds a pipe as the child's descriptor 5. Called synchronously at each start with the parent's end, so that it can
-   * be passed to another process. The parent's end is closed after the call.
-   */
+  /** Adds a pipe as descriptor 5. Called synchronously at each start with the parent's end, which is then closed. */
   readonly wireDescriptor5?: ((parentEnd: Duplex) => void) | undefined;
   /** The same for descriptor 6. */
   readonly wireDescriptor6?: ChildSpec['wireDescriptor5'];
@@ -95,7 +88,6 @@ type ChildState = 'stopped' | 'running' | 'waiting' | 'stopping';
 export interface StopOptions {
   /** Asks the child to shut down gracefully. By default the pipe is closed, and the child exits immediately. */
   readonly requestShutdown?: ((channel: FrameChannel) => void) | undefined;
-  /** The time to wait before SIGKILL. */
   readonly graceMs?: number | undefined;
 }
 
@@ -120,10 +112,8 @@ interface Running {
 }
 
 /**
- * Runs one child process and restarts it whenever it dies, until `stop`.
- *
- * The parent owns both pipes. A malformed frame, or a frame handler that throws, kills the child with SIGKILL and never
- * crashes the parent. If the parent dies for any reason, the kernel closes the pipes and the child exits.
+ * Restarts the process whenever it dies, until `stop`. A malformed frame or a throwing handler kills the child with
+ * SIGKILL and never crashes the parent. If the parent dies, the kernel closes the pipes and the child exits.
  */
 export class SupervisedChild {
   readonly #spec: ChildSpec;

@@ -7,11 +7,9 @@ import { FrameChannel, type FrameError, type FrameHandlers } from './frame-chann
 import { collectAfterLoading } from './memory-tuning.ts';
 
 /**
- * Every child inherits descriptor 3, the frame pipe to the broker, and descriptor 4, the lifeline that detects the
- * broker's death. `child-process.ts` is the parent's side.
- *
- * A child first imports all its code, then drops its user id and permissions. Only then may it parse untrusted input or
- * run vendor code.
+ * Descriptor 3 is the frame pipe to the broker (`child-process.ts`), and 4 is the lifeline that detects its death. A
+ * child imports all its code and drops its user id and permissions before it parses untrusted input or runs vendor
+ * code.
  */
 export interface ChildUser {
   readonly uid: number;
@@ -65,10 +63,7 @@ function isId(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) > 0;
 }
 
-/**
- * Opens the channel to the broker. When it closes for any reason, `closed` is called and the process exits. Call this
- * after loading and before accepting work.
- */
+/** Call after loading and before accepting work. When the channel closes, `closed` runs and the process exits. */
 export function connectToParent(handlers: FrameHandlers): FrameChannel {
   collectAfterLoading();
   const socket = new Socket({ fd: PIPE_DESCRIPTOR, readable: true, writable: true });
@@ -86,10 +81,7 @@ export const MAX_ORPHAN_MS = 30_000;
 /** Holds 1 while `runUninterrupted` runs. Shared with the lifeline thread. */
 const outliving = new Int32Array(new SharedArrayBuffer(4));
 
-/**
- * Runs a synchronous call that must not be interrupted. If the parent dies meanwhile, this process is killed after the
- * call.
- */
+/** If the parent dies during the synchronous `call`, this process is killed only after it. */
 export function runUninterrupted(call: () => void): void {
   Atomics.store(outliving, 0, 1);
   try {
@@ -113,10 +105,7 @@ socket.on('end', die).on('error', die).on('close', die).resume();
 parentPort.postMessage('watching');
 `;
 
-/**
- * Starts a thread that kills this process with SIGKILL when the parent's end of descriptor 4 closes. This works even
- * while the main thread is blocked in native code. Resolves once the thread is watching.
- */
+/** Starts a thread that sends SIGKILL when descriptor 4 closes, even if the main thread is blocked in native code. */
 export async function startLifeline(): Promise<void> {
   const thread = new Worker(LIFELINE_SOURCE, {
     eval: true,
@@ -131,10 +120,7 @@ export async function startLifeline(): Promise<void> {
   thread.unref();
 }
 
-/**
- * Permanently switches to `user` and its groups. Does nothing if `user` is undefined. Throws if any of the old user or
- * group ids remains.
- */
+/** Permanently switches to `user`, if set. Throws if any of the old user or group ids remains. */
 export function dropPrivileges(user: ChildUser | undefined): void {
   if (user === undefined) return;
   if (process.setgroups === undefined || process.setgid === undefined || process.setuid === undefined) {

@@ -4,32 +4,22 @@ import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 
 /**
- * Frame layout: u32be length of the rest · u8 type · u32be id · payload. The sender chooses the id, and a reply repeats
- * it. Each protocol defines its own types (see `worker-frames.ts` and the gateway's `protocol.ts`).
+ * Layout: u32be length of the rest · u8 type · u32be id · payload. A reply repeats the id. Each protocol defines its
+ * types.
  *
- * Frames sent in one turn of the event loop are batched into one write. The channel closes if a frame has an invalid
- * length or the `frame` handler throws, for example on an unknown type or a malformed payload. The owner then kills the
- * child and continues. Input from a pipe is untrusted and never causes an uncaught exception in the owner.
+ * Frames from one turn of the event loop share one write. Input is untrusted: an invalid length or a throwing `frame`
+ * handler closes the channel, and the owner kills the child. It never causes an uncaught exception.
  */
 export const HEADER_BYTES = 9;
 
-/**
- * The 2 MiB that a gateway accepts, plus space for names. A message over 1 MiB must still reach the broker, whose error
- * explains the alternative. A longer frame means a broken peer.
- */
+/** A gateway's 2 MiB plus names. A message over 1 MiB must reach the broker, whose error explains the alternative. */
 export const MAX_FRAME_BYTES = 0x220000;
 
-/**
- * A flag in the frame type that marks traced frames. Each protocol defines which frames may have it and what they then
- * contain.
- */
+/** The frame type's flag for traced frames. Each protocol defines which may have it and what they then contain. */
 export const TIMED = 0x80;
 
 export interface FrameHandlers {
-  /**
-   * `payload` is a view of the receive buffer. It stays valid after the call, but keeping a small slice retains the
-   * whole buffer.
-   */
+  /** `payload` is a view of the receive buffer. It stays valid, but keeping a small slice retains the whole buffer. */
   frame(type: number, id: number, payload: Buffer): void;
   /** Called once. `error` is undefined if the peer closed the pipe cleanly. */
   closed(error: FrameError | undefined): void;
@@ -52,7 +42,6 @@ export class FrameChannel {
   #outLength = 0;
   #outFrames = 0;
   #flushScheduled = false;
-  /** The timer that flushes frames queued by `sendWithin`. */
   #flushTimer: NodeJS.Timeout | undefined;
   #closed = false;
 
@@ -70,7 +59,6 @@ export class FrameChannel {
     return this.#outLength + this.#stream.writableLength;
   }
 
-  /** The number of frames queued since the last write. */
   get unsentFrames(): number {
     return this.#outFrames;
   }
@@ -114,7 +102,6 @@ export class FrameChannel {
     if (at >= FLUSH_BYTES) this.flush();
   }
 
-  /** Writes all queued frames now. */
   flush(): void {
     this.#flushScheduled = false;
     clearTimeout(this.#flushTimer);
@@ -133,7 +120,6 @@ export class FrameChannel {
     this.#outFrames = 0;
   }
 
-  /** Flushes the queued frames and closes the pipe. */
   end(): void {
     this.flush();
     this.#stream.end();

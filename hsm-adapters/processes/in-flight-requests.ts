@@ -11,10 +11,7 @@ export class InFlightRequests<T extends object> extends TransientMap<number, T> 
     this.#last = last;
   }
 
-  /**
-   * Stores a value and returns its id. Ids are reused only after the 32-bit counter wraps, so a late reply cannot match
-   * a newer request.
-   */
+  /** Ids are reused only after the 32-bit counter wraps, so a late reply cannot match a newer request. */
   add(value: T): number {
     do {
       this.#last = (this.#last + 1) >>> 0;

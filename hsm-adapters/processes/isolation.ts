@@ -44,8 +44,7 @@ const COMMON_FLAGS = [
   '--disable-warning=ExperimentalWarning',
   // For `collectAfterLoading`.
   '--expose-gc',
-  // Node strips types once, with WebAssembly. Optimising that code takes a quarter of a child's startup time and
-  // retains 15 MiB.
+  // Node strips types once, with WebAssembly. Optimising that code takes a quarter of startup and retains 15 MiB.
   ...(EXTENSION === '.ts' ? ['--liftoff-only'] : []),
 ] as const;
 
@@ -89,10 +88,7 @@ interface WorkerFiles {
   readonly module: string;
 }
 
-/**
- * Flags for a token worker. It drops all permissions before the module runs, and can then use only the add-on that is
- * already loaded.
- */
+/** A worker drops all permissions before the module runs, and can then use only the add-on already loaded. */
 export function workerFlags(root: string, files: WorkerFiles, code: RoleCode = WORKER_CODE): string[] {
   const granted = [files.module, files.pinFile, files.nextPinFile].filter((file) => file !== undefined);
   return [
@@ -105,7 +101,6 @@ export function workerFlags(root: string, files: WorkerFiles, code: RoleCode = W
   ];
 }
 
-/** Flags for the `doctor` process: those of a worker, with access to the doctor's code. */
 export function doctorFlags(root: string, files: WorkerFiles): string[] {
   return workerFlags(root, files, DOCTOR_CODE);
 }
@@ -154,10 +149,8 @@ function grants(option: string, paths: readonly string[]): string[] {
 export const DEFAULT_UID_BASE = 64_000;
 
 /**
- * A separate user for each role. All are undefined if the broker cannot switch users.
- *
- * All workload gateways share one user, because they share a listening socket. A token's files belong to its worker's
- * user, so a token must keep its `number` when other tokens are added or removed.
+ * Undefined if the broker cannot switch users. Workload gateways share one user, because they share a socket. A token's
+ * files belong to its worker's user, so a token must keep its `number` when others are added or removed.
  */
 export interface RoleUsers {
   readonly gateway: ChildUser | undefined;
@@ -229,10 +222,7 @@ function groupId(name: string): number {
 
 type IsolationReport = 'processes isolated by user id' | 'processes not isolated';
 
-/**
- * Returns the isolation line for `status` and the startup banner. Processes are isolated if the broker and all children
- * have distinct user ids.
- */
+/** Processes are isolated if the broker and all children have distinct user ids. */
 export function isolationReport(
   children: readonly (ChildUser | undefined)[],
   brokerUid: number | undefined = process.getuid?.(),

@@ -6,11 +6,7 @@ const MAX_LINE_BYTES = 2048;
 const MAX_LINES_PER_WINDOW = 200;
 const WINDOW_MS = 10_000;
 
-/**
- * Calls `line` for each line of output. The child may be compromised, so long lines are truncated and control
- * characters, which terminals and log viewers interpret, are escaped. Lines beyond 200 in 10 seconds are counted and
- * dropped.
- */
+/** The child may be compromised, so lines are truncated, escaped and limited to 200 in 10 seconds. */
 export function forwardLines(stream: Readable, line: (text: string) => void, now: () => number): void {
   let rest: Buffer = EMPTY;
   let skipping = false;

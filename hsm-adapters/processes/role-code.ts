@@ -4,11 +4,8 @@ import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
 /**
- * The read allowlist of one role. It excludes all other modules and packages. It never grants the whole tree, because
- * an instance directory may be inside it.
- *
- * test/integration/isolation/role-code.test.ts checks that each list matches the files that its program loads, with
- * none missing or extra.
+ * A role's read allowlist. It never grants the whole tree, which may contain an instance directory.
+ * test/integration/isolation/role-code.test.ts checks that each list is exactly what its program loads.
  */
 export interface RoleCode {
   /** The entry module, without its extension. A build bundles the role's code into this one file. */
@@ -165,7 +162,6 @@ export const WORKER_CODE: RoleCode = {
   packages: [NATIVE_PACKAGE],
 };
 
-/** The worker's code plus the module tests. */
 export const DOCTOR_CODE: RoleCode = {
   program: 'hsm-adapters/pkcs11/doctor/doctor-process',
   own: [
@@ -220,7 +216,6 @@ export const ROLES: readonly RoleCode[] = [
 /** The extension of source files: `.ts` in the repository, `.js` in a build. */
 export const EXTENSION = import.meta.url.endsWith('.ts') ? '.ts' : '.js';
 
-/** Returns the paths that a role may read. `root` is the directory that contains `broker/` and `hsm-adapters/`. */
 export function codePaths(root: string, code: RoleCode): string[] {
   const isBundled = EXTENSION === '.js';
   const own = [...(isBundled ? [code.program] : code.own), ...(code.data ?? [])];
@@ -237,20 +232,14 @@ export function codePaths(root: string, code: RoleCode): string[] {
   ];
 }
 
-/**
- * Returns a path and its symlink target, because links are resolved before the permission check. A directory keeps its
- * trailing slash, which makes the grant exact.
- */
+/** Links are resolved before the permission check. A directory keeps its trailing slash, so the grant is exact. */
 export function withSymlinkTarget(path: string): string[] {
   if (!existsSync(path)) return [path];
   const target = realpathSync(path);
   return [path, path.endsWith('/') ? `${target}/` : target];
 }
 
-/**
- * Returns the `node_modules` directories of the tree and of its ancestors, for when Lastmile is installed as a
- * dependency.
- */
+/** Includes the ancestors' `node_modules`, for when Lastmile is installed as a dependency. */
 function packageDirectories(root: string): string[] {
   return ancestors(root)
     .map((directory) =>

@@ -13,12 +13,7 @@ export function writeTimestamp(bytes: Buffer, moment: number, at: number): numbe
   return bytes.writeDoubleBE(moment + ORIGIN, at);
 }
 
-/**
- * Reads a timestamp as a `performance.now()` value of this process. The value is untrusted and may be any number,
- * including NaN.
- *
- * @throws RangeError if the buffer is too short
- */
+/** Returns a local `performance.now()` value, which is untrusted and may be NaN. @throws RangeError if truncated */
 export function readTimestamp(bytes: Buffer, at: number): number {
   return bytes.readDoubleBE(at) - ORIGIN;
 }

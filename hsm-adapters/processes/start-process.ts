@@ -4,12 +4,9 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, readdirSync, readFileSync } from 'node:fs';
 
 /**
- * Use this instead of `spawn` for every process that the broker starts. The child gets only the descriptors in `stdio`.
- * Otherwise a descriptor leaked by a shell or service manager would be available to an attacker who compromises a
- * gateway.
- *
- * Node sets close-on-exec on the first sixteen descriptors and on all that it opens. Any other descriptor was inherited
- * and is unused, so it is closed before the first child starts.
+ * Always use this instead of `spawn`, or a compromised child could use a descriptor leaked by a shell or service
+ * manager. Node sets close-on-exec on the first sixteen and on all that it opens; the rest are unused and are closed
+ * here.
  */
 export const startProcess: typeof spawn = ((...how: Parameters<typeof spawn>) => {
   closeInherited();

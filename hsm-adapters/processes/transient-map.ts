@@ -1,16 +1,11 @@
 /** Provides a map for short-lived request state that lets removed values be collected in the young generation. */
 
-/**
- * The number of removals between rebuilds of the map. Far more requests than this pass between two young-generation
- * GCs.
- */
+/** Removals between rebuilds of the map. Far more requests than this pass between two young-generation GCs. */
 const RENEW_AFTER = 256;
 
 /**
- * A plain Map performs badly under churn. V8 replaces its hash table repeatedly, and each obsolete table keeps its
- * entries and links to the next. Once one table is promoted to the old generation, all later tables and their values
- * are promoted too, and stay until a full GC. This class stores values in cells that it empties on removal, and
- * periodically copies to a new Map to cut the chain.
+ * Under churn, each obsolete hash table of a V8 Map keeps its entries and links to the next, so once one is promoted,
+ * all later values stay until a full GC. This class empties cells on removal and periodically copies to a new Map.
  */
 export class TransientMap<K, V extends object> implements Iterable<readonly [K, V]> {
   #cells = new Map<K, { value: V | undefined }>();
@@ -34,7 +29,6 @@ export class TransientMap<K, V extends object> implements Iterable<readonly [K, 
     else place.value = value;
   }
 
-  /** Removes and returns the value, or returns undefined if the key is absent. */
   take(key: K): V | undefined {
     const place = this.#cells.get(key);
     if (place === undefined) return undefined;

@@ -20,9 +20,7 @@ export type DoctorCommand =
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
       readonly pin: { readonly file: string };
-      /** Conditions that the token must meet before it receives the PIN. */
       readonly require?: TokenConfig['require'];
-      /** The maximum number of concurrent sessions to test. */
       readonly sessions: number;
       /** The duration of the measurement for each session count. */
       readonly measureMs: number;
@@ -35,7 +33,7 @@ export type DoctorCommand =
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
       readonly pin: { readonly file: string };
-      /** The CKA_IDs of the test keys. */
+      /** CKA_IDs. */
       readonly keys: readonly string[];
     };
 
@@ -70,7 +68,6 @@ export interface Inventory {
   readonly libraryVersion: string;
   readonly cryptokiVersion: string;
   readonly tokens: readonly InventoryToken[];
-  /** The error of each slot that could not be read. */
   readonly silentSlots: readonly string[];
 }
 

@@ -69,14 +69,10 @@ export interface WorkerStart {
   /** The PIN source: a file, which the worker reads before it drops privileges, or a descriptor. */
   readonly pin: { readonly file: string } | { readonly descriptor: 5 | 6 };
   readonly sessions: number;
-  /** For a PIN change: the source of the next PIN and the path of the receipt. */
   readonly change?: { readonly next: WorkerStart['pin']; readonly receipt: string } | undefined;
 }
 
-/**
- * The progress of C_SetPIN. A receipt contains one of these words, a space and the worker's process id, padded with
- * spaces to `RECEIPT_BYTES`.
- */
+/** The progress of C_SetPIN. A receipt is one of these, a space and the process id, space-padded to `RECEIPT_BYTES`. */
 export const PIN_RECEIPTS = ['unsent', 'begun', 'changed', 'refused'] as const;
 export type PinReceipt = (typeof PIN_RECEIPTS)[number];
 export const RECEIPT_BYTES = 32;

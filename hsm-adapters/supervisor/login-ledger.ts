@@ -13,29 +13,19 @@ export interface PinFlags {
 
 /** A login is blocked by another broker's past or ongoing login attempt. */
 export interface LoginConflict {
-  /**
-   * True if the block is temporary: the ledger has already waited, and the caller should call it again. Otherwise an
-   * operator must act.
-   */
+  /** True if the block is temporary: the ledger has waited, so call it again. Otherwise an operator must act. */
   readonly isPassing: boolean;
   readonly why: string;
 }
 
 /**
- * Stores login attempts, findings about tokens and the serial pinned to each label. The broker's state implements it.
- * Workers never write to it.
- *
- * Each attempt is durable before C_Login. An attempt with no outcome, because the worker or the machine died, counts as
- * a used PIN retry unless the token's flags show that no wrong PIN was counted.
+ * The broker's state implements this; workers never write to it. An attempt with no outcome, because the worker or
+ * machine died, counts as a used PIN retry unless the token's flags show that no wrong PIN was counted.
  */
 export interface LoginLedger {
   /**
-   * Durably records an attempt and resolves to its number. Only then may the caller send Login. Any other result means
-   * that an earlier attempt, possibly made since `lookup`, forbids this one. Rejects if durability is uncertain, and
-   * the caller must then not log in.
-   *
-   * @param isUncounted true if the token's flags show that no wrong PIN was counted, which makes an unfinished attempt
-   * harmless
+   * Send Login only if this resolves to a number, which means that the attempt is durable. Any other result means that
+   * an earlier attempt, possibly since `lookup`, forbids it. `isUncounted` makes an unfinished attempt harmless.
    */
   recordAttempt(
     tokenSerial: string,
@@ -49,26 +39,17 @@ export interface LoginLedger {
   lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'>;
   /** Clears the token's login attempts, for `tokens unblock`. */
   clear(tokenSerial: string): Promise<void>;
-  /**
-   * Records why the token was quarantined, which keeps it out of service across restarts. Rejects if the record is not
-   * durable.
-   */
+  /** Keeps a quarantined token out of service across restarts. Rejects if the record is not durable. */
   recordFinding(tokenSerial: string, finding: string): Promise<void>;
   finding(tokenSerial: string): Promise<string | undefined>;
   /** Clears the finding that blocks the token, for `tokens unblock`. */
   clearFinding(tokenSerial: string): Promise<void>;
   /** Returns the serial pinned to this token name and label, or undefined if no login is known. */
   knownSerial(name: string, label: string): string | undefined;
-  /**
-   * Pins a serial before the first login, or when an operator accepts another device. Throws if the record is not
-   * durable or it is uncertain whether this is the first login. The caller must then not log in.
-   */
+  /** Pins a first or accepted serial. Do not log in if it throws: durability, or being the first login, is uncertain. */
   rememberSerial(name: string, label: string, tokenSerial: string): void;
   /** Returns the devices that have had this token name, one per serial. */
   devices(name: string): readonly Device[];
-  /**
-   * Records a new or changed device before login. Throws if the record is not durable, and the caller must then not log
-   * in.
-   */
+  /** Records a new or changed device before login. Do not log in if it throws, because the record is not durable. */
   rememberDevice(name: string, device: Device): void;
 }

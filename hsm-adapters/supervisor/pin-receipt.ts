@@ -1,6 +1,4 @@
-/**
- * Reads the receipt in which a worker records the progress of C_SetPIN, as a status and a process id but never a PIN.
- */
+/** Reads the receipt in which a worker records the progress of C_SetPIN. It never contains a PIN. */
 
 import { open } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -10,10 +8,7 @@ import { PIN_RECEIPTS, type PinReceipt, RECEIPT_BYTES } from '../protocol/worker
 export const BLANK_RECEIPT: string = ('unsent' satisfies PinReceipt).padEnd(RECEIPT_BYTES);
 const POLL_MS = 50;
 
-/**
- * Returns the receipt's status, after waiting for a previous broker's worker that is still inside C_SetPIN. `begun`
- * means that the outcome is unknown, and is also returned if the file is missing.
- */
+/** Waits for a worker that is still inside C_SetPIN. `begun` means an unknown outcome or a missing file. */
 export async function readReceipt(file: string): Promise<PinReceipt> {
   for (const until = performance.now() + MAX_ORPHAN_MS; performance.now() < until; await sleep(POLL_MS)) {
     const { word, pid } = await readOnce(file);

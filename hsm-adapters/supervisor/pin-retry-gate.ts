@@ -1,6 +1,4 @@
-/**
- * Limits PIN retries by authorising and recording every login attempt, so that a wrong PIN cannot cause an HSM lockout.
- */
+/** Limits PIN retries by authorising and recording every login attempt, so that a wrong PIN cannot lock the HSM. */
 
 import { lastmile } from '../../broker/common/command-hint.ts';
 import { messageOf } from '../../broker/common/unknown.ts';
@@ -9,15 +7,10 @@ import { deviceText, unmetRequirements } from '../firmware.ts';
 import type { LoginLedger } from './login-ledger.ts';
 import type { PinSource } from './pin-source.ts';
 
-/**
- * The cause of a block that lasts until `unblock`: a failed login, a finding, or an unmet requirement in lastmile.yaml.
- */
+/** The cause of a block that lasts until `unblock`. `requirement` refers to `require` in lastmile.yaml. */
 export type BlockedBy = 'login' | 'finding' | 'requirement';
 
-/**
- * The reason not to send Login, with a hint for operators. `others` means that the login must wait for another broker,
- * so call `admit` again.
- */
+/** The reason not to send Login. `others` means waiting for another broker, so call `admit` again. */
 interface Refusal {
   readonly by: BlockedBy | 'others';
   readonly advice: string;
@@ -68,12 +61,10 @@ export class PinRetryGate {
     this.#devices = ledger.devices(name);
   }
 
-  /** The end of every hint about a blocked token. */
   get #thenUnblock(): string {
     return `then ${lastmile`tokens unblock ${this.#name} --reason '…'`}`;
   }
 
-  /** The expected serial, or undefined if no login is known. */
   get knownSerial(): string | undefined {
     return this.#knownSerial;
   }
@@ -104,9 +95,8 @@ export class PinRetryGate {
   }
 
   /**
-   * Returns a hint if an operator must accept the device, and otherwise undefined. A token in service may change its
-   * firmware within the limits of `require`: cloud providers update firmware without notice, and all tokens would
-   * otherwise stop on the same day.
+   * A token in service may change its firmware within `require` without being accepted again. Cloud providers update
+   * firmware without notice, and all tokens would otherwise stop on the same day.
    */
   unrecognisedDeviceHint(found: Device, isDrained: boolean): string | undefined {
     const { serial } = found;
@@ -122,13 +112,7 @@ export class PinRetryGate {
     return `login withheld: the label ${JSON.stringify(this.#configured.label)} belonged to serial ${known} and now belongs to serial ${serial}; if you installed this token, run ${readmit} to return it and its keys to service (${lastmile`tokens accept ${pair} --reason '…'`} only logs in); otherwise find out who did`;
   }
 
-  /**
-   * Durably records a login attempt and resolves to undefined if Login may be sent. Otherwise resolves to the refusal.
-   * Tested by "one wrong PIN is one Login" in token-supervisor.test.ts.
-   *
-   * @param isFresh true if `info` was just read
-   * @throws if the attempt cannot be recorded durably. The caller must then not log in.
-   */
+  /** Durably records an attempt. Send Login only if this resolves to undefined. `isFresh` means `info` was just read. */
   async admit(info: TokenInfo, isFresh: boolean): Promise<Refusal | undefined> {
     const unmet = unmetRequirements(info, this.#configured.require ?? {});
     if (unmet.length > 0)
@@ -186,10 +170,7 @@ export class PinRetryGate {
     };
   }
 
-  /**
-   * Records the outcome in the background. That is safe, because the attempt counts as a used PIN retry until the
-   * outcome is stored.
-   */
+  /** Runs in the background, which is safe because the attempt counts as a used PIN retry until it is stored. */
   recordOutcome(serial: string, outcome: 'accepted' | 'rejected'): void {
     this.#pendingSerial = undefined;
     if (outcome === 'accepted') this.#isJustAccepted = false;
@@ -200,23 +181,17 @@ export class PinRetryGate {
       );
   }
 
-  /** Returns the hint for a PIN that the token has just rejected. */
   rejectedPinHint(code: string): string {
     return `the token rejected the PIN of ${this.#pin.reference} (${code}): correct it, ${this.#thenUnblock}`;
   }
 
-  /** Returns the hint for a worker that exited because its PIN is unusable. */
   unusablePinHint(why: string): string {
     return `${why}; correct it, ${this.#thenUnblock}`;
   }
 
   /**
-   * Stores a finding so that it also blocks later workers and survives a restart. The token leaves service before the
-   * record is durable.
-   *
-   * @param serial undefined if the token was never reached, in which case nothing is stored
-   * @param correct receives a corrected hint if the finding cannot be stored
-   * @returns the hint for operators
+   * Stores a finding in the background, if `serial` is known, so that it blocks later workers and survives a restart.
+   * Returns a hint for operators, and passes `correct` a new one if the write fails.
    */
   recordFinding(serial: string | undefined, finding: string, correct: (advice: string) => void): string {
     if (serial !== undefined) {

@@ -53,7 +53,6 @@ export function pinSource(
   }
 }
 
-/** Returns `PinSource.reference` for a PIN, or an empty string for undefined. */
 export function pinName(pin: PinReference | undefined): string {
   if (pin === undefined) return '';
   if (pin.kind === 'command') return redactPinCommand(`command:${JSON.stringify(pin.argv)}`);
@@ -66,10 +65,7 @@ function fromFile(reference: string, file: string): PinSource {
 
 const PIN_COMMAND_LIMIT_MS = 30_000;
 
-/**
- * Runs the command without a shell, with a fixed PATH as its only environment variable. Standard error is discarded,
- * because a failing command may print secrets.
- */
+/** Uses no shell and only a fixed PATH. Discards standard error, because a failing command may print secrets. */
 function runPinCommand(argv: readonly string[], output: Duplex, log: (line: string) => void): void {
   const [program = '', ...rest] = argv;
   const command = startProcess(program, rest, {

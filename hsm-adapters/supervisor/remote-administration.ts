@@ -15,10 +15,7 @@ import {
 /** Sends one request to the current worker. Rejects if no worker is serving. */
 export type Administer = <T>(request: AdministrationRequest, decode: Decode<T>) => Promise<T>;
 
-/**
- * `release` is safe to call at any time, because references are already invalid when no worker runs. `reportLost`
- * receives the error of a failed release.
- */
+/** `release` is always safe, because references are invalid when no worker runs. `reportLost` receives its errors. */
 export function remoteAdministration(
   administer: Administer,
   reportLost: (error: unknown) => void,

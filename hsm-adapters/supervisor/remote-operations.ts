@@ -17,13 +17,9 @@ import type { RequestTable } from './request-table.ts';
 import type { WorkerMeter } from './use-meter.ts';
 import { detach, readEncryptResult } from './worker-messages.ts';
 
-/** Returns the worker's channel if it can take another operation, and otherwise the error to reject with. */
 type Admit = () => FrameChannel | AdapterError;
 
-/**
- * Encodes each operation as a frame and registers it in the request table. This is the supervisor's hottest path, so
- * all operations share one header buffer.
- */
+/** This is the supervisor's hottest path, so all operations share one header buffer. */
 export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' | 'decrypt' | 'random'> {
   /** The logged-in worker's meter, if key uses are counted. */
   meter: WorkerMeter | undefined;

@@ -26,10 +26,7 @@ interface Pending {
   readonly answer: number;
   /** On the clock of `Timers`, or Infinity for no deadline. */
   readonly deadline: number;
-  /**
-   * The module is considered hung if there is no reply by this time. Extended while key administration blocks the
-   * worker.
-   */
+  /** The module counts as hung without a reply by this time. Extended while key administration blocks the worker. */
   hangsAt: number;
   readonly signal: CancelSignal | undefined;
   readonly trace: TokenTrace | undefined;
@@ -37,9 +34,7 @@ interface Pending {
   isAborted: boolean;
   /** True if the caller's promise has settled. The worker may still owe a reply. */
   isSettled: boolean;
-  /**
-   * The meter of the key that the request uses, if any. `calls` is the most PKCS#11 calls that the request can make.
-   */
+  /** The meter of the request's key. `calls` is the most PKCS#11 calls that the request can make. */
   readonly metered: MeteredObject | undefined;
   readonly calls: number;
 }
@@ -51,12 +46,7 @@ interface RequestTableEvents {
   hangs(): void;
 }
 
-/**
- * The pending requests of one token's supervisor, which also bounds their number.
- *
- * All requests share one timer, which is set to the earliest deadline or hang limit and sweeps the whole table. A
- * request that completes in time therefore costs no timer.
- */
+/** Bounds the pending requests. They share one timer that sweeps the table, so a timely request costs no timer. */
 export class RequestTable {
   readonly #timers: Timers;
   readonly #events: RequestTableEvents;
@@ -75,7 +65,6 @@ export class RequestTable {
     this.#events = events;
   }
 
-  /** The number of key-use requests that the worker has not answered. */
   get operations(): number {
     return this.#operations;
   }
@@ -91,10 +80,7 @@ export class RequestTable {
     });
   }
 
-  /**
-   * Registers a key-use request and calls `send` to write its frame, unless it has already expired or been cancelled.
-   * Rejects with DEADLINE_EXCEEDED, CANCELLED or the worker's error.
-   */
+  /** Calls `send` unless expired or cancelled. Rejects with DEADLINE_EXCEEDED, CANCELLED or the worker's error. */
   operation<T>(
     context: OperationContext,
     hangLimitMs: number,
@@ -180,11 +166,7 @@ export class RequestTable {
     });
   }
 
-  /**
-   * Reports the timestamps of a `TIMED` Done frame to the trace and returns the remaining payload.
-   *
-   * @throws if the request is not traced or the timestamps are truncated
-   */
+  /** Reports a `TIMED` Done frame's timestamps and returns the rest. Throws if it is untraced or truncated. */
   timed(id: number, payload: Buffer): Buffer {
     const pending = this.#pending.get(id);
     if (pending?.trace === undefined)
@@ -305,10 +287,7 @@ export class RequestTable {
 
 const MAX_MILLISECONDS = 0x7fffffff;
 
-/**
- * Gives the worker a slightly earlier deadline, so that its `performed: no` reply arrives before the broker's own
- * timeout.
- */
+/** The worker's deadline is slightly earlier, so that its `performed: no` arrives before the broker's timeout. */
 function workerMilliseconds(left: number): number {
   return Math.min(MAX_MILLISECONDS, Math.max(1, Math.floor(left - Math.min(30, left / 5))));
 }

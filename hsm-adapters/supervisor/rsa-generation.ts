@@ -4,16 +4,10 @@ import type { AdministrationRequest } from '../protocol/worker-frames.ts';
 import type { Administer } from './remote-administration.ts';
 import type { Decode, RequestTable } from './request-table.ts';
 
-/**
- * The longest wait for in-flight operations. A token that holds the only replica of a key keeps receiving requests and
- * may never become idle.
- */
+/** Bounds the wait for in-flight operations, because a token with a key's only replica may never become idle. */
 const IDLE_WAIT_MS = 250;
 
-/**
- * Key administration blocks the worker's main thread (see `TokenObjects`), so no operation starts or completes
- * meanwhile. RSA key generation takes from 0.1 seconds to a minute. All other administration takes milliseconds.
- */
+/** Administration blocks the worker (see `TokenObjects`): RSA generation for 0.1 to 60 s, the rest for milliseconds. */
 export class RsaGenerationTracker {
   readonly #requests: RequestTable;
   readonly #administer: Administer;
@@ -24,7 +18,6 @@ export class RsaGenerationTracker {
     this.#administer = administer;
   }
 
-  /** See `TokenAdapter.isGeneratingKey`. */
   get isGeneratingKey(): boolean {
     return this.#rsaKeys > 0;
   }

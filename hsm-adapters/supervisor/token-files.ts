@@ -8,9 +8,8 @@ import type { ChildUser } from '../processes/child-side.ts';
 import { findProfile } from '../profiles/profiles.ts';
 
 /**
- * Modules do not report permission problems: an unreadable directory appears as no tokens or as a general error. The
- * process that starts the worker therefore checks owners and modes itself. That check ignores ACLs and network file
- * systems, so it can explain a missing token but never proves that one is accessible.
+ * Modules report an unreadable directory as no tokens or a general error, so this checks owners and modes. It ignores
+ * ACLs and network file systems, so it can explain a missing token but never proves access.
  */
 export type TokenLocation = Pick<TokenConfig, 'module' | 'profile' | 'directory' | 'environment'>;
 
@@ -26,10 +25,7 @@ export interface FileAccessProblem {
 
 interface Store {
   readonly path: string;
-  /**
-   * The directory at which path traversal starts. A worker enters its working directory before it drops privileges, so
-   * a relative path needs no access to the directories above that.
-   */
+  /** Where traversal starts. A worker enters its working directory before it drops privileges. */
   readonly from: string;
   /** Set if the module's configuration names this as the token directory, which therefore contains only tokens. */
   readonly isTokens?: true;
@@ -57,10 +53,7 @@ export async function tokenPathsOf({
   return [...stores, file, ...(named === undefined ? [] : [{ ...storeAt(named), isTokens: true as const }])];
 }
 
-/**
- * Returns the paths that `user` cannot access among the module, the working directory and the token's files. `user`
- * defaults to this process's user. Pass `write` to check that a token can be created.
- */
+/** `user` defaults to this process's user. Pass `write` to check that a token can be created. */
 export async function findAccessProblems(
   token: TokenLocation,
   user: ChildUser | undefined,
@@ -180,16 +173,12 @@ function hasAccess({ uid, gid, groups }: ChildUser, stats: Stats, need: number):
   return ((stats.mode >> shift) & need) === need;
 }
 
-/** Returns the parent directories of a path, starting at `from`. */
 function parentDirectories(path: string, from: string): string[] {
   const above = dirname(path);
   return path === from || above === path ? [] : [...parentDirectories(above, from), above];
 }
 
-/**
- * Extracts a path from a variable's value, such as `/srv/x`, `unix:path=/srv/x` or `configDir='sql:/srv/x'`, or a
- * relative path that exists in `directory`.
- */
+/** Accepts `/srv/x`, `unix:path=/srv/x`, `configDir='sql:/srv/x'`, or a relative path that exists in `directory`. */
 async function pathIn(value: string, directory: string): Promise<string | undefined> {
   const absolute = /(?:^|[=:'"])(\/[^'",;]+)/.exec(value)?.[1];
   if (absolute !== undefined) return absolute;

@@ -28,10 +28,7 @@ export type Phase =
   | { readonly kind: 'closing' }
   | { readonly kind: 'closed' };
 
-/**
- * Holds one token's phase and notifies watchers of changes. The supervisor decides the transitions, and all of them go
- * through `enter`.
- */
+/** The supervisor decides the transitions, and all of them go through `enter`. */
 export class TokenStatus {
   readonly #name: string;
   readonly #log: (line: string) => void;
@@ -39,7 +36,6 @@ export class TokenStatus {
   #phase: Phase = { kind: 'idle' };
   /** The reason that the last worker died, shown while its replacement starts. */
   #lastCause: string | undefined;
-  /** Known problems with access to the token's files. */
   #obstacles: readonly FileAccessProblem[] = [];
 
   constructor(name: string, log: (line: string) => void) {
@@ -60,9 +56,7 @@ export class TokenStatus {
     return this.#phase.kind === 'closing' || this.#phase.kind === 'closed';
   }
 
-  /**
-   * Returns a hint for operators. `failures` counts consecutive worker deaths, and `running` counts pending operations.
-   */
+  /** `failures` counts consecutive worker deaths, and `running` counts pending operations. */
   advice(failures: number, running: number): string | undefined {
     const phase = this.#phase;
     if (phase.kind === 'blocked') return phase.advice;
@@ -90,10 +84,7 @@ export class TokenStatus {
     return undefined;
   }
 
-  /**
-   * Records file access problems while the token is down. They are logged when they change and cleared when it
-   * recovers.
-   */
+  /** The problems are logged when they change and cleared when the token recovers. */
   setAccessProblems(obstacles: readonly FileAccessProblem[]): void {
     const isAway = this.#phase.kind === 'down' || this.#phase.kind === 'starting';
     const text = obstacles.map(({ says }) => says).join('; ');
@@ -112,15 +103,13 @@ export class TokenStatus {
     if (this.#phase.kind === 'starting') this.#phase = { kind: 'starting', waitsFor: why };
   }
 
-  /** Returns a function that unsubscribes. */
   watch(watcher: () => void): () => void {
     this.#watchers.add(watcher);
     return () => this.#watchers.delete(watcher);
   }
 
   enter(phase: Phase): void {
-    // Shutdown is irreversible. `blocked` needs no check here, because the supervisor's `unblock` and `accept` leave
-    // it.
+    // Shutdown is irreversible. `blocked` needs no check, because `unblock` and `accept` leave it.
     if (this.#phase.kind === 'closed') return;
     if (this.#phase.kind === 'closing' && phase.kind !== 'closed') return;
     if (phase.kind === 'down') this.#lastCause = phase.cause;

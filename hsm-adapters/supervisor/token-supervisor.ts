@@ -47,10 +47,7 @@ export type WorkerProcess = Pick<
 >;
 
 export interface PinChanger extends TokenAdapter {
-  /**
-   * Calls C_SetPIN once. The worker must have been started with `pinReceipt`. After an AdapterError, read the receipt
-   * for the outcome.
-   */
+  /** Calls C_SetPIN once, and needs `pinReceipt`. After an AdapterError, read the receipt for the outcome. */
   changePin(): Promise<void>;
 }
 
@@ -67,14 +64,10 @@ interface TokenAdapterOptions extends Pick<ChildSpec, 'beforeStart'> {
   readonly timers?: Timers | undefined;
   /** True if an operator drained the token before this broker started. */
   readonly isDrained?: boolean | undefined;
-  /**
-   * Called before every login. If it returns a reason, the device gets no PIN and is blocked until `reconnect` or
-   * `unblock`.
-   */
+  /** Called before every login. A reason withholds the PIN and blocks the device until `reconnect` or `unblock`. */
   readonly objection?: ((found: TokenInfo) => string | undefined) | undefined;
   /** Enables a PIN change to `config.nextPin`. The worker records its progress in this file (see `pin-receipt.ts`). */
   readonly pinReceipt?: string | undefined;
-  /** Counts key uses for reconciliation. */
   readonly meter?: UseMeter | undefined;
   readonly startWorker?: ((spec: ChildSpec, handlers: ChildHandlers) => WorkerProcess) | undefined;
 }
@@ -91,17 +84,11 @@ const DRAIN_LIMIT_MS = 5_000;
 const MAX_OBSTACLES = 3;
 /** `maxDelayMs` bounds the time until a recovered HSM is back in service. */
 const RESTARTS = { firstDelayMs: 50, maxDelayMs: 5_000, healthyAfterMs: 30_000 } as const;
-/** The number of successful operations after which a degraded token is healthy again. */
 const SUCCESSES_TO_RECOVER = 16;
 
 /**
- * The broker's handle on one token. It owns the worker, its pending requests and all phase transitions, which are
- * driven by worker frames, worker exits and operator commands.
- *
- * `remote-operations.ts` encodes operations. `pin-retry-gate.ts` limits PIN retries, and `#seekLogin` sends Login only
- * after it has recorded the attempt.
- *
- * If the broker crashes, the worker exits too, and in-flight operations may have been performed.
+ * Owns the worker, its pending requests and all phase transitions. `#seekLogin` sends Login only after `PinRetryGate`
+ * has recorded the attempt. If the broker crashes, the worker exits too, and in-flight operations may have run.
  */
 class TokenSupervisor implements PinChanger {
   readonly administration: TokenAdministration;
@@ -114,7 +101,6 @@ class TokenSupervisor implements PinChanger {
   readonly #gate: PinRetryGate;
   readonly #occupation: RsaGenerationTracker;
   readonly #loginBlocker: TokenAdapterOptions['objection'];
-  /** The worker's user. */
   readonly #user: ChildUser | undefined;
   readonly #worker: WorkerProcess;
   readonly #requests: RequestTable;
@@ -128,7 +114,6 @@ class TokenSupervisor implements PinChanger {
   #inheritedSerial: string | undefined;
   #loginGeneration = 0;
   #inFlightLimit = 0;
-  /** The number of successful operations still needed to leave `degraded`. */
   #successesToRecover = 0;
   /** Set by an operator, and kept across worker restarts. */
   #isDrained: boolean;
@@ -283,9 +268,7 @@ class TokenSupervisor implements PinChanger {
     this.#leaveService(finding);
   }
 
-  /**
-   * Blocks the token and stores the finding in any phase, so that it also applies to later workers and after a restart.
-   */
+  /** Stores the finding in any phase, so that it also blocks later workers and survives a restart. */
   #leaveService(finding: string): void {
     const advice = this.#gate.recordFinding(this.#info?.serial, finding, (corrected) =>
       this.#status.advise(phase, corrected),
@@ -373,7 +356,6 @@ class TokenSupervisor implements PinChanger {
     return this.#requests.operations + this.#requests.administrations > 0;
   }
 
-  /** Waits for pending requests, for at most `DRAIN_LIMIT_MS`. */
   #untilAnswered(): Promise<void> {
     return new Promise((resolve) => {
       const cancel = this.#timers.after(DRAIN_LIMIT_MS, resolve);
@@ -391,7 +373,6 @@ class TokenSupervisor implements PinChanger {
     });
   }
 
-  /** Returns the worker's channel if it can take another operation, and otherwise the error to reject with. */
   #admit(): FrameChannel | AdapterError {
     const channel = this.#channel;
     if (this.#phase.kind !== 'serving' || channel === undefined) return this.#notServing();
@@ -497,10 +478,7 @@ class TokenSupervisor implements PinChanger {
     this.#seekLogin(channel, info, true);
   }
 
-  /**
-   * Requests permission to log in, then sends Login. Repeats while another broker is logging in or the cluster's ledger
-   * is unavailable.
-   */
+  /** Repeats while another broker is logging in or the cluster's ledger is unavailable. */
   #seekLogin(channel: FrameChannel, info: TokenInfo, isFresh: boolean): void {
     const objection = this.#loginBlocker?.(info);
     if (objection !== undefined) {
@@ -508,9 +486,8 @@ class TokenSupervisor implements PinChanger {
       return;
     }
     this.#admitting = channel;
-    // The worker may exit, or the token be blocked or closed, while the ledger responds. Login is then not sent. A
-    // recorded attempt still counts as a used PIN retry, which may need an unnecessary `unblock` but never risks a
-    // lockout.
+    // The worker may exit, or the token be blocked or closed, while the ledger responds. Login is then not sent, but
+    // the attempt still counts as a used PIN retry, which may cost an `unblock` but never risks a lockout.
     const isAwaited = (): boolean => this.#channel === channel && this.#phase.kind === 'starting';
     this.#gate
       .admit(info, isFresh)
@@ -659,12 +636,10 @@ export function createTokenAdapter(options: TokenAdapterOptions): PinChanger {
   return new TokenSupervisor(options);
 }
 
-/** Appends the return code to the message unless it is already there. */
 function withCode({ message, ckr }: WorkerFailure): string {
   return ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`;
 }
 
-/** True if the failure was caused by the token and not by the request. */
 function isTokenFault({ reason }: WorkerFailure): boolean {
   return reason === 'TOKEN_UNREACHABLE' || reason === 'SESSION_LOST' || reason === 'SESSION_LIMIT';
 }

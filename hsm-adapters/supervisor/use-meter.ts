@@ -1,7 +1,4 @@
-/**
- * Counts the C_Sign, C_Encrypt and C_Decrypt calls per key and token in the broker, and reconciles them with the
- * workers' counts.
- */
+/** Counts C_Sign, C_Encrypt and C_Decrypt calls per key and token, and reconciles them with the workers' counts. */
 
 import type { ObjectRef } from '../adapter.ts';
 import { FrameError } from '../processes/frame-channel.ts';
@@ -59,10 +56,7 @@ export class MeteredObject {
     this.#doubtful += calls;
   }
 
-  /**
-   * Compares a worker's report with its replies. This is exact under any load, because the pipe delivers a report after
-   * the replies that it counts.
-   */
+  /** Compares a report with the replies. This is exact, because the pipe delivers it after the replies it counts. */
   reported(calls: number): void {
     this.#tally.worker += calls;
     this.#tally.difference += Math.max(0, this.#done - calls, calls - this.#done - this.#doubtful);
@@ -107,9 +101,7 @@ export class WorkerMeter {
     return this.#byRef.get(ref);
   }
 
-  /**
-   * Requests the worker's counts and the token's usage counters that `query` names. Never rejects and has no timeout.
-   */
+  /** Requests the worker's counts and the usage counters that `query` names. Never rejects and has no timeout. */
   count(query?: CounterQuery): Promise<Counters> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve);

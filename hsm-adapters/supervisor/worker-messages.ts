@@ -15,10 +15,7 @@ import { ALGORITHMS } from '../algorithms.ts';
 import { FrameError } from '../processes/frame-channel.ts';
 import type { WorkerCounts, WorkerFailure } from '../protocol/worker-frames.ts';
 
-/**
- * The worker runs vendor code and may be compromised, so every type and length is checked. A `FrameError` kills the
- * worker.
- */
+/** The worker may be compromised by vendor code, so every type and length is checked. A `FrameError` kills it. */
 type Json = Readonly<Record<string, unknown>>;
 
 const MAX_TEXT = 512;
@@ -79,7 +76,6 @@ function oneOf<T extends string>(known: readonly T[], json: Json, name: string):
 interface LoginOutcome {
   readonly outcome: 'accepted' | 'rejected' | 'error';
   readonly ckr: string | undefined;
-  /** A description of the return code. */
   readonly why: string | undefined;
 }
 
@@ -212,7 +208,6 @@ function permitted(json: Json): PermittedAlgorithms {
   return found;
 }
 
-/** Returns the names of the changed attributes and usages. */
 export function readChanges(payload: Buffer): readonly string[] {
   const changed = list(parse(payload), 'changed');
   if (!changed.every((name) => typeof name === 'string' && name.length <= 32)) throw malformed('changed');

@@ -11,15 +11,12 @@ import type { PinSource } from './pin-source.ts';
 /** A worker has little live data. By default V8 would let its old generation grow fourfold between collections. */
 const HEAP_FLAGS = ['--max-semi-space-size=2', '--initial-old-space-size=12', '--heap-growing-percent=60'];
 
-/** The parameters of a PIN change. */
 export interface PinChangeOptions {
   readonly next: PinSource;
   readonly receipt: string;
 }
 
-/**
- * Returns the worker's process settings. They depend only on the configuration, so they are the same for every restart.
- */
+/** Depends only on the configuration, so the result is the same for every restart. */
 export function workerSpec(
   config: TokenConfig,
   pin: PinSource,
@@ -69,10 +66,7 @@ export function startMessage(
   return Buffer.from(JSON.stringify(start));
 }
 
-/**
- * Returns the worker's environment. Rejects variables that could make Node or the dynamic linker load other code. The
- * thread pool gets one thread per session and one spare.
- */
+/** Rejects variables that could load other code. The thread pool gets one thread per session and one spare. */
 function workerEnvironment(config: TokenConfig): Record<string, string> {
   for (const name of Object.keys(config.environment)) {
     if (/^(NODE_|LD_|UV_|OPENSSL_CONF$)/i.test(name)) {

@@ -1,24 +1,18 @@
 /**
  * Decides whether a call into the module runs on a pool thread or inline on the worker's main thread.
  *
- * A pool thread allows concurrency, but the hand-off costs as much CPU as an ECDSA signature. An in-process module
- * (`transport.kind: 'in process'`) has calls that are shorter than that, and they run inline. A module with a device
- * behind it always uses threads, because a hung inline call would block all other replies.
+ * The hand-off to a thread costs as much CPU as an ECDSA signature, so an in-process module's shorter calls run inline.
+ * A module with a device always uses threads, because a hung inline call would block all other replies.
  *
- * The choice is measured for each object: an RSA signature takes twenty times as long on the same module, and a slow
- * disk slows the module down.
- *
- * An isolated call takes twice as long because the caches are cold, as would the hand-off. It delays no other request,
- * so it does not count as slow.
+ * Each object is measured, because RSA takes twenty times as long and a slow disk slows the module. An isolated call
+ * takes twice as long on cold caches, but delays no other request, so it does not count as slow.
  */
 
 export type Placement = 'thread' | 'inline';
 
 /** An inline call this fast, including its reply, gains nothing from a thread. A scheduler tick is much longer. */
 const QUICK_MS = 0.1;
-/**
- * The longest inline call allowed on an apparently idle thread. It bounds the delay for requests that arrive meanwhile.
- */
+/** The longest inline call on an apparently idle thread. It bounds the delay for requests that arrive meanwhile. */
 const SHORT_MS = 0.5;
 /** One slow call may be machine noise. This many in a row mean that the key is slow. */
 const SLOW_IN_A_ROW = 4;
@@ -27,7 +21,6 @@ const FIRST_PAUSE = 1024;
 const LONGEST_PAUSE = 1 << 16;
 
 export interface CallPlacement {
-  /** Runs `call` with the chosen placement. */
   place(call: (placement: Placement) => void): void;
 }
 
@@ -37,7 +30,6 @@ export class MeasuredPlacement implements CallPlacement {
   readonly #now: () => number;
   readonly #slept: () => number;
   #sleptBefore = 0;
-  /** The duration of the last inline call. */
   #tookMs = 0;
   #slow = 0;
   #pause = FIRST_PAUSE;

@@ -2,10 +2,7 @@
 
 import { ckrName } from './ckr.ts';
 
-/**
- * The text that follows a code's name in messages. Modules use codes loosely. These are the standard meanings (OASIS
- * PKCS#11 v3.1, section 5.1), with the usual causes for vague codes.
- */
+/** The standard meanings (OASIS PKCS#11 v3.1, section 5.1), with usual causes, because modules use codes loosely. */
 const TEXTS: Readonly<Record<string, string>> = {
   CKR_CANCEL: 'the module cancelled the call',
   CKR_HOST_MEMORY: 'the host is out of memory, or the user has no access to the token’s daemon',
@@ -107,7 +104,6 @@ const TEXTS: Readonly<Record<string, string>> = {
   CKR_PARAMETER_SET_NOT_SUPPORTED: 'the token does not support this parameter set',
 };
 
-/** Returns the description of a code. For an unknown code, the text refers to the module's documentation. */
 export function ckrText(code: number): string {
   return TEXTS[ckrName(code)] ?? 'a vendor-specific code: see the module’s documentation';
 }

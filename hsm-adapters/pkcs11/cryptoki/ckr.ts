@@ -8,10 +8,7 @@ export type CallPhase = 'before' | 'run';
 interface CkrMeaning {
   readonly name: string;
   readonly reason: AdapterReason;
-  /**
-   * True if the standard requires the module to detect this error before it uses the key (OASIS PKCS#11 v3.1, section
-   * 5.1). The operation then provably did not run, even in the `run` phase.
-   */
+  /** True if PKCS#11 v3.1, section 5.1 requires detection before the key is used, so the operation did not run. */
   readonly beforeUse: boolean;
 }
 

@@ -1,9 +1,6 @@
 /**
- * Defines the PKCS#11 constants that the worker uses (pkcs11t.h of OASIS PKCS#11 v3.1, and v3.2 for ML-DSA and
- * validation objects).
- *
- * They are not imported from pkcs11js, which lacks Edwards curves and ML-DSA. This also lets the broker read tables and
- * profiles without loading a native add-on.
+ * Defines the PKCS#11 constants (pkcs11t.h of OASIS PKCS#11 v3.1; v3.2 for ML-DSA and validation objects). pkcs11js
+ * lacks Edwards curves and ML-DSA, and importing it would make the broker load a native add-on.
  */
 
 export const CKF = {

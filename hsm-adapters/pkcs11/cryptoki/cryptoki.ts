@@ -56,10 +56,7 @@ interface OaepParameter {
   readonly mgf: number;
 }
 
-/**
- * A mechanism in the form that pkcs11js expects. `mechanism` builds reusable ones, and `gcmMechanism` builds one per
- * call.
- */
+/** A pkcs11js mechanism. `mechanism` builds reusable ones, and `gcmMechanism` builds one per call. */
 export type Mechanism = pkcs11js.Mechanism & { readonly [handleKind]: 'mechanism' };
 
 export function mechanism(type: number, parameter?: PssParameter | OaepParameter): Mechanism {
@@ -82,10 +79,7 @@ function nativeParameter(parameter: PssParameter | OaepParameter | undefined): o
 
 const CKM_AES_GCM = 0x1087;
 
-/**
- * Builds an AES-GCM mechanism with a 128-bit tag. It points into both buffers, which must outlive the operation.
- * Callers enforce 12-byte IVs and non-empty associated data. This function accepts any length, for test vectors.
- */
+/** Uses a 128-bit tag. Both buffers must outlive the operation. Callers enforce 12-byte IVs and non-empty `aad`. */
 export function gcmMechanism(iv: Uint8Array, aad: Uint8Array): Mechanism {
   // CK_PARAMS_AES_GCM would leave ulIvBits uninitialised, so use CK_PARAMS_GCM.
   const parameter = { type: pkcs11js.CK_PARAMS_GCM, iv, ivBits: 8 * iv.length, aad, tagBits: 128 };
@@ -112,10 +106,7 @@ export interface RawTokenInfo {
 /** Receives either an error or the number of bytes that the module wrote to the output buffer. */
 export type Settled = (error: CkrError | CryptokiError | undefined, length: number) => void;
 
-/**
- * With `done`, the call runs on a pool thread, and one of the callback's arguments is null despite the pkcs11js
- * typings. Without `done`, it runs synchronously and returns the output.
- */
+/** Synchronous without `done`. With it, runs on a pool thread and passes one null argument despite the typings. */
 type NativeCall = (
   session: Buffer,
   input: Buffer,
@@ -291,7 +282,6 @@ export class Cryptoki {
     ) as { publicKey: ObjectHandle; privateKey: ObjectHandle };
   }
 
-  /** `maxBytes` is the size of the output buffer. */
   wrapKey(
     session: SessionHandle,
     how: Mechanism,

@@ -16,10 +16,8 @@ import { CKG, CKM } from './constants.ts';
 import { type Mechanism, mechanism } from './cryptoki.ts';
 
 /**
- * The input that a mechanism takes. A request can only select a row of this fixed table.
- *
- * ECDSA, RS* and PS* take a digest, because only the raw mechanisms are available on every token and the broker audits
- * and verifies the digest that it sends. For RS*, the worker prepends the DigestInfo header (RFC 8017, section 9.2).
+ * ECDSA, RS* and PS* take a digest: only raw mechanisms exist on every token, and the broker audits and verifies the
+ * digest that it sends. For RS*, the worker prepends the DigestInfo header (RFC 8017, section 9.2).
  */
 type DataRule =
   | { readonly kind: 'digest'; readonly bytes: number; readonly prefix?: Buffer }
@@ -35,7 +33,6 @@ export interface SigningMechanism {
   outputBytes(spec: KeySpec): number;
 }
 
-/** The PKCS#11 mechanism numbers for each hash, alone and in signature schemes. */
 const HASHES = {
   sha256: {
     hash: CKM.SHA256,

@@ -17,10 +17,7 @@ import { readInventory } from './inventory.ts';
 import { removeProbeKeys } from './probe-keys.ts';
 import { runTokenChecks } from './token-checks.ts';
 
-/**
- * The module is untrusted, so this process is isolated like a token worker. It executes one command and exits. If the
- * module crashes it, `doctor` reports the crash as a finding.
- */
+/** The module is untrusted, so this process is isolated like a worker. `doctor` reports a crash as a finding. */
 const child = readChildArguments();
 await startLifeline();
 let isBusy = false;

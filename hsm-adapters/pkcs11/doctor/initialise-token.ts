@@ -5,10 +5,8 @@ import { Cryptoki, CryptokiError, type SlotHandle } from '../cryptoki/cryptoki.t
 import { openForObjects } from '../sessions/token-access.ts';
 
 /**
- * Creates a token and sets its user PIN, for development instances and tests. Tokens on a real HSM are created in a key
- * ceremony with the vendor's tools.
- *
- * Never touches an initialised slot. The label must be unused, because tokens are looked up by label.
+ * For development and tests; real HSMs use a key ceremony with the vendor's tools. Never touches an initialised slot.
+ * The label must be unused, because tokens are looked up by label.
  */
 export function initialiseToken(request: {
   readonly module: string;

@@ -6,10 +6,7 @@ import { ckr, isCkrName } from '../cryptoki/ckr.ts';
 import { ckrText } from '../cryptoki/ckr-text.ts';
 import { CKF } from '../cryptoki/constants.ts';
 
-/**
- * Returns the values that the module reports, unverified. graphene reads the structures that `cryptoki.ts` does not
- * need. It is slow, so only this file uses it.
- */
+/** The values are unverified. graphene reads structures that `cryptoki.ts` lacks, but is too slow for other uses. */
 export function readInventory(path: string, libraryParameters: string | undefined): Inventory {
   const module = Module.load(path);
   // pkcs11js drops the last character of libraryParameters, so append a space.
@@ -92,7 +89,6 @@ function readMechanism(mechanism: Mechanism): InventoryMechanism {
   };
 }
 
-/** Describes a graphene error, whose message contains the return code. */
 function textOf(error: unknown): string {
   if (!(error instanceof Error)) return 'not an error';
   const line = error.message.split('\n', 1)[0] ?? '';

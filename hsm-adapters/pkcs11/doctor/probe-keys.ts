@@ -37,11 +37,8 @@ const UNSUPPORTED_CODES: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Caches one test key for each key type and purpose.
- *
- * The keys are session objects, which disappear with this process. Some tokens, such as TPMs and smart cards, have no
- * session objects. There the key is a token object, as with `keys create`. Its CKA_ID is reported before it is created,
- * so that another process can destroy it (`removeProbeKeys`) even if this one crashes.
+ * Caches one session key per type and purpose. TPMs and smart cards have no session objects, so there it is a token
+ * object, whose CKA_ID is reported first so that `removeProbeKeys` can destroy it even after a crash.
  */
 export class ProbeKeys {
   readonly #cryptoki: Cryptoki;
@@ -124,10 +121,7 @@ export class ProbeKeys {
   }
 }
 
-/**
- * Destroys persistent test keys. This runs in a separate process, because the process that created them may have
- * crashed, and the TPM module holds on to a key that failed to sign until the module is unloaded.
- */
+/** Runs in a new process: the creator may have crashed, and the TPM module holds a failed key until it unloads. */
 export function removeProbeKeys(
   administration: Administration,
   ckaIds: readonly string[],

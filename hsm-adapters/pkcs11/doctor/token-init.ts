@@ -6,14 +6,11 @@ import { Pin } from '../sessions/login.ts';
 import { initialiseToken } from './initialise-token.ts';
 
 /**
- * `initialiseToken` runs in a separate process so that the caller never loads a module.
- *
  * Standard input is JSON: `{ module, label, soPinFile, pinFile, user?: { uid, gid, groups } }`. The process reads the
- * PIN files and then switches to `user`, so that the token's worker owns the files that the module writes. The caller
- * sets the working directory and the environment (SOFTHSM2_CONF for SoftHSM).
+ * PIN files and then switches to `user`, so that the token's worker owns the new files. The caller sets the working
+ * directory and the environment (SOFTHSM2_CONF for SoftHSM), and never loads a module itself.
  *
- * Standard output is JSON: `{ serial, label }`. On failure, the process prints one line to standard error and exits
- * with code 1.
+ * Standard output is JSON: `{ serial, label }`. A failure prints one line to standard error and exits with code 1.
  */
 interface TokenInitRequest {
   readonly module: string;

@@ -74,10 +74,7 @@ export class Administration {
     return this.#listed.find;
   }
 
-  /**
-   * Returns the names of the changed attributes. Throws KEY_UNUSABLE if the key or a public key object cannot be
-   * modified.
-   */
+  /** Returns the changed attributes. Throws KEY_UNUSABLE if the key or a public key object cannot be modified. */
   narrow(query: ObjectQuery, purpose: KeyPurpose): readonly string[] {
     if (this.#objects.profile.crossedUsages)
       throw refusal(
@@ -96,7 +93,6 @@ export class Administration {
     });
   }
 
-  /** Generates a non-extractable key. */
   generate(object: NewObject): ObjectAttributes {
     this.#objects.check(object, 'made');
     return this.#objects.inSession((session) =>
@@ -140,10 +136,7 @@ export class Administration {
     });
   }
 
-  /**
-   * Destroys the key by handle, so that no other key can match. The private key goes last, so that a retry can still
-   * find it.
-   */
+  /** Destroys by handle, so that no other key can match. The private key goes last, so that a retry can find it. */
   destroyBound(
     bound: { readonly handle: ObjectHandle; readonly spec: KeySpec } | undefined,
     publicKey: Uint8Array,

@@ -51,10 +51,7 @@ export function permittedBy(
   return found;
 }
 
-/**
- * Decodes an array of CK_MECHANISM_TYPE in native byte order. Returns undefined, meaning no restriction, if it is empty
- * or malformed.
- */
+/** Decodes native-endian CK_MECHANISM_TYPEs. Returns undefined (no restriction) if empty or malformed. */
 function mechanismsIn(value: Buffer | undefined): ReadonlySet<number> | undefined {
   if (value === undefined || value.length === 0 || value.length % ULONG_BYTES !== 0) return undefined;
   const found = new Set<number>();

@@ -8,11 +8,7 @@ import type { Attribute, Cryptoki, ObjectHandle, SessionHandle } from '../crypto
 import { readNumber } from './key-types.ts';
 import { curveOf, ecSpki, ed25519Spki, mlDsaSet, mlDsaSpki, rsaSpki } from './public-key.ts';
 
-/**
- * A public key and its source. A private key object does not expose its point, so the key comes from a public key
- * object or certificate with the same CKA_ID. There may be several of each, or none. Only the key's self-test confirms
- * the choice.
- */
+/** A private key object hides its point, so this comes from a sibling object. Only the self-test confirms it. */
 export interface FoundPublicKey {
   /** SubjectPublicKeyInfo, DER. */
   readonly spki: Uint8Array;
@@ -55,10 +51,8 @@ function findWithSameId(
 }
 
 /**
- * Selects the public key from the objects with the same CKA_ID and the caller's `given` key. Reads certificates only if
- * the public key objects do not settle the choice.
- *
- * @throws AdapterError KEY_UNUSABLE if there is no candidate or the choice is ambiguous
+ * Chooses among `given` and the objects with the same CKA_ID, reading certificates only if public key objects do not
+ * settle it. @throws AdapterError KEY_UNUSABLE if there is no candidate or the choice is ambiguous
  */
 export function findPublicKey(
   cryptoki: Cryptoki,
@@ -153,10 +147,7 @@ function spkiOfCertificate(der: Buffer, type: KeySpec['type']): Uint8Array {
   return new Uint8Array(publicKey.export({ type: 'spki', format: 'der' }));
 }
 
-/**
- * True for errors that node:crypto and the encoders throw for malformed input, such as a point off the curve or an
- * invalid certificate.
- */
+/** True for errors about malformed input, such as a point off the curve or an invalid certificate. */
 export function isEncodingError(error: unknown): error is Error {
   if (error instanceof RangeError) return true;
   if (!(error instanceof Error)) return false;

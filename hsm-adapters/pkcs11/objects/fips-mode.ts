@@ -10,10 +10,7 @@ import { readNumber } from './key-types.ts';
 /** A token can have validations from several authorities. */
 const MAX_VALIDATIONS = 16;
 
-/**
- * Reads the token's validation objects (PKCS#11 3.2), which needs no login. Returns `unknown` if there are none,
- * whatever the actual mode.
- */
+/** Reads validation objects (PKCS#11 3.2) without a login. With none, returns `unknown` regardless of the real mode. */
 export function modeOf(cryptoki: Cryptoki, slot: SlotHandle, profile: Profile): TokenMode {
   try {
     const session = openForUse(cryptoki, slot, profile);

@@ -50,16 +50,12 @@ const NAMES: ReadonlyMap<number, string> = new Map([
   [0x4b, 'SLH_DSA'],
 ]);
 
-/** Describes a key type by its CKK_ name, or in hex if it is vendor-defined or unknown. */
 export function keyTypeName(type: number): string {
   const name = NAMES.get(type);
   return name === undefined ? `key of the type 0x${type.toString(16)}` : `key of the type CKK_${name}`;
 }
 
-/**
- * Returns the only algorithm that a hash-specific HMAC key type (PKCS#11 v3.0 and later) allows, or undefined for other
- * types.
- */
+/** Returns the only algorithm that a hash-specific HMAC key type (PKCS#11 v3.0 and later) allows. */
 export function typedHmac(type: number): 'HS256' | 'HS384' | 'HS512' | undefined {
   switch (type) {
     case CKK.SHA256_HMAC:

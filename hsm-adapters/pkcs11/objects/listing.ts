@@ -7,10 +7,7 @@ import type { Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki
 /** The limit per object class. Listing blocks the worker, so a token that reaches this limit is not indexed. */
 const MAX_OBJECTS = 8192;
 
-/**
- * Returns a key object and the public key objects with its CKA_ID. Returns undefined unless exactly one key matches.
- * The caller then searches, which produces the precise error.
- */
+/** Returns undefined unless exactly one key matches. The caller then searches, which gives the precise error. */
 export type Listing = (
   query: ObjectQuery,
 ) => { readonly handle: ObjectHandle; readonly beside: readonly ObjectHandle[] } | undefined;

@@ -12,10 +12,7 @@ import {
 } from '../cryptoki/cryptoki.ts';
 import { usagesOf } from './templates.ts';
 
-/**
- * `narrow` clears unneeded usage flags and makes the key sensitive and non-extractable. The standard makes these
- * changes irreversible (OASIS PKCS#11 v3.1, sections 4.9 and 4.10).
- */
+/** The changes that `narrow` makes are irreversible (OASIS PKCS#11 v3.1, sections 4.9 and 4.10). */
 const USAGE_FLAGS: readonly (readonly [usage: string, type: number])[] = [
   ['sign', CKA.SIGN],
   ['verify', CKA.VERIFY],
@@ -28,18 +25,14 @@ const USAGE_FLAGS: readonly (readonly [usage: string, type: number])[] = [
   ['verify-recover', CKA.VERIFY_RECOVER],
 ];
 
-/** An attribute to set, with its name for reports. */
 interface Change {
   readonly name: string;
   readonly attribute: Attribute;
 }
 
 /**
- * @param own the private or secret key object
- * @param publicHalves the private key's public key objects
- * @returns the names of the attributes that changed on any of the objects
- * @throws AdapterError KEY_UNUSABLE if the token rejects a change. If an object that needs a change has
- * CKA_MODIFIABLE=false, no object is changed.
+ * Returns the attributes that changed on the key `own` or its public key objects. Changes nothing if one that needs it
+ * has CKA_MODIFIABLE=false. @throws AdapterError KEY_UNUSABLE if the token rejects a change
  */
 export function narrow(
   cryptoki: Cryptoki,

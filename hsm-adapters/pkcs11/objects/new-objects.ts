@@ -14,10 +14,7 @@ export function tokenObjectTemplate(ckaId: string): { type: number; value: Buffe
   ];
 }
 
-/**
- * Checks a secret key's length from its wrapped form, because some modules hide it after unwrapping. Key wrap adds 8
- * bytes (RFC 3394, RFC 5649).
- */
+/** Some modules hide a key's length after unwrapping, so check it here. Key wrap adds 8 bytes (RFC 3394, RFC 5649). */
 export function checkWrappedLength({ spec }: NewObject, wrappedBytes: number): void {
   if ((spec.type !== 'aes' && spec.type !== 'hmac') || wrappedBytes === spec.bytes + 8) return;
   throw refusal(
@@ -26,10 +23,7 @@ export function checkWrappedLength({ spec }: NewObject, wrappedBytes: number): v
   );
 }
 
-/**
- * Requires a matching public key for EC and Ed25519 keys, because a token does not expose the point of an unwrapped
- * key.
- */
+/** EC and Ed25519 keys need a matching public key, because a token does not expose an unwrapped key's point. */
 export function checkPublicKey(
   { spec }: NewObject,
   material: ReturnType<typeof publicMaterial> | undefined,
@@ -67,7 +61,6 @@ export function readMaterial(spki: Uint8Array): ReturnType<typeof publicMaterial
   }
 }
 
-/** Describes how the attributes read back differ from the requested ones. Returns undefined if they match. */
 export function attributeMismatch(
   object: NewObject,
   origin: 'generated' | 'unwrapped',
@@ -96,10 +89,7 @@ export function attributeMismatch(
   return wrong.map(([name, asked, got]) => `${name} is ${String(got)}, not ${String(asked)}`).join('; ');
 }
 
-/**
- * Encodes a replica as: u16 SPKI length · SPKI · wrapped key. The public key is included because the destination cannot
- * read CKA_EC_POINT from a private key object. A wrong public key fails the key's self-test.
- */
+/** Layout: u16 SPKI length · SPKI · wrapped key. The destination cannot read CKA_EC_POINT from a private key. */
 export function packReplica(publicKey: Uint8Array, wrapped: Buffer): Uint8Array {
   const packed = new Uint8Array(2 + publicKey.length + wrapped.length);
   packed[0] = publicKey.length >> 8;

@@ -47,10 +47,7 @@ export function findObjects(cryptoki: Cryptoki, session: SessionHandle, query: O
   return cryptoki.findObjects(session, queryTemplate(query), MAX_CANDIDATES);
 }
 
-/**
- * Returns the only matching object. Throws KEY_MISSING_ON_TOKEN if there is none, or KEY_UNUSABLE with the candidates
- * if there are several.
- */
+/** Throws KEY_MISSING_ON_TOKEN if no object matches, or KEY_UNUSABLE with the candidates if several do. */
 export function findOne(cryptoki: Cryptoki, session: SessionHandle, query: ObjectQuery): ObjectHandle {
   const [first, ...others] = findObjects(cryptoki, session, query);
   const asked = query.ckaId === undefined ? `label "${query.label}"` : `CKA_ID ${query.ckaId}`;
@@ -76,10 +73,7 @@ function describe(cryptoki: Cryptoki, session: SessionHandle, handle: ObjectHand
 
 /** Probes key lengths on modules that hide the length of an unwrapped key. */
 export interface HiddenLength {
-  /**
-   * Returns the largest standard length that the key reaches, or undefined if it is shorter than all of them. For a
-   * hash-specific HMAC key, `only` is the one algorithm to probe.
-   */
+  /** Returns the largest standard length that the key reaches, if any. `only` is a hash-specific key's algorithm. */
   macKeyBytes(handle: ObjectHandle, only: TypedHmac | undefined): 32 | 48 | 64 | undefined;
 }
 
@@ -95,10 +89,7 @@ const USAGES = [
   ['verify-recover', CKA.VERIFY_RECOVER],
 ] as const;
 
-/**
- * Returns the union of the usage flags of the key and its public key objects. With `crossedUsages`, CKA_SIGN and
- * CKA_DECRYPT of the private key stand for their pairs.
- */
+/** Includes public key objects' flags. With `crossedUsages`, the private CKA_SIGN and CKA_DECRYPT imply their pairs. */
 function readUsages(
   { crossedUsages }: Profile,
   isAnywhere: (type: number) => boolean,

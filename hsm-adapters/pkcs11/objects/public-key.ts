@@ -36,10 +36,7 @@ export function isEd25519Params(params: Buffer): boolean {
   return ED25519_PARAMS.some((known) => params.equals(known));
 }
 
-/**
- * Extracts the point from CKA_EC_POINT. The standard wraps it in an OCTET STRING (PKCS#11 v3.1, section 6.3.3), but
- * some modules return it bare. The length distinguishes the two forms. Returns undefined if neither fits.
- */
+/** PKCS#11 v3.1, section 6.3.3 wraps CKA_EC_POINT in an OCTET STRING, but some modules return it bare. */
 function unwrappedPoint(attribute: Buffer, pointBytes: number): Buffer | undefined {
   if (attribute.length === pointBytes) return attribute;
   const header = pointBytes < 128 ? Buffer.from([4, pointBytes]) : Buffer.from([4, 0x81, pointBytes]);
@@ -75,7 +72,6 @@ export function ed25519Spki(pointAttribute: Buffer): Uint8Array {
   return spki({ kty: 'OKP', crv: 'Ed25519', x: point.toString('base64url') });
 }
 
-/** Returns undefined for an unknown parameter set. */
 export function mlDsaSet(parameterSet: number): MlDsaSet | undefined {
   return ([44, 65, 87] as const).find((set) => CKP_ML_DSA[set] === parameterSet);
 }
@@ -96,7 +92,6 @@ export function withoutLeadingZeros(integer: Buffer): Buffer {
   return integer.subarray(at);
 }
 
-/** The attribute values for a public key object. */
 export type PublicMaterial =
   | {
       readonly type: 'rsa';

@@ -222,10 +222,7 @@ export class Replicas {
   }
 }
 
-/**
- * SHA-1 in OAEP does not weaken a one-time KEK in transit between two tokens. A stronger hash would still be preferable
- * where both support one.
- */
+/** SHA-1 in OAEP does not weaken a one-time KEK in transit, though a stronger hash is preferable where supported. */
 const TRANSPORT_MECHANISM = RSA_OAEP_SHA1;
 const TRANSPORT_BITS = 3072;
 const MAX_TRANSPORTS = 4;

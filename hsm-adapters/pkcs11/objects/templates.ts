@@ -8,14 +8,10 @@ import { type Attribute, type Mechanism, mechanism } from '../cryptoki/cryptoki.
 import { ecParams, type PublicMaterial } from './public-key.ts';
 
 /**
- * Templates set every flag explicitly, because module defaults are unsafe: SoftHSM defaults to non-sensitive keys with
- * all usages enabled.
- *
- * As in the standard, a private key object gets the signing flag and its public key object the verifying flag. A secret
- * key gets both flags of its pair.
+ * Templates set every flag, because defaults are unsafe: SoftHSM's keys are non-sensitive with all usages. A private
+ * key gets the signing flag, its public key object the verifying flag, and a secret key both flags of its pair.
  */
 
-/** Determines whether a private or secret key is a token object, and whether it is extractable. */
 type Lifetime =
   /** A non-extractable token object. */
   | 'permanent'
@@ -55,10 +51,7 @@ function identity(object: Pick<NewObject, 'ckaId' | 'label'>): Attribute[] {
   ];
 }
 
-/**
- * Returns the attributes that make an object immutable. They must end the template, in this order: SoftHSM rejects
- * every attribute that follows CKA_MODIFIABLE=false in an unwrap template.
- */
+/** These must end the template, in this order: SoftHSM's unwrap rejects any attribute after CKA_MODIFIABLE=false. */
 function immutableFlags(profile: Profile): Attribute[] {
   return [
     { type: CKA.COPYABLE, value: false },
@@ -85,7 +78,6 @@ export function keyType(spec: KeySpec): number {
   }
 }
 
-/** True if a key of this type can have this purpose. */
 export function fitsPurpose(spec: KeySpec, purpose: KeyPurpose): boolean {
   switch (spec.type) {
     case 'ec':
@@ -179,10 +171,7 @@ export function publicTemplate(object: NewObject, lifetime: Lifetime, profile: P
   return [...template, ...immutableFlags(profile)];
 }
 
-/**
- * Returns the C_CreateObject template for the public key of an unwrapped private key. Unwrapping creates no public key
- * object.
- */
+/** For C_CreateObject, because unwrapping a private key creates no public key object. */
 export function publicObjectTemplate(
   object: NewObject,
   material: PublicMaterial,
@@ -257,10 +246,7 @@ export function generationMechanism(spec: KeySpec): Mechanism {
   return KEY_GENERATION[spec.type];
 }
 
-/**
- * Returns the template for a one-time AES-256 key encryption key (KEK), which protects one key for one destination. The
- * `wrapping` KEK is extractable because it must itself be wrapped.
- */
+/** A one-time AES-256 key encryption key for one destination. The `wrapping` KEK is extractable, to be wrapped itself. */
 export function kekTemplate(role: 'wrapping' | 'unwrapping' | 'local'): Attribute[] {
   return [
     { type: CKA.CLASS, value: CKO.SECRET_KEY },
@@ -293,10 +279,7 @@ const TRANSPORT_PUBLIC_FLAGS: readonly Attribute[] = flags({
   [CKA.DERIVE]: false,
 });
 
-/**
- * Returns the templates for the destination's RSA transport key pair: session objects that can only wrap and unwrap the
- * KEK.
- */
+/** The destination's RSA transport key pair: session objects that can only wrap and unwrap the KEK. */
 export function transportTemplates(modulusBits: number): { publicKey: Attribute[]; privateKey: Attribute[] } {
   return {
     publicKey: [
@@ -322,7 +305,6 @@ export function transportTemplates(modulusBits: number): { publicKey: Attribute[
   };
 }
 
-/** Returns the template that imports a destination's transport public key into the source token. */
 export function transportPublicTemplate(modulus: Buffer, exponent: Buffer): Attribute[] {
   return [
     { type: CKA.CLASS, value: CKO.PUBLIC_KEY },

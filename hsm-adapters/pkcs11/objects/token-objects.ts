@@ -18,12 +18,9 @@ import { type HiddenLength, readAttributes } from './objects.ts';
 import { fitsPurpose, generationMechanism, isSecret } from './templates.ts';
 
 /**
- * All methods are synchronous, so they cannot interleave. Concurrent creation and search race in SoftHSM, and the
- * asynchronous forms in pkcs11js leak memory. The worker starts no other request during a call, which takes seconds for
- * an RSA key.
- *
- * Each call uses its own read-write session and always closes it, which destroys its session objects (extractable keys
- * and KEKs). Token objects that were created before a failure are destroyed.
+ * All methods are synchronous, because creation and search race in SoftHSM and the asynchronous forms in pkcs11js leak
+ * memory. They block the worker, for seconds with an RSA key. Each call closes its own read-write session, which
+ * destroys its extractable keys and KEKs. A failed call also destroys the token objects that it created.
  */
 export class TokenObjects {
   readonly cryptoki: Cryptoki;
@@ -87,10 +84,7 @@ export class TokenObjects {
     }
   }
 
-  /**
-   * Creates an object, reads it back and compares it with the request. On failure, destroys every object with its
-   * CKA_ID. That is safe because the CKA_ID is first checked to be unused.
-   */
+  /** Reads the object back and checks it. On failure, destroys everything with its CKA_ID, which was checked as unused. */
   create(
     session: SessionHandle,
     object: NewObject,
@@ -126,10 +120,7 @@ export class TokenObjects {
     }
   }
 
-  /**
-   * Probes a MAC key's length with C_SignInit, without computing a MAC. SoftHSM rejects a key that is shorter than the
-   * hash.
-   */
+  /** Probes the length with C_SignInit alone. SoftHSM rejects a key that is shorter than the hash. */
   #macKeyBytes(key: ObjectHandle, only: TypedHmac | undefined): 32 | 48 | 64 | undefined {
     for (const [algorithm, bytes] of MAC_LENGTHS) {
       if (only !== undefined && algorithm !== only) continue;

@@ -65,10 +65,7 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
   });
 }
 
-/**
- * Unwraps an untrusted blob. Modules return the same code for a bad blob and a failing token. If the token still
- * responds afterwards, the blob was bad and the error does not count against the token.
- */
+/** A bad blob and a failing token give the same code. If the token still responds, the error is the blob's. */
 function unwrapUntrusted(
   objects: TokenObjects,
   session: SessionHandle,

@@ -5,10 +5,7 @@ import type { Profile } from '../../profiles/profile.ts';
 import { CKF } from '../cryptoki/constants.ts';
 import { CkrError, type Cryptoki, type SlotHandle } from '../cryptoki/cryptoki.ts';
 
-/**
- * Returns `hardware` only if the HSM profile says so. A module's hardware flags prove nothing, because a software TPM
- * sets them too. A module that does not claim hardware counts as `software`.
- */
+/** Only the HSM profile can say `hardware`, since a software TPM sets hardware flags too. No flags means `software`. */
 export function custodyOf(cryptoki: Cryptoki, slot: SlotHandle, profile: Profile): Custody {
   if (profile.custody !== 'unknown') return profile.custody;
   return claimsHardware(cryptoki, slot) ? 'unknown' : 'software';

@@ -15,10 +15,8 @@ export class PinError extends Error {
 }
 
 /**
- * A single-use PIN. It is read before the worker drops privileges and zeroed when C_Login returns.
- *
- * pkcs11js takes a string, which cannot be zeroed. That copy and the module's copy stay in this process until the
- * memory is reused. No other process has the PIN, and core dumps are disabled.
+ * A single-use PIN, read before the worker drops privileges and zeroed when C_Login returns. The string for pkcs11js
+ * and the module's copy cannot be zeroed, but no other process has the PIN and core dumps are disabled.
  */
 export class Pin {
   readonly #bytes: Buffer;
@@ -118,7 +116,6 @@ function errorCode(error: unknown): string {
 interface LoginResult {
   readonly outcome: 'accepted' | 'rejected' | 'error';
   readonly ckr?: string;
-  /** A description of the return code. */
   readonly why?: string;
 }
 
@@ -137,9 +134,8 @@ const REJECTED: ReadonlySet<number> = new Set(
 const USER_ALREADY_LOGGED_IN = ckr('CKR_USER_ALREADY_LOGGED_IN');
 
 /**
- * Calls C_Login once and never retries a PIN. Tokens lock after a few wrong PINs, and all workers of a token use the
- * same PIN, so one retry here would be many at the token. `supervisor/pin-retry-gate.ts` prevents PIN retries across
- * workers and restarts. Tested in test/integration/pkcs11/worker.test.ts.
+ * Never retries: tokens lock after a few wrong PINs, and every worker would repeat the retry.
+ * `supervisor/pin-retry-gate.ts` covers other workers and restarts. Tested in test/integration/pkcs11/worker.test.ts.
  */
 export function login(cryptoki: Cryptoki, session: SessionHandle, pin: Pin): LoginResult {
   try {

@@ -9,10 +9,7 @@ import { CkrError, type Cryptoki, type SlotHandle } from '../cryptoki/cryptoki.t
 import { Pin, PinError } from './login.ts';
 import { openForObjects } from './token-access.ts';
 
-/**
- * Codes that guarantee that the PIN is unchanged (PKCS#11 2.40, section 5.5). After any other failure, the outcome is
- * unknown.
- */
+/** These guarantee an unchanged PIN (PKCS#11 2.40, section 5.5). After any other failure the outcome is unknown. */
 const REFUSALS: ReadonlySet<number> = new Set(
   [
     'CKR_PIN_INVALID',
@@ -29,10 +26,8 @@ const REFUSALS: ReadonlySet<number> = new Set(
 export type PinChange = (cryptoki: Cryptoki, slot: SlotHandle) => void;
 
 /**
- * Reads the next PIN and opens the receipt. Call it before the worker drops privileges. The change completes even if
- * the broker dies. The next broker then learns from the receipt which PIN is valid, without using up a PIN retry.
- *
- * @throws PinError
+ * Call before dropping privileges. The change completes even if the broker dies, and the next broker learns the valid
+ * PIN from the receipt without using up a PIN retry. @throws PinError
  */
 export function preparePinChange(current: Pin, order: NonNullable<WorkerStart['change']>): PinChange {
   const [old, next] = [current.copy(), Pin.read(order.next)];

@@ -37,10 +37,7 @@ export interface PooledSession<H> {
 export interface SessionSource<H> {
   open(): H;
   close(handle: H): void;
-  /**
-   * True if the error means that the token's session limit is reached. The pool then shrinks to the sessions that it
-   * has.
-   */
+  /** True if the token's session limit is reached. The pool then shrinks to the sessions that it has. */
   isLimit(error: unknown): boolean;
 }
 
@@ -108,7 +105,6 @@ export class SessionPool<H> {
     return true;
   }
 
-  /** Returns a session to the pool after a successful operation. */
   giveBack(session: PooledSession<H>): void {
     this.#take(session);
     if (this.#closed || this.open >= this.#limit) this.#close(session);
@@ -123,10 +119,7 @@ export class SessionPool<H> {
     this.#pump();
   }
 
-  /**
-   * Closes a failed session and lends a new one to the same borrower. Throws if none can be opened, and the borrower
-   * then holds no session.
-   */
+  /** Swaps a failed session for a new one. Throws if none can be opened, and the borrower then holds no session. */
   replace(session: PooledSession<H>): PooledSession<H> {
     this.#take(session);
     this.#close(session);
@@ -182,10 +175,7 @@ export class SessionPool<H> {
     }
   }
 
-  /**
-   * Lends sessions until borrowers or sessions run out. If `granted` returns its session synchronously, this loop
-   * continues instead of recursing.
-   */
+  /** If `granted` returns its session synchronously, this loop continues instead of recursing. */
   #pump(): void {
     if (this.#pumping) return;
     this.#pumping = true;

@@ -8,10 +8,7 @@ import { type PoolOptions, SessionPool } from './session-pool.ts';
 import { type FoundToken, findToken, type TokenChoice } from './token.ts';
 import { WorkerSession } from './worker-session.ts';
 
-/**
- * Loads and initialises the module and finds the token. Workers and `doctor` share this path, so that `doctor` sees the
- * same behaviour as a worker.
- */
+/** Workers and `doctor` share this path, so that `doctor` sees the same behaviour as a worker. */
 export function loadToken(
   module: string,
   profile: Profile,
@@ -22,7 +19,6 @@ export function loadToken(
   return { cryptoki, token: findToken(cryptoki, choice) };
 }
 
-/** Returns the C_Initialize library parameters from the environment variable that the profile names, if any. */
 function libraryParameters({ name, libraryParameters: variable }: Profile): string | undefined {
   if (variable === undefined) return undefined;
   const value = process.env[variable];
@@ -34,15 +30,11 @@ function libraryParameters({ name, libraryParameters: variable }: Profile): stri
   );
 }
 
-/** Opens a session for login and key use. */
 export function openForUse(cryptoki: Cryptoki, slot: SlotHandle, { sessions }: Profile): SessionHandle {
   return cryptoki.openSession(slot, sessions.readOnly ? 'read-only' : 'read-write');
 }
 
-/**
- * Opens a session for creating and destroying objects. Some tokens require a read-write session even for session
- * objects.
- */
+/** Some tokens require a read-write session even for session objects. */
 export function openForObjects(cryptoki: Cryptoki, slot: SlotHandle): SessionHandle {
   return cryptoki.openSession(slot, 'read-write');
 }

@@ -9,10 +9,7 @@ import { CkrError } from '../cryptoki/cryptoki.ts';
 import { mechanismType } from '../cryptoki/mechanisms.ts';
 import { custodyOf } from './custody.ts';
 
-/**
- * Selects a token. Slot numbers are never used, because their order changes between initialisations and handles are
- * reused.
- */
+/** Slot numbers are never used, because their order changes between initialisations and handles are reused. */
 export interface TokenChoice {
   /** Set exactly one of `serial` and `label`. */
   readonly serial?: string | undefined;

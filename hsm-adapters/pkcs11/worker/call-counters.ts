@@ -29,10 +29,7 @@ export class CallCounters {
     return calls;
   }
 
-  /**
-   * Reads the token's usage counters. Omits objects that were never bound, no longer exist or lack the attribute. The
-   * broker reports those as not observable.
-   */
+  /** Omits objects that were never bound, are gone or lack the attribute. The broker reports them as not observable. */
   readFromToken(cryptoki: Cryptoki, session: SessionHandle, query: CounterQuery): WorkerCounts['counters'] {
     const counters: Record<string, number> = {};
     for (const ckaId of query.ckaIds) {

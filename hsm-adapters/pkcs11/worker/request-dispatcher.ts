@@ -26,11 +26,8 @@ import {
 import { RandomBroken, type TokenRandom } from './token-random.ts';
 
 /**
- * Every request is answered exactly once.
- *
- * Checks that do not need the token run before a session is requested, and fail with `performed: no`. A request has
- * exclusive use of its session from C_*Init to the end of the operation. A session is closed if its operation fails.
- * Allocation is the main cost on this path, so it uses no promises and one closure per call.
+ * Every request is answered exactly once. Checks that need no token run first and fail with `performed: no`. Allocation
+ * is the main cost on this path, so it uses no promises and one closure per call.
  */
 
 /** The token object behind one of the broker's `ObjectRef`s. */
@@ -39,13 +36,9 @@ export interface BoundObject {
   readonly spec: KeySpec;
   /** The key's usage flags at the time of binding. */
   readonly usages: readonly string[];
-  /** The object's own restriction of its algorithms, if any. */
   readonly permitted: PermittedAlgorithms | undefined;
-  /**
-   * A small ciphertext that this key has produced or decrypted. It distinguishes a bad ciphertext from a failing token.
-   */
+  /** A small ciphertext that this key produced or decrypted. It distinguishes a bad ciphertext from a failing token. */
   knownGood: Sealed | undefined;
-  /** Chooses between inline and pool-thread calls for this object. */
   readonly placement: CallPlacement;
   readonly counter: CallCounter;
 }
@@ -56,10 +49,7 @@ export interface Sealed {
   readonly sealed: Uint8Array;
 }
 
-/**
- * Reasons that may indicate a lost token. SoftHSM finds no objects when its files are gone, and a disconnected proxy
- * returns vendor codes.
- */
+/** May indicate a lost token: SoftHSM finds no objects without its files, and a cut-off proxy returns vendor codes. */
 const SUSPICIOUS: ReadonlySet<AdapterReason> = new Set([
   'TOKEN_UNREACHABLE',
   'KEY_MISSING_ON_TOKEN',
@@ -69,7 +59,6 @@ const SUSPICIOUS: ReadonlySet<AdapterReason> = new Set([
 const MAX_RANDOM_BYTES = 1 << 16;
 
 interface Replies {
-  /** Called when the request gets its session. */
   granted?(id: number): void;
   done(id: number, ...parts: readonly Uint8Array[]): void;
   failed(id: number, failure: WorkerFailure): void;
@@ -80,7 +69,6 @@ interface HealthListener {
   gone(failure: WorkerFailure): void;
   /** An operation failed in a way that may mean that the token is lost. The owner probes it and calls `gone` if so. */
   suspect(failure: WorkerFailure): void;
-  /** An operation succeeded. */
   fine(): void;
 }
 

@@ -5,10 +5,7 @@ import type { AdministrationRequest, CounterQuery, WorkerStart } from '../../pro
 import type { Administration } from '../objects/administration.ts';
 import type { RequestDispatcher } from './request-dispatcher.ts';
 
-/**
- * Throws if a frame is too short for its type, which terminates the worker. The worker trusts the broker's requests but
- * still checks their lengths. `protocol/worker-frames.ts` has the layouts.
- */
+/** A frame that is too short throws, which terminates the worker. `protocol/worker-frames.ts` has the layouts. */
 
 function requireLength(payload: Buffer, bytes: number): void {
   if (payload.length < bytes) throw new FrameError(`truncated frame of ${payload.length} bytes`);

@@ -11,10 +11,7 @@ const MAX_KNOWN_GOOD_BYTES = 1024;
 
 type Session = PooledSession<WorkerSession>;
 
-/**
- * One request, from queueing for a session until its reply. It keeps every buffer that the module may read alive until
- * the call has settled.
- */
+/** Keeps every buffer that the module may read alive until the call has settled. */
 export abstract class RunningRequest implements Borrower<WorkerSession> {
   readonly admission: RequestDispatcher;
   readonly id: number;
@@ -230,10 +227,9 @@ export class DecryptRequest extends RunningRequest {
   }
 
   /**
-   * Classifies a decryption failure. Some modules return the same code for a bad ciphertext and a failing token, so
-   * this decrypts the key's known-good ciphertext to distinguish them. Otherwise any client could take the token out of
-   * service with bad ciphertexts. Other modules report a bad ciphertext as invalid data. That gets the same error, to
-   * avoid a decryption oracle.
+   * Some modules return one code for a bad ciphertext and a failing token, so this decrypts a known-good ciphertext.
+   * Otherwise any client could take the token out of service. Other modules report invalid data, which gets the same
+   * error to avoid a decryption oracle.
    */
   #rejected(session: Session, error: Error): void {
     const { knownGood } = this.#object;

@@ -15,10 +15,7 @@ export class Stopwatch {
     if (this.#began.has(id)) this.#began.set(id, performance.now());
   }
 
-  /**
-   * Returns the two timestamps that start the Done frame, or undefined if the request is not traced. The next call
-   * overwrites the buffer.
-   */
+  /** Returns the two timestamps for a traced request's Done frame. The next call overwrites the buffer. */
   stop(id: number): Buffer | undefined {
     const began = this.#began.get(id);
     if (began === undefined) return undefined;

@@ -12,11 +12,8 @@ const DRAW_BYTES = 16;
 const ZEROS = Buffer.alloc(DRAW_BYTES);
 
 /**
- * XORs the output of the two generators, so that either may fail silently. The result is as unpredictable and as
- * unlikely to repeat as the better of the two (see NIST SP 800-38D, section 8.2.2, for IVs).
- *
- * Every draw from the token has at least 16 bytes, which rules out coincidence. Zeros or two equal draws in a row mean
- * a broken RNG or a restored VM snapshot.
+ * XORs two generators, so the result is as good as the better one (NIST SP 800-38D, section 8.2.2, for IVs). Token
+ * draws have at least 16 bytes, so zeros or a repeat mean a broken RNG or a restored VM snapshot, not chance.
  */
 export class TokenRandom {
   readonly #cryptoki: Cryptoki;

@@ -39,10 +39,8 @@ import { Stopwatch } from './stopwatch.ts';
 import { TokenRandom } from './token-random.ts';
 
 /**
- * The broker never loads a PKCS#11 module or reads a PIN: each token's worker does. A worker calls C_Login once in its
- * lifetime, knows no policy and opens no listener. If vendor code crashes or hangs it, the broker replaces it.
- *
- * No vendor code runs before the worker has dropped its user id and permissions.
+ * The broker never loads a module or reads a PIN. A worker knows no policy, opens no listener, and runs no vendor code
+ * before it has dropped its user id and permissions. If it crashes or hangs, the broker replaces it.
  */
 
 const MAX_QUEUED = 4096;
@@ -51,9 +49,7 @@ const LOAD_REPORT_MS = 500;
 const DRAIN_CHECK_MS = 5;
 const RESULTS_AT_ONCE = 8;
 const RESULT_MS = 1;
-/**
- * After this many consecutive TOKEN_UNREACHABLE failures, the token is considered lost. A single one may be transient.
- */
+/** The token is lost after this many consecutive TOKEN_UNREACHABLE failures. A single one may be transient. */
 const MAX_CONSECUTIVE_FAILURES = 3;
 
 interface Loaded {
@@ -193,8 +189,7 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
           const moments = stopwatch.stop(id);
           const type = moments === undefined ? WorkerFrame.Done : WorkerFrame.Done | TIMED;
           if (moments !== undefined) parts = [moments, ...parts];
-          // Batch results while the queue is at least as long as the number of busy sessions. Sending each at once
-          // would not be faster, and would cost a write and a broker wake-up.
+          // With a backlog, batch results. Sending each at once costs a write and a broker wake-up, and is no faster.
           if (pool.queued >= pool.lent) channel.sendWithin(RESULT_MS, type, id, ...parts);
           else channel.send(type, id, ...parts);
           // Without this flush, the results of inline calls would wait until every received request had run.
@@ -286,8 +281,7 @@ function exitWorker(): void {
       return;
     }
     if (cryptoki !== undefined) {
-      // Some modules crash in their exit handlers unless they are finalised, but C_Finalize crashes if a call is in
-      // flight.
+      // Some modules crash at exit unless they are finalised, but C_Finalize crashes if a call is in flight.
       if (cryptoki.callsInFlight > 0) {
         process.kill(process.pid, 'SIGKILL');
         return;
@@ -329,8 +323,7 @@ function failureOf(error: unknown): WorkerFailure {
       ckr: ckrName(error.ckr),
     };
   }
-  // The error came before the token was reached, such as a missing file or a module that does not load. A new worker
-  // may succeed.
+  // The token was never reached, for example because the module did not load. A new worker may succeed.
   return { reason: 'TOKEN_UNREACHABLE', performed: 'no', message: messageOf(error) };
 }
 
