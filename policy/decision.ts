@@ -16,10 +16,7 @@ export interface KeyUseQuery {
   /** Empty for `random`, which uses no key. */
   readonly key: string;
   readonly algorithm: string;
-  /**
-   * The input to windows, conditions and content constraints. If it is absent, those terms fail in an allow rule and
-   * match in a deny rule.
-   */
+  /** If absent, windows, conditions and content constraints fail in an allow rule and match in a deny rule. */
   readonly circumstances?: DecisionInputs | undefined;
   /** The caller. The policy sets it internally while evaluating a subject's rules, when `spiffeId` is the subject. */
   readonly actor?: string | undefined;
@@ -41,9 +38,7 @@ export type FactValue =
   | { readonly [name: string]: FactValue };
 export type Facts = { readonly [name: string]: FactValue };
 
-/**
- * The time and request details that the broker observed. They go into the audit entry, so the decision can be replayed.
- */
+/** The time and request details that the broker observed. They are audited, so the decision can be replayed. */
 export interface DecisionInputs extends IdentityFacts {
   /** Unix milliseconds. */
   readonly now: number;
@@ -57,7 +52,6 @@ export interface DecisionInputs extends IdentityFacts {
   readonly content: Content;
   /** The key version that the caller pinned, or 0 for the active version. */
   readonly version: number;
-  /** For typed signing, the content to sign. */
   readonly typed?: { readonly type: FactsType; readonly facts: Facts } | undefined;
   /** Without the port. Empty when unknown. */
   readonly peerAddress: string;
@@ -67,9 +61,7 @@ export type LimitScope = 'workload' | 'key' | 'workload-and-key' | 'trust-domain
 
 /** One limit of a rule. The owner of the counters checks and charges all of a request's limits atomically. */
 export interface Limit {
-  /**
-   * Identifies the counter by the rule id and the counted quantity. It omits `max`, so changing `max` keeps the count.
-   */
+  /** Names the counter by rule id and counted quantity. It omits `max`, so changing `max` keeps the count. */
   readonly id: string;
   readonly max: number;
   /** The window length. Undefined for a lifetime budget, which never resets. */
@@ -100,7 +92,6 @@ export interface Allowance {
   readonly rules?: { readonly actor: string; readonly subject: string } | undefined;
   readonly limits: readonly Limit[];
   readonly guards: readonly Guard[];
-  /** Absent if no approval is required. */
   readonly quorum?: Quorum | undefined;
   /** Rechecks the time-dependent terms just before the operation goes to the token. */
   isOpenAt(now: number, clockDoubtMs: number): boolean;
@@ -115,7 +106,6 @@ export interface DryRunOutcome {
   readonly limits: readonly Limit[];
 }
 
-/** The complete input to a decision about an Admin, Audit or Approvals method. */
 export interface MethodQuery {
   readonly spiffeId: string;
   /** For example `Admin.CreateKey`. */
@@ -128,10 +118,7 @@ export interface RuleVerdict {
   readonly matched: boolean;
   /** True if the rule was evaluated for the delegating subject instead of the caller. */
   readonly forSubject?: boolean | undefined;
-  /**
-   * The terms that failed, such as `workload does not match`. For a matching rule, any remaining requirement, such as
-   * `needs 2 approvals of treasury, within 15m`.
-   */
+  /** The failed terms, or a matching rule's remaining requirement, such as `needs 2 approvals of treasury, within 15m`. */
   readonly missing: readonly string[];
 }
 
@@ -142,11 +129,8 @@ export interface Decision {
   /** `sha256:…` of the policy file's bytes. */
   readonly policyHash: string;
   /**
-   * Every matching allow rule, in the order to try them: rules without limits or guards, other rules without a quorum,
-   * rules with a quorum, and emergency rules, by id within each class. The first whose limits have capacity decides. If
-   * it has a quorum, so do all the remaining ones, and the request needs approval.
-   *
-   * Absent for a denial, or if `rule` is unconditional.
+   * Every matching allow rule, in the order to try them: no limits or guards, no quorum, quorum, emergency, and by id
+   * within each class. The first with capacity decides. Absent for a denial, or if `rule` is unconditional.
    */
   readonly alternatives?: readonly Allowance[] | undefined;
   readonly observed?: readonly DryRunOutcome[] | undefined;
@@ -156,7 +140,6 @@ export interface Decision {
   readonly lacksProof?: boolean | undefined;
 }
 
-/** The input to a rule's `evidence`, `proof` and `subjects` terms. */
 export type IdentityInputs = IdentityFacts & Pick<DecisionInputs, 'now' | 'clockDoubtMs'>;
 
 /** An allow rule, reduced to the fields that a matching workload may see. */
@@ -187,7 +170,6 @@ export interface MethodDecision extends Decision {
     | undefined;
 }
 
-/** The reason that operators see when `takesRawSigning` denies a request. */
 export const RAW_SIGNING_DENIED =
   'a typed signing rule names this key, so it refuses raw signing unless it was created with --raw-signing';
 
@@ -201,10 +183,8 @@ export interface Publication {
   readonly verifiers: readonly { readonly audience: string; readonly algorithms: readonly string[] }[];
 }
 
-/** The settings for a key from the policy's `keys` section. */
 export interface KeyPolicy {
   readonly id: string;
-  /** Undefined if the key is not published. */
   readonly publication: Publication | undefined;
   readonly rotation: RotationPolicy;
   /** The only region whose tokens may hold the key. */
@@ -214,10 +194,8 @@ export interface KeyPolicy {
   readonly owner?: string | undefined;
 }
 
-/** The rotation settings of a key. A field is undefined if the policy does not set it. */
 export interface RotationPolicy {
   readonly everyMs: number | undefined;
-  /** Rotate after a version has been used this many times. */
   readonly afterUses?: number | undefined;
   /** When automatic rotation may run. Undefined means at any time. */
   readonly windows?: { readonly text: string; isOpen(now: number, doubtMs: number): boolean } | undefined;
@@ -238,10 +216,7 @@ export interface PolicySet extends ApprovalPolicy {
   decide(question: KeyUseQuery): Decision;
   explain(question: KeyUseQuery): ExplainedDecision;
   decideMethod(question: MethodQuery): MethodDecision;
-  /**
-   * Returns the operations that the identity may perform with the key under at least one algorithm. With `subject`,
-   * returns those that both may perform. `GetPublicKey` and `ListKeys` must hide the key if the result is empty.
-   */
+  /** With `subject`, returns those that both may perform. `GetPublicKey` and `ListKeys` must hide a key with none. */
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];
   /** Returns the ids of the allow and deny rules that `decide` considers for this query, ignoring `circumstances`. */
   applicableRuleIds(question: KeyUseQuery): string[];
@@ -258,23 +233,14 @@ export interface PolicySet extends ApprovalPolicy {
   >;
   /** Returns the allow rules whose `workloads` match this SPIFFE ID, in file order. */
   ownRules(spiffeId: string, identity: IdentityInputs): OwnRule[];
-  /**
-   * False if a typed signing allow rule names the key, because raw signing could then bypass that rule's constraints.
-   */
+  /** False if a typed signing allow rule names the key, because raw signing could bypass that rule's constraints. */
   takesRawSigning(key: string): boolean;
-  /**
-   * Returns the `nbf` default for a JWT request. It is `now` if some allow rule for this workload and key sets
-   * `jwt.notBefore: now` and none sets `none`. The rules of the delegating `subject` count too.
-   */
+  /** `now` if an applicable allow rule, including the `subject`'s, sets `jwt.notBefore: now` and none sets `none`. */
   jwtNotBefore(spiffeId: string, key: string, subject?: string): JwtNotBefore;
   /** Returns the workload's share of a busy token, from 1 to 1000. Defaults to 100. */
   weight(spiffeId: string): number;
-  /**
-   * Returns the quorum that must approve this Admin method for this key, or undefined if there is none. The key name
-   * may be malformed.
-   */
+  /** Returns the quorum that must approve this Admin method, if any. The key name may be malformed. */
   lifecycleQuorum(method: string, key: string): Required<Pick<Allowance, 'rule' | 'quorum'>> | undefined;
-  /** Returns the `keys` entry that matches the key, if any. */
   keyTerms(key: string): KeyPolicy | undefined;
   residencyOf(key: string): KeyPolicy['residency'];
   /** The `other-regions` of each rule that sets it, by rule id. */

@@ -2,7 +2,6 @@
 
 import { ALGORITHMS, type KeyPurpose, purposeOf } from '../hsm-adapters/algorithms.ts';
 
-/** The kinds of input that a request can carry. */
 export const CONTENTS = ['message', 'digest', 'ciphertext', 'plaintext', 'typed', 'none'] as const;
 export type Content = (typeof CONTENTS)[number];
 
@@ -35,7 +34,6 @@ const TABLE = {
   random: { contents: ['none'], result: 'random' },
 } as const satisfies Record<string, OperationTraits>;
 
-/** A value of a rule's `operations`. */
 export type Operation = keyof typeof TABLE;
 export type TypedOperation = {
   [O in Operation]: (typeof TABLE)[O] extends { facts: FactsType } ? O : never;
@@ -64,5 +62,4 @@ export function operationsReturning(...results: readonly OperationTraits['result
   return new Set(OPERATIONS.filter((name) => results.includes(TABLE[name].result)));
 }
 
-/** The operations that produce a ciphertext. */
 export const ENCRYPTING = operationsReturning('ciphertext', 'data-key');

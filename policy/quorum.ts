@@ -3,11 +3,9 @@
 /** The rule id under which policy changes are approved. */
 export const GOVERNANCE_RULE = 'governance';
 
-/** The signature formats that approvers can use. */
 export const APPROVAL_METHODS = ['sshsig', 'jws', 'webauthn'] as const;
 export type ApprovalMethod = (typeof APPROVAL_METHODS)[number];
 
-/** An approver's public key. */
 export type ApproverKey =
   /** An authorized_keys line, such as `ssh-ed25519 AAAA…`. FIDO (`sk-`) keys are supported. */
   | { readonly method: 'sshsig'; readonly publicKey: string }
@@ -24,14 +22,11 @@ export interface Approver {
   /** An opaque name that identifies the approver in audit entries and approval requests. */
   readonly id: string;
   readonly keys: readonly ApproverKey[];
-  /**
-   * The SPIFFE ID with which the approver calls Approvals. `alsoRequestsAs` matches the same person's other identities.
-   */
+  /** The ID with which the approver calls Approvals. `alsoRequestsAs` matches the same person's other identities. */
   readonly spiffeId: string | undefined;
   readonly alsoRequestsAs: readonly string[];
 }
 
-/** The approvals that a rule requires. */
 export interface Quorum {
   /** At least 1, and at most the number of distinct approvers in `groups`. */
   readonly approvals: number;
@@ -39,7 +34,6 @@ export interface Quorum {
   readonly groups: readonly string[];
   /** The time allowed from the request until it is approved and used. */
   readonly withinMs: number;
-  /** How many times an approval can be used. */
   readonly uses: number;
   readonly methods: readonly ApprovalMethod[];
   /** Allows approval of digests. The approval request then says `content not shown`. */
@@ -55,7 +49,6 @@ export interface Quorum {
 /** The quorum that must approve policy changes. */
 export type Governance = Pick<Quorum, 'approvals' | 'groups' | 'withinMs' | 'methods'>;
 
-/** The part of a compiled policy that approval handling uses. */
 export interface ApprovalPolicy {
   /** `sha256:<hex>` of the file. */
   readonly hash: string;
@@ -63,18 +56,11 @@ export interface ApprovalPolicy {
   /** Returns the ids of a group's current members. Empty if the group does not exist. */
   groupMembers(group: string): ReadonlySet<string>;
   /**
-   * Returns the parts of the policy that an approval under this rule is bound to, as canonical JSON: the rule, its
-   * groups and their members, the certificate profiles that it allows, and the deny rules for the same workload and
-   * key. A policy change voids an approval only if it changes this text.
-   *
-   * `rule` can also be a `lifecycle` rule or `governance`. The result is empty for an unknown rule, under which nothing
-   * can be approved.
+   * Returns the canonical JSON that approvals are bound to (see `decide/authority.ts`); only a change to it voids them.
+   * `rule` can be a `lifecycle` rule or `governance`. Empty for an unknown rule, under which nothing can be approved.
    */
   authorityOf(rule: string, spiffeId: string, key: string): string;
-  /**
-   * True if the SPIFFE ID belongs to the approver, who therefore cannot approve its requests. Also true for an unknown
-   * approver.
-   */
+  /** True if the SPIFFE ID is the approver's, which forbids approval. Also true for an unknown approver. */
   isOwnRequest(approver: string, spiffeId: string): boolean;
   /** If undefined, write access to the file is enough to change the policy. */
   readonly governance: Governance | undefined;

@@ -13,10 +13,7 @@ export interface Tenant {
   readonly limits: { readonly sessions: number; readonly rate: number; readonly keys: number };
 }
 
-/**
- * Resolves the owners of keys and rules. An owner is the `owner` field or else the tenant id, and is empty if there is
- * neither.
- */
+/** An owner is the `owner` field or else the tenant id, and is empty if there is neither. */
 export interface Ownership {
   readonly tenants: readonly Tenant[];
   tenantOfKey(key: string): Tenant | undefined;
@@ -40,10 +37,7 @@ export function ownersRole(tenant: Pick<Tenant, 'id'>): string {
   return `${tenant.id}.owners`;
 }
 
-/**
- * True if the profile may be used with the key. A tenant's profile is limited to its own keys, because any tenant could
- * copy another issuer's certificate.
- */
+/** A tenant's profile is limited to its own keys, because any tenant could copy another issuer's certificate. */
 export function isProfileFor({ keyPrefix }: { readonly keyPrefix?: string }, key: string): boolean {
   return keyPrefix === undefined || isWithin(keyPrefix, key);
 }

@@ -1,10 +1,8 @@
 /**
  * Restricts CEL to a safe subset and bounds an expression's worst-case cost before it is ever evaluated.
  *
- * These features are excluded on purpose:
- * - `cel.bind`, which can double a string at every step.
- * - `split`, `join` and `json`, whose results can be larger than the request.
- * - Time zone arguments of accessors, which depend on the host's zone. Rules use `windows` instead.
+ * Excluded: `cel.bind`, which can double a string at every step; `split`, `join` and `json`, whose results can exceed
+ * the request; and accessors' time zone arguments, which depend on the host (rules use `windows` instead).
  */
 
 import type { ASTNode } from '@marcbachmann/cel-js';
@@ -23,9 +21,7 @@ export class BoundsError extends Error {
   }
 }
 
-/**
- * A type error found by `checkFacts`. Earlier versions accepted such expressions, so an active policy may have them.
- */
+/** A type error from `checkFacts`. Earlier versions accepted these, so an active policy may have them. */
 export class FactError extends BoundsError {}
 
 const MAX_COMPREHENSION_DEPTH = 2;
@@ -72,10 +68,8 @@ export interface Uses {
 }
 
 /**
- * Validates a parsed expression and bounds its cost. Call it before type checking. It also replaces the pattern of
- * every `matches` call with a `LinearPattern`, so the library's backtracking matcher never runs.
- *
- * @throws BoundsError
+ * Call before type checking. Also replaces each `matches` pattern with a `LinearPattern`, so that the library's
+ * backtracking matcher never runs. @throws BoundsError
  */
 export function bindExpression(root: ASTNode): Uses {
   const uses: Uses = { now: false };

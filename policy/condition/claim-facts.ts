@@ -1,7 +1,4 @@
-/**
- * Builds the `claims` and `subject` variables of a condition. Prior actors are left out because they must not affect
- * access decisions (RFC 8693, section 4.1).
- */
+/** Builds a condition's `claims` and `subject`. Prior actors must not affect access (RFC 8693, section 4.1). */
 
 import type { Attested } from '../names/attested.ts';
 import { FactsError, WorkloadFacts } from './facts.ts';
@@ -9,12 +6,7 @@ import { FactsError, WorkloadFacts } from './facts.ts';
 /** Claims grouped by issuer name, so that one issuer cannot assert a claim in another's place. */
 export type Claims = ReadonlyMap<string, ReadonlyMap<string, string>>;
 
-/**
- * Groups the claims of the evidence by issuer.
- *
- * @throws FactsError if two pieces of evidence from one issuer have different claims. Merging them would let a caller
- * assemble claims that no single JWT asserts.
- */
+/** @throws FactsError if one issuer's evidence disagrees: merging would yield claims that no single JWT asserts */
 export function claimsOf(evidence: Attested['evidence']): Claims {
   const byIssuer = new Map<string, ReadonlyMap<string, string>>();
   for (const { kind, issuer, claims } of evidence) {

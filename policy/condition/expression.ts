@@ -21,9 +21,7 @@ import { describeShape } from './fact-types.ts';
 import { ConnectionFacts, FactsError, KeyFacts, RequestFacts, WorkloadFacts } from './facts.ts';
 import { beginPatternSteps, LinearPattern, PatternStepsError } from './linear-pattern.ts';
 
-/**
- * Determines the result type: a boolean for `condition`, an integer for `monotonic`, a string or integer for `unique`.
- */
+/** The result type: a boolean for `condition`, an integer for `monotonic`, a string or integer for `unique`. */
 export type ExpressionKind = 'condition' | 'monotonic' | 'unique';
 
 export interface Expression {
@@ -105,8 +103,7 @@ function makeEnvironment(): Environment {
         async: false,
       },
     );
-  // Compare durations with integers as seconds. Otherwise `request.jwt.lifetime <= 3600` would deny every request with
-  // "no such overload".
+  // Compare durations with integers as seconds, or `request.jwt.lifetime <= 3600` would fail with "no such overload".
   const seconds = (duration: number | { valueOf(): number } | bigint): number =>
     typeof duration === 'bigint' ? Number(duration) * 1000 : duration.valueOf();
   for (const [left, right] of [
@@ -122,12 +119,7 @@ function makeEnvironment(): Environment {
   return env;
 }
 
-/**
- * Compiles an expression, or returns the first error in it.
- *
- * @param context enables checking of field names and types, as at policy load. Omit it for an expression that was
- * already checked.
- */
+/** `context` enables checking of field names and types. Omit it for an expression that was already checked. */
 export function compileExpression(
   text: string,
   kind: ExpressionKind,
@@ -280,11 +272,7 @@ export class Activation {
   #claims: Claims | undefined;
   #subject: SubjectFacts | undefined;
 
-  /**
-   * `question.spiffeId` and `question.key` must be well-formed.
-   *
-   * @throws FactsError
-   */
+  /** `question.spiffeId` and `question.key` must be well-formed. @throws FactsError */
   constructor(question: KeyUseQuery, now: number, isNowKnown: boolean) {
     this.request = new RequestFacts(question, (seconds) => new Duration(seconds));
     this.workload = new WorkloadFacts(question.spiffeId);

@@ -1,9 +1,6 @@
 /**
- * Type-checks an expression against the facts that a request can have. It finds unknown fields, comparisons that are
- * never true and operations that always fail. Such mistakes would silently make a rule match all requests or none.
- *
- * The types come from `fact-shapes.ts`. Custom JWT claims are untyped, and so is the result of `dyn()`, which authors
- * can use to bypass the check. Nothing is evaluated here.
+ * Type-checks an expression against `fact-shapes.ts`, to find mistakes that would silently make a rule match all
+ * requests or none. Custom JWT claims are untyped, and so is `dyn()`, which authors can use to bypass the check.
  */
 
 import type { ASTNode } from '@marcbachmann/cel-js';
@@ -32,11 +29,7 @@ export interface FactWarning {
   readonly message: string;
 }
 
-/**
- * @param root the unmodified tree from the parser
- * @returns the expression's type, as far as it is known, and any warnings
- * @throws FactError at the position of the mistake, with a suggested fix if there is one
- */
+/** `root` must be the parser's unmodified tree. @throws FactError at the mistake, with a fix if there is one */
 export function checkFacts(
   root: ASTNode,
   source: string,
@@ -336,10 +329,7 @@ class FactCheck {
     return result;
   }
 
-  /**
-   * Rejects IPv4-mapped IPv6 literals. Listeners on `[::]` once reported IPv4 peers in that form, and rules relied on
-   * it.
-   */
+  /** Listeners on `[::]` once reported IPv4 peers as IPv4-mapped IPv6 addresses, and rules relied on that form. */
   #rejectMappedAddress(method: string, receiver: ASTNode, [arg]: readonly ASTNode[]): void {
     const mapped =
       arg?.op === 'value' && typeof arg.args === 'string' ? /^::ffff:(.*)$/i.exec(arg.args) : null;

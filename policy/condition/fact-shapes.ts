@@ -1,9 +1,6 @@
 /**
- * Declares the names and types of facts, the values that conditions can read about a request, its caller and the
- * content to sign. Only custom JWT claims have names that are not known in advance.
- *
- * `fact-check.ts` and `simulated-facts.ts` use these types. `test/property/policy/fact-shapes.test.ts` checks that they
- * match the facts that the broker produces.
+ * Declares the names and types of facts: the values that conditions can read about a request, its caller and its
+ * content. `test/property/policy/fact-shapes.test.ts` checks them against the facts that the broker produces.
  */
 
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
@@ -20,14 +17,12 @@ import {
 } from '../operations.ts';
 import { EVIDENCE_KINDS, KEY_USAGES, SUBJECT_ATTRIBUTES } from '../schema/vocabulary.ts';
 
-/** The static type of a value. */
 export type Shape =
   /** A string. `words` lists its values if it is enumerated; `possible` narrows them to the rule's operations. */
   | {
       readonly kind: 'text';
       readonly words?: readonly string[] | undefined;
       readonly possible?: readonly string[] | undefined;
-      /** True for a string literal in the expression. */
       readonly isLiteral?: boolean | undefined;
       /** True for an IP address, which is in the canonical form of `peer-address.ts` or empty. */
       readonly isAddress?: boolean | undefined;
@@ -135,16 +130,13 @@ export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
   };
 }
 
-/** Describes the rule and policy that contain an expression. */
 export interface FactContext {
-  /** Ids of the defined certificate profiles. */
   readonly profiles: readonly string[];
   readonly operations: readonly Operation[];
   /** The configured evidence sources. If undefined, any issuer and claim name is accepted. */
   readonly sources?: readonly EvidenceSource[] | undefined;
 }
 
-/** Returns the type of `claims`: a map from issuer name to that issuer's claims. */
 function claimsShape(sources: readonly EvidenceSource[] | undefined): Shape {
   if (sources === undefined) return record({}, { rest: record({}, { rest: TEXT }) });
   const issuers = [...Map.groupBy(sources, ({ issuer }) => issuer)].map(([issuer, same]) => [
@@ -154,7 +146,6 @@ function claimsShape(sources: readonly EvidenceSource[] | undefined): Shape {
   return record(Object.fromEntries(issuers));
 }
 
-/** Returns the types of the variables that an expression can use. */
 export function variableShapes({
   profiles,
   operations,

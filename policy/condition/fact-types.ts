@@ -6,7 +6,6 @@ import { peerAddress } from '../names/peer-address.ts';
 import { nearestName } from '../source/source-issue.ts';
 import { BOOL, DURATION, INTEGER_SHAPE, type RecordShape, type Shape, TEXT, UNKNOWN } from './fact-shapes.ts';
 
-/** Returns the type of a literal. */
 export function literal(value: unknown): Shape {
   switch (typeof value) {
     case 'string':
@@ -58,9 +57,7 @@ export function mismatch(a: Shape, b: Shape): string | true | undefined {
   return a.kind === b.kind ? undefined : true;
 }
 
-/**
- * Checks a string literal against an enumerated value or an address. Two literals are not checked against each other.
- */
+/** Checks a string literal against an enumerated value or an address, but not against another literal. */
 function stringMismatch(a: TextShape, b: TextShape): string | undefined {
   const [{ words: literals }, { words: possible, isLiteral, isAddress }] =
     a.isLiteral === true ? [a, b] : [b, a];

@@ -1,7 +1,4 @@
-/**
- * Builds the values that expressions read. Request data is copied into new maps and lists of bounded size, so an
- * expression cannot modify shared data and a caller cannot make evaluation expensive.
- */
+/** Builds the values that expressions read, as bounded copies, so that evaluation is cheap and mutates no shared data. */
 
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import type { FactValue, KeyUseQuery } from '../decision.ts';
@@ -22,7 +19,6 @@ const MAX_INT = 2n ** 63n - 1n;
 
 /** A CEL map. It has no inherited keys, so `constructor` is an ordinary claim name. */
 type CelMap = ReadonlyMap<string, unknown>;
-/** Creates a CEL duration from whole seconds. */
 type DurationOf = (seconds: bigint) => unknown;
 
 export class RequestFacts {

@@ -4,10 +4,7 @@ import { RE2JS } from 're2js';
 
 /** Maximum instructions in a compiled pattern. Repetitions such as `a{100}` are expanded. */
 export const MAX_PATTERN_PROGRAM = 1000;
-/**
- * The budget of one evaluation, in instructions times characters. Linear time can still be slow: at worst every
- * instruction runs for every character, at 40 ns each, and this blocks the event loop.
- */
+/** The budget per evaluation, in instructions times characters. Each step blocks the event loop for up to 40 ns. */
 const MAX_PATTERN_STEPS = 4_000_000;
 
 /** The budget left in the current evaluation. One counter is enough because evaluation is synchronous. */

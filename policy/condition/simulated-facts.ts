@@ -1,7 +1,6 @@
 /**
- * Converts the facts that users write for `policy test` and `policy explain` to the form that the broker produces, and
- * rejects facts that it never produces. Otherwise a test with a string `aud` could satisfy a condition that no real
- * request satisfies.
+ * Converts the facts that users write for `policy test` and `policy explain` to the broker's form. Rejects facts that
+ * the broker never produces, which could satisfy a condition that no real request satisfies.
  */
 
 import { isRecord } from '../../broker/common/unknown.ts';
@@ -23,10 +22,7 @@ type ParsedFacts =
 const SHAPES: TypedFactsShapes = typedShapes();
 const NO_NAMES = { dns: [], uri: [], email: [], ip: [] } as const;
 
-/**
- * @param written the parsed YAML or JSON; the caller must bound its depth
- * @param now the request time, in Unix milliseconds
- */
+/** `written` is parsed YAML or JSON, whose depth the caller must bound. `now` is in Unix milliseconds. */
 export function parseSimulatedFacts(type: FactsType, written: unknown, now: number): ParsedFacts {
   if (!isRecord(written)) return { ok: false, problems: [{ path: [], message: 'must be a mapping' }] };
   const problems: FactProblem[] = [];

@@ -7,7 +7,6 @@ import { describeShape, mismatch } from './fact-types.ts';
 export class TypeErrorFormatter {
   readonly #source: string;
 
-  /** @param source the text of the expression that the nodes belong to */
   constructor(source: string) {
     this.#source = source;
   }
@@ -28,7 +27,6 @@ export class TypeErrorFormatter {
     return `${this.named(left, a)}, and ${how} ${this.operand(right, b)}${hint}`;
   }
 
-  /** Suggests the expression that the author probably meant. */
   #suggestFix(
     op: string,
     [fact, a]: readonly [ASTNode, Shape],

@@ -2,21 +2,16 @@
 
 import type { UsageSpan } from './smooth-window.ts';
 
-/** One window of a counter. */
 export interface FixedWindow {
   consumed: number;
   readonly endMs: number;
 }
 
-/** Counts usage in consecutive windows. It reads no clock: the caller passes the time. */
 export class FixedWindowCounter {
   readonly #perMs: number;
   #window: FixedWindow | undefined;
 
-  /**
-   * Restores `history`, the usage from before a restart, as one window that starts at its earliest use. The real window
-   * boundaries are unknown, so this may deny too much, for at most `perMs`.
-   */
+  /** Restores `history` as one window from its earliest use, which may deny too much for at most `perMs`. */
   constructor(perMs: number, history: readonly UsageSpan[] = [], nowMs = 0) {
     this.#perMs = perMs;
     if (history.length === 0) return;

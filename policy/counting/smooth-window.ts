@@ -21,10 +21,7 @@ interface Consumed {
   readonly amount: number;
 }
 
-/**
- * Returns a limit's bucket size. Returns undefined if `burst` is unset, or is too large to restrict more than `max`
- * does.
- */
+/** Returns the bucket size, or undefined if `burst` is unset or restricts no more than `max` does. */
 export function burstOf({ max, burst }: Pick<Limit, 'max' | 'burst'>): number | undefined {
   return burst !== undefined && burst < max ? burst : undefined;
 }
@@ -71,10 +68,7 @@ export class SmoothWindow {
     this.#spans.sort((a, b) => a.startMs - b.startMs || a.lastMs - b.lastMs);
   }
 
-  /**
-   * Returns undefined if `amount` fits now. Otherwise returns the milliseconds until it fits, assuming no other use, or
-   * Infinity if it never will.
-   */
+  /** Returns undefined if `amount` fits now, otherwise the milliseconds until it fits, or Infinity if it never will. */
   waitFor(amount: number, max: number, burst: number | undefined, nowMs: number): number | undefined {
     if (amount > max || (burst !== undefined && amount > burst)) return Number.POSITIVE_INFINITY;
     const at = Math.floor(nowMs);

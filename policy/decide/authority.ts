@@ -1,10 +1,9 @@
 /**
- * Serializes the parts of a policy that an approval is bound to, its `authority`. That includes everything that can
- * change which requests the rule allows. It excludes file names, descriptions, list order and unrelated rules.
- * Approvers sign its digest, so the output must stay stable.
+ * Serializes the `authority` that an approval is bound to: everything that can change which requests the rule allows,
+ * but no file names, descriptions, list order or unrelated rules. Approvers sign its digest, so it must stay stable.
  *
- * `test/property/policy/authority-parts.test.ts` checks the selection by mutating every value of a policy. Excluded
- * fields are destructured by name, so a new field fails to compile until it is handled here.
+ * Excluded fields are destructured by name, so a new field fails to compile until it is handled here.
+ * `test/property/policy/authority-parts.test.ts` checks the selection.
  */
 
 import type { LoadedPolicy } from '../load/load.ts';
@@ -20,10 +19,7 @@ import { isIdOf, isProfileFor } from '../tenant.ts';
 
 type Json = string | number | boolean | null | readonly Json[] | { readonly [name: string]: Json };
 
-/**
- * Returns the authority as canonical JSON: sorted keys, sorted unordered lists and durations in milliseconds. Returns
- * an empty string if the rule does not exist.
- */
+/** Returns canonical JSON (sorted keys and sets, durations in milliseconds), or '' for an unknown rule. */
 export function authorityOf(policy: LoadedPolicy, rule: string, spiffeId: string, key: string): string {
   const authority = authorityJson(policy, rule, spiffeId, key);
   return authority === undefined ? '' : canonicalText(authority);
@@ -31,8 +27,7 @@ export function authorityOf(policy: LoadedPolicy, rule: string, spiffeId: string
 
 function authorityJson(policy: LoadedPolicy, rule: string, spiffeId: string, key: string): Json | undefined {
   const { rules, governance, certificateProfiles, maxClockDoubtMs, groups: members, ...others } = policy;
-  // Approvers' keys and SPIFFE IDs are checked each time a vote is counted. Roles, weights and publication settings do
-  // not affect key use.
+  // Approvers' keys and IDs are checked at each vote count. Roles, weights and publication do not affect key use.
   const { lifecycle: lifecycleRules, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
   // Tenants' rules are already in `rules`, and ownership does not affect decisions.
   const { keys: _published, tenants, ruleOwners: _owners, ...about } = more;
@@ -91,10 +86,7 @@ function isTypedKey(rules: readonly LoadedRule[], key: string): boolean {
   );
 }
 
-/**
- * True if the rule may apply to the workload and key. A malformed name counts as a match, so no relevant rule is
- * missed.
- */
+/** A malformed name counts as a match, so that no relevant rule is missed. */
 function mayApply(rule: LoadedRule, spiffeId: string, key: string): boolean {
   const id = spiffeIdOrUndefined(spiffeId);
   return (

@@ -47,33 +47,19 @@ interface CompileOptions extends PolicyOptions {
   readonly hash: string;
 }
 
-/**
- * Loads and compiles a policy. Any error rejects the whole file.
- *
- * @throws PolicyError with every issue found
- */
+/** Any error rejects the whole file. @throws PolicyError with every issue found */
 export function compilePolicy(bytes: Uint8Array, options: CompileOptions): PolicySet {
   return compileLoadedPolicy(loadPolicy(bytes, options), options.hash);
 }
 
-/**
- * Compiles a policy that is already loaded. Loading takes nearly all of the time and returns plain data, so the broker
- * can run it in another thread.
- *
- * @throws PolicyError
- */
+/** Loading takes nearly all the time and returns plain data, so it can run in another thread. @throws PolicyError */
 export function compileLoadedPolicy(loaded: LoadedPolicy, hash: string): PolicySet {
   const table = new RuleTable(hash);
   for (const rule of loaded.rules) table.add(rule);
   return policySetOf(loaded, table);
 }
 
-/**
- * Finishes compilation for a caller that filled the table incrementally.
- *
- * @param table must contain every rule of `loaded`, in order
- * @throws PolicyError
- */
+/** `table` must contain every rule of `loaded`, in order. @throws PolicyError */
 export function policySetOf(loaded: LoadedPolicy, table: RuleTable): PolicySet {
   if (loaded.issues.length > 0) throw new PolicyError(loaded.issues);
   // A missing deny rule would fail open.
@@ -95,10 +81,7 @@ interface PairRules {
   usable: readonly Operation[] | undefined;
 }
 
-/**
- * Immutable except for its bounded caches. Identity and key pairs without a rule are not cached, so a workload that
- * requests arbitrary key names cannot evict useful entries.
- */
+/** Pairs without a rule are not cached, so a workload that requests arbitrary key names cannot evict useful entries. */
 class CompiledPolicy implements PolicySet {
   readonly hash: string;
   readonly ruleCount: number;
@@ -344,10 +327,7 @@ class CompiledPolicy implements PolicySet {
     return plan;
   }
 
-  /**
-   * Returns the rules for this identity and key, or undefined if there are none. An empty key selects the `random`
-   * rules.
-   */
+  /** Returns undefined if no rule applies. An empty key selects the `random` rules. */
   #pair(spiffeId: string, key: string): PairRules | undefined {
     // The cache key is unambiguous: only well-formed names are cached, and they contain no spaces.
     const name = `${spiffeId} ${key}`;

@@ -1,6 +1,4 @@
-/**
- * Evaluates a single rule: whether it applies to a request, how it ranks among allow rules, and why it does not match.
- */
+/** Evaluates one rule: whether it applies to a request, how it ranks among allow rules, and why it does not match. */
 
 import { ALGORITHMS, canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import type { Decision, KeyUseQuery, RuleVerdict } from '../decision.ts';
@@ -60,9 +58,7 @@ export function denyRuleMatches({ dynamic }: CompiledRule, view: EvaluationConte
   return dynamic === undefined || dynamic.matches(view);
 }
 
-/**
- * Fails closed: an unknown algorithm never satisfies an allow rule's `algorithms`, and always matches a deny rule's.
- */
+/** Fails closed: an unknown algorithm never satisfies an allow rule's `algorithms`, and always matches a deny's. */
 function algorithmMatches(rule: CompiledRule, algorithm: string): boolean {
   if (rule.algorithms === undefined || rule.algorithms.includes(algorithm)) return true;
   return rule.effect === 'deny' && (algorithm === '' || !KNOWN_ALGORITHMS.has(algorithm));

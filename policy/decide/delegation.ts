@@ -1,7 +1,6 @@
 /**
- * Combines the two decisions of a delegated request: one for the caller (the actor), and one as if the subject had made
- * the request. Both must allow it, and the limits, guards and quorums of both rules apply, so delegation gives neither
- * party more access.
+ * Combines a delegated request's decisions for the caller (the actor) and for the subject. Both must allow it, and both
+ * rules' limits, guards and quorums apply, so delegation gives neither party more access.
  */
 
 import type { Allowance, Decision, DryRunOutcome, KeyUseQuery, Limit } from '../decision.ts';
@@ -72,7 +71,6 @@ function rank({ quorum }: Allowance): number {
   return quorum === undefined ? 0 : 1 + Number(quorum.emergency);
 }
 
-/** Combines two allow rules, or returns the reason why they cannot be combined. */
 function combineAllowances(
   own: Allowance,
   theirs: Allowance,

@@ -37,7 +37,6 @@ export class EvaluationContext {
     this.maxDoubtMs = maxDoubtMs;
   }
 
-  /** Returns the context of the same request at another time. */
   at(now: number, clockDoubtMs: number): EvaluationContext {
     const { circumstances } = this;
     if (circumstances === undefined) return this;
@@ -67,10 +66,7 @@ export class EvaluationContext {
   }
 }
 
-/**
- * An expression that is compiled on first use, because compiling ten thousand at once would stall the broker during a
- * reload. The loader has already checked that it compiles.
- */
+/** The loader has checked that it compiles. Compiling ten thousand at once would stall the broker during a reload. */
 class LazyExpression {
   readonly #text: string;
   readonly #kind: ExpressionKind;
@@ -138,10 +134,7 @@ export class DynamicTermsEvaluator {
     }));
   }
 
-  /**
-   * Returns the terms of an allow rule that the request does not meet. Stops at the first failed check unless `all` is
-   * set. Appends the value of each evaluated guard to `guards`.
-   */
+  /** Returns an allow rule's unmet terms, only the first unless `all`. Appends evaluated guards to `guards`. */
   gaps(view: EvaluationContext, guards: Guard[], all: boolean): readonly string[] {
     const gaps: string[] = [];
     const isDone = (): boolean => !all && gaps.length > 0;
@@ -193,10 +186,7 @@ export class DynamicTermsEvaluator {
     return this.#when?.usesNow !== true || this.#conditionGaps(view).length === 0;
   }
 
-  /**
-   * True while the rule is a dry run. It is enforced if `until` is more than 14 days away, since a policy loaded
-   * without a clock skips that check.
-   */
+  /** False if `until` is over 14 days away, because a policy loaded without a clock skips that check. */
   isDryRunActive(view: EvaluationContext): boolean {
     const { circumstances } = view;
     if (this.observeUntil === undefined || circumstances === undefined) return false;

@@ -40,12 +40,7 @@ export class AskedRequestError extends Error {
 }
 
 const MAX_FACTS_BYTES = 64 * 1024;
-/**
- * Validates the described request and converts it to a `KeyUseQuery`.
- *
- * @param clock the current time and its uncertainty
- * @throws AskedRequestError if a field is invalid
- */
+/** @throws AskedRequestError if a field is invalid */
 export function buildExplainQuery(
   asked: DescribedRequest,
   clock: { readonly nowMs: number; readonly doubtMs: number },

@@ -5,9 +5,8 @@ import { GOVERNANCE_RULE } from '../quorum.ts';
 import { governanceQuorum } from './rule-quorum.ts';
 
 /**
- * Returns the quorum that must approve replacing the active policy with `next`, or undefined if none is needed. The
- * active policy's `governance` applies, never that of `next`. Any change to the file counts, even to a comment, because
- * decisions are audited under the file's hash.
+ * The active policy's `governance` applies, never that of `next`. Even a changed comment counts, because decisions are
+ * audited under the file's hash.
  */
 export function quorumForPolicyChange(
   active: Pick<PolicySet, 'hash' | 'governance'>,

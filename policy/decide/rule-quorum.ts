@@ -31,7 +31,6 @@ export function quorumOfRule(
   );
 }
 
-/** Lists every quorum in the policy, with the id that `quorumOfRule` accepts for it. */
 export function quorumsOf({
   rules,
   lifecycle,
@@ -53,8 +52,7 @@ export function lifecycleQuorumOf(
 ): ReturnType<PolicySet['lifecycleQuorum']> {
   const found = lifecycle.find(({ id, methods, keys }) => {
     if (!methods.some((one) => one === method)) return false;
-    // A malformed key name is rejected later. Until then it matches every platform rule, so that it cannot bypass
-    // approval, and no tenant's rule.
+    // A malformed name is rejected later. Until then it matches all platform rules, so it cannot bypass approval.
     if (!isKeyName(key)) return !tenants.some((tenant) => isIdOf(tenant, id));
     return keys === undefined || keys.some((one) => matchesPattern(one, key.split('/')));
   });

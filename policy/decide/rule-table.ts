@@ -30,7 +30,6 @@ export class RuleTable {
   /** Built on first use, because most rules of a large policy are never evaluated. */
   readonly #deciding = new Map<number, CompiledRule>();
 
-  /** @param hash the policy hash, which every decision carries */
   constructor(hash: string) {
     this.hash = hash;
   }

@@ -1,7 +1,4 @@
-/**
- * Computes which workloads gain or lose access between two policies, taking all rules into account. It evaluates both
- * policies on sample names for their patterns.
- */
+/** Computes which workloads gain or lose access between two policies, by evaluating both on sample names. */
 
 import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
@@ -24,10 +21,7 @@ export interface AccessChange {
   readonly algorithms: readonly string[];
   /** The allow or deny rules that decide in the new policy. */
   readonly rules: readonly string[];
-  /**
-   * True if `rules` are typed signing rules that name the key and so disable raw signing for all workloads. A key
-   * created with `--raw-signing` is exempt, but the policy file cannot show that.
-   */
+  /** True if `rules` disable raw signing by naming the key. The policy cannot show a `--raw-signing` exemption. */
   readonly isTypedKey: boolean;
   /** True if access depends on those rules' windows, limits, conditions or guards. */
   readonly isConditional: boolean;
@@ -69,7 +63,6 @@ interface SampleName {
   readonly segments: readonly string[];
 }
 
-/** The access that a policy gives one workload to one key. */
 interface Access {
   /** Maps `operation algorithm` to the rules that allow it and their conditions. */
   readonly allowed: Map<string, { readonly rules: string[]; readonly terms: string[] }>;
@@ -80,12 +73,8 @@ interface Access {
 }
 
 /**
- * Lists the access changes. Only names that a changed rule matches can be affected. For each pattern of a changed rule,
- * this samples the pattern itself and its intersection with every other pattern in either file. Intersections of three
- * or more patterns are not sampled.
- *
- * @param parts the result of `partChanges` for the same two files
- * @param maxPairs the maximum number of workload and key pairs to evaluate
+ * Samples each changed rule's patterns and their intersections with every other pattern, but not intersections of three
+ * or more. `parts` comes from `partChanges`. `maxPairs` limits the workload and key pairs evaluated.
  */
 export function accessChanges(
   beforeText: PolicyText,
@@ -182,7 +171,6 @@ function isTyped({ effect, operations }: LoadedRule): boolean {
   return effect === 'allow' && TYPED_OPERATIONS.some((typed) => operations.includes(typed));
 }
 
-/** Returns the distinct workload and key pattern pairs that the changed rules affect. */
 function patternPairs(
   changed: readonly IndexedRule[],
   all: readonly IndexedRule[],

@@ -3,7 +3,6 @@
 import { isMap, type PolicyDocument } from '../load/policy-text.ts';
 
 export interface FieldChange {
-  /** For example `keys` or `limits`. */
   readonly field: string;
   /** The value as JSON, or undefined if the field is absent. */
   readonly before: string | undefined;
@@ -19,7 +18,6 @@ export interface PartChange {
   readonly fields: readonly FieldChange[];
 }
 
-/** One item of a section, such as a rule or a role. */
 type Part = { readonly [name: string]: unknown };
 
 export function listOf(value: unknown): readonly Part[] {

@@ -1,7 +1,4 @@
-/**
- * Formats a policy diff as text: the changed items first, then the effect on access. These lines become part of the
- * approval document for a policy change, so their wording must stay stable.
- */
+/** Formats a policy diff as text. These lines are part of approval documents, so their wording must stay stable. */
 
 import type { PolicyDiff } from './diff.ts';
 import type { AccessChange } from './diff-access.ts';
@@ -72,7 +69,6 @@ function items(list: string | undefined): string[] {
   );
 }
 
-/** Formats a quorum with the count and groups first, then the other fields as written. */
 function quorumText(text: string | undefined): string | undefined {
   if (text === undefined) return undefined;
   const { approvals, of, ...rest } = JSON.parse(text) as { readonly [name: string]: unknown };

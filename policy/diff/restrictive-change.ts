@@ -1,7 +1,4 @@
-/**
- * Proves that a policy change is restrictive, meaning that no caller gains access. The proof is structural, unlike the
- * sampling in `diff-access.ts`. Any change that it cannot prove restrictive counts as permissive.
- */
+/** Proves structurally that no caller gains access from a policy change. An unproven change counts as permissive. */
 
 import { rulesOverlap } from '../load/lint-rules.ts';
 import type { LoadedPolicy } from '../load/load.ts';
@@ -42,10 +39,7 @@ interface RuleWithSource {
   readonly source: PolicyDocument;
 }
 
-/**
- * Describes the first change that may grant new access, or returns undefined if there is none. Both policies must be
- * valid.
- */
+/** Describes the first change that may grant new access, if any. Both policies must be valid. */
 export function possibleGain(before: PolicyText, after: PolicyText): string | undefined {
   // Compare other sections as written, including order, because some of them use the first match.
   const other = changedFields(before.document, after.document).find(
@@ -144,10 +138,7 @@ function areCovered(narrow: readonly Pattern[], wide: readonly Pattern[]): boole
   return narrow.every((one) => wide.some((other) => patternCovers(other, one)));
 }
 
-/**
- * Finds an overlapping rule that `was` may have shadowed. A failed guard denies without trying later rules, and only
- * the first rule with a quorum requests approval.
- */
+/** A rule can shadow later ones: a failed guard denies at once, and only the first quorum requests approval. */
 function findShadowedRule(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRule | undefined {
   const { guards = [], quorum } = was.dynamic ?? {};
   if (guards.length === 0 && quorum === undefined) return undefined;

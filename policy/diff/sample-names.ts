@@ -1,25 +1,17 @@
-/**
- * Generates sample names that match a pattern. Wildcards are filled with a segment that appears in no pattern, so no
- * other pattern matches the sample by accident.
- */
+/** Generates sample names for a pattern. Wildcards get a segment that no pattern has, to avoid accidental matches. */
 
 import type { Pattern } from '../rule/pattern.ts';
 
 const ANY = 'any';
 
-/**
- * Returns a name that both patterns match, or undefined if there is none.
- *
- * @param taken every literal segment of the patterns being compared
- */
+/** Returns a name that both patterns match, if any. `taken` has every literal segment of the compared patterns. */
 export function sharedSampleName(
   a: Pattern,
   b: Pattern,
   taken: ReadonlySet<string>,
 ): readonly string[] | undefined {
   const fresh = freshSegment(taken);
-  // Depth-first search over pairs of segment positions, at most 31 × 31. Each `**` first tries to match no segment, and
-  // consumes one only if it must.
+  // Depth-first search over at most 31 × 31 pairs of positions. Each `**` consumes a segment only if it must.
   const dead = new Set<number>();
   const walk = (i: number, j: number, name: readonly string[]): readonly string[] | undefined => {
     const left = a.segments[i];

@@ -126,10 +126,7 @@ export function jwkKindFor(algorithm: string): string | undefined {
 
 const PRIVATE_MEMBERS = ['d', 'p', 'q', 'dp', 'dq', 'qi', 'oth', 'k'] as const;
 
-/**
- * Parses a public JWK (RFC 7517). Rejects a private key, which must be considered compromised once it is in a policy
- * file.
- */
+/** Parses a public JWK (RFC 7517). Rejects a private key, which is compromised once it is in a policy file. */
 function readJwk(text: string): ReadApproverKey {
   const jwk = parseJson(text);
   if (typeof jwk !== 'object' || jwk === null || Array.isArray(jwk))
@@ -213,12 +210,7 @@ function readCoseKey(encoded: Uint8Array): string {
   throw new ApproverKeyError('is a passkey with an algorithm other than ES256, EdDSA and RS256');
 }
 
-/**
- * Parses the CBOR (RFC 8949) subset that a COSE key needs: a map from integers to integers or byte strings, with no
- * trailing data.
- *
- * @throws ApproverKeyError
- */
+/** Accepts only a CBOR (RFC 8949) map from integers to integers or byte strings. @throws ApproverKeyError */
 export function readCborMap(encoded: Uint8Array): ReadonlyMap<number, number | Uint8Array> {
   let at = 0;
   const head = (): { readonly type: number; readonly value: number } => {

@@ -10,9 +10,7 @@ interface PolicySummary {
 }
 
 export interface PolicyCheck {
-  /** Errors. Any one of them rejects the whole policy. */
   readonly issues: readonly SourceIssue[];
-  /** Constructs that are valid but probably unintended. */
   readonly warnings: readonly SourceIssue[];
   /** Undefined if there are issues. `roles` does not count the administrators in lastmile.yaml. */
   readonly summary: PolicySummary | undefined;

@@ -1,16 +1,10 @@
-/**
- * Reduces the memory of loaded rules. The broker retains every rule, and the garbage collector copies each one twice
- * and then marks it in every full collection.
- */
+/** Reduces the memory of loaded rules, which the garbage collector copies twice and marks in every full collection. */
 
 import type { Limit } from '../decision.ts';
 import type { Pattern } from '../rule/pattern.ts';
 import type { DynamicParts, LoadedRule } from './load-rule.ts';
 
-/**
- * Compacts the rules of one policy. The result equals the input, but its arrays have no spare capacity and repeated
- * values are interned. Fields are listed individually so that the type checker flags a new one.
- */
+/** Trims arrays and interns repeated values. Fields are listed individually so that the type checker flags a new one. */
 export class RuleCompactor {
   readonly #strings = new Map<string, string>();
   readonly #objects = new Map<string, unknown>();

@@ -5,10 +5,7 @@ import { LIFECYCLE_METHODS } from '../schema/quorum-schema.ts';
 import type { Report } from '../source/report.ts';
 import type { LoadedLifecycleRule } from './load-quorum.ts';
 
-/**
- * A method that no rule names inherits the rules of these methods, transitively. Every method that creates key material
- * leads to `Admin.CreateKey`.
- */
+/** A method that no rule names inherits these, transitively. All that create key material lead to `Admin.CreateKey`. */
 export const INHERITS_FROM: Readonly<Record<string, readonly string[]>> = {
   'Admin.ImportKey': ['Admin.CreateKey'],
   'Admin.PrepareKeyVersion': ['Admin.CreateKey'],

@@ -196,10 +196,7 @@ function warnOfLimits(rule: LoadedRule, report: Report): void {
   }
 }
 
-/**
- * True if `other` is always exhausted first: it counts at least the same uses over at least as long, with no higher
- * `max`.
- */
+/** True if `other` counts at least the same uses over at least as long, with no higher `max`. */
 function isExhaustedFirst(other: Limit, limit: Limit): boolean {
   if (other.unit !== limit.unit || other.max > limit.max) return false;
   const length = (one: Limit): number => one.perMs ?? Number.POSITIVE_INFINITY;

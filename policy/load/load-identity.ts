@@ -9,16 +9,10 @@ import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 
-/**
- * Matches the variable `claims`, but not a field of that name. A false match inside a string only makes the rule
- * stricter.
- */
+/** Matches the variable, not a field of that name. A false match inside a string only makes the rule stricter. */
 const READS_CLAIMS = /(?<!\w\.)\bclaims\b/;
 
-/**
- * Returns undefined if the rule has no identity terms beyond `evidence.has`. Skips the configuration checks without
- * `sources`.
- */
+/** Undefined if the rule has no identity terms beyond `evidence.has`. Skips configuration checks without `sources`. */
 export function loadIdentityTerms(
   { evidence, proof, when = '', guards = [] }: RuleDocument,
   subjects: readonly Pattern[] | undefined,

@@ -111,7 +111,6 @@ function seconds(text: string | undefined): number | undefined {
 
 type Present<T> = { readonly [name in keyof T]?: Exclude<T[name], undefined> };
 
-/** Drops the properties whose value is undefined. */
 function withoutUndefined<T extends object>(object: T): Present<T> {
   return Object.fromEntries(Object.entries(object).filter(([, value]) => value !== undefined)) as Present<T>;
 }

@@ -1,7 +1,4 @@
-/**
- * Loads approvers, groups, quorums and `lifecycle` rules. It rejects a quorum that cannot be met, or in which one
- * person could count twice. Otherwise the mistake would surface only when an approval is needed, or never.
- */
+/** Loads approvers, groups, quorums and `lifecycle` rules. Rejects a quorum that cannot be met or counts a person twice. */
 
 import { parseDuration } from '../names/duration.ts';
 import {
@@ -33,7 +30,6 @@ import { nearestName, quoteSource } from '../source/source-issue.ts';
 import { isIdOf } from '../tenant.ts';
 import { ApproverKeyError, readApproverKey } from './approver-key.ts';
 
-/** A `lifecycle` rule, as plain data. */
 export interface LoadedLifecycleRule {
   readonly id: string;
   readonly methods: readonly LifecycleMethod[];
@@ -54,7 +50,6 @@ type QuorumFields = GovernanceDocument & {
 const MIN_WITHIN_MS = 60_000;
 const MAX_WITHIN_MS = 30 * 86_400_000;
 
-/** The approvers and groups of the policy being loaded. Validates quorums against them. */
 export class ApproverDirectory {
   readonly approvers: readonly Approver[];
   readonly groups: ReadonlyMap<string, readonly string[]>;
@@ -90,11 +85,7 @@ export class ApproverDirectory {
     };
   }
 
-  /**
-   * Loads a quorum, and reports an error if it cannot be met.
-   *
-   * @param requesters the identities that can make the request; empty if unknown
-   */
+  /** Reports a quorum that cannot be met. `requesters` are the identities that can request it; empty if unknown. */
   quorum(fields: QuorumFields, path: YamlPath, requesters: readonly Pattern[], report: Report): Quorum {
     const groups = typeof fields.of === 'string' ? [fields.of] : fields.of;
     const methods = APPROVAL_METHODS.filter((method) => fields.methods?.includes(method) ?? true);
@@ -288,10 +279,7 @@ function samePersonMessage(id: string, other: string, what: string): string {
   return `${what} already belongs to ${quoteSource(other)}: ${quoteSource(id)} would count the same person twice`;
 }
 
-/**
- * Returns the identifiers for duplicate detection. Those prefixed with the method also detect duplicates within one
- * approver.
- */
+/** For duplicate detection. Identifiers prefixed with the method also detect duplicates within one approver. */
 function keyIdentifiers({
   method,
   publicKey,

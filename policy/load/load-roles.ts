@@ -94,9 +94,7 @@ export function tenantRole(tenant: Tenant): LoadedRole {
   };
 }
 
-/**
- * Rejects roles that give one identity different scopes for a method, because file order must not pick between them.
- */
+/** Rejects roles that give one identity different scopes for a method, because file order must not decide. */
 export function checkScopes(roles: readonly LoadedRole[], report: Report): void {
   const scoped = roles.filter((role) => role.scope !== undefined);
   const first = roles.findIndex((role) => role.id !== ADMINISTRATORS_ROLE);
@@ -124,10 +122,7 @@ function sameScope(a: LoadedRole, b: LoadedRole): boolean {
   return text(a) === text(b);
 }
 
-/**
- * Enforces separation of duties: no identity may both use keys and hold a role. Deny rules are exempt, so that one can
- * match `spiffe://example.org/**` without excluding operators.
- */
+/** No identity may both use keys and hold a role. Deny rules are exempt, so that they can match a whole domain. */
 export function checkSeparation(
   roles: readonly LoadedRole[],
   rules: readonly LoadedRule[],

@@ -70,10 +70,7 @@ export interface RuleContext {
   readonly people: ApproverDirectory;
   readonly sources: readonly EvidenceSource[] | undefined;
   readonly now: number | undefined;
-  /**
-   * A tenant's expired dry-run rule is enforced instead of rejected, so that it cannot block changes to the rest of the
-   * policy.
-   */
+  /** A tenant's expired dry run is enforced instead of rejected, so that it cannot block other policy changes. */
   readonly isTenant: boolean;
   readonly report: Report;
   /** Caches compilation results, because many rules share an expression. */

@@ -111,7 +111,6 @@ export function loadWindow(
 /** The minimum `freshness`. A healthy local replica can be up to half a second old. */
 export const MIN_FRESHNESS_MS = 1000;
 
-/** Returns `freshness` in milliseconds. */
 export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule.freshness === undefined) return undefined;
   const milliseconds = parseDuration(rule.freshness) ?? 0;
@@ -120,7 +119,6 @@ export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report
   return milliseconds;
 }
 
-/** Returns `dormant-after` in milliseconds. */
 export function loadDormancy(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule['dormant-after'] === undefined) return undefined;
   const milliseconds = parseDuration(rule['dormant-after']) ?? 0;

@@ -1,6 +1,4 @@
-/**
- * Loads a policy file into validated rules. It collects errors and warnings in one pass, each with its source position.
- */
+/** Loads a policy file into validated rules, collecting errors and warnings with their positions in one pass. */
 
 import type { CertificateProfile } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
@@ -41,15 +39,9 @@ import { loadDates } from './load-schedule.ts';
 export interface PolicyOptions extends KnownNames, PolicyFileNames {
   /** The administrators' SPIFFE IDs from lastmile.yaml. Each may call every Admin and Audit method. */
   readonly administrators?: readonly string[] | undefined;
-  /**
-   * The current time in Unix milliseconds. If set, expired rules cause a warning, and a dry run that has ended or ends
-   * too far ahead is an error.
-   */
+  /** Unix milliseconds. If set, expired rules warn, and a dry run that has ended or ends too late is an error. */
   readonly now?: number | undefined;
-  /**
-   * True if the policy is already active. Errors that earlier versions accepted are then tolerated, so that an upgrade
-   * causes no outage.
-   */
+  /** True for the active policy. Errors that earlier versions accepted are tolerated, so an upgrade causes no outage. */
   readonly isInForce?: boolean | undefined;
 }
 
@@ -69,7 +61,6 @@ export interface LoadedPolicy {
   readonly weights: readonly LoadedWeight[];
   readonly certificateProfiles: readonly CertificateProfile[];
   readonly approvers: readonly Approver[];
-  /** Maps each group name to its approver ids. */
   readonly groups: ReadonlyMap<string, readonly string[]>;
   readonly governance: Governance | undefined;
   readonly lifecycle: readonly LoadedLifecycleRule[];
@@ -241,10 +232,7 @@ function loadGovernance(
   return { approvals, groups, withinMs, methods };
 }
 
-/**
- * Warns about approvers without a known SPIFFE ID. Such an approver could also be an operator and approve their own
- * proposal.
- */
+/** An approver without a known SPIFFE ID could also be an operator and approve their own proposal. */
 function warnOfUnmapped(
   people: ApproverDirectory,
   groups: readonly string[],

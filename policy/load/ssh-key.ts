@@ -76,11 +76,7 @@ export interface SshKey {
   readonly application: string | undefined;
 }
 
-/**
- * Parses an authorized_keys line without options (RFC 4253, section 6.6; OpenSSH's PROTOCOL.u2f).
- *
- * @throws SshFormatError
- */
+/** Parses an option-free authorized_keys line (RFC 4253, section 6.6; PROTOCOL.u2f). @throws SshFormatError */
 export function parseSshKey(line: string): SshKey {
   const [type = '', encoded = ''] = line.trim().split(/[ \t]+/);
   const blob = fromBase64(encoded);

@@ -18,10 +18,7 @@ export interface AppraisedEvidence {
   readonly claims: Readonly<Record<string, string>>;
   /** `iat` or `notBefore` in Unix milliseconds, or 0 if the evidence has neither. */
   readonly issuedAt: number;
-  /**
-   * True for a bearer token, which its first presenter bound to a key. False if the issuer named the workload's key in
-   * it.
-   */
+  /** True if its first presenter bound it to a key. False if the issuer named the workload's key in it. */
   readonly isBearer: boolean;
   /** The hex SHA-256 of the bytes retained for auditors: a certificate's DER, or a JWT without its signature. */
   readonly digest: string;

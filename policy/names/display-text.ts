@@ -1,12 +1,6 @@
-/**
- * Escapes untrusted text for display. The result hides no characters, contains no control sequences, and has no line
- * that could be mistaken for the surrounding output.
- */
+/** Escapes untrusted text so that it hides no characters, has no control sequences and cannot pose as other output. */
 
-/**
- * Matches control, format, private-use and unassigned characters, invisible characters (Default_Ignorable_Code_Point
- * and two blank symbols), and all white space except U+0020.
- */
+/** Control, format, private-use, unassigned and invisible characters, and all white space except U+0020. */
 export const HIDDEN: RegExp =
   /(?! )[\p{C}\p{Default_Ignorable_Code_Point}\p{Z}\p{White_Space}\u{2800}\u{1d159}]/gu;
 
@@ -20,12 +14,7 @@ export function escapeHidden(text: string, except = ''): string {
 /** The narrowest supported terminal width. */
 const COLUMNS = 80;
 
-/**
- * Escapes a line and wraps it to the terminal width. If the terminal wrapped it, the continuation would start at the
- * left edge and could pose as a separate line.
- *
- * @param prefixWidth the width of the prefix that the caller puts before each line
- */
+/** Escapes and wraps a line, because the terminal's own wrapping could make a continuation pose as a separate line. */
 export function wrapForTerminal(text: string, prefixWidth: number): readonly [string, ...string[]] {
   const room = COLUMNS - prefixWidth;
   const lines: string[] = [];

@@ -5,7 +5,6 @@ import type { AppraisedEvidence, Attested } from './attested.ts';
 export interface IdentityFacts {
   /** The kinds of evidence presented: `x509-svid`, `jwt-svid` or `oidc`. */
   readonly evidence: readonly string[];
-  /** Set if the caller has a credential. */
   readonly attested?: Attested | undefined;
   /** For a caller without a credential, the `notBefore` of its X.509-SVID in Unix milliseconds. */
   readonly svidIssuedAt?: number | undefined;
@@ -13,7 +12,6 @@ export interface IdentityFacts {
   readonly isProven?: boolean | undefined;
 }
 
-/** The fields of a piece of evidence that rules can read. */
 export type EvidenceFacts = Omit<AppraisedEvidence, 'sub' | 'digest'>;
 
 /** A source of evidence configured in lastmile.yaml: an OIDC issuer, or one kind of SVID from a trust domain. */
@@ -36,7 +34,6 @@ export function evidenceOf(spiffeId: string, facts: IdentityFacts): readonly Evi
   return [{ kind: 'x509-svid', strength: SVID_STRENGTH, issuer, claims: {}, issuedAt, isBearer: false }];
 }
 
-/** Returns the SPIFFE ID of the delegating subject, or undefined without delegation. */
 export function delegatingSubject(facts: Pick<IdentityFacts, 'attested'> | undefined): string | undefined {
   return facts?.attested?.onBehalfOf?.subject;
 }

@@ -1,11 +1,7 @@
 /** Parses timestamps in policies, test cases, queries and command-line arguments. */
 const RFC_3339 = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:[0-6]\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)$/i;
 
-/**
- * Parses an RFC 3339 timestamp, such as `2026-11-21T08:00:00Z`, to Unix milliseconds. Returns undefined for any other
- * text. `Date.parse` is too lenient: it reads 30 February as 2 March, `5` as a month, and a time without an offset as
- * local time.
- */
+/** Parses RFC 3339 to Unix milliseconds. `Date.parse` would accept 30 February, `5`, or a time without an offset. */
 export function parseInstant(text: string): number | undefined {
   if (!RFC_3339.test(text)) return undefined;
   try {

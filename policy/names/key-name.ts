@@ -4,9 +4,7 @@
  */
 export const MAX_KEY_NAME_LENGTH = 128;
 
-/**
- * The prefix of the broker's own keys, such as the audit log key. Rules cannot name them and workloads cannot use them.
- */
+/** The broker's own keys, such as the audit log key. Rules cannot name them and workloads cannot use them. */
 export const RESERVED_KEY_PREFIX = 'lastmile/';
 
 const KEY_NAME = /^(?!\.\.?(?:\/|$))[A-Za-z0-9._-]+(?:\/(?!\.\.?(?:\/|$))[A-Za-z0-9._-]+)*$/;

@@ -1,9 +1,5 @@
-/**
- * Normalizes IP addresses for rules, limits and the audit log. IPv4 uses dotted form, even if a listener on `[::]`
- * reports it as `::ffff:10.0.0.7`. IPv6 follows RFC 5952, without a zone.
- */
+/** Normalizes IP addresses. IPv4 is dotted, even if reported as `::ffff:10.0.0.7`. IPv6 follows RFC 5952, with no zone. */
 
-/** Returns the canonical form, or undefined if the text is not an IP address. */
 export function peerAddress(text: string): string | undefined {
   if (isIpv4(text)) return text;
   const groups = groupsOf(text);
@@ -14,7 +10,6 @@ export function peerAddress(text: string): string | undefined {
   return compressed(groups);
 }
 
-/** Returns `host:port`, with an IPv6 address in brackets. */
 export function joinHostPort(host: string, port: number): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }

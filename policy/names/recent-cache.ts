@@ -1,7 +1,4 @@
-/**
- * Implements a bounded cache with two generations. When the newer one fills up, the older is dropped; a hit in the
- * older one is copied to the newer. This approximates LRU without a map write on every hit.
- */
+/** Implements a bounded two-generation cache, which approximates LRU without a map write on every hit. */
 export class RecentCache<V> {
   readonly #half: number;
   #newer = new Map<string, V>();

@@ -1,10 +1,8 @@
 /**
- * Defines the limits on RSA keys. The same limits apply everywhere: to bound keys, verification keys, approvers' keys,
- * and the keys of certificates and their issuers.
+ * Defines the limits on all RSA keys: bound keys, verification keys, approvers' keys and keys in certificates.
  *
- * The modulus is capped at 8192 bits because verification cost is quadratic in its length, which untrusted peers
- * choose. The exponent must be odd, at least 65537 and below 2^256 (FIPS 186-5, section A.1.1). Small exponents turn
- * padding bugs into forgeries, and an exponent of 1 makes forgery trivial.
+ * The modulus is capped at 8192 bits, because untrusted peers choose it and verification cost is quadratic. The
+ * exponent must be odd and in [65537, 2^256) (FIPS 186-5, section A.1.1): small ones turn padding bugs into forgeries.
  */
 const MIN_RSA_BITS = 2048;
 const MAX_RSA_BITS = 8192;

@@ -1,6 +1,5 @@
 /** Parses SPIFFE IDs by a strict grammar (SPIFFE-ID.md, sections 2 to 2.4). Do not parse them with `new URL`. */
 export interface SpiffeId {
-  /** The full ID as written, such as `spiffe://example.org/ns/payments/sa/api`. */
   readonly id: string;
   readonly trustDomain: string;
   /** The path segments. Empty for the ID of a trust domain. */

@@ -1,7 +1,4 @@
-/**
- * Matches text against a glob in which `*` matches zero or more characters. It does one substring search per literal
- * part.
- */
+/** Matches text against a glob in which `*` matches zero or more characters, with one search per literal part. */
 export function matchesText(pattern: string, text: string): boolean {
   const parts = pattern.split('*');
   const [first = ''] = parts;

@@ -1,7 +1,4 @@
-/**
- * Loads and runs the YAML test cases of `lastmile policy test`. Each case starts with empty counters and evaluates its
- * requests in order.
- */
+/** Loads and runs the cases of `lastmile policy test`. Each starts with empty counters and runs its requests in order. */
 
 import { z } from 'zod';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
@@ -151,7 +148,6 @@ interface CaseStep {
   readonly known: ReplayAssumptions;
   readonly expect: 'allow' | 'deny' | 'pending';
   readonly rule: string | undefined;
-  /** The location of the expectation in the file. */
   readonly path: YamlPath;
 }
 
@@ -301,7 +297,6 @@ function milliseconds(text: string): number {
 
 interface CaseFailure {
   readonly name: string;
-  /** The location of the expectation, and the actual result. */
   readonly issue: SourceIssue;
 }
 

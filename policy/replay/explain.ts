@@ -35,10 +35,8 @@ export function describeRuleDenial(rule: string, missing?: readonly string[]): s
   return rule === '' ? 'no rule allows it' : `the rule ${rule} denies it`;
 }
 
-/** The number of verdicts to print. The rest are only counted. */
 const SHOWN_VERDICTS = 20;
 
-/** Formats the decision, the reasons for a denial and the closest rules for a terminal. */
 export function explainText(explained: ExplainedRequest): string {
   const [, ...more] = explained.refusals;
   const lines = [

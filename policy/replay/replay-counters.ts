@@ -1,17 +1,12 @@
-/**
- * Implements in-memory limits and guards for sequential replay. It uses the broker's counting algorithms, so the same
- * requests get the same results.
- */
+/** Implements in-memory limits and guards for replay, with the broker's counting algorithms so that results match. */
 
 import { FixedWindowCounter } from '../counting/fixed-window.ts';
 import { burstOf, SmoothWindow } from '../counting/smooth-window.ts';
 import type { Guard, Limit } from '../decision.ts';
 import { counterSubject } from '../rule/counter-subject.ts';
 
-/** The request fields that limits use. */
 interface CountedRequest {
   readonly spiffeId: string;
-  /** The SPIFFE ID of the delegating subject. */
   readonly onBehalfOf?: string | undefined;
   readonly key: string;
   readonly bytes: number;
@@ -23,7 +18,6 @@ type LimitReservation =
   | { readonly ok: true; giveBack(): void }
   | { readonly ok: false; readonly limit: Limit; readonly retryAfterMs: number | undefined };
 
-/** The counter for one limit and one counted party, such as a workload or a key. */
 interface Counter {
   /** Returns undefined if `amount` fits now, otherwise the milliseconds until it fits, or Infinity if it never will. */
   waitFor(amount: number, limit: Limit, now: number): number | undefined;
@@ -132,7 +126,6 @@ type GuardReservation =
   | { readonly ok: true; release(): void }
   | { readonly ok: false; readonly guard: Guard; readonly message: string };
 
-/** The history of guard values, by guard and key. */
 export class ReplayGuards {
   readonly #maxValues: number;
   readonly #highest = new Map<string, bigint>();

@@ -1,11 +1,9 @@
 /**
- * Encodes and decodes a decision's inputs for the `inputs` field of an audit entry, so that the request can be replayed
- * under another policy.
+ * Encodes and decodes an audit entry's `inputs`, so that the request can be replayed under another policy.
  *
- * The encoding is JSON without nulls or fractions, at most 3 KiB in UTF-8. It uses the names `at`, `doubt`, `bytes`,
- * `content`, `pinned`, `evidence`, `issued`, `peer` and `typed`. The broker adds others: limit charges, guard
- * reservations, `raw` (the key allows raw signing) and `expires` (the expiry of a JWT or certificate, in Unix
- * milliseconds).
+ * The encoding is JSON without nulls or fractions, with the names `at`, `doubt`, `bytes`, `content`, `pinned`,
+ * `evidence`, `issued`, `peer` and `typed`. The broker adds limit charges, guard reservations, `raw` (the key allows
+ * raw signing) and `expires` (a JWT's or certificate's expiry, in Unix milliseconds).
  */
 
 import { isRecord } from '../../broker/common/unknown.ts';
@@ -13,23 +11,17 @@ import type { DecisionInputs, Facts, FactValue } from '../decision.ts';
 import { CONTENTS } from '../operations.ts';
 import { PERSONAL_CLAIMS } from './personal-claims.ts';
 
-/** A value that an audit entry can contain. */
 type InputValue = string | number | boolean | readonly InputValue[] | { readonly [name: string]: InputValue };
 interface Inputs {
   readonly [name: string]: InputValue;
 }
 
-/**
- * The maximum output of `encodeInputs`, as UTF-8 JSON. The rest of an entry's 4 KiB is for limit charges and guards.
- */
+/** The maximum UTF-8 size of `encodeInputs`. The rest of an entry's 4 KiB is for limit charges and guards. */
 export const MAX_INPUTS_BYTES = 3072;
 
 interface RecordedCircumstances {
   readonly circumstances: DecisionInputs;
-  /**
-   * The typed facts were too large for the entry, or personal claims were withheld: rules that look at them cannot be replayed.
-   * `circumstances.typed` is undefined then.
-   */
+  /** True if the typed facts were too large or personal to record. Rules that read them cannot be replayed. */
   readonly isTruncated: boolean;
 }
 
@@ -90,7 +82,6 @@ function jsonBytes(value: InputValue): number {
 // Prefixes the string encoding of values that an entry cannot represent. Strings that start with it are escaped.
 const MARK = '~';
 
-/** Returns undefined if the value cannot be encoded. */
 function encodeFact(value: FactValue, depth: number): InputValue | undefined {
   if (depth > MAX_DEPTH) return undefined;
   switch (typeof value) {

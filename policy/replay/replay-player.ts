@@ -5,13 +5,11 @@ import { delegatingSubject } from '../names/identity-facts.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
 import { ReplayGuards, ReplayLimits } from './replay-counters.ts';
 
-/** The part of a compiled policy that replay uses. */
 export type ReplayedPolicy = Pick<
   PolicySet,
   'hash' | 'decide' | 'explain' | 'usableOperations' | 'takesRawSigning'
 >;
 
-/** Information about a request that the policy does not have. */
 export interface ReplayAssumptions {
   /** Treat the request as approved under any quorum. */
   readonly isApproved?: boolean | undefined;
@@ -19,7 +17,6 @@ export interface ReplayAssumptions {
   readonly isRawKey?: boolean | undefined;
 }
 
-/** A decision after limits and guards were enforced. */
 export interface ReplayedDecision {
   /** `pending` means that the request needs approval and `isApproved` was not set. */
   readonly effect: 'allow' | 'deny' | 'pending';
@@ -27,7 +24,6 @@ export interface ReplayedDecision {
   readonly rule: string;
   /** Why the request is denied or pending. Empty if it was allowed, or denied by the rules alone. */
   readonly why: string;
-  /** A description of the required quorum, or empty if there is none. */
   readonly quorum: string;
   /** Releases the request's limit and guard reservations. */
   giveBack(): void;

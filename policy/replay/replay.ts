@@ -1,7 +1,4 @@
-/**
- * Replays audited requests under another policy, for `policy simulate`. It streams entries in log order and bounds the
- * details that it keeps.
- */
+/** Replays audited requests under another policy for `policy simulate`, in log order and in bounded memory. */
 
 import type { KeyUseQuery } from '../decision.ts';
 import { delegatingSubject } from '../names/identity-facts.ts';
@@ -14,10 +11,7 @@ import {
   type ReplayedPolicy,
 } from './replay-player.ts';
 
-/**
- * A group of similar requests whose decision changes. A request that now needs approval counts as `now denied` if it
- * was allowed without approval, and as `now allowed` if it was denied.
- */
+/** Similar requests whose decision changes. Needing approval ranks between allowed and denied. */
 interface ChangedDecision {
   readonly change: 'now denied' | 'now allowed';
   readonly workload: string;
@@ -47,7 +41,6 @@ export interface SimulationReport {
   readonly policyHash: string;
   /** The number of entries read, including those that are not decisions. */
   readonly entries: number;
-  /** The number of requests replayed. */
   readonly requests: number;
   readonly stillAllowed: number;
   readonly stillDenied: number;
@@ -57,7 +50,6 @@ export interface SimulationReport {
   readonly nowAllowed: number;
   /** The number of requests whose inputs were not fully recorded. */
   readonly cannotReplay: number;
-  /** The times of the first and last request. Empty if there were none. */
   readonly firstTime: string;
   readonly lastTime: string;
   readonly flips: readonly ChangedDecision[];
@@ -91,7 +83,6 @@ const MAX_EXPLAINED = 200;
 const MAX_GUARD_VALUES = 1_000_000;
 const REMEMBERED_REFUSALS = 10_000;
 
-/** Compares audited decisions with those of another policy. */
 export class Simulation {
   readonly #player: PolicyReplayer;
   readonly #maxFlips: number;

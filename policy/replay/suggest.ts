@@ -1,7 +1,4 @@
-/**
- * Generates least-privilege rules from the audit log, for `policy suggest`. The rules use exact names and only the
- * observed operations and algorithms. They are a starting point for an operator to review and widen.
- */
+/** Generates least-privilege rules from the audit log for `policy suggest`, as a start for an operator to review. */
 
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import { compilePolicy } from '../decide/compile.ts';
@@ -18,7 +15,6 @@ interface SuggestionOptions {
   readonly workloads?: readonly string[] | undefined;
 }
 
-/** The observed use of one key by one workload. */
 interface Use {
   readonly workload: string;
   readonly key: string;
@@ -43,7 +39,6 @@ interface AllowedUse {
   requests: number;
 }
 
-/** The operations and algorithms of a rule. */
 interface Body {
   readonly operations: readonly Operation[];
   /** Undefined matches every algorithm. */
@@ -51,14 +46,12 @@ interface Body {
 }
 
 interface Suggestion {
-  /** A complete policy file. */
   readonly yaml: string;
   readonly rules: number;
   /** The number of allowed requests that the rules were derived from. */
   readonly requests: number;
   /** The number of allowed requests that the suggested policy would deny. `notes` describes them. */
   readonly uncovered: number;
-  /** Caveats to read before using the file. */
   readonly notes: readonly string[];
 }
 
@@ -75,9 +68,7 @@ export class SuggestionBuilder {
   #lastTime = '';
   /** The number of allowed requests that were skipped because `MAX_USES` was reached. */
   #skipped = 0;
-  /**
-   * The number of allowed delegated requests. A rule derived from them would let the actor or the subject act alone.
-   */
+  /** Counts allowed delegated requests. A rule derived from them would let the actor or the subject act alone. */
   #delegated = 0;
   /** The number of allowed requests with a credential or a proof, which the original rule may have required. */
   #proven = 0;
@@ -87,7 +78,6 @@ export class SuggestionBuilder {
     this.#workloads = options.workloads === undefined ? undefined : new Set(options.workloads);
   }
 
-  /** @param entry a parsed audit entry */
   add(entry: unknown): void {
     const recorded = readRecordedEntry(entry);
     this.#rawKeys.learn(recorded);
@@ -203,7 +193,6 @@ function isTyped({ allowed }: Use): boolean {
   return TYPED_OPERATIONS.some((operation) => allowed.has(operation));
 }
 
-/** Returns the allowed requests that `policy` would deny. */
 function deniedBy(policy: string, uses: readonly Use[]): readonly AllowedRequest[] {
   const player = new PolicyReplayer(compilePolicy(new TextEncoder().encode(policy), { hash: '' }));
   return uses.flatMap(({ done }) =>
@@ -271,9 +260,7 @@ function mergedRules(uses: readonly Use[], notes: Notes): SuggestedRule[] {
   );
 }
 
-/**
- * Groups operations only if they used the same algorithms, because a rule allows every combination of its two lists.
- */
+/** Groups only operations with the same algorithms, because a rule allows every combination of its two lists. */
 function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number })[] {
   const byAlgorithms = new Map<
     string,
@@ -308,7 +295,6 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
   return [...byAlgorithms.values()];
 }
 
-/** Keeps the first `MAX_NOTES` notes and counts the rest. */
 class Notes {
   readonly #texts: string[] = [];
   #more = 0;

@@ -4,10 +4,7 @@ import type { LoadedRule } from '../load/load-rule.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import type { Permissions } from './permissions.ts';
 
-/**
- * Allowed uses of one kind. `uses` covers the review period. `lastUsed` (RFC 3339) covers the whole log, and is empty
- * if never used.
- */
+/** `uses` covers the review period. `lastUsed` (RFC 3339) covers the whole log, and is empty if never used. */
 export interface Usage {
   readonly workload: string;
   readonly key: string;
@@ -35,10 +32,7 @@ interface AccessReview {
   }[];
   /** Least recently used first. */
   readonly unused: readonly Granted[];
-  /**
-   * Wildcard patterns, which also admit unknown identities. `known` counts the matches among those in the log or the
-   * policy.
-   */
+  /** Wildcards also admit unknown identities. `known` counts the matches among those in the log or the policy. */
   readonly wildcards: readonly { readonly rule: string; readonly pattern: string; readonly known: number }[];
   /** Uses in the period that the current policy no longer allows. */
   readonly withdrawn: readonly Usage[];

@@ -24,7 +24,6 @@ interface Reach {
   /** Absent if unlimited. Assumes that the counters are empty at the start. */
   readonly maxCalls?: number | undefined;
   readonly maxBytes?: number | undefined;
-  /** A description of the required quorum, or empty if there is none. */
   readonly quorum: string;
   /** Descriptions of the rule's other requirements. The bounds assume that the attacker meets all of them. */
   readonly terms: readonly string[];

@@ -6,10 +6,8 @@ import { isOpenAtInstant, type Schedule } from '../rule/windows.ts';
 const ALWAYS: Schedule = { windows: [], notBefore: undefined, notAfter: undefined };
 
 /**
- * Keeps the rules that are valid at `now` by `not-before` and `not-after`, and makes them always open and enforced.
- * Drops deny rules with windows, because they forbid a time and not the content.
- *
- * @param now Unix milliseconds
+ * Keeps the rules that are valid at `now` (Unix milliseconds), and makes them always open and enforced. Drops deny
+ * rules with windows, because they forbid a time and not the content.
  */
 export function withoutSchedules(policy: LoadedPolicy, now: number): LoadedPolicy {
   const rules = policy.rules

@@ -1,7 +1,6 @@
 /**
- * Parses the dates of windows and calendars: `2026-12-24`, the inclusive range `2026-12-24..2027-01-06`, or `12-25` for
- * every year. Days are counted from 1970-01-01 in the proleptic Gregorian calendar. They have no time zone; the window
- * supplies one.
+ * Parses `2026-12-24`, the inclusive range `2026-12-24..2027-01-06`, or `12-25` for every year. Days count from
+ * 1970-01-01 in the proleptic Gregorian calendar. The window supplies the time zone.
  */
 const DAY_MS = 86_400_000;
 const DATE = /^(\d{4})-(\d{2})-(\d{2})$/;

@@ -2,13 +2,7 @@
 
 import type { Limit } from '../decision.ts';
 
-/**
- * Returns the party that a limit counts. Requests with the same result share a counter, in the broker and in replays.
- *
- * @param caller a well-formed SPIFFE ID; it is not validated again for each limit
- * @param key empty if the operation uses no key
- * @param onBehalfOf the SPIFFE ID of the delegating subject
- */
+/** Requests with the same result share a counter. `caller` must be a well-formed SPIFFE ID; it is not revalidated. */
 export function counterSubject(
   { by, isOfSubject }: Pick<Limit, 'by' | 'isOfSubject'>,
   caller: string,

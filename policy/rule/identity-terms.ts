@@ -14,10 +14,7 @@ interface EvidenceTerms {
   readonly strength: EvidenceFacts['strength'] | undefined;
   readonly maxAgeMs: number | undefined;
   readonly refusesBearer: boolean;
-  /**
-   * Set if the rule reads claims. Each presented OIDC issuer must then meet the terms, or a stolen JWT could supply the
-   * claims.
-   */
+  /** Set if the rule reads claims. Every OIDC issuer must then meet the terms, or a stolen JWT could supply them. */
   readonly isOfEveryIssuer: boolean;
 }
 
@@ -31,12 +28,7 @@ export function isAsStrong(strength: EvidenceFacts['strength'], asked: EvidenceT
   return STRENGTHS.indexOf(strength) >= STRENGTHS.indexOf(asked ?? 'said');
 }
 
-/**
- * Returns the identity terms that the caller does not meet.
- *
- * @param kinds the rule's `evidence.has`
- * @param caller has `actor` while a subject's own rules are evaluated; the subject never satisfies `subjects`
- */
+/** Returns the unmet terms. `kinds` is `evidence.has`. A subject (`caller.actor` is set) never satisfies `subjects`. */
 export function identityGaps(
   kinds: readonly string[],
   terms: IdentityTerms | undefined,

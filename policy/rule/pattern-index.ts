@@ -7,16 +7,12 @@ interface IndexNode {
   readonly next: Map<string, IndexNode | LazyLeaf>;
   /** True for a `**` node, which matches any further segment. */
   readonly staysActive: boolean;
-  /** The number of segments from the root. */
   readonly depth: number;
   /** The values of the patterns that end here. */
   readonly values: number[];
 }
 
-/**
- * The only pattern with a given prefix. It is expanded into nodes only when another pattern or a lookup reaches it,
- * because those nodes would take more memory than the rest of the rule.
- */
+/** The only pattern with its prefix. Expanded on demand, because its nodes would outweigh the rest of the rule. */
 interface LazyLeaf {
   readonly segments: readonly string[];
   readonly value: number;
@@ -64,7 +60,6 @@ function put(node: IndexNode, leaf: LazyLeaf): void {
   else put(child, leaf);
 }
 
-/** Returns the child node, expanding a lazy leaf if necessary. */
 function childOf(node: IndexNode, segment: string): IndexNode | undefined {
   const known = node.next.get(segment);
   if (known === undefined || 'next' in known) return known;

@@ -9,10 +9,8 @@ import { MAX_KEY_NAME_LENGTH, RESERVED_KEY_PREFIX } from '../names/key-name.ts';
 import { MAX_SPIFFE_ID_BYTES, type SpiffeId } from '../names/spiffe-id.ts';
 
 export interface Pattern {
-  /** As written. */
   readonly text: string;
   readonly segments: readonly string[];
-  /** True if the pattern has no wildcards. */
   readonly exact: boolean;
 }
 
@@ -30,11 +28,7 @@ const TRUST_DOMAIN = /^[a-z0-9._-]{1,255}$/;
 const SEGMENT = /^[A-Za-z0-9._-]+$/;
 const SCHEME = 'spiffe://';
 
-/**
- * Parses a pattern such as `spiffe://example.org/ns/payments/sa/*`. The result's first segment is the trust domain.
- *
- * @throws PatternError
- */
+/** Parses `spiffe://example.org/ns/payments/sa/*`. The first segment is the trust domain. @throws PatternError */
 export function parseSpiffeIdPattern(text: string): Pattern {
   const example = 'spiffe://trust-domain/path, such as spiffe://example.org/ns/payments/sa/*';
   if (text.length > MAX_SPIFFE_ID_BYTES) throw new PatternError('is longer than 2048 characters');
@@ -55,11 +49,7 @@ export function parseSpiffeIdPattern(text: string): Pattern {
   return checkedPattern(text, segments, 1);
 }
 
-/**
- * Parses a pattern such as `payments/*`.
- *
- * @throws PatternError
- */
+/** Parses a pattern such as `payments/*`. @throws PatternError */
 export function parseKeyPattern(text: string): Pattern {
   if (text.length > MAX_KEY_NAME_LENGTH)
     throw new PatternError(`is longer than ${MAX_KEY_NAME_LENGTH} characters`);
@@ -91,7 +81,6 @@ function checkedPattern(text: string, segments: readonly string[], firstOfPath: 
   return { text, segments, exact: !segments.includes('*') && !segments.includes('**') };
 }
 
-/** Converts a SPIFFE ID to the segments that `matchesPattern` expects. */
 export function spiffeIdSegments(id: SpiffeId): readonly string[] {
   return [id.trustDomain, ...id.segments];
 }
@@ -155,10 +144,7 @@ export function patternsOverlap(a: Pattern, b: Pattern): boolean {
   return ((rows[a.segments.length] ?? 0) & (1 << b.segments.length)) !== 0;
 }
 
-/**
- * True only if `wide` matches every name that `narrow` matches. It can return a false negative if the cover needs
- * several wildcards together, so do not use it to decide requests.
- */
+/** May return a false negative if the cover needs several wildcards together, so do not use it to decide requests. */
 export function patternCovers(wide: Pattern, narrow: Pattern): boolean {
   let states = withEmptyRuns(wide, 1);
   for (const segment of narrow.segments) {

@@ -5,17 +5,13 @@ import { isKeyName } from '../names/key-name.ts';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../names/spiffe-id.ts';
 import { matchesPattern, parseKeyPattern, parseSpiffeIdPattern, spiffeIdSegments } from './pattern.ts';
 
-/** The fields of an audit entry that a scope checks. */
 interface ScopedSubject {
   /** The caller's SPIFFE ID. Other values, such as `lastmile`, never match a scope on workloads or trust domains. */
   readonly subject: string;
   readonly key?: string | undefined;
 }
 
-/**
- * Compiles a scope to a predicate. Every term must match, and a term fails if the entry lacks its field. Without a
- * scope, all entries match.
- */
+/** Every term must match, and a term fails if the entry lacks its field. Without a scope, all entries match. */
 export function compileScope(scope: MethodDecision['scope']): (entry: ScopedSubject) => boolean {
   if (scope === undefined) return () => true;
   const { trustDomains } = scope;

@@ -1,13 +1,10 @@
 /**
- * Evaluates time windows. A window is open when the wall clock in its zone shows a time inside it. For daylight saving
- * time this means:
- *
- * - A skipped hour is never open. On that day `02:00` to `03:00` does not open, and `01:00` to `04:00` lasts two hours.
- * - A repeated hour is open both times. On that day `02:00` to `03:00` lasts two hours.
+ * Evaluates time windows by the wall clock in their zone. At a daylight saving change, a skipped hour is never open and
+ * a repeated hour is open both times.
  *
  * `from` is inclusive and `to` is exclusive. If `to` is not after `from`, the window ends on the next day. `days` and
- * `dates` refer to the day on which it starts. `except` applies to both the start day and the current day, so an
- * overnight window cannot run into a change freeze.
+ * `dates` refer to the start day. `except` also applies to the current day, so a window cannot run into a change
+ * freeze.
  */
 
 /// <reference lib="esnext.temporal" />
@@ -15,10 +12,7 @@ import { type CalendarDates, includesDay } from './calendar-dates.ts';
 
 /** A recurring time window, as plain data that can cross threads. */
 export interface Window {
-  /**
-   * A description such as `mon-fri 08:00-18:00 Europe/Berlin`. It is part of an approval's authority, so its format
-   * must not change.
-   */
+  /** For example `mon-fri 08:00-18:00 Europe/Berlin`. Approvals are bound to it, so its format must not change. */
   readonly text: string;
   /** A bit mask of weekdays. Bit 0 is Monday. */
   readonly days: number;
@@ -33,9 +27,7 @@ export interface Window {
   readonly except: readonly CalendarDates[];
 }
 
-/**
- * Open from `notBefore` (inclusive) to `notAfter` (exclusive) during any of `windows`, or throughout if there are none.
- */
+/** Open in [`notBefore`, `notAfter`) during any of `windows`, or throughout if there are none. */
 export interface Schedule {
   readonly windows: readonly Window[];
   /** Unix milliseconds. */
@@ -88,11 +80,7 @@ export function isUsableClock(now: number, doubtMs: number, maxDoubtMs: number):
   );
 }
 
-/**
- * Yields enough instants to cover `[now - doubt, now + doubt]`: both ends and every whole minute between them. Windows
- * and zone offsets change only on whole minutes. `not-before` and `not-after` are thresholds, so the two ends suffice
- * for them.
- */
+/** Yields both ends of `now` ± `doubtMs` and each whole minute between, since windows and offsets change only on those. */
 function* instantsOf(now: number, doubtMs: number): Generator<number> {
   const first = Math.floor(now - doubtMs);
   const last = Math.floor(now + doubtMs);
@@ -136,10 +124,7 @@ function weekday(day: number): number {
   return (((day + 3) % 7) + 7) % 7;
 }
 
-/**
- * True if the window opens on some day in `[fromDay, toDay)`. Searches at most `days` days from `fromDay` and from the
- * start of each explicit date range. Ignores daylight saving time.
- */
+/** Searches `[fromDay, toDay)`, at most `days` days from `fromDay` and from each date range. Ignores daylight saving. */
 export function opensWithin(window: Window, fromDay: number, toDay: number, days: number): boolean {
   const dated = window.dates?.filter(({ monthDay }) => monthDay === undefined) ?? [];
   const isDatedOnly = window.dates !== undefined && dated.length === window.dates.length;
@@ -163,11 +148,9 @@ interface Offset {
   readonly ms: number;
 }
 
-// Caches the last offset for each zone. One is enough because decisions concern the present, and a policy names few
-// zones.
+// One offset per zone is enough, because decisions concern the present and a policy names few zones.
 const offsets = new Map<string, Offset>();
 
-/** Returns the zone's offset from UTC at `instant`. */
 function offsetMs(zone: string, instant: number): number {
   const known = offsets.get(zone);
   if (known !== undefined && known.from <= instant && instant < known.to) return known.ms;
@@ -220,7 +203,6 @@ export function parseTimeOfDay(text: string): number | undefined {
   return total <= DAY_MINUTES ? total : undefined;
 }
 
-/** Returns the reasons why a schedule is closed. */
 export function describeClosed(
   schedule: Schedule,
   now: number,

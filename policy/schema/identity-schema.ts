@@ -69,11 +69,7 @@ export const describedIdentity = z.strictObject({
   subject: described.extend({ id: spiffeId }).optional(),
 });
 
-/**
- * Converts a described identity to the facts that rules evaluate.
- *
- * @param now the request time, in Unix milliseconds
- */
+/** Converts a described identity to the facts that rules evaluate. `now` is in Unix milliseconds. */
 export function describedFacts(
   { evidence, proof, subject }: z.output<typeof describedIdentity>,
   workload: string,

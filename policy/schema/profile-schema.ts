@@ -1,7 +1,4 @@
-/**
- * Defines the schema of a certificate profile. The broker rejects any certificate request that the profile does not
- * allow.
- */
+/** Defines the schema of a certificate profile. The broker rejects any request that the profile does not allow. */
 
 import { z } from 'zod';
 import { duration, id } from './schema-parts.ts';

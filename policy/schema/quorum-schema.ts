@@ -7,13 +7,9 @@ import { duration, id, keyPatterns, workloadPatterns } from './schema-parts.ts';
 
 export const MAX_APPROVERS = 1024;
 export const MAX_GROUPS = 256;
-/**
- * The most votes that a key use's audit entry can cite. An approval that cannot be audited would prevent the broker
- * from starting.
- */
+/** The most votes that an audit entry can cite. An approval that cannot be audited would stop the broker's startup. */
 const MAX_APPROVALS = 64;
 
-/** The Admin methods for which `lifecycle` can require approval. */
 export const LIFECYCLE_METHODS = methodsWith('approval');
 export type LifecycleMethod = (typeof LIFECYCLE_METHODS)[number];
 

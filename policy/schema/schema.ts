@@ -132,10 +132,7 @@ export const policySchema = z.strictObject({
     .describe('The rules that allow or deny key use. The default is deny.'),
 });
 
-/**
- * The sections that a tenant's file may have. The others affect more than one tenant's keys, so only the platform sets
- * them.
- */
+/** Only the platform sets the other sections, because they affect more than one tenant's keys. */
 export const tenantFileSchema = policySchema.pick({
   version: true,
   approvers: true,

@@ -4,10 +4,7 @@ import { z } from 'zod';
 import { workloadPatterns } from './schema-parts.ts';
 
 export const MAX_TENANTS = 100;
-/**
- * Forbids dots and double dashes, which separate a tenant id from the rest of a name, so names cannot collide across
- * tenants.
- */
+/** Dots and double dashes separate a tenant id from the rest of a name. Forbidding them prevents collisions. */
 export const TENANT_ID: RegExp = /^(?=.{1,24}$)[a-z][a-z0-9]*(?:-[a-z0-9]+)*$/;
 
 const count = (max: number, preset: number, what: string) =>

@@ -2,7 +2,6 @@
 
 import { methodsWith } from '../../broker/proto/methods.ts';
 
-/** The kinds of attestation evidence that this version can verify. */
 export const EVIDENCE_KINDS = ['x509-svid', 'jwt-svid', 'oidc'] as const;
 /** Weakest first. */
 export const STRENGTHS = ['said', 'observed', 'hardware-signed'] as const;
@@ -27,7 +26,6 @@ export const ROLE_METHODS: readonly string[] = [
   'Approvals.AcceptState',
 ];
 
-/** The methods that a tenant's owners may call. */
 export const TENANT_METHODS = methodsWith('tenant');
 
 /** The values of a role's `methods`: one method, or a whole service. */

@@ -25,11 +25,7 @@ export function mayHaveNearMiss(text: string): boolean {
   return SUSPECT.test(text);
 }
 
-/**
- * Returns the reason why a parsed value is probably not the intended one, or undefined.
- *
- * @param written the file's text from the start of the value
- */
+/** Explains why a value is probably unintended, if it is. `written` is the file's text from the value's start. */
 export function valueNearMiss(value: unknown, written: string): string | undefined {
   if (typeof value === 'number') {
     const [number] = LEADING_DOTTED_THOUSANDS.exec(written) ?? [];

@@ -5,7 +5,6 @@ import type { SourceIssue } from './source-issue.ts';
 
 const MAX_ISSUES = 50;
 
-/** Maps document paths to positions in one or more files. */
 export type SourceLocator = Pick<YamlSource, 'issue' | 'issueWithin'>;
 
 export class Report {

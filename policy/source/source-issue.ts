@@ -2,7 +2,6 @@
 
 import { HIDDEN } from '../names/display-text.ts';
 
-/** An error or warning in a file, with its position and optional hints. */
 export interface SourceIssue {
   readonly file?: string | undefined;
   /** One-based. */
@@ -78,7 +77,6 @@ function editDistance(a: string, b: string): number {
   return previous[b.length] ?? 0;
 }
 
-/** Thrown for an invalid policy, with every issue found. */
 export class PolicyError extends Error {
   override readonly name = 'PolicyError';
   readonly issues: readonly SourceIssue[];

@@ -11,7 +11,6 @@ import { mayHaveNearMiss, specialIndent, valueNearMiss, withCause } from './near
 import { quoteSource, type SourceIssue } from './source-issue.ts';
 
 interface YamlSourceOptions {
-  /** The file name as the user gave it, for use in issues. */
   readonly file?: string | undefined;
   /** Defaults to 1 MiB. */
   readonly maxBytes?: number | undefined;
@@ -37,12 +36,10 @@ const DEFAULT_MAX_BYTES = 1024 * 1024;
 const MAX_YAML_DEPTH = 32;
 const MAX_ISSUES = 20;
 
-// Control characters other than tab, line feed and carriage return, and characters that can make text display
-// differently from how it parses (bidirectional overrides and isolates).
+// Control characters except tab, LF and CR, and bidirectional controls, which make text display misleadingly.
 // biome-ignore lint/suspicious/noControlCharactersInRegex: refusing them is the point
 const FORBIDDEN = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069\ufeff]/;
 
-/** A parsed file, with the source position of each value. */
 export class YamlSource {
   readonly file: string | undefined;
   /** Contains only objects without a prototype, arrays, strings, finite numbers, booleans and null. */
@@ -59,10 +56,7 @@ export class YamlSource {
     this.#lines = lines;
   }
 
-  /**
-   * Creates an issue at the value at `path`, or at its key with `at: 'key'`. If the path does not exist, the issue
-   * points at its nearest existing ancestor.
-   */
+  /** Points at the value, or at its key with `at: 'key'`. A missing path falls back to its nearest ancestor. */
   issue(
     path: YamlPath,
     message: string,
@@ -81,10 +75,7 @@ export class YamlSource {
     };
   }
 
-  /**
-   * Creates an issue `offset` code units into the string at `path`. If the string spans lines or has escapes, the issue
-   * points at its start instead.
-   */
+  /** Points `offset` code units into the string, or at its start if it spans lines or has escapes. */
   issueWithin(path: YamlPath, offset: number, message: string): SourceIssue {
     const value = this.valueAt(path);
     let start = this.#offset(path, 'value');
@@ -104,11 +95,7 @@ export class YamlSource {
     };
   }
 
-  /**
-   * Finds values that parse but are probably unintended.
-   *
-   * @param applies returns false where any value is plausible
-   */
+  /** Finds values that parse but are probably unintended. `applies` returns false where any value is plausible. */
   nearMisses(applies: (path: YamlPath, value: unknown) => boolean): SourceIssue[] {
     const found: SourceIssue[] = [];
     const visit = ({ at = 0, parts }: Place, value: unknown, path: YamlPath): void => {
@@ -124,7 +111,6 @@ export class YamlSource {
     return found;
   }
 
-  /** Returns the value at `path`, or undefined if there is none. */
   valueAt(path: YamlPath): unknown {
     let value: unknown = this.value;
     for (const step of path) {
@@ -215,8 +201,7 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
     return refuse(Math.max(line, 1), Math.max(col, 1), withCause(message, text, offset));
   };
 
-  // Feed the parser one lexeme at a time, to bound the depth before any recursion and to report forbidden syntax at its
-  // position.
+  // Feed one lexeme at a time, to bound the depth before any recursion and to locate forbidden syntax.
   const parser = new Parser(lines.addNewLine);
   lines.addNewLine(0);
   const tokens: CST.Token[] = [];

@@ -1,6 +1,4 @@
-/**
- * Parses the platform's part and the tenants' files, checks their isolation, and merges them into one document to load.
- */
+/** Parses the platform's part and the tenants' files, checks their isolation, and merges them into one document. */
 
 import {
   type PolicyDocument,
@@ -19,12 +17,8 @@ import { loadTenants } from './load-tenants.ts';
 import { MAX_TENANT_BYTES, splitPolicy, type TenantFile, tenantSeparator } from './parts.ts';
 
 export interface PolicyFileNames {
-  /** The file name as the user gave it, for use in issues. */
   readonly file?: string | undefined;
-  /**
-   * The names of tenants' files by tenant id. Defaults to `file#id`, with lines counted from the tenant's separator
-   * line.
-   */
+  /** File names by tenant id. Defaults to `file#id`, with lines counted from the tenant's separator line. */
   readonly tenantFiles?: ReadonlyMap<string, string> | undefined;
 }
 
@@ -111,10 +105,7 @@ function readTenantFile(
   return read.ok ? { source: parsed.source, document: read.value } : read;
 }
 
-/**
- * Requires exactly one file per tenant. Otherwise deploying only the platform's part by mistake would delete all
- * tenants' rules.
- */
+/** Requires one file per tenant, or deploying only the platform's part would delete all tenants' rules. */
 function checkTenantFilesPresent(
   tenants: readonly Tenant[],
   files: readonly TenantFile[],
