@@ -1,9 +1,7 @@
 /**
- * Reduces the fsync cost of approval uses. Concurrent reservations share one write, and approvals with many uses
- * reserve a block in advance. Neither optimisation affects authorisation.
- *
- * `GroupCommitQueue` queues requests for the next store write. A `UseAllocation` owns the use numbers that one write reserves until the
- * store responds. Unassigned numbers then return to `OpenApproval.drawn`.
+ * Reduces the fsync cost of approval uses, without affecting authorisation. Concurrent reservations share one write,
+ * and approvals with many uses reserve a block in advance. A `UseAllocation` owns the numbers that one write reserves
+ * until the store responds. Unassigned numbers then return to `OpenApproval.drawn`.
  */
 
 import { freeNumbers, numbersIn, type UseCount, withReserved } from '../state/tables/approval-uses.ts';

@@ -1,8 +1,6 @@
 /**
- * A weighted fair queue (start-time fair queueing; Goyal, Vin and Cheng, 1996). Each flow gets its share of dispatches
- * regardless of other flows' demand, and an idle flow accumulates no credit.
- *
- * Each workload is one flow. The items of a flow stay in order unless one cannot be served now.
+ * Start-time fair queueing (Goyal, Vin and Cheng, 1996), with one flow per workload. Each flow gets its weighted share,
+ * and an idle flow earns no credit. A flow's items stay in order unless one cannot be served now.
  */
 export class FairQueue<T> {
   readonly #flows = new Map<string, Flow<T>>();

@@ -18,10 +18,8 @@ export const FREEZE_KINDS = [
 export type FreezeKind = (typeof FREEZE_KINDS)[number];
 
 /**
- * The kill switch. Freezes are persisted in the store but checked in memory, so a key use never waits for the store. A
- * change affects the next check, and every operation checks again just before it is dispatched to a token.
- *
- * A freeze is active from the call to `put` until the store confirms its removal, even if the store is slow or fails.
+ * Freezes are persisted but checked in memory, so a key use never waits for the store. A freeze is active from the call
+ * to `put` until the store confirms its removal. Every operation checks again just before it goes to a token.
  */
 export class Freezes {
   readonly #store: FreezeStore;

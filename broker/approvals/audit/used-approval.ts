@@ -113,7 +113,7 @@ export function isLegacyRecord(cited: CitedApproval): boolean {
   );
 }
 
-/** Hash of the policy that counted the votes. A legacy record names none, but a key use names the policy that decided it. */
+/** Hash of the policy that counted the votes. For a legacy record, it is the policy that decided the key use. */
 export function countingPolicy(
   cited: CitedApproval,
   entry: Readonly<Record<string, unknown>>,

@@ -1,9 +1,7 @@
 /**
- * Compares an approval request with a use, field by field. The broker runs this just before the use, and offline
- * verifiers run it on the audit entry.
- *
- * `PARTS` and `CONTENTS` take their keys from `ApprovalRequest`, so a new member or content kind does not compile until it has a
- * comparison here. `coverage.test.ts` exercises each one.
+ * Compares an approval request with a use, field by field, in the broker and in offline verifiers. `PARTS` and
+ * `CONTENTS` take their keys from `ApprovalRequest`, so a new member or content kind does not compile until it has a
+ * comparison here.
  */
 
 import { hash } from 'node:crypto';

@@ -17,10 +17,7 @@ interface SignatureVerifierOptions {
   readonly maxPendingBytes?: number;
   /** Number of public keys that each thread caches. */
   readonly maxKeys?: number;
-  /**
-   * Runs a fast verification on the calling thread when nothing is pending. Defaults to false. A round trip to a thread
-   * costs more than an ES256 verification, and with an empty queue the inline work delays no other verification.
-   */
+  /** Verifies inline if nothing is pending, since a thread round trip costs more than ES256. Defaults to false. */
   readonly isIdleInline?: boolean;
 }
 

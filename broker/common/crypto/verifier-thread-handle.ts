@@ -18,11 +18,8 @@ const ENTRY = new URL(
 );
 
 /**
- * Sends batches to one verifier thread and settles their promises. It cannot be restarted: once `lost` has been called,
- * all pending and later requests reject.
- *
- * The thread caches up to `maxKeys` public keys, numbered here by the identity of their arrays. A new key reuses the
- * number of the least recently used one.
+ * Sends batches to one thread. It cannot restart: after `lost`, all pending and later requests reject. The thread
+ * caches `maxKeys` public keys, numbered by array identity. A new key reuses the least recently used number.
  */
 export class VerifierThreadHandle {
   readonly #worker: Worker;
@@ -63,7 +60,6 @@ export class VerifierThreadHandle {
     return this.#pending;
   }
 
-  /** Bytes of pending data and signatures. */
   get pendingBytes(): number {
     return this.#pendingBytes;
   }

@@ -1,7 +1,4 @@
-/**
- * Entry point of a verifier thread, which answers each batch with its verdicts in order. An exception outside a single
- * verification ends the thread, and all its pending requests reject.
- */
+/** Entry point of a verifier thread. An exception outside a verification ends it, and its pending requests reject. */
 
 import { parentPort } from 'node:worker_threads';
 import { collectAfterLoading } from '../../../hsm-adapters/processes/memory-tuning.ts';

@@ -12,15 +12,12 @@ export interface DatabaseIdentity {
   readonly tables: readonly string[];
 }
 
-/** The file at the expected path is another application's database. */
 export class ForeignDatabaseError extends Error {
   override readonly name = 'ForeignDatabaseError';
 }
 
 /**
- * Sets the application id of a new or older Lastmile database. Call it before any other write, including
- * `journal_mode`.
- *
+ * Sets the application id of a new or older database. Call it before any other write, including `journal_mode`.
  * @throws ForeignDatabaseError if the database belongs to another application; it is left unchanged
  */
 export function claimDatabase(db: DatabaseSync, file: string, own: DatabaseIdentity): void {
@@ -39,9 +36,7 @@ export function claimDatabase(db: DatabaseSync, file: string, own: DatabaseIdent
   db.exec(`PRAGMA application_id = ${own.applicationId}`);
 }
 
-/**
- * Makes way for rebuilding a damaged database. Deletes the file if it has our application id, and otherwise renames it.
- */
+/** Makes way for a rebuild: deletes the file if it has our application id, and otherwise renames it. */
 export function clearDamaged(file: string, own: DatabaseIdentity): void {
   if (headerOf(file)?.applicationId === own.applicationId) {
     for (const suffix of ['', '-wal', '-shm']) rmSync(file + suffix, { force: true });
@@ -62,13 +57,9 @@ const MAGIC = 'SQLite format 3\0';
 /** Offset of the big-endian `application_id` in the database header (sqlite.org/fileformat2.html, section 1.3). */
 const ID_OFFSET = 68;
 
-/** Offset of `user_version`. */
 const VERSION_OFFSET = 60;
 
-/**
- * Reads the header, or returns undefined if the file is not a SQLite database. Do not use it on a database that this
- * process has open: closing the descriptor would release its locks.
- */
+/** Undefined if the file is not SQLite. Never call it on an open database: closing the descriptor drops its locks. */
 export function headerOf(
   file: string,
 ): { readonly applicationId: number; readonly userVersion: number } | undefined {

@@ -13,9 +13,8 @@ interface PathStep {
 }
 
 /**
- * Every lookup that resolves a path, in the kernel's order: each directory from the root, each symbolic link, and the
- * components of its target. Write access to any of these directories allows replacing the file, and a change in any of
- * them can redirect the path.
+ * Every directory and link lookup that resolves a path, in the kernel's order. Write access to any of these directories
+ * allows replacing the file or redirecting the path.
  */
 export interface PathResolution {
   readonly root: Stats;
@@ -29,7 +28,6 @@ const MAX_LINKS = 40;
 
 interface DirectoryEntry {
   readonly stats: Stats;
-  /** Set for a symbolic link. */
   readonly target: string | undefined;
 }
 

@@ -1,7 +1,4 @@
-/**
- * Creates files durably and replaces them atomically. Before replacing a file, the caller must check that it is the
- * caller's own: the path alone does not prove that.
- */
+/** Creates files durably and replaces them atomically. Callers must first check that the file is their own. */
 
 import { randomBytes } from 'node:crypto';
 import { type FileHandle, lstat, open, readFile, realpath, rename, rm } from 'node:fs/promises';

@@ -1,8 +1,6 @@
 /**
- * Opens the outbound connections of the fetcher and the egress process, directly or through a CONNECT tunnel.
- *
- * Node's `proxyEnv` covers only HTTP requests. Syslog needs a raw stream, and `https_spiffe` must check the server's
- * X.509-SVID between the handshake and the request.
+ * Opens outbound connections, directly or through a CONNECT tunnel. Node's `proxyEnv` covers only HTTP requests, but
+ * syslog needs a raw stream, and `https_spiffe` must check the server's X.509-SVID before sending the request.
  */
 
 import { once } from 'node:events';

@@ -1,4 +1,4 @@
-/** Decides which connections use the forward proxy. It opens no sockets, so the broker can validate settings with it. */
+/** Decides which connections use the forward proxy. It opens no sockets, so settings validation can use it. */
 
 import { BlockList, isIP } from 'node:net';
 

@@ -1,8 +1,6 @@
 /**
- * Defines the name, description and labels of every metric that is read from the broker at collection time.
- *
- * Label values come from a fixed set or from the operator's configuration, never from a request. No label names a
- * workload or a key: that information belongs in the audit log, which only auditors can read.
+ * Defines every metric that is read at collection time. Label values come from a fixed set or the configuration, never
+ * from a request. No label names a workload or a key: only auditors may see those, in the audit log.
  */
 
 import type { Attributes } from '@opentelemetry/api';

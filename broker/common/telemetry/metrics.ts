@@ -1,9 +1,6 @@
 /**
- * Collects the broker's metrics with the OpenTelemetry SDK, for the metrics file, the metrics gateway and the egress
- * process.
- *
- * The first collection loads the SDK, so an unmonitored broker pays nothing for it. Nothing stays registered globally
- * and no exporter is started: the broker opens neither a listener nor an outbound connection.
+ * Collects the broker's metrics with the OpenTelemetry SDK, which the first collection loads. Nothing stays registered
+ * globally and no exporter is started: the broker opens neither a listener nor an outbound connection.
  */
 
 import type { Histogram, Meter } from '@opentelemetry/api';

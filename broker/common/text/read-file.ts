@@ -7,7 +7,7 @@ import { decodeText, InputFileError } from './decode.ts';
 /** For certificates, keys, tokens, passwords and other small files that have no limit of their own. */
 const MAX_SMALL_FILE_BYTES = 1 << 20;
 
-/** Collects the content of one file. Pipes and growing files report no true size, so the limit is also checked per read. */
+/** Pipes and growing files report no true size, so the limit is also checked on each read. */
 class BoundedBuffer {
   readonly #path: string;
   readonly #maxBytes: number;

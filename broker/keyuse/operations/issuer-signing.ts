@@ -1,7 +1,7 @@
 /**
- * Signs CSRs and CRLs with an issuer's key on the broker's own behalf. No workload makes the request, so no policy rule
- * applies. The other guarantees of `KeyUseSteps` hold: freezes and the key's state are checked in the same turn of the event
- * loop as the send, the signature is verified, and the audit entry is durable before the signature is returned.
+ * Signs CSRs and CRLs with an issuer's key on the broker's own behalf, so no policy rule applies. The other guarantees
+ * of `KeyUseSteps` hold: freezes and the key's state are checked in the same event loop turn as the send, the signature
+ * is verified, and the audit entry is durable before the signature is returned.
  */
 
 import { hash as digestNow } from 'node:crypto';
@@ -85,7 +85,7 @@ export class IssuerSigning {
     );
   }
 
-  /** Returns the signature (r‖s for ECDSA) after at most two attempts. @throws Failure, audited if a token was called */
+  /** Makes at most two attempts. Returns r‖s for ECDSA. @throws Failure, audited if a token was called */
   async sign(request: OwnRequest): Promise<Uint8Array> {
     const { audit, generation, policy } = this.#options;
     const { operation, version, jose, message, detail } = request;

@@ -1,7 +1,4 @@
-/**
- * The interface to the cluster's database, which is trusted only to order and store signed records. The broker verifies
- * everything that it reads.
- */
+/** The cluster's database, which is trusted only to order and store signed records. Brokers verify all they read. */
 
 import { hash } from 'node:crypto';
 

@@ -1,9 +1,7 @@
 /**
- * Opens and migrates the broker's state database, and runs transactions on it. The table classes are in ../tables.
- *
- * The state is one SQLite file in WAL mode with synchronous=FULL, so a write is durable when its method returns. The
- * broker holds an exclusive lock on it while it runs. The state grants nothing by itself: the policy makes decisions,
- * and the audit log records them.
+ * Opens and migrates the state database, and runs transactions on it. It is one exclusively locked SQLite file in WAL
+ * mode with synchronous=FULL, so a write is durable when its method returns. The state grants nothing by itself: the
+ * policy makes decisions, and the audit log records them.
  */
 
 import { rm, writeFile } from 'node:fs/promises';

@@ -5,7 +5,6 @@ import type { Port } from '../sqlite/port.ts';
 
 /** The signed approval for an activation. Every broker verifies it independently. */
 export interface ActivationApproval {
-  /** The approval's id. */
   readonly id: string;
   /** The approval request, in canonical form. */
   readonly act: string;
@@ -37,7 +36,6 @@ export interface Activation {
 export interface StagePlan {
   /** The number of brokers that enforce the policy in each step, ascending. After the last step, all do. */
   readonly steps: readonly number[];
-  /** The duration of each step. */
   readonly holdMs: number;
   /** A step is inconclusive until the canary brokers have handled this many requests. */
   readonly minRequests: number;
@@ -106,10 +104,7 @@ export class ActivationRows {
       .map(({ body }) => JSON.parse(String(body)) as ActivationRecord);
   }
 
-  /**
-   * Returns the number of the first change that consumed this approval, by activating its policy everywhere or ending
-   * its rollout.
-   */
+  /** Returns the first change that consumed this approval, by activating its policy or ending its rollout. */
   firstUnder(approval: string): number | undefined {
     const row = this.#store
       .sql(
@@ -128,12 +123,7 @@ export class ActivationRows {
       | undefined;
   }
 
-  /**
-   * Appends a change.
-   *
-   * @param text the text of a policy that the change references for the first time; it is kept permanently
-   * @returns false, without writing, if `next.number` is not the next number
-   */
+  /** Returns false unless `next.number` is the next number. `text` is a newly referenced policy, kept permanently. */
   change(next: ActivationRecord, text?: PackedPolicy): boolean {
     return this.#store.transaction(() => {
       if (next.number !== this.number() + 1) return false;
@@ -154,7 +144,6 @@ export class ActivationRows {
     this.change({ number: 1, inForce: first }, text);
   }
 
-  /** Stores a proposed policy, and evicts the oldest proposals beyond `MAX_PROPOSED`. */
   propose({ hash, packed }: PackedPolicy): void {
     this.#store.transaction(() => {
       this.#store

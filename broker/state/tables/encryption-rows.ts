@@ -22,10 +22,7 @@ export class EncryptionRows {
     this.#store = store;
   }
 
-  /**
-   * Returns the new total, or undefined if it would exceed `limit`. It is one statement, so blocks never overlap. A
-   * crash or a lost response wastes the rest of a block, but never loses a used count.
-   */
+  /** Returns the new total, or undefined above `limit`. Blocks never overlap; a crash only wastes the rest of one. */
   reserve(name: string, version: number, count: number, limit: number): number | undefined {
     const row = this.#store
       .sql(

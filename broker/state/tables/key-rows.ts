@@ -356,10 +356,7 @@ const RESTRICTED_STATES: Readonly<Record<string, Readonly<Record<string, string>
   },
 };
 
-/**
- * Returns the state that results from restricting a version, which another broker may have changed meanwhile. The
- * result never allows more than `from`, so a restriction is safe to apply late or twice.
- */
+/** The result never allows more than `from`, so a restriction is safe to apply late or twice. */
 export function stateAfterRestriction(from: string, wanted: string): string {
   return RESTRICTED_STATES[wanted]?.[from] ?? from;
 }

@@ -73,11 +73,8 @@ interface SignedTree {
 const STORE_EVERY_MS = 60_000;
 
 /**
- * Keeps the latest signed tree outside the audit log. Otherwise a rewritten log without its checkpoint would pass for
- * one that was never signed.
- *
- * Each write syncs the disk, so the tree is stored at the first signature, then once a minute, and at shutdown. A crash
- * loses at most the last minute.
+ * Keeps the latest signed tree outside the audit log, so that a rewritten log without its checkpoint cannot pass as
+ * never signed. Writes fsync, so they happen at the first signature, once a minute, and at shutdown.
  */
 export class LastSignedTree {
   readonly #rows: LogRows;

@@ -1,7 +1,4 @@
-/**
- * Stores the token state that a cluster shares, by serial: the login turn, drains and PIN changes. Token names and PIN
- * sources are local to each broker, and nothing here is derived from a PIN.
- */
+/** Stores a cluster's login turns, drains and PIN changes by token serial. Nothing here is derived from a PIN. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';

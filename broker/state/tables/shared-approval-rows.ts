@@ -43,7 +43,7 @@ export class SharedApprovalRows {
     this.#writer = new WriteRows(store);
   }
 
-  /** Atomically inserts and opens an audited approval, unless an identical request is open. Returns the open one's id. */
+  /** Atomically opens an audited approval, unless an identical request is open. Returns the open one's id. */
   publish(
     row: NewApproval,
     attachment: Uint8Array | undefined,

@@ -1,9 +1,6 @@
 /**
- * Represents state changes as data, so that all modules' changes for one key use commit atomically.
- *
- * A remote store can apply such a list in one round trip, whereas nested function calls would hold a transaction open
- * across the network. A claim is a conditional reservation that the store checks in the same step. If two requests race
- * for the last unit or the same value, one is refused.
+ * Represents state changes as data, so that all changes for one key use commit atomically, in one round trip. A claim
+ * is a conditional reservation: if two requests race for the last unit or the same value, one is refused.
  */
 
 import { Failure } from '../../common/errors/failure.ts';

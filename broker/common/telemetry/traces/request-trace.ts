@@ -40,10 +40,8 @@ const DECRYPTING_METHODS: ReadonlySet<string | undefined> = new Set(['Decrypt', 
 const MAX_IN_GATEWAY_MS = 3_600_000;
 
 /**
- * Stores plain numbers, because OpenTelemetry SDK spans would add a tenth to the total cost of a signature.
- *
- * Timestamps from gateways and workers are untrusted, so each is clamped to the interval that the broker's own clock
- * allows. The only other data kept from those processes is the two ids of a `traceparent`.
+ * Stores plain numbers, because SDK spans would add a tenth to the cost of a signature. Gateways and workers are
+ * untrusted: their timestamps are clamped by the broker's clock, and only a `traceparent`'s two ids are kept besides.
  */
 export class RequestTrace implements TokenTrace {
   /** When the gateway received the headers or, on a stream, the message. */

@@ -14,10 +14,7 @@ export interface Sampling {
 
 /** W3C Trace Context, section 3.2. Versions after 00 may have more fields after the flags. */
 const TRACEPARENT = /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-[\da-f]([\da-f])(-|$)/;
-/**
- * A V8 substring keeps its whole parent string alive, and the ids stay in the response cache for a `request_id`.
- * Without a limit, a `traceparent` in a stream message could pin megabytes.
- */
+/** Cached ids are V8 substrings, which keep the whole `traceparent` alive. Without a limit it could be megabytes. */
 const MAX_TRACEPARENT_LENGTH = 128;
 /** The total limit, as a multiple of `perWorkload`. One rule can admit any number of SPIFFE IDs. */
 const TOTAL_QUOTA_FACTOR = 10;

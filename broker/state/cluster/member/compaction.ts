@@ -21,10 +21,7 @@ export class JournalCompactor {
   #work: Promise<void> | undefined;
   #notBefore = Number.NEGATIVE_INFINITY;
   #hasFailed = false;
-  /**
-   * The member list at this broker's last snapshot. A change needs a new one, since a joining broker cannot verify a
-   * removed member's signature.
-   */
+  /** The members at the last snapshot. A change needs a new one: a joiner cannot verify a removed member. */
   #listed: string | undefined;
 
   constructor(options: CompactionOptions) {

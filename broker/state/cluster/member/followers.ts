@@ -1,4 +1,4 @@
-/** Delivers other brokers' changes to this broker's listeners. A slow listener delays no other, and its backlog is bounded. */
+/** Delivers peers' changes to local listeners. A slow listener delays no other, and its backlog is bounded. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Log } from '../../../common/telemetry/log.ts';

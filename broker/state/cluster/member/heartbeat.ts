@@ -33,10 +33,7 @@ export class HeartbeatSender {
     this.#signature = signed.signature;
   }
 
-  /**
-   * Returns `lost` if the database lacks a heartbeat that it acknowledged, and `twin` if another broker is using this
-   * origin.
-   */
+  /** Returns `lost` if the database lacks an acknowledged heartbeat, and `twin` if another broker uses this origin. */
   readBack(cluster: string, { heartbeats }: JournalPoll): 'lost' | 'twin' | undefined {
     const signed = heartbeats.find(({ origin }) => origin === this.#statements.origin);
     if (signed && this.#signature && Buffer.compare(signed.signature, this.#signature) === 0)

@@ -233,7 +233,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     });
   }
 
-  /** Returns why the broker must not switch to this database. If the current one is unreachable, the new one may be too. */
+  /** Returns why this database is unfit. Being unreachable is no reason if the current one is unreachable too. */
   async checkReplacement(journal: Journal): Promise<string | undefined> {
     const exchange = this.#exchange;
     try {

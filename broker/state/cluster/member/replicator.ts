@@ -55,13 +55,11 @@ export class Replicator {
   #seenVersion: number;
   /** This broker's challenge to its peers. Set only during rollback recovery. */
   asks: string | undefined;
-  /** The peers' challenges that this broker answers. */
   answers: readonly string[] = [];
   /** The reason why this broker cannot follow the journal, if any. */
   fault: string | undefined;
   /** True if the database belongs to another cluster. */
   isOtherCluster = false;
-  /** The local replica's version. */
   version: number;
   /** By origin, the last heartbeat number when an operator ended recovery. `ahead` ignores heartbeats up to it. */
   readonly #skippedUpTo = new Map<string, number>();
@@ -89,10 +87,7 @@ export class Replicator {
     this.#remembered = remembered;
   }
 
-  /**
-   * True if the audit log refers to a version that neither the state nor the database has, because both were rolled
-   * back.
-   */
+  /** True if both the state and the database were rolled back, and lack a version that the audit log refers to. */
   get isBehindLog(): boolean {
     return this.version < this.#seenVersion;
   }
@@ -118,9 +113,7 @@ export class Replicator {
     return this.#options.peers.heartbeats.find(({ isBehindLog }) => isBehindLog === true)?.origin;
   }
 
-  /**
-   * Returns the peers whose answer is outstanding. A broker that never took part has no records, and is not awaited.
-   */
+  /** Returns the peers yet to answer. A broker that never took part has no records, and is not awaited. */
   awaited(): readonly string[] {
     const { peers, replica } = this.#options;
     if (this.asks === undefined) return [];
@@ -136,10 +129,7 @@ export class Replicator {
     return version < replica.base.version || replica.rootAt(version) === root;
   }
 
-  /**
-   * Starts rollback recovery. Each call issues a new challenge, because earlier answers may predate the latest
-   * rollback.
-   */
+  /** Starts rollback recovery with a new challenge, because earlier answers may predate the latest rollback. */
   beginRollbackRecovery(why: string): void {
     if (this.asks === undefined)
       this.#options.log('warn', 'the shared database may have lost records', { why });
@@ -148,10 +138,7 @@ export class Replicator {
     if (!this.#remembered.isInDoubt) this.remember({ isInDoubt: true });
   }
 
-  /**
-   * Joins the peers' rollback recovery. A new or reconnecting broker may have no evidence of its own that a rollback
-   * happened.
-   */
+  /** Joins the peers' rollback recovery. A new or reconnecting broker may have no evidence of its own. */
   joinRollbackRecovery({ epoch }: JournalPoll): void {
     const { peers } = this.#options;
     if (this.asks !== undefined) return;
@@ -171,16 +158,12 @@ export class Replicator {
   }
 
   /**
-   * Polls until the replica and the database agree, or a fault is found.
-   *
-   * @param onLook called with each poll result from this cluster's database, before it is acted on
-   * @returns the last poll result
-   * @throws JournalError
+   * Polls until the replica and the database agree or a fault is found, and returns the last result. `onLook` gets each
+   * result from this cluster's database before it is acted on. @throws JournalError
    */
   async look(onLook: (look: JournalPoll) => void): Promise<JournalPoll> {
     const { journal, replica, peers } = this.#options;
-    // Detects a database that acknowledges restored records but does not store them, which would otherwise loop
-    // forever.
+    // Detects a database that acknowledges restored records without storing them, which would loop forever.
     let previousHead = '';
     for (;;) {
       const look = await journal.look(replica.position.version);
@@ -216,9 +199,8 @@ export class Replicator {
   }
 
   /**
-   * Returns the peers that report records missing from the database. Either the records are lost or withheld, or the
-   * database is showing a live peer a forked history. A peer that reports its own divergence is excluded, and blocks no
-   * other broker.
+   * Returns the peers that report records missing from the database, which has lost, withheld or forked them. A peer
+   * that reports its own divergence is excluded, and blocks no other broker.
    */
   ahead(): readonly string[] {
     const { peers } = this.#options;
@@ -238,10 +220,7 @@ export class Replicator {
     return position !== undefined && this.#has(position);
   }
 
-  /**
-   * Restores missing records to the database, and sets `fault`. Returns true if it wrote, in which case the caller
-   * polls again.
-   */
+  /** Restores missing records to the database, and sets `fault`. If it returns true, it wrote: poll again. */
   async #repairJournal(look: JournalPoll): Promise<boolean> {
     const { journal, replica } = this.#options;
     const { position, base } = replica;
@@ -297,10 +276,7 @@ export class Replicator {
     return page.epoch === this.epoch && page.rootAtFrom === this.#options.replica.position.root;
   }
 
-  /**
-   * Applies the page's records. Stops at the first invalid one and sets `fault`.
-   * @throws if the state cannot be written
-   */
+  /** Stops at the first invalid record and sets `fault`. @throws if the state cannot be written */
   take({ records }: Page): void {
     if (records.length === 0) return;
     const { replica, onApplied, peers } = this.#options;

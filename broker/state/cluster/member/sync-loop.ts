@@ -131,20 +131,14 @@ export class SyncLoop {
     this.wake();
   }
 
-  /**
-   * Asks the peers to confirm `version` as soon as they apply it. Otherwise they report `spend` steps only in their
-   * next heartbeat.
-   */
+  /** Asks the peers to confirm `version` at once. Otherwise they report `spend` steps in their next heartbeat. */
   requestConfirmation(version: number): void {
     if (version <= this.#awaits) return;
     this.#awaits = version;
     this.announce();
   }
 
-  /**
-   * Runs `task` after the next poll that starts, while no other call is in progress.
-   * @throws Failure STATE_UNAVAILABLE
-   */
+  /** Runs `task` after the next poll to start, with no other call in progress. @throws Failure STATE_UNAVAILABLE */
   afterPoll<T>(task: (look: JournalPoll) => T | Promise<T>): Promise<T> {
     if (this.#connectionProblem !== undefined) return Promise.reject(unavailable(this.#connectionProblem));
     const { promise, resolve, reject } = Promise.withResolvers<T>();
@@ -313,10 +307,7 @@ export class SyncLoop {
       throw new JournalError('unknown', 'a record that was sent is missing from the shared database');
   }
 
-  /**
-   * Appends the record that ends rollback recovery without the awaited brokers. Call it within `afterPoll`.
-   * @throws Failure
-   */
+  /** Ends rollback recovery without the awaited brokers. Call it within `afterPoll`. @throws Failure */
   async goOn(alongside: readonly Call[]): Promise<void> {
     const { view, sender } = this;
     if (view.fault !== undefined) throw new Failure('CONFLICT', view.fault);

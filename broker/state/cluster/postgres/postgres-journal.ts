@@ -85,9 +85,8 @@ export class PostgresJournal implements Journal {
   }
 
   /**
-   * Probes in the background for a newer primary. A primary that has lost its standby may have been replaced by it and
-   * still respond. A broker that stayed there would miss all changes while its peers waited for it. A failed probe
-   * changes nothing.
+   * A primary that has lost its standby may have been replaced by it and still respond. A broker that stayed there
+   * would miss all changes while its peers waited for it. A failed background probe changes nothing.
    */
   #probeForNewPrimary(): void {
     const { session, settings } = this.#open!;

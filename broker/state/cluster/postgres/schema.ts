@@ -192,9 +192,8 @@ export const MIGRATIONS: readonly Migration[] = [{ sql: FIRST, serves: 1 }];
 const MIGRATION_LOCK = 0x4c4d7374;
 
 /**
- * Builds one atomic statement that applies the missing migrations, and leaves a current or newer database unchanged. It
- * creates the schema only if it is missing, so a role with an existing schema needs no CREATE privilege on the
- * database.
+ * Builds one atomic statement that applies any missing migrations. It creates the schema only if it is missing, so a
+ * role with an existing schema needs no CREATE privilege on the database.
  */
 export function migrationSql(migrations: readonly Migration[]): string {
   const steps = migrations.map(

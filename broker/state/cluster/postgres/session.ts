@@ -57,10 +57,7 @@ export class Session {
     this.#client.on('error', () => this.#socket.destroy());
   }
 
-  /**
-   * Connects to all servers in parallel and keeps the primary that was promoted last. `limitMs` is the timeout for each
-   * statement. @throws JournalError
-   */
+  /** Connects to all servers and keeps the last promoted primary. `limitMs` is per statement. @throws JournalError */
   static async open(settings: DatabaseSettings, limitMs: number): Promise<Session> {
     const { hosts, name: database, user, timeoutMs } = settings;
     const { password, tlsFor } = await readCredentials(settings);
