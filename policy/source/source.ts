@@ -36,7 +36,7 @@ const DEFAULT_MAX_BYTES = 1024 * 1024;
 const MAX_YAML_DEPTH = 32;
 const MAX_ISSUES = 20;
 
-// Control characters except tab, LF and CR, and bidirectional controls, which make text display misleadingly.
+// Control characters (except tab, LF and CR) and bidirectional controls, which can make text display misleadingly.
 // biome-ignore lint/suspicious/noControlCharactersInRegex: refusing them is the point
 const FORBIDDEN = /[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f\u202a-\u202e\u2066-\u2069\ufeff]/;
 
