@@ -35,7 +35,7 @@ const publish = z
       .max(256)
       .default([])
       .describe(
-        'The known verifiers and their algorithms. `lastmile status` warns about a published key that one of them cannot use.',
+        'The known verifiers and their algorithms. The `status` command warns about a published key that one of them cannot use.',
       ),
   })
   .describe(
