@@ -6,7 +6,7 @@ import { type HeldBy, STATE_TABLES } from './state-tables.ts';
 
 const BROKER = join(import.meta.dirname, '../../../broker');
 
-/** Where the log is read for what each of them holds. */
+/** The call that checks each group of columns against the audit log. */
 const HOLDERS: Readonly<Record<HeldBy, { readonly file: string; readonly says: string }>> = {
   freezes: { file: 'server/recovery/state-replay.ts', says: 'new FreezeReplay(' },
   bearers: { file: 'server/recovery/state-replay.ts', says: 'new BearerReplay(' },
@@ -27,7 +27,7 @@ const HOLDERS: Readonly<Record<HeldBy, { readonly file: string; readonly says: s
   policy: { file: 'server/policy/policy-holder.ts', says: 'lastActivatedPolicy(' },
 };
 
-test('A2: every column of the state is held against the log, or it is said why it grants nothing', () => {
+test('every state column is checked against the audit log or documented as harmless when stale', () => {
   const store = new StateStore(':memory:');
   const tables = store
     .sql("SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'sqlite_%' ORDER BY name")
@@ -46,7 +46,7 @@ test('A2: every column of the state is held against the log, or it is said why i
   );
 });
 
-test('A2: whatever is said to hold a column is there and reads the log', () => {
+test('every recovery step that a column names is called in the source', () => {
   const named = new Set(
     Object.values(STATE_TABLES).flatMap((columns) =>
       Object.values(columns).flatMap((column) => ('heldBy' in column ? [column.heldBy] : [])),
@@ -57,12 +57,12 @@ test('A2: whatever is said to hold a column is there and reads the log', () => {
     expect(readFileSync(join(BROKER, file), 'utf8')).toContain(says);
 });
 
-test('A2: the state is in one database, and what else lies in its directory is built from the log', () => {
-  // A second file of SQLite would be state that no table above speaks of.
+test('the state is in one database, and the other databases are derived data', () => {
+  // Another SQLite file would hold state that STATE_TABLES does not cover.
   const opened = readdirSync(BROKER, { recursive: true, encoding: 'utf8' })
     .filter((file) => file.endsWith('.ts') && !file.endsWith('.test.ts'))
     .flatMap((file) => readFileSync(join(BROKER, file), 'utf8').match(/'[a-z-]+\.db'/g) ?? []);
-  // The index of the log and that of limits, which are built again from it when they are older or gone; and a snapshot on its way.
+  // The audit and limit indexes are rebuilt from the audit log if stale or missing. The snapshot is a temporary file.
   expect([...new Set(opened)].sort()).toEqual([
     "'audit-index.db'",
     "'cluster-snapshot.db'",

@@ -1,9 +1,9 @@
 /**
- * Every column of the state, by table: what is granted when a row is not there, or is as it was yesterday, and what holds
- * it against the log. `state-tables.test.ts` reads the tables from the schema: one that is not in here fails it.
+ * Classifies every column of the state database by what happens if its row is stale or missing. Either the broker checks
+ * the column against the audit log, or a stale value grants no access. `state-tables.test.ts` fails if a column is not listed.
  */
 export type HeldBy =
-  /** A replayer of this folder, which puts back what the log has. */
+  /** Replayers in broker/server/recovery, which restore the column from the audit log. */
   | 'freezes'
   | 'bearers'
   | 'tokens'
@@ -17,7 +17,7 @@ export type HeldBy =
   | 'destructions'
   | 'encryptions'
   | 'certificates'
-  /** The same at their own place, with their own mark of how far they have looked. */
+  /** Modules that recover their own columns and track their own position in the audit log. */
   | 'guards'
   | 'budgets'
   | 'approvals'
@@ -25,14 +25,14 @@ export type HeldBy =
 
 type Column =
   | { readonly heldBy: HeldBy }
-  /** Why an older row, or none, grants nothing. */
+  /** Why a stale or missing row grants no access. */
   | { readonly harmless: string };
 
 const held = (by: HeldBy): Column => ({ heldBy: by });
 const harmless = (why: string): Column => ({ harmless: why });
-const key = harmless('names the row');
+const key = harmless('identifies the row');
 const IN_CLUSTER = harmless(
-  'is of a cluster: an older copy is held against the journal, and against the version that the log has seen',
+  'cluster state: a stale replica is checked against the journal and against the version in the audit log',
 );
 const ofJournal = (...columns: readonly string[]) =>
   Object.fromEntries(columns.map((column) => [column, IN_CLUSTER]));
@@ -58,7 +58,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     pin_reference: key,
     outcome: held('logins'),
     number: held('logins'),
-    at: harmless('is for people'),
+    at: harmless('informational'),
   },
   token_device: { name: key, serial: key, firmware: held('known-tokens'), mode: held('known-tokens') },
   token_pin: {
@@ -71,17 +71,17 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     written: held('pins'),
   },
   token_drain: { name: key, at: held('tokens') },
-  token_finding: { token_serial: key, finding: held('tokens'), at: harmless('is for people') },
-  token_known: { name: key, label: key, serial: held('known-tokens'), at: harmless('is for people') },
+  token_finding: { token_serial: key, finding: held('tokens'), at: harmless('informational') },
+  token_known: { name: key, label: key, serial: held('known-tokens'), at: harmless('informational') },
   key_version: {
     name: key,
     version: key,
-    purpose: harmless('never changes; a key that the state does not know is used by nobody'),
-    algorithms: harmless('never change'),
-    spec: harmless('never changes'),
-    created_at: harmless('is for people'),
-    provenance: harmless('never changes'),
-    made_with: harmless('is for a warning'),
+    purpose: harmless('immutable; a key that is missing from the state cannot be used'),
+    algorithms: harmless('immutable'),
+    spec: harmless('immutable'),
+    created_at: harmless('informational'),
+    provenance: harmless('immutable'),
+    made_with: harmless('only triggers a warning'),
     state: held('key-settings'),
     state_since: held('key-settings'),
     compromised_at: held('key-settings'),
@@ -93,61 +93,61 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
   key_lost: { name: key, version: held('key-settings') },
   rotation: {
     key: held('rotations'),
-    version: harmless('only says which version it is about'),
-    step: harmless('is done where it is not done yet'),
-    since: harmless('lets more time pass'),
-    overlap_ms: harmless('becomes none alone, and then lets more time pass'),
-    keep_ms: harmless('is of no use where no earlier version is active'),
-    wait_ms: harmless('only has a version go into use sooner or later'),
+    version: harmless('only identifies the version'),
+    step: harmless('steps are idempotent, so repeating one is safe'),
+    since: harmless('a stale value lengthens the wait'),
+    overlap_ms: harmless('only ever changes to zero, so a stale value lengthens the wait'),
+    keep_ms: harmless('has no effect unless an earlier version is active'),
+    wait_ms: harmless('only affects when a version is activated'),
     paused: held('rotations'),
-    by: harmless('is for people'),
-    reason: harmless('is for people'),
-    algorithm: harmless('is one that verifiers know, as is that of the version before'),
+    by: harmless('informational'),
+    reason: harmless('informational'),
+    algorithm: harmless('verifiers support both this algorithm and that of the previous version'),
     plan: held('rotations'),
-    overrules: harmless('never changes'),
-    token: harmless('never changes'),
+    overrules: harmless('immutable'),
+    token: harmless('immutable'),
   },
   rotation_plan: {
     id: key,
-    selectors: harmless('never change'),
-    started_at: harmless('never changes'),
-    deadline: harmless('is for a warning'),
-    algorithm: harmless('never changes'),
-    at_most: harmless('never changes'),
+    selectors: harmless('immutable'),
+    started_at: harmless('immutable'),
+    deadline: harmless('only triggers a warning'),
+    algorithm: harmless('immutable'),
+    at_most: harmless('immutable'),
     paused: held('rotations'),
-    by: harmless('is for people'),
-    reason: harmless('is for people'),
+    by: harmless('informational'),
+    reason: harmless('informational'),
   },
-  rotation_plan_key: { plan: key, key, version: harmless('never changes'), place: harmless('never changes') },
+  rotation_plan_key: { plan: key, key, version: harmless('immutable'), place: harmless('immutable') },
   key_set_age: {
     path: key,
-    max_age_ms: harmless('only has a version go into use sooner or later'),
-    cached_until: harmless('only has a version go into use sooner or later'),
+    max_age_ms: harmless('only affects when a version is activated'),
+    cached_until: harmless('only affects when a version is activated'),
   },
   key_destruction: {
     key,
     version: key,
     due_at: held('destructions'),
     abandoned: held('destructions'),
-    done: harmless('has a token looked at again'),
-    by: harmless('is for people'),
-    reason: harmless('is for people'),
+    done: harmless('a stale value causes the token to be checked again'),
+    by: harmless('informational'),
+    reason: harmless('informational'),
   },
   key_consumer: {
     key,
     workload: key,
     version: key,
-    used_at: harmless('is for people'),
-    stated: harmless('is a claim that warns operators, and is made again with every look'),
-    looked_at: harmless('only has a version go into use sooner or later'),
+    used_at: harmless('informational'),
+    stated: harmless('a client claim that only warns operators; every fetch renews it'),
+    looked_at: harmless('only affects when a version is activated'),
   },
   token_object: {
     name: key,
     version: key,
     token_serial: key,
-    cka_id: harmless('is proven by use before the key is used there'),
-    public_key: harmless('is proven by use before the key is used there'),
-    proof: harmless('is what a key is proven against: another one fails'),
+    cka_id: harmless('verified by a self-test before the key is used on that token'),
+    public_key: harmless('verified by a self-test before the key is used on that token'),
+    proof: harmless('the reference value for the self-test: a wrong value fails it'),
     restored: held('replicas'),
     taken_off_at: held('replicas'),
   },
@@ -158,7 +158,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     used: held('encryptions'),
   },
   certificate: {
-    change: harmless('orders the rows: what is put back gets a new number'),
+    change: harmless('orders the rows: a restored row gets a new number'),
     serial: key,
     authority_key_id: key,
     issuer_name: held('certificates'),
@@ -176,7 +176,9 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
   },
   certificate_unsent: {
     place: key,
-    certificate: harmless('is there until the journal has it; one that is lost is revoked by its file'),
+    certificate: harmless(
+      'kept until replicated to the journal; a lost certificate can be revoked from its file',
+    ),
   },
   crl: {
     path: key,
@@ -192,7 +194,7 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
   },
   limit_budget: { counter: key, subject: key, used: held('budgets') },
   limit_spent: {
-    counter: harmless('is written with a row of `restore`, without which the broker does not start'),
+    counter: harmless('written together with a `restore` row, without which the broker does not start'),
   },
   cluster_copy: ofJournal('one', 'cluster', 'epoch', 'in_doubt', 'beat', 'fresh_at'),
   cluster_record: ofJournal('version', 'root', 'origin', 'body', 'signature'),
@@ -215,15 +217,15 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
   window_use: ofJournal('number', 'counter', 'subject', 'per_ms', 'amount', 'holder', 'claim', 'began'),
   window_seen: {
     one: key,
-    run_ms: harmless('an older one makes what was spent look younger'),
-    sightings: harmless('without them all that was spent looks new'),
+    run_ms: harmless('a stale value makes past usage look more recent'),
+    sightings: harmless('if missing, all past usage counts as new'),
   },
   restore: {
-    origin: harmless('a log that a restore began is refused with a state that lacks its row'),
-    predecessor: harmless('never changes'),
-    at: harmless('never changes'),
-    number_floor: harmless('never changes'),
-    sums: harmless('never change'),
+    origin: harmless('the broker rejects an audit log started by a restore if this row is missing'),
+    predecessor: harmless('immutable'),
+    at: harmless('immutable'),
+    number_floor: harmless('immutable'),
+    sums: harmless('immutable'),
   },
   guard_history: {
     id: key,
@@ -236,36 +238,36 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     history: key,
     value: held('guards'),
     content: held('guards'),
-    reservations: harmless('counts the uses under way: of an older state there are none'),
+    reservations: harmless('counts uses in flight, and a stale state has none'),
   },
   guard_value: {
     history: key,
     hash: held('guards'),
     content: held('guards'),
-    reservations: harmless('counts the uses under way: of an older state there are none'),
+    reservations: harmless('counts uses in flight, and a stale state has none'),
   },
   approval: {
     id: key,
-    request_key: harmless('finds the approval of a request: without it another is asked for'),
+    request_key: harmless('looks up the approval for a request: if missing, a new approval is required'),
     act: held('approvals'),
-    catalog_entry: harmless('has to be that of the key as it is: another one voids the approval'),
-    quorum: harmless('has to be that of the policy in force: another one voids the approval'),
+    catalog_entry: harmless('must match the current key: a mismatch voids the approval'),
+    quorum: harmless('must match the active policy: a mismatch voids the approval'),
     state: held('approvals'),
-    why: harmless('is for people'),
-    reason: harmless('is for people'),
-    closed_by: harmless('is for people'),
-    opened_at: harmless('bounds how often is asked'),
-    not_after: harmless('is in the act that was signed'),
-    closed_at: harmless('bounds how often is asked'),
+    why: harmless('informational'),
+    reason: harmless('informational'),
+    closed_by: harmless('informational'),
+    opened_at: harmless('only rate-limits approval requests'),
+    not_after: harmless('is part of the signed approval request'),
+    closed_at: harmless('only rate-limits approval requests'),
     used: held('approvals'),
     taken: held('approvals'),
     returned: held('approvals'),
-    change: harmless('orders what is shown'),
+    change: harmless('only sets the display order'),
     opened_leaf: held('approvals'),
   },
   approval_attachment: {
     approval: key,
-    content: harmless('is shown to approvers, whose signature is over its digest'),
+    content: harmless('shown to approvers, who sign its digest'),
   },
   approval_vote: {
     approval: key,
@@ -275,44 +277,44 @@ export const STATE_TABLES: Readonly<Record<string, Readonly<Record<string, Colum
     signature: held('approvals'),
     leaf: held('approvals'),
     origin: held('approvals'),
-    lost: harmless('somebody is not told, or told again'),
+    lost: harmless('at worst a notification is lost or repeated'),
   },
   approval_notice: {
     approval: key,
     kind: key,
-    at: harmless('somebody is not told, or told again'),
+    at: harmless('at worst a notification is lost or repeated'),
   },
   policy_known: { role: key, hash: held('policy'), governed: held('policy') },
-  policy_activated: { number: key, body: harmless('is what the journal of the cluster has made it') },
+  policy_activated: { number: key, body: harmless('derived from the cluster journal') },
   policy_text: {
     hash: key,
-    packed: harmless('has to be what its hash says'),
-    proposed: harmless('bounds how long it is kept'),
+    packed: harmless('must match its hash'),
+    proposed: harmless('only limits retention'),
   },
-  policy_followed: { one: key, number: harmless('an older one has more activations checked again') },
+  policy_followed: { one: key, number: harmless('a stale value causes more activations to be rechecked') },
   request: {
     subject: key,
     id: key,
     digest: harmless(
-      'a request that nobody remembers is another one: it takes limits, guards and approvals anew',
+      'a forgotten request counts as new, and is charged again against limits, guards and approvals',
     ),
-    at: harmless('bounds how long it is kept'),
-    body: harmless('says what was taken, which is held against the log in its own tables'),
-    result: harmless('is a result that was released'),
+    at: harmless('only limits retention'),
+    body: harmless('records reservations, whose own tables are checked against the audit log'),
+    result: harmless('a result that the caller was already allowed to receive'),
   },
   request_secret: {
     one: key,
-    secret: harmless('finds requests that were made before: without it none is found'),
+    secret: harmless('looks up earlier requests: if missing, every request counts as new'),
   },
   signed_tree: {
     origin: key,
-    tree_size: harmless('is what the log is held against: the log cannot say it of itself'),
-    root_hash: harmless('is what the log is held against: the log cannot say it of itself'),
+    tree_size: harmless('the reference for checking the audit log, so it cannot be recovered from that log'),
+    root_hash: harmless('the reference for checking the audit log, so it cannot be recovered from that log'),
   },
-  written_by: { one: key, version: harmless('is for people') },
+  written_by: { one: key, version: harmless('informational') },
   log_progress: {
     what: key,
-    entries: harmless('an older mark has more of the log read again'),
-    root_hash: harmless('another root has the whole log read again'),
+    entries: harmless('a stale position causes more of the audit log to be replayed'),
+    root_hash: harmless('a mismatch causes the whole audit log to be replayed'),
   },
 };
