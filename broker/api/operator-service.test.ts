@@ -154,7 +154,10 @@ describe('a freeze', () => {
     fixture.log.failure = FULL;
     fillAfter(0);
     const failure = await failureOf(freeze('workload', API));
-    expect(failure).toMatchObject({ performed: 'yes', message: expect.stringContaining('not on record') });
+    expect(failure).toMatchObject({
+      performed: 'yes',
+      message: expect.stringContaining('this outcome was not audited'),
+    });
     expect(fixture.freezes.isFrozen('workload', API)).toBe(true);
   });
 

@@ -133,7 +133,7 @@ it('approvers see and sign subject and prior actors, and their approval serves f
     ).problems;
   expect(await problems(use.entry.attested)).toEqual([]);
   for (const other of [undefined, actingFor(BEN, ['planner'])])
-    expect(await problems(other)).toEqual(['the act says otherwise: onBehalfOf']);
+    expect(await problems(other)).toEqual(['the approval request differs in: onBehalfOf']);
 });
 
 it('a rejection for one subject neither pauses another nor tells them why', async () => {
@@ -161,9 +161,9 @@ it("a JWT gets the `nbf` that the subject's rule asks for", async () => {
 });
 
 it.each([
-  ['is whom it is asked for', agentOf(ALICE)],
+  ['is the subject of the request', agentOf(ALICE)],
   ['is a prior actor', agentOf(ANNA, [ALICE])],
-])('nobody approves who %s', async (words, agent) => {
+])('rejects an approver who %s', async (words, agent) => {
   await expect(fixture.approve(await approvalFor(agent))).rejects.toThrow(words);
 });
 

@@ -157,7 +157,9 @@ describe('the state', () => {
   it('from before the pruning is put right from the archive, and refused without it', async () => {
     const log = await pruned(freeze);
     expect((await replay(log)).freezes).toBe(1);
-    await expect(replay(await withoutArchive(log))).rejects.toThrow(/what they shut out is not known/);
+    await expect(replay(await withoutArchive(log))).rejects.toThrow(
+      /restrictions in them cannot be recovered/,
+    );
   });
 
   it('that has seen as many entries of another history reads the whole log again', async () => {

@@ -93,19 +93,16 @@ describe.each(VERBS)('%s', (method, verb, result) => {
 describe('L1: a request', () => {
   const uuid = '7d444840-9dc0-11d1-b245-5ffdce74fad2';
 
-  it.each(VERBS)(
-    'of %s has the id that it is given, and says how its result is had',
-    async (method, verb) => {
-      answer(method, () => {
-        throw refusal('KEY_UNUSABLE', 'unknown', 'catalog and token disagree');
-      });
-      const { code, err } = await run(verb, '--request-id', uuid);
-      expect(code).toBe(1);
-      expect(ids).toEqual([uuid]);
-      expect(err).toContain('whether the key was used is not known');
-      expect(err).toContain(`--request-id ${uuid}`);
-    },
-  );
+  it.each(VERBS)('of %s sends the given request id and explains how to retry', async (method, verb) => {
+    answer(method, () => {
+      throw refusal('KEY_UNUSABLE', 'unknown', 'catalog and token disagree');
+    });
+    const { code, err } = await run(verb, '--request-id', uuid);
+    expect(code).toBe(1);
+    expect(ids).toEqual([uuid]);
+    expect(err).toContain('the key may or may not have been used');
+    expect(err).toContain(`--request-id ${uuid}`);
+  });
 
   it('has one of its own, which the advice names', async () => {
     answer('Sign', () => {
@@ -194,7 +191,7 @@ describe('N13: a wait that comes to its end', () => {
   );
 });
 
-it('has no emergency for looking at a MAC', async () => {
+it('rejects emergency access for MAC verification', async () => {
   const { code, err } = await run(['mac', 'a/key', 'input', '--verify', 'input', '--emergency']);
-  expect([code, err]).toEqual([2, expect.stringContaining('nobody is asked')]);
+  expect([code, err]).toEqual([2, expect.stringContaining('approval options do not apply to verification')]);
 });

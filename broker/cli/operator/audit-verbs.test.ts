@@ -258,7 +258,7 @@ describe('audit', () => {
     }
   });
 
-  it('A9: verify holds the log against checkpoints that were kept elsewhere', async () => {
+  it('verify checks the log against externally stored checkpoints', async () => {
     writeFileSync(shell.path('kept'), log.checkpoint);
     const copy = ['audit', 'verify', '--directory', writeLog('kept-log'), '--verifier-key', log.verifierKey];
     const sound = await shell.run([...copy, '--checkpoint', 'kept', '--checkpoint', './kept']);
@@ -279,7 +279,7 @@ describe('audit', () => {
     for (const argv of [copy, ['audit', 'verify']]) {
       const cut = await shell.run([...argv, '--checkpoint', 'kept', '--checkpoint', 'later']);
       expect(cut.code).toBe(4);
-      expect(cut.out).toContain('the log ends at 2 entries, and later was signed over 3');
+      expect(cut.out).toContain('the log ends at 2 entries, but later was signed over 3');
     }
     expect((await shell.run([...copy, '--checkpoint', 'nowhere'])).code).toBe(2);
   });

@@ -244,7 +244,7 @@ describe('the next broker', () => {
     expect(await round()).toEqual([]);
     expect((await fixture.verify()).reconciliation).toMatchObject({
       findings: 300,
-      lines: expect.arrayContaining(['280 more findings of reconciliation are not shown']),
+      lines: expect.arrayContaining(['280 more reconciliation findings are not shown']),
     });
   });
 

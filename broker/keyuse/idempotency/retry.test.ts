@@ -276,7 +276,7 @@ describe('L1: a request that is made again under its id', () => {
     expect(fixture.usesOf(id)).toBe(1);
     // Nothing is out any more that a rejection could stop.
     const rejected = fixture.approvals.reject(id, 'too late', fixture.people[0]!.voter);
-    expect((await failureOf(rejected)).message).toBe('the approval is used already');
+    expect((await failureOf(rejected)).message).toBe('the approval is already used');
   });
 
   test('can be made after a restart when a token was lost before anything was built', async () => {

@@ -135,7 +135,7 @@ describe('refused are', () => {
   const withDigest = (digest: unknown) => withSubject([{ name: 'x', digest }]);
   test.each([
     ['no JSON', 'not json', 'payload'],
-    ['a member twice', '{"_type":"https://in-toto.io/Statement/v1","_type":"x"}', 'twice'],
+    ['a member twice', '{"_type":"https://in-toto.io/Statement/v1","_type":"x"}', 'duplicate member name'],
     ['another type', { ...STATEMENT, _type: 'https://in-toto.io/Statement/v2' }, '`_type`'],
     ['no predicate type', { ...STATEMENT, predicateType: '' }, '`predicateType`'],
     ['a predicate type that is a list', { ...STATEMENT, predicateType: [] }, '`predicateType`'],

@@ -145,7 +145,7 @@ describe('refused are', () => {
     ['an array', [], 'not a JSON object'],
     ['a text', '"claims"', 'not a JSON object'],
     ['nothing', '', 'missing'],
-    ['a claim twice', '{"sub":"a","sub":"b"}', 'twice'],
+    ['a claim twice', '{"sub":"a","sub":"b"}', 'duplicate member name'],
     ['a fraction', '{"amount":10.01}', 'not an integer'],
     ['16 KiB and a byte', { text: 'x'.repeat(16 * 1024 - 10) }, 'over 16 KiB'],
   ])('%s', (_, claims, problem) => {

@@ -255,8 +255,8 @@ describe('refusals, each where it stands', () => {
   });
 
   it.each([
-    ['nss', 'wraps keys that are not extractable'],
-    ['p11-kit', 'in the clear'],
+    ['nss', 'wraps even non-extractable keys'],
+    ['p11-kit', 'including the PIN, unencrypted'],
   ])('tokens of profile %s in production, and only there', (profile, why) => {
     const text = MINIMAL.replace('profile: softhsm2', `profile: ${profile}`);
     expect(text).not.toBe(MINIMAL);

@@ -138,7 +138,7 @@ describe('F4: certificate and key of the broker', () => {
     const third = await old.issue({ spiffeId: ID });
     const found = await having(() => put('broker.pem', third.certificatePem));
     expect(found).toEqual([
-      'broker.certificate: the file was rejected, and the previous version stays active: /broker.pem: the certificate is of another key: the two files do not belong together',
+      'broker.certificate: the file was rejected, and the previous version stays active: /broker.pem: the certificate does not match the private key',
     ]);
     expect(tls.material('workload').certificate).toBe(first.certificatePem);
     expect(tls.files().map(({ place, refusal }) => [place.key, refusal !== ''])).toEqual([
@@ -156,7 +156,7 @@ describe('F4: certificate and key of the broker', () => {
   test('are as they were when a refused one is put back', async () => {
     await open();
     await having(() => put('broker.pem', 'hello'));
-    expect(warnings()[0]).toContain('holds no PEM certificate');
+    expect(warnings()[0]).toContain('contains no PEM certificate');
     expect(await having(() => put('broker.pem', first.certificatePem))).toEqual([]);
     expect(lines.at(-1)).toContain('info a file matches the active version again');
     expect(changes).toEqual([]);
@@ -164,7 +164,7 @@ describe('F4: certificate and key of the broker', () => {
 
   test.each<[string, () => Promise<unknown>, string]>([
     ['gone', () => rm(at('broker.pem')), 'there is no file /broker.pem'],
-    ['empty', () => put('broker.pem', ''), 'holds no PEM certificate'],
+    ['empty', () => put('broker.pem', ''), 'contains no PEM certificate'],
     [
       'cut off',
       () => put('broker.pem', second.certificatePem.slice(0, 300)),
@@ -243,7 +243,7 @@ describe('F4: certificate and key of the broker', () => {
   test('that do not belong together end the start', async () => {
     await put('broker.key', second.keyPem);
     await expect(open()).rejects.toThrow(TlsError);
-    await expect(open()).rejects.toThrow(/broker\.pem: the certificate is of another key/);
+    await expect(open()).rejects.toThrow(/broker\.pem: the certificate does not match the private key/);
   });
 });
 

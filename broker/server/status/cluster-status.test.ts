@@ -71,7 +71,7 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
     [{ obstacle: 'it is away', unsentCount: 2 }],
     [/cannot be changed.*cannot be used: it is away/, /only on this broker.*: 2/],
   ],
-  ['a loss that is accepted', [{ durability: 'asynchronous' }], [/fail-over may lose spends/]],
+  ['a loss that is accepted', [{ durability: 'asynchronous' }], [/failover may lose recorded uses/]],
   ['a silent broker', [{}, 0, [{ isLive: false, silentMs: 7000 }]], [/b has been silent for 7 s/]],
   ["another's clock", [{}, 0, [{ skewMs: 90_000 }, {}]], [/the clock of b is 90 s ahead of this broker's/]],
   [

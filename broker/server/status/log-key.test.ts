@@ -32,7 +32,7 @@ describe('N3: the key of the log', () => {
       'the log is not signed now: token one is down; entries are still written, and will be signed when the key is available again; if it is permanently lost, see docs/runbooks/log-key-lost.md',
     );
     const again = await failureOf(fixture.create(LOG_KEY, 'Ed25519', { tokens: ['two'] }));
-    expect(again.message).toContain('exists already; another takes its place only when');
+    expect(again.message).toContain('exists already; recreate it only if');
   });
 
   it('N3: has another one in its place once it is lost for good, and no other key has', async () => {

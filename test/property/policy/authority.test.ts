@@ -317,7 +317,7 @@ describe('decisions with quorums', () => {
     expect(seeing.decide(asked).effect).toBe('allow');
     expect(seeing.decide(digest)).toMatchObject({ effect: 'deny', rule: '' });
     expect(seeing.explain(digest).considered[0]?.missing).toEqual([
-      'a bare digest shows approvers nothing: send the message, or let the quorum say `blind: true`',
+      'approvers cannot inspect a digest: send the message, or set `blind: true` in the quorum',
     ]);
     document.rules = [{ id: 'settles', ...needs, quorum: { ...needs.quorum, blind: true } }];
     expect(compiled(document).decide(digest).effect).toBe('allow');

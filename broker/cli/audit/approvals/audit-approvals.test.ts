@@ -122,7 +122,7 @@ describe('a use in the legacy record format', () => {
     );
     const { use, sources } = await legacy({ policy: hashOf(bytes) });
     const checked = await verifyEntryApproval(use, { ...sources, policy: async () => bytes });
-    expect(checked.problems).toContain('2 of 3 approvals are there');
+    expect(checked.problems).toContain('2 of 3 approvals received');
   });
 });
 
@@ -143,7 +143,7 @@ describe('the approval check of an entry', () => {
       sources,
     ))!;
     expect(formatApprovalCheck(checked)).toContain(
-      'the approval does not cover this: the act says otherwise: algorithm\n',
+      'the approval does not cover this: the approval request differs in: algorithm\n',
     );
     expect(() => requireValidApproval(checked)).toThrow(
       expect.objectContaining({ exitCode: EXIT.unverified }),
@@ -197,6 +197,6 @@ describe('the approval check of an entry', () => {
       { ...use, entry: entry as never },
       { ...sources, policy: async () => bytes },
     ))!;
-    expect(formatApprovalCheck(checked)).toContain('2 of 3 approvals are there');
+    expect(formatApprovalCheck(checked)).toContain('2 of 3 approvals received');
   });
 });

@@ -80,7 +80,7 @@ it.each([
   ['--directory a=a --origins cut', 4, 'the signature of security is wrong'],
   [`${BOTH} --state list`, 2, 'not a database'],
   [`${BOTH} --state taken`, 2, 'locked'],
-  [`${BOTH} --forget a`, 2, 'would change nothing'],
+  [`${BOTH} --forget a`, 2, 'would have no effect'],
 ])('%s ends with %i', async (more, code, why) => {
   using _running = new MonitorStore(shell.path('taken'));
   expect(await monitor(more)).toMatchObject({ code, err: expect.stringContaining(why) });
