@@ -68,7 +68,10 @@ export interface Limit {
   readonly perMs: number | undefined;
   readonly by: LimitScope;
   readonly unit: 'calls' | 'bytes';
-  /** `smooth`: no interval of `perMs` admits more than 1.1 × `max`. `fixed`: each window starts at its first use. */
+  /**
+   * `smooth`: the documented bound is 1.1 × `max` in any interval of `perMs`; one broker's `SmoothWindow` stays within
+   * 1.05 × `max`. `fixed`: each window starts at its first use.
+   */
   readonly window: 'smooth' | 'fixed';
   /** The largest burst, at most `max`. It refills evenly at `max` per `perMs`. Not allowed for lifetime budgets. */
   readonly burst?: number | undefined;

@@ -19,7 +19,8 @@ Exit codes:
   3  no response: the broker is unreachable, or the request timed out
   4  verification failed for a signature, MAC, ciphertext, receipt or audit log
   5  incomplete: an audit log or a copy of one is valid but has missing data,
-     or a broker in the cluster has not confirmed a restrictive change
+     a broker in the cluster has not confirmed a restrictive change,
+     or re-encrypt skipped a symbolic link
 `;
 
 /** Loads only `verb`, if given, and lists the other commands by name. Usage errors may quote `argv`. */

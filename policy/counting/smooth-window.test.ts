@@ -64,7 +64,7 @@ const traffic = fc
   );
 
 describe('a smooth window', () => {
-  it('never lets an interval of its length see more than 1.1 × max, wherever it starts', () => {
+  it('never lets an interval of its length see more than 1.05 × max, wherever it starts', () => {
     fc.assert(
       fc.property(traffic, ({ max, perMs, arrivals }) => {
         const most = mostInAnInterval(admitted(perMs, arrivals, max), perMs);

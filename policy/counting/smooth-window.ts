@@ -29,6 +29,7 @@ export function burstOf({ max, burst }: Pick<Limit, 'max' | 'burst'>): number | 
 /** Limits with a `max` up to this value are exact: each use keeps its own timestamp. */
 export const EXACT_UP_TO = 64;
 const SPANS_PER_WINDOW = 32;
+/** A window may exceed `max` by `max`/20, which keeps one broker inside the policy's documented bound of 1.1 × `max`. */
 const SLACK = 20;
 // The bucket level is a floating-point sum, so ignore an excess below one billionth of a use.
 const ROUNDING = 1e-9;

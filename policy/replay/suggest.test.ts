@@ -154,7 +154,7 @@ rules:
     algorithms: [ES256]
 
   - id: x-y-mac-jwt
-    description: Seen 1 times.
+    description: Seen once.
     workloads:
       - "spiffe://example.org/ns/x/sa/y"
     keys:
@@ -178,7 +178,7 @@ rules:
       entryOf({ ...sign, operation: 'decrypt', algorithm: '' }, true, 2),
     ]);
     expect(notes).toEqual([
-      `${workloads[3]} was also denied sign ES256 with payments/jwt 1 times, by a window, limit or condition that this policy lacks`,
+      `${workloads[3]} was also denied sign ES256 with payments/jwt once, by a window, limit or condition that this policy lacks`,
       `${workloads[3]} specified no algorithm for decrypt with payments/jwt, so all of the key's algorithms are allowed`,
     ]);
   });
@@ -190,7 +190,7 @@ rules:
       entryOf({ ...sign, key: 'other', operation: 'sign-dsse' }, true, 2),
     ]);
     expect(notes).toEqual([
-      'payments/jwt was used for typed signing and 1 times for raw signing: these rules allow only typed signing, unless the key was created with --raw-signing',
+      'payments/jwt was used for typed signing and once for raw signing: these rules allow only typed signing, unless the key was created with --raw-signing',
     ]);
   });
 
@@ -202,7 +202,7 @@ rules:
     ]);
     expect(rules).toBe(0);
     expect(notes).toEqual([
-      `${sign.workload} used ${sign.key} 1 times with approval, which is not covered: add a rule with \`quorum\``,
+      `${sign.workload} used ${sign.key} once with approval, which is not covered: add a rule with \`quorum\``,
     ]);
   });
 

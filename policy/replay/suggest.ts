@@ -164,7 +164,7 @@ export class SuggestionBuilder {
     }
     for (const [key, requests] of rawSignings) {
       notes.add(
-        `${key} was used for typed signing and ${requests} times for raw signing: these rules allow only typed signing, unless the key was created with --raw-signing`,
+        `${key} was used for typed signing and ${times(requests)} for raw signing: these rules allow only typed signing, unless the key was created with --raw-signing`,
       );
     }
     if (this.#skipped > 0)
@@ -222,7 +222,7 @@ function mergedRules(uses: readonly Use[], notes: Notes): SuggestedRule[] {
   for (const use of sorted) {
     if (use.approved > 0) {
       notes.add(
-        `${use.workload} used ${use.key} ${use.approved} times with approval, which is not covered: add a rule with \`quorum\``,
+        `${use.workload} used ${use.key} ${times(use.approved)} with approval, which is not covered: add a rule with \`quorum\``,
       );
     }
     for (const { requests, ...body } of bodiesOf(use, notes)) {
@@ -283,7 +283,7 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
       const [refused = '', algorithm = ''] = what.split(' ');
       if (refused !== operation || (algorithms !== undefined && !algorithms.includes(algorithm))) continue;
       notes.add(
-        `${use.workload} was also denied ${what.trim()}${use.key === '' ? '' : ` with ${use.key}`} ${count} times, by a window, limit or condition that this policy lacks`,
+        `${use.workload} was also denied ${what.trim()}${use.key === '' ? '' : ` with ${use.key}`} ${times(count)}, by a window, limit or condition that this policy lacks`,
       );
     }
     if (algorithms === undefined && OPERATION_ALGORITHMS[operation].length > 0) {
@@ -345,7 +345,7 @@ function ruleYaml({ id, workloads, keys, operations, algorithms, requests }: Sug
   // SPIFFE IDs and key names contain no characters that need escaping in YAML.
   const list = (names: readonly string[]): string => names.map((name) => `\n      - "${name}"`).join('');
   return `  - id: ${id}
-    description: Seen ${requests} times.
+    description: Seen ${times(requests)}.
     workloads:${list(workloads)}
 ${keys.length === 0 ? '' : `    keys:${list(keys)}\n`}    operations: [${operations.join(', ')}]
 ${algorithms === undefined ? '' : `    algorithms: [${algorithms.join(', ')}]\n`}`;
@@ -354,4 +354,8 @@ ${algorithms === undefined ? '' : `    algorithms: [${algorithms.join(', ')}]\n`
 // Compares by code unit, so the order does not depend on the locale.
 function compare(a: string, b: string): number {
   return a < b ? -1 : Number(a > b);
+}
+
+function times(count: number): string {
+  return count === 1 ? 'once' : `${count} times`;
 }

@@ -270,7 +270,7 @@ export class Rotations {
         if (before === undefined)
           throw new Failure(
             'CONFLICT',
-            `no earlier version of ${key} is active: there is nothing to go back to`,
+            `no earlier version of ${key} is active, so the rotation cannot be rolled back`,
           );
         await applyTransition('suspend', next, row, this.#options, before.version);
       }

@@ -128,7 +128,7 @@ certificateProfiles:
 
 rules:
   - id: payments-mints-jwts
-    description: The payments API has JWTs made of its claims, for an hour at most.
+    description: The payments API signs JWTs that are valid for at most one hour.
     workloads: [${CLIENTS[0].spiffeId}]
     keys: [payments/statements]
     operations: [sign-jwt]

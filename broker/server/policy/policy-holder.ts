@@ -248,12 +248,14 @@ export class PolicyHolder {
         }
         const why = messageOf(cause);
         if (this.#refusal === '' || this.#seenHash !== hash) {
-          this.#options.log('error', 'changed policy refused: the old one stays active', { why });
+          this.#options.log('error', 'changed policy refused: the previous policy stays active', { why });
           this.#recordRefusal({ offered: hash, why: why.slice(0, 512) });
         }
         this.#refusal = why;
         this.#seenHash = hash;
-        throw new Failure('REQUEST_INVALID', `policy refused, the old one stays active: ${why}`, { cause });
+        throw new Failure('REQUEST_INVALID', `policy refused, the previous policy stays active: ${why}`, {
+          cause,
+        });
       }
     });
   }

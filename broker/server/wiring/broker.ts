@@ -183,7 +183,7 @@ export async function openCore(
   approvals = approvalService({ ...deciding, pagesAndCourier });
   opened.defer(() => requireApprovals().close());
   const { unfounded } = await approvals.start(audit.reader);
-  if (unfounded > 0) state.differences.add('approval', 'against which the log speaks', undefined, unfounded);
+  if (unfounded > 0) state.differences.add('approval', 'contradicted by the audit log', undefined, unfounded);
   await state.settle(encryptions);
   await tls.record.open(audit);
   const { configuration, generation } = openRuntimeManifest({ config, audit, policy, tls, tokens, log });

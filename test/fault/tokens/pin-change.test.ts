@@ -125,7 +125,7 @@ it('waits for the word, changes the PIN once under load, refuses a second plan, 
   await expect(workers.pins.change(token, true)).rejects.toMatchObject({ reason: 'CONFLICT' });
   await expect(workers.pins.hold(token)).rejects.toMatchObject({ reason: 'CONFLICT' });
   expect(await first).toMatchObject(DONE);
-  await expect(ended()).rejects.toThrow(/nothing is changed.*already.*make that `pin`/);
+  await expect(ended()).rejects.toThrow(/nothing is changed.*already.*set `pin` to that source/);
   expect(module.calls('C_SetPIN')).toBe(1);
   expect((await load).flatMap(({ failure }) => failure ?? [])).toEqual([]);
   await expect(offer(undefined, token.current.config.pin)).rejects.toThrow('is not sent any more');

@@ -141,6 +141,6 @@ describe('the log', () => {
     ) as object;
     // The signature that a deny rule refused for a while would be allowed: the rules' names cannot tell.
     expect(report).toMatchObject({ nowDenied: 0, nowAllowed: 1, stillAllowed: 2, cannotReplay: 0 });
-    expect(suggested).toContain('was also denied sign ES256 with payments/jwt 1 times');
+    expect(suggested).toContain('was also denied sign ES256 with payments/jwt once');
   });
 });

@@ -155,7 +155,7 @@ function validity({ count, expired, revoked, unexamined }: Expiring): string {
 function operationSections(report: ImpactReport): string[] {
   const expiring: Columns<Expiring['listed'][number]> = {
     ...USE,
-    EXPIRES: (use) => second(use.expiresAt ?? 'not known'),
+    EXPIRES: (use) => second(use.expiresAt ?? 'unknown'),
     SERIAL: (use) => use.serial,
   };
   return [

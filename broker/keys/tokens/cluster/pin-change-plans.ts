@@ -223,7 +223,7 @@ export class PinPlans {
   #nextPinProblem({ current: { config } }: SwappingToken): string | undefined {
     if (config.nextPin === undefined) return NO_NEXT_PIN;
     if (pinName(this.#options.pins.pinOf(config)) !== pinName(config.nextPin)) return undefined;
-    return 'its `next_pin` is the PIN in use: make that `pin` in lastmile.yaml, and name another `next_pin`';
+    return 'its `next_pin` is the PIN in use: set `pin` to that source in lastmile.yaml, and configure a new `next_pin`';
   }
 
   report(token: SwappingToken, serial: string): TokenReport {

@@ -104,7 +104,7 @@ export class ActivePins {
       return `its logins are held while its PIN is changed; see ${lastmile`status`}`;
     if (!hasChanged(row)) return undefined;
     if (row.old !== pin) return row.next === pin ? nextPinRewriteProblem(row, config) : undefined;
-    return `the PIN of ${row.old} was replaced by that of ${row.next}, and is not sent any more: make the new one \`pin\` in lastmile.yaml; or, if ${row.old} has the new PIN by now, ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`;
+    return `the PIN of ${row.old} was replaced by the one in ${row.next}, and is not sent any more: set \`pin\` to the new source in lastmile.yaml; or, if ${row.old} now holds the new PIN, run ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`;
   }
 
   workerLoginBlocker(config: TokenConfig): string | undefined {

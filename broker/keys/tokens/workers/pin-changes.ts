@@ -82,7 +82,7 @@ export class PinChanges {
       if (row.step === 'done' && isSame)
         throw conflict(
           token,
-          `its PIN was changed to that of ${next} already. To change it again, make that \`pin\` in lastmile.yaml, and name another \`next_pin\`. If that source now holds a different PIN, the next login would fail: store the token's current PIN in the source for \`pin\`, then run ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`,
+          `its PIN was already changed to the one in ${next}. To change it again, set \`pin\` to that source in lastmile.yaml, and configure a new \`next_pin\`. If that source now holds a different PIN, the next login would fail: store the token's current PIN in the source for \`pin\`, then run ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`,
         );
       if (next === '') throw conflict(token, NO_NEXT_PIN);
       if (row.step === 'waiting' && !isSame)
@@ -157,7 +157,7 @@ export class PinChanges {
       return `the change of its PIN waits: run ${lastmile`tokens hold ${row.serial} --reason '…'`} at every other broker that has this PIN, then ${lastmile`tokens change-pin ${name} --others-hold --reason '…'`} here`;
     const objection = pins.workerLoginBlocker(config);
     if (objection !== undefined || !hasChanged(row) || row.old !== pinName(config.pin)) return objection;
-    return `it has the PIN of ${row.next}: make that \`pin\` in lastmile.yaml, and remove \`next_pin\``;
+    return `its PIN is now the one in ${row.next}: set \`pin\` to that source in lastmile.yaml, and remove \`next_pin\``;
   }
 
   /** Call after `tokens unblock`. Resumes a blocked plan, or clears the error of a failed one. */

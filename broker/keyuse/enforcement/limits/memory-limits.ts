@@ -1,4 +1,4 @@
-/** Charges all of a request's limits or none. Windows are counted in memory and budgets in the state database. */
+/** Enforces the policy's rate limits (windows, counted in memory) and lifetime budgets (in the state database). */
 
 import RateLimiterRes from 'rate-limiter-flexible/lib/RateLimiterRes.js';
 import { FixedWindowCounter } from '../../../../policy/counting/fixed-window.ts';
