@@ -59,7 +59,7 @@ const channel = connectToParent({
       case GatewayFrame.Failure:
         running?.calls.fail(id, payload);
         return;
-      case GatewayFrame.PageAnswer:
+      case GatewayFrame.PageResponse:
         running?.pages?.answered(id, payload);
         return;
       case GatewayFrame.Reject:

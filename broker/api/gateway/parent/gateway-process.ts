@@ -74,7 +74,7 @@ export class GatewayProcess {
       onPage === undefined || pages === undefined
         ? undefined
         : new PageCallHandler(onPage, (id, answer) =>
-            this.#process.send(GatewayFrame.PageAnswer, id, answer),
+            this.#process.send(GatewayFrame.PageResponse, id, answer),
           );
     this.#process = new ListenerProcess({
       role: role === 'workload' ? 'gateway' : 'control-gateway',
