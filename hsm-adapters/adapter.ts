@@ -330,6 +330,8 @@ export interface TokenConfig {
   readonly region?: string | undefined;
   readonly module: string;
   readonly profile: string;
+  /** `ProfileOverrides`, validated by the configuration schema. */
+  readonly overrides?: object | undefined;
   /** Set exactly one of `serial` and `label`. */
   readonly serial?: string | undefined;
   readonly label?: string | undefined;

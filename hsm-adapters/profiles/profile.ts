@@ -98,19 +98,69 @@ export interface Profile {
     | { readonly variable: string; readonly file: string; readonly setting: RegExp }
     | undefined;
   readonly sessions: Sessions;
+  /** CKA_PRIVATE of public key objects. CloudHSM accepts only true, nShield only false. Defaults to false. */
+  readonly privatePublicKeys?: boolean;
+  /**
+   * The source of the AES-GCM IV. By default the `caller` supplies it. Otherwise the HSM generates it, and returns it in the
+   * mechanism `parameter`, or as a `prefix` or `suffix` of the output.
+   */
+  readonly gcmIv?: 'caller' | 'parameter' | 'prefix' | 'suffix';
+  /** The length of an IV that the HSM generates. Defaults to 12. */
+  readonly gcmIvBytes?: number;
+  /** A vendor's mechanism to use instead of CKM_AES_GCM. */
+  readonly gcmMechanism?: number;
+  /** The longest message that the device accepts for algorithms that hash on the device: EdDSA, ML-DSA and HMAC. */
+  readonly maxMessageBytes?: number;
+  /** HMAC keys need a type such as CKK_SHA256_HMAC instead of CKK_GENERIC_SECRET. */
+  readonly typedHmacKeys?: boolean;
+  /** The usage flags are constants, and only CKA_ALLOWED_MECHANISMS says how a key can be used. */
+  readonly usageFromMechanisms?: boolean;
+  /** All processes of a host share one login, so only one may be logged in at a time. */
+  readonly sharedLogin?: boolean;
+  /** False loads the module without RTLD_DEEPBIND, so that Node's OpenSSL overrides the one that it links. */
+  readonly deepBind?: boolean;
+  /** Requirements on the host, which `doctor` and `init --production` write into the configuration. */
+  readonly host?: {
+    /** Directories that the module writes to. `holdsKeys`: it must persist and be backed up. */
+    readonly directories?: readonly { readonly path: string; readonly holdsKeys: boolean }[];
+    readonly environment?: Readonly<Record<string, string>>;
+    readonly groups?: readonly string[];
+  };
 }
 
-export type OmittedAttribute =
-  | 'CKA_COPYABLE'
-  | 'CKA_MODIFIABLE'
-  | 'CKA_WRAP_WITH_TRUSTED'
-  | 'CKA_SIGN_RECOVER'
-  | 'CKA_VERIFY_RECOVER'
-  | 'CKA_DERIVE'
-  | 'CKA_ALWAYS_AUTHENTICATE'
-  | 'CKA_LOCAL'
-  | 'CKA_NEVER_EXTRACTABLE'
-  | 'CKA_ALWAYS_SENSITIVE';
+/** The fields that `tokens[].overrides` may replace. `custody`, `unfit` and `transport` are deliberately not among them. */
+export type ProfileOverrides = Partial<
+  Pick<
+    Profile,
+    | 'lacks'
+    | 'makes'
+    | 'omits'
+    | 'refinements'
+    | 'privatePublicKeys'
+    | 'gcmIv'
+    | 'gcmIvBytes'
+    | 'gcmMechanism'
+    | 'maxMessageBytes'
+    | 'typedHmacKeys'
+    | 'usageFromMechanisms'
+    | 'sharedLogin'
+    | 'deepBind'
+  > & { readonly keyWrap: Partial<Profile['keyWrap']>; readonly readOnlySessions: boolean }
+>;
+
+export const OMITTABLE_ATTRIBUTES = [
+  'CKA_COPYABLE',
+  'CKA_MODIFIABLE',
+  'CKA_WRAP_WITH_TRUSTED',
+  'CKA_SIGN_RECOVER',
+  'CKA_VERIFY_RECOVER',
+  'CKA_DERIVE',
+  'CKA_ALWAYS_AUTHENTICATE',
+  'CKA_LOCAL',
+  'CKA_NEVER_EXTRACTABLE',
+  'CKA_ALWAYS_SENSITIVE',
+] as const;
+export type OmittedAttribute = (typeof OMITTABLE_ATTRIBUTES)[number];
 
 interface Transport {
   /**

@@ -7,7 +7,7 @@ import { nshield } from './nshield.ts';
 import { nss } from './nss.ts';
 import { opencryptoki } from './opencryptoki.ts';
 import { p11Kit } from './p11-kit.ts';
-import type { Profile } from './profile.ts';
+import type { Profile, ProfileOverrides } from './profile.ts';
 import { softhsm2 } from './softhsm2.ts';
 import { tpm2 } from './tpm2.ts';
 
@@ -20,8 +20,22 @@ export const PROFILES: ReadonlyMap<string, Profile> = new Map(
 
 export const PROFILE_NAMES: readonly string[] = [...PROFILES.keys()];
 
-export function findProfile(name: string): Profile | undefined {
-  return PROFILES.get(name);
+/** Returns the named profile with an operator's overrides applied. */
+export function findProfile(name: string, overrides?: ProfileOverrides): Profile | undefined {
+  const profile = PROFILES.get(name);
+  if (profile === undefined || overrides === undefined) return profile;
+  const { keyWrap, readOnlySessions = profile.sessions.readOnly, ...fields } = overrides;
+  const { custody, unfit, transport } = profile;
+  return {
+    ...profile,
+    ...fields,
+    refinements: { ...profile.refinements, ...fields.refinements },
+    keyWrap: { ...profile.keyWrap, ...keyWrap },
+    sessions: { ...profile.sessions, readOnly: readOnlySessions },
+    custody,
+    unfit,
+    transport,
+  };
 }
 
 /** Returns the reason that the profile is not allowed in production, or undefined if it is allowed. */

@@ -17,6 +17,7 @@ export type DoctorCommand =
       readonly part: 'examination';
       readonly module: string;
       readonly profile: string;
+      readonly overrides?: object | undefined;
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
       readonly pin: { readonly file: string };
@@ -30,6 +31,7 @@ export type DoctorCommand =
       readonly part: 'removal';
       readonly module: string;
       readonly profile: string;
+      readonly overrides?: object | undefined;
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
       readonly pin: { readonly file: string };

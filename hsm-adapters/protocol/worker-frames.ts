@@ -62,6 +62,7 @@ export interface WorkerStart {
   readonly token: string;
   readonly module: string;
   readonly profile: string;
+  readonly overrides?: object | undefined;
   readonly serial?: string | undefined;
   readonly label?: string | undefined;
   /** The serial pinned to the label. It breaks the tie if several tokens have the label. */

@@ -123,7 +123,7 @@ class TokenSupervisor implements PinChanger {
 
   constructor(options: TokenAdapterOptions) {
     const { config, ledger, user, log } = options;
-    const profile = findProfile(config.profile);
+    const profile = findProfile(config.profile, config.overrides);
     if (profile === undefined) {
       throw new Error(
         `token \`${config.name}\`: unknown profile \`${config.profile}\`; available profiles: ${PROFILE_NAMES.join(', ')}`,

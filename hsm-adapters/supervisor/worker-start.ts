@@ -50,11 +50,12 @@ export function startMessage(
   known: string | undefined,
   order?: PinChangeOptions,
 ): Buffer {
-  const { name, module, profile, serial, label, sessions } = config;
+  const { name, module, profile, overrides, serial, label, sessions } = config;
   const start: WorkerStart = {
     token: name,
     module,
     profile,
+    overrides,
     ...(label === undefined ? { serial } : { label, known }),
     pin: pin.start,
     sessions,

@@ -11,13 +11,15 @@ type Named = { name: string } | { origin: string };
 type KeysOf<Group, Prefix extends string = ''> = {
   [Name in keyof Group & string]-?: KeysAt<Group[Name], `${Prefix}${Name}`>;
 }[keyof Group & string];
-type KeysAt<Value, Key extends string> = Value extends readonly (infer Item extends Named)[]
-  ? `${Key}[]` | KeysOf<Item, `${Key}[].`>
-  : Value extends string | number | boolean | undefined | readonly unknown[] | ListenAddress
-    ? Key
-    : string extends keyof Value
+type KeysAt<Value, Key extends string> = Key extends 'tokens[].overrides'
+  ? Key
+  : Value extends readonly (infer Item extends Named)[]
+    ? `${Key}[]` | KeysOf<Item, `${Key}[].`>
+    : Value extends string | number | boolean | undefined | readonly unknown[] | ListenAddress
       ? Key
-      : KeysOf<Value, `${Key}.`>;
+      : string extends keyof Value
+        ? Key
+        : KeysOf<Value, `${Key}.`>;
 
 const LIVE = '';
 const LISTENER = 'listeners are opened at startup';
@@ -144,6 +146,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'tokens[].name': LIVE,
   'tokens[].module': LIVE,
   'tokens[].profile': LIVE,
+  'tokens[].overrides': LIVE,
   'tokens[].serial': LIVE,
   'tokens[].label': LIVE,
   'tokens[].pin.file': LIVE,

@@ -25,6 +25,7 @@ import { checkDocument } from './checks.ts';
 import { type ClusterConfig, toCluster } from './cluster.ts';
 import { toEgress } from './egress.ts';
 import { type HttpsListenerConfig, toDestination, toHttpsListener } from './pages-and-courier.ts';
+import { toOverrides } from './profile-overrides.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
 import { type OtlpConfig, toOtlp, toSink } from './sinks.ts';
 import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
@@ -290,6 +291,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       environment: token.environment,
       groups: token.groups,
       hangLimitMs: token.hang_limit,
+      ...(token.overrides === undefined ? {} : { overrides: toOverrides(token.overrides) }),
     })),
     reconciliation: toReconciliation(document, at),
     cluster: toCluster(document, at),

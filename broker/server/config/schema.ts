@@ -14,6 +14,7 @@ import { attestationSchema } from './attestation.ts';
 import { clusterSchema } from './cluster.ts';
 import { egressSchema } from './egress.ts';
 import { destinationSchema, witnessesSchema } from './pages-and-courier.ts';
+import { overridesSchema } from './profile-overrides.ts';
 import { otlpSchema, sinksSchema, tracesSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
 
@@ -49,6 +50,7 @@ const token = z.strictObject({
     .enum(PROFILE_NAMES)
     .default('generic')
     .describe('The HSM profile, which describes the module’s known capabilities and quirks.'),
+  overrides: overridesSchema.optional(),
   serial: z
     .string()
     .min(1)

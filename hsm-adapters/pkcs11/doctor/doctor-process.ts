@@ -76,7 +76,7 @@ function removeKeys(order: Extract<DoctorCommand, { part: 'removal' }>): void {
 }
 
 function openToken(order: Exclude<DoctorCommand, { part: 'inventory' }>) {
-  const profile = findProfile(order.profile);
+  const profile = findProfile(order.profile, order.overrides);
   if (profile === undefined) throw new Error(`no profile \`${order.profile}\``);
   // Read the PIN before dropping privileges. The module runs as another user.
   const pin = Pin.read(order.pin);

@@ -143,7 +143,7 @@ function checkExpiry(pool: SessionPool<WorkerSession>): void {
 
 function begin(start: WorkerStart): void {
   try {
-    const profile = findProfile(start.profile);
+    const profile = findProfile(start.profile, start.overrides);
     if (profile === undefined) {
       const message = `unknown profile \`${start.profile}\`; available profiles: ${PROFILE_NAMES.join(', ')}`;
       throw new AdapterError('INVARIANT_BROKEN', message, { performed: 'no' });

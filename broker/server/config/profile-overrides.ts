@@ -1,0 +1,80 @@
+/** Defines `tokens[].overrides`, which corrects a built-in HSM profile for one token. */
+
+import { z } from 'zod';
+import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
+import { OMITTABLE_ATTRIBUTES, type ProfileOverrides } from '../../../hsm-adapters/profiles/profile.ts';
+import { isRecord } from '../../common/unknown.ts';
+
+const keyTypes = z.array(z.enum(['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac']));
+const mechanism = z.int().min(1).max(0xffff_ffff);
+
+export const overridesSchema = z
+  .strictObject({
+    lacks: z.array(z.enum(ALGORITHMS)).describe('Algorithms that do not work, even if the token lists them.'),
+    makes: keyTypes.describe('Key types that the token can generate.'),
+    omits: z
+      .array(z.enum(OMITTABLE_ATTRIBUTES))
+      .describe(
+        'Attributes that the module does not support. They are not sent, and are shown as unverified.',
+      ),
+    refinements: z
+      .record(
+        z.string().regex(/^(CKR_[A-Z_]+|0x8[0-9a-f]{7})$/),
+        z.enum([
+          'REQUEST_INVALID',
+          'CIPHERTEXT_REJECTED',
+          'KEY_UNUSABLE',
+          'SESSION_LOST',
+          'TOKEN_UNREACHABLE',
+          'OPERATION_UNSUPPORTED',
+        ]),
+      )
+      .describe('The meaning of return codes, by `CKR_` name or quoted hex number. Adds to the profile’s.'),
+    private_public_keys: z.boolean().describe('The value of CKA_PRIVATE for public key objects.'),
+    gcm_iv: z
+      .enum(['caller', 'parameter', 'prefix', 'suffix'])
+      .describe(
+        '`caller` if Lastmile supplies the AES-GCM IV. Otherwise where the HSM returns the IV that it generates.',
+      ),
+    gcm_iv_bytes: z.int().min(12).max(16).describe('The length of an IV that the HSM generates.'),
+    gcm_mechanism: mechanism.describe('A vendor’s mechanism number to use instead of CKM_AES_GCM.'),
+    max_message_bytes: z
+      .int()
+      .min(256)
+      .describe('The longest message that the device accepts for EdDSA, ML-DSA and HMAC.'),
+    typed_hmac_keys: z.boolean().describe('Create HMAC keys with a type such as CKK_SHA256_HMAC.'),
+    usage_from_mechanisms: z
+      .boolean()
+      .describe('Read a key’s usage from CKA_ALLOWED_MECHANISMS instead of its flags.'),
+    shared_login: z.boolean().describe('All processes of the host share one login, so workers take turns.'),
+    deep_bind: z.boolean().describe('`false` lets Node’s OpenSSL override the one that the module links.'),
+    read_only_sessions: z.boolean().describe('Whether the module supports read-only sessions.'),
+    key_wrap: z
+      .strictObject({
+        aes_kwp: mechanism.describe('The mechanism number of AES key wrap with padding (RFC 5649).'),
+        aes_kw: mechanism.describe('The mechanism number of AES key wrap (RFC 3394).'),
+        oaep_hashes: z
+          .array(z.enum(['sha256', 'sha1']))
+          .describe('The hashes that RSA-OAEP unwrapping accepts.'),
+        wraps: keyTypes.describe('Key types that the token can wrap for replication.'),
+        unwraps: keyTypes.describe('Key types that the token can unwrap.'),
+        value_len_on_unwrap: z.boolean().describe('Send CKA_VALUE_LEN when unwrapping a secret key.'),
+      })
+      .partial()
+      .describe('Key wrapping.'),
+  })
+  .partial()
+  .describe(
+    'Corrections to the profile. Each value replaces the profile’s, and is audited. Custody, transport and fitness for production cannot be overridden.',
+  );
+
+export function toOverrides(written: z.output<typeof overridesSchema>): ProfileOverrides {
+  const camelCase = (fields: object): object =>
+    Object.fromEntries(
+      Object.entries(fields).map(([name, value]) => [
+        name.replaceAll(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()),
+        name === 'key_wrap' && isRecord(value) ? camelCase(value) : value,
+      ]),
+    );
+  return camelCase(written);
+}
