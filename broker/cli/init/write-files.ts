@@ -2,6 +2,7 @@
 
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import { createFile } from '../../common/fs/replace-file.ts';
 import type { ClientProfile } from '../../server/dev/client-profiles.ts';
@@ -75,6 +76,14 @@ function dialAddress(address: string): string {
   return address.replace(/^0\.0\.0\.0:/, '127.0.0.1:').replace(/^\[::\]:/, '[::1]:');
 }
 
+/** Prefers Ed25519, which every witness accepts. */
+function logKeyAlgorithm(name: string): 'Ed25519' | 'ES256' {
+  const profile = findProfile(name);
+  return profile?.lacks.includes('Ed25519') === false && profile.makes.includes('ed25519')
+    ? 'Ed25519'
+    : 'ES256';
+}
+
 function nextSteps(directory: string, texts: ProductionSettings, platform: Platform): string {
   const { certificate, key } = administratorFiles(directory);
   const file = (name: string): string => join(directory, name);
@@ -103,7 +112,7 @@ function nextSteps(directory: string, texts: ProductionSettings, platform: Platf
 3. ${indented(platform.start)}
 
 4. Create the key that signs the audit log, and store its verifier key where this machine cannot modify it:
-     ${lastmileLine`keys create lastmile/log --purpose sign --algorithm Ed25519 --instance ${directory}`}
+     ${lastmileLine`keys create lastmile/log --purpose sign --algorithm ${logKeyAlgorithm(texts.token.profile)} --instance ${directory}`}
      ${lastmileLine`audit verifier-key --out log.vkey --instance ${directory}`}
 
 5. Create your first key, and allow a workload to use it. The end of policy.yaml has an example rule.
