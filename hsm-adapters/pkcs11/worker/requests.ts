@@ -75,7 +75,8 @@ export function decodeCount(payload: Buffer): CounterQuery | undefined {
 }
 
 export function decodeStart(payload: Buffer): WorkerStart {
-  const { token, module, profile, serial, label, known, pin, sessions, change } = decodeJson(payload);
+  const { token, module, profile, overrides, serial, label, known, pin, sessions, change } =
+    decodeJson(payload);
   const text = (value: unknown): value is string => typeof value === 'string' && value !== '';
   const choice = (value: unknown): value is string | undefined => value === undefined || text(value);
   if (
@@ -101,6 +102,7 @@ export function decodeStart(payload: Buffer): WorkerStart {
     token,
     module,
     profile,
+    overrides: overrides as WorkerStart['overrides'],
     serial,
     label,
     known,
