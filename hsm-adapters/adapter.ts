@@ -96,6 +96,11 @@ export interface TokenInfo {
 /** The values that a device reports before login. `firmware` is empty if only the serial was recorded. */
 export type Device = Pick<TokenInfo, 'serial' | 'firmware' | 'mode'>;
 
+/** True for a serial that identifies no device: blank, all zeros or `unknown`. */
+export function isPlaceholderSerial(serial: string): boolean {
+  return /^(0*|unknown)$/i.test(serial);
+}
+
 /** The subset of AbortSignal that operations use, so that hot paths can pass a cheaper implementation. */
 export interface CancelSignal {
   readonly aborted: boolean;
@@ -335,6 +340,8 @@ export interface TokenConfig {
   /** Set exactly one of `serial` and `label`. */
   readonly serial?: string | undefined;
   readonly label?: string | undefined;
+  /** Replaces a placeholder serial everywhere in the broker. Requires `label`. */
+  readonly identity?: string | undefined;
   readonly pin: PinReference;
   readonly nextPin?: PinReference | undefined;
   readonly require?: TokenRequirement | undefined;

@@ -35,6 +35,7 @@ import { RemoteOperations } from './remote-operations.ts';
 import { type Decode, RequestTable } from './request-table.ts';
 import { RsaGenerationTracker } from './rsa-generation.ts';
 import { findAccessProblems } from './token-files.ts';
+import { identityProblem } from './token-identity.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
 import { type UseMeter, WorkerMeter } from './use-meter.ts';
 import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
@@ -460,15 +461,24 @@ class TokenSupervisor implements PinChanger {
     }
   }
 
-  #found(info: TokenInfo): void {
+  #found(reported: TokenInfo): void {
     if (this.#phase.kind === 'blocked' || this.#status.isOver) return;
     const channel = this.#channel;
     if (channel === undefined || this.#phase.kind !== 'starting' || this.#admitting === channel)
       throw new FrameError('token worker: unexpected Found frame');
-    const { serial, label } = this.#config;
-    if ((serial !== undefined && info.serial !== serial) || (label !== undefined && info.label !== label)) {
-      throw new FrameError(`token worker: found token ${info.serial} instead of the configured one`);
+    const { serial, label, identity } = this.#config;
+    if (
+      (serial !== undefined && reported.serial !== serial) ||
+      (label !== undefined && reported.label !== label)
+    ) {
+      throw new FrameError(`token worker: found token ${reported.serial} instead of the configured one`);
     }
+    const problem = identityProblem(reported.serial, identity);
+    if (problem !== undefined) {
+      this.#block('requirement', problem);
+      return;
+    }
+    const info = { ...reported, serial: identity ?? reported.serial };
     this.#info = { ...info, sessions: Math.min(info.sessions, this.#config.sessions) };
     const advice = this.#gate.unrecognisedDeviceHint(info, this.#isDrained);
     if (advice !== undefined) {

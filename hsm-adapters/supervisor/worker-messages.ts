@@ -43,10 +43,8 @@ export function readTokenInfo(payload: Buffer): TokenInfo {
   const listed = list(json, 'algorithms').filter((name) => known.includes(name as string));
   const moduleSha256 = text(json, 'moduleSha256');
   if (!/^[0-9a-f]{64}$/.test(moduleSha256)) throw malformed('moduleSha256');
-  const serial = text(json, 'serial');
-  if (serial === '') throw malformed('serial');
   return {
-    serial,
+    serial: text(json, 'serial'),
     label: text(json, 'label'),
     manufacturer: text(json, 'manufacturer'),
     model: text(json, 'model'),

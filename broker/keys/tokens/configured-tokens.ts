@@ -3,6 +3,7 @@
 import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { LoginLedger } from '../../../hsm-adapters/supervisor/login-ledger.ts';
 import { pinSource } from '../../../hsm-adapters/supervisor/pin-source.ts';
+import { sharedPlaceholderProblem } from '../../../hsm-adapters/supervisor/token-identity.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
 import { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import { workerSpec } from '../../../hsm-adapters/supervisor/worker-start.ts';
@@ -145,7 +146,9 @@ export class ConfiguredTokens {
         ...rest,
         config,
         objection: (found) =>
-          restrictedUnderOtherName(store, this.all, config, found.serial) ?? rest.objection(found),
+          sharedPlaceholderProblem(this.all, config.name, found.serial) ??
+          restrictedUnderOtherName(store, this.all, config, found.serial) ??
+          rest.objection(found),
         ledger:
           this.#options.viaLedger?.(config.name, this.ledgerOf(config.name)) ?? this.ledgerOf(config.name),
         // Keep the user id, which owns the token's files. Take the groups from the current settings.

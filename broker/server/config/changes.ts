@@ -149,6 +149,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'tokens[].overrides': LIVE,
   'tokens[].serial': LIVE,
   'tokens[].label': LIVE,
+  'tokens[].identity': LIVE,
   'tokens[].pin.file': LIVE,
   'tokens[].pin.credential': LIVE,
   'tokens[].pin.command': LIVE,

@@ -133,6 +133,7 @@ function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void
         `the token ${quoteSource(token.name)} needs exactly one of \`serial\` and \`label\``,
       );
     }
+    findings.add([...path, 'identity'], identityFinding(token, tokens));
     const match = JSON.stringify([token.module, token.serial ?? null, token.label ?? null]);
     const same = matches.get(match);
     if (same !== undefined) findings.add(path, `is the same token as ${quoteSource(same)}`);
@@ -145,6 +146,14 @@ function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void
       findings.add([...path, 'environment', name], environmentFinding(name));
     }
   }
+}
+
+function identityFinding(token: TokenDocument, tokens: readonly TokenDocument[]): FileFinding {
+  if (token.identity === undefined) return undefined;
+  if (token.serial !== undefined)
+    return '`identity` replaces the serial: select the token by `label` instead';
+  const other = tokens.find((one) => one !== token && (one.identity ?? one.serial) === token.identity);
+  return other && `token ${quoteSource(other.name)} has this identity too: give each device its own`;
 }
 
 /** Rejects HSM profiles that are unfit for production keys, or whose connection to the device does not protect them. */

@@ -291,6 +291,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       environment: token.environment,
       groups: token.groups,
       hangLimitMs: token.hang_limit,
+      ...(token.identity === undefined ? {} : { identity: token.identity }),
       ...(token.overrides === undefined ? {} : { overrides: toOverrides(token.overrides) }),
     })),
     reconciliation: toReconciliation(document, at),

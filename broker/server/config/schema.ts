@@ -63,6 +63,16 @@ const token = z.strictObject({
     .max(32)
     .optional()
     .describe('The token’s label. Rejected at startup if two tokens have this label.'),
+  identity: z
+    .string()
+    .regex(
+      /^[A-Za-z0-9][A-Za-z0-9._-]{0,15}$/,
+      'must be 1 to 16 letters, digits, dots, dashes and underscores',
+    )
+    .optional()
+    .describe(
+      'Replaces a serial that is blank, all zeros or `unknown`. Requires `label`. Keys are filed under it, so it must be unique to the device and never change.',
+    ),
   pin,
   next_pin: pin
     .optional()
