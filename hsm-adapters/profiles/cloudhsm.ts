@@ -20,9 +20,7 @@ export const cloudhsm: Profile = {
     kind: 'authenticated and encrypted',
     says: 'TLS to the HSM, which authenticates with the cluster’s certificate',
   },
-  // A256GCM: the HSM generates the IV and writes it to the caller's IV buffer, after the caller has released that
-  // buffer.
-  lacks: ['Ed25519', 'A256GCM', ...ML_DSA],
+  lacks: ['Ed25519', ...ML_DSA],
   makes: ['ec', 'rsa', 'aes', 'hmac'],
   refinements: {},
   ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
@@ -56,6 +54,13 @@ export const cloudhsm: Profile = {
     readOnly: false,
     limit: undefined,
     threads: 'safe',
-    says: 'no documented session limit; at most 900 concurrent clients per cluster; MAC input of at most 16,224 bytes',
+    says: 'no documented session limit; at most 900 concurrent clients per cluster',
   },
+  privatePublicKeys: true,
+  // CKM_CLOUDHSM_AES_GCM.
+  gcmMechanism: 0x8000_1087,
+  gcmIv: 'prefix',
+  maxMessageBytes: 16_224,
+  // The library's default log directory.
+  host: { directories: [{ path: '/opt/cloudhsm/run', holdsKeys: false }] },
 };

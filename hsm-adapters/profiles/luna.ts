@@ -20,10 +20,9 @@ export const luna: Profile = {
     kind: 'authenticated and encrypted',
     says: 'NTLS (mutual TLS) or STC (a secure channel that ends in the partition)',
   },
-  // Ed25519 uses vendor-defined mechanism numbers. For A256GCM in FIPS mode, the HSM generates the IV and appends it to
-  // the output.
-  lacks: ['Ed25519', 'A256GCM', ...ML_DSA],
-  makes: ['ec', 'rsa', 'aes', 'hmac'],
+  // A partition in FIPS mode refuses Ed25519 and generates the GCM IV. docs/hsm/luna.md has the overrides for it.
+  lacks: [...ML_DSA],
+  makes: ['ec', 'ed25519', 'rsa', 'aes', 'hmac'],
   refinements: {},
   ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
   login: {
@@ -55,4 +54,5 @@ export const luna: Profile = {
     threads: 'safe',
     says: 'an HSM performs best with about 30 concurrent threads',
   },
+  host: { groups: ['hsmusers'] },
 };

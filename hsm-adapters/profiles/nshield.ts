@@ -50,6 +50,13 @@ export const nshield: Profile = {
     readOnly: true,
     limit: undefined,
     threads: 'safe',
-    says: 'no documented session limit; set CKNFAST_ASSUME_SINGLE_PROCESS=0 to see keys that other processes create',
+    says: 'no documented session limit',
+  },
+  host: {
+    // Each key is an encrypted file here, and is unusable without it.
+    directories: [{ path: '/opt/nfast/kmdata/local', holdsKeys: true }],
+    // The first shows keys that other processes create. Softcards need the second.
+    environment: { CKNFAST_ASSUME_SINGLE_PROCESS: '0', CKNFAST_LOADSHARING: '1' },
+    groups: ['nfast'],
   },
 };

@@ -2,6 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { ALGORITHMS } from '../algorithms.ts';
 import { ckr } from '../pkcs11/cryptoki/ckr.ts';
 import { findProfile, PROFILES, productionRejectionReason } from './profiles.ts';
+import { suggestProfile } from './suggest.ts';
 
 describe.each([...PROFILES.values()])('profile $name', (profile) => {
   it('says everything that an operator has to know', () => {
@@ -41,15 +42,40 @@ describe('what is refused in production', () => {
     expect(productionRejectionReason(name)).toMatch(why);
   });
 
-  it.each(['softhsm2', 'cloudhsm', 'luna', 'nshield', 'opencryptoki', 'tpm2', 'generic'])(
-    'but not %s',
-    (name) => {
-      expect(productionRejectionReason(name)).toBeUndefined();
-    },
-  );
+  it.each([
+    'softhsm2',
+    'cloudhsm',
+    'luna',
+    'nshield',
+    'yubihsm',
+    'nethsm',
+    'kmsp11',
+    'opencryptoki',
+    'tpm2',
+    'generic',
+  ])('but not %s', (name) => {
+    expect(productionRejectionReason(name)).toBeUndefined();
+  });
 
   it('vendors whose hardware nobody here has are marked so', () => {
     const untested = [...PROFILES.values()].filter(({ tested }) => tested === 'untested on hardware');
-    expect(untested.map(({ name }) => name)).toEqual(['cloudhsm', 'luna', 'nshield']);
+    expect(untested.map(({ name }) => name)).toEqual([
+      'cloudhsm',
+      'luna',
+      'nshield',
+      'yubihsm',
+      'nethsm',
+      'kmsp11',
+    ]);
   });
+});
+
+it.each([
+  ['yubihsm', 'Yubico (www.yubico.com)', 'YubiHSM PKCS#11 Library', '/opt/module.so'],
+  ['nethsm', 'Nitrokey', '', '/usr/lib/libnethsm_pkcs11.so'],
+  ['kmsp11', 'Google', 'Cryptoki Library for Cloud KMS', '/opt/module.so'],
+  ['generic', 'Nitrokey', '', '/usr/lib/opensc-pkcs11.so'],
+  ['generic', 'Cavium', '', '/opt/azurecloudhsm/lib64/libazcloudhsm_pkcs11.so'],
+])('suggests %s for a module by %s', (name, manufacturer, library, path) => {
+  expect(suggestProfile({ manufacturer, library, path })).toBe(name);
 });

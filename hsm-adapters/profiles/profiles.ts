@@ -2,7 +2,9 @@
 
 import { cloudhsm } from './cloudhsm.ts';
 import { generic } from './generic.ts';
+import { kmsp11 } from './kmsp11.ts';
 import { luna } from './luna.ts';
+import { nethsm } from './nethsm.ts';
 import { nshield } from './nshield.ts';
 import { nss } from './nss.ts';
 import { opencryptoki } from './opencryptoki.ts';
@@ -10,12 +12,12 @@ import { p11Kit } from './p11-kit.ts';
 import type { Profile, ProfileOverrides } from './profile.ts';
 import { softhsm2 } from './softhsm2.ts';
 import { tpm2 } from './tpm2.ts';
+import { yubihsm } from './yubihsm.ts';
 
 export const PROFILES: ReadonlyMap<string, Profile> = new Map(
-  [softhsm2, cloudhsm, luna, nshield, opencryptoki, tpm2, nss, p11Kit, generic].map((profile) => [
-    profile.name,
-    profile,
-  ]),
+  [softhsm2, cloudhsm, luna, nshield, yubihsm, nethsm, kmsp11, opencryptoki, tpm2, nss, p11Kit, generic].map(
+    (profile) => [profile.name, profile],
+  ),
 );
 
 export const PROFILE_NAMES: readonly string[] = [...PROFILES.keys()];

@@ -17,7 +17,12 @@ const HINTS: readonly (readonly [profile: string, hint: RegExp])[] = [
   ['opencryptoki', /opencryptoki/i],
   ['tpm2', /tpm2[-_. ]?(pkcs11|software)/i],
   ['nss', /\bNSS\b|softokn/i],
+  // Azure Cloud HSM has a similar name, but not the quirks of AWS CloudHSM.
+  ['generic', /az(ure)?cloudhsm/i],
   ['cloudhsm', /cloudhsm|cavium/i],
   ['luna', /chrystoki|cryptoki2|safenet|\bluna\b/i],
   ['nshield', /cknfast|nshield|ncipher/i],
+  ['yubihsm', /yubihsm/i],
+  ['nethsm', /nethsm/i],
+  ['kmsp11', /kmsp11|Cloud KMS/i],
 ];

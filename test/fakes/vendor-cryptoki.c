@@ -160,6 +160,7 @@ static word adapt(struct template *t, word *argument, word class, word mechanism
     word type = t->at[i].type;
     if (lists("unknownAttributes", type) || lists("refusedAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
     if (ec_or_rsa && lists("refusedEcRsaAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
+    if (mechanism == CKM_GENERIC_SECRET_KEY_GEN && lists("refusedHmacAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
     if (lists("trueOnlyAttributes", type) && flag_is(t, type, 0)) return CKR_ATTRIBUTE_VALUE_INVALID;
     if (number("labelOnlyTemplates") && type != CKA_LABEL) return CKR_TEMPLATE_INCONSISTENT;
   }
@@ -182,6 +183,7 @@ static word adapt(struct template *t, word *argument, word class, word mechanism
   if (number("constantFlags") && class == CKO_PRIVATE_KEY) {
     put(t, CKA_SENSITIVE, &yes, 1);
     put(t, CKA_EXTRACTABLE, &no, 1);
+    if (mechanism == CKM_RSA_KEY_PAIR_GEN) put(t, CKA_SIGN, &yes, 1), put(t, CKA_DECRYPT, &yes, 1);
   }
   argument[0] = (word)t->at;
   argument[1] = t->count;
@@ -220,11 +222,11 @@ static word constant_attribute(const word *a, struct attribute *out) {
       return answer(out, &no, 1);
     case CKA_ALLOWED_MECHANISMS:
       /* SoftHSM2's own flags hold what the key was created for. */
-      if (read_word(a, private ? CKA_SIGN : CKA_VERIFY) == 1) {
+      if (private && read_word(a, CKA_SIGN) == 1) {
         allowed[count++] = type == CKK_RSA ? CKM_RSA_PKCS : type == CKK_EC_EDWARDS ? CKM_EDDSA : CKM_ECDSA;
         if (type == CKK_RSA) allowed[count++] = CKM_RSA_PSS;
       }
-      if (type == CKK_RSA && read_word(a, private ? CKA_DECRYPT : CKA_ENCRYPT) == 1) {
+      if (private && type == CKK_RSA && read_word(a, CKA_DECRYPT) == 1) {
         allowed[count++] = CKM_RSA_X_509;
         allowed[count++] = CKM_RSA_OAEP;
       }
@@ -235,14 +237,13 @@ static word constant_attribute(const word *a, struct attribute *out) {
 
 static word read_attribute(const word *a, struct attribute *out) {
   word value;
-  if (lists("unknownAttributes", out->type)) return out->length = UNAVAILABLE, CKR_ATTRIBUTE_TYPE_INVALID;
+  if (lists("unknownAttributes", out->type) || lists("unreadableAttributes", out->type))
+    return out->length = UNAVAILABLE, CKR_ATTRIBUTE_TYPE_INVALID;
   if (number("constantFlags") && (value = constant_attribute(a, out)) != UNAVAILABLE) return value;
   if (number("labelIsId") && out->type == CKA_LABEL) {
     byte id[128];
-    char hex[256];
     word length = read_real(a, CKA_ID, id, sizeof id);
-    for (word i = 0; length != UNAVAILABLE && i < 2 * length; i++) hex[i] = "0123456789abcdef"[id[i / 2] >> (i % 2 ? 0 : 4) & 15];
-    if (length != UNAVAILABLE) return answer(out, hex, 2 * length);
+    if (length != UNAVAILABLE) return answer(out, id, length);
   }
   if (number("legacyEdwardsCurve") && out->type == CKA_EC_PARAMS && read_word(a, CKA_KEY_TYPE) == CKK_EC_EDWARDS)
     return answer(out, LEGACY_ED25519, sizeof LEGACY_ED25519);

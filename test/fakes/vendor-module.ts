@@ -39,6 +39,7 @@ const NUMBERS = {
   CKA_SIGN_RECOVER: 0x109,
   CKA_VERIFY_RECOVER: 0x10b,
   CKA_DERIVE: 0x10c,
+  CKA_VALUE_LEN: 0x161,
   CKA_LOCAL: 0x163,
   CKA_NEVER_EXTRACTABLE: 0x164,
   CKA_ALWAYS_SENSITIVE: 0x165,
@@ -80,6 +81,10 @@ interface AllSwitches {
   unknownAttributes: Names<'CKA'>;
   /** Refused in templates, but readable. */
   refusedAttributes: Names<'CKA'>;
+  /** Accepted in templates, but unreadable. */
+  unreadableAttributes: Names<'CKA'>;
+  /** Refused only when generating HMAC keys. */
+  refusedHmacAttributes: Names<'CKA'>;
   /** Refused only when generating EC and RSA key pairs. */
   refusedEcRsaAttributes: Names<'CKA'>;
   /** The value false fails with CKR_ATTRIBUTE_VALUE_INVALID. */
@@ -90,9 +95,9 @@ interface AllSwitches {
   labelOnlyTemplates: boolean;
   /** CKA_TOKEN=false is `refused`, or ignored so that the key is `stored`. */
   sessionKeys: 'refused' | 'stored';
-  /** Usage flags depend only on the key type, and CKA_ALLOWED_MECHANISMS has the real usage. */
+  /** Usage flags depend only on the key type, and CKA_ALLOWED_MECHANISMS has the real usage. Generated RSA keys get both. */
   constantFlags: boolean;
-  /** CKA_LABEL reads as the key's id in hex. */
+  /** CKA_LABEL reads as the key's id. */
   labelIsId: boolean;
   /** HMAC keys must be generated with a type such as CKK_SHA256_HMAC. */
   typedHmacKeys: boolean;
@@ -169,6 +174,7 @@ export const VENDORS = {
     missingFunctions: ['C_SetPIN'],
     missingMechanisms: ['CKM_AES_GCM', ...AES_KEY_WRAP],
     refusedEcRsaAttributes: ['CKA_WRAP_WITH_TRUSTED'],
+    refusedHmacAttributes: ['CKA_WRAP_WITH_TRUSTED', 'CKA_VALUE_LEN'],
     sessionKeys: 'refused',
     typedHmacKeys: true,
     maxMessageBytes: 2019,
@@ -182,6 +188,7 @@ export const VENDORS = {
     missingFunctions: ['C_SetPIN', 'C_CreateObject', 'C_SetAttributeValue', 'C_WrapKey', 'C_UnwrapKey'],
     missingMechanisms: [...EDDSA, 'CKM_AES_GCM', ...AES_KEY_WRAP],
     labelOnlyTemplates: true,
+    typedHmacKeys: true,
     gcmMechanism: 0x8001_e101,
     gcmIv: 'parameter',
   },
@@ -190,8 +197,9 @@ export const VENDORS = {
     library: 'Nitrokey NetHSM PKCS#11 library',
     model: 'NetHSM',
     serial: 'unknown',
-    missingFunctions: ['C_SetPIN', 'C_SetAttributeValue', 'C_VerifyInit', 'C_WrapKey', 'C_UnwrapKey'],
+    missingFunctions: ['C_SetAttributeValue', 'C_VerifyInit', 'C_WrapKey', 'C_UnwrapKey'],
     missingMechanisms: ['CKM_AES_GCM', ...HMAC, ...AES_KEY_WRAP],
+    unreadableAttributes: ['CKA_COPYABLE'],
     sessionKeys: 'stored',
     constantFlags: true,
     labelIsId: true,

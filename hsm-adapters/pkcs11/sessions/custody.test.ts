@@ -35,6 +35,6 @@ describe('C3: an unknown is never the better of two answers', () => {
 
   test('hardware is what a profile for one vendor’s HSM says, and no other', () => {
     const hardware = [...PROFILES.values()].filter((profile) => profile.custody === 'hardware');
-    expect(hardware.map(({ name }) => name).sort()).toEqual(['cloudhsm', 'luna', 'nshield']);
+    expect(hardware.map(({ name }) => name).sort()).toEqual(['cloudhsm', 'luna', 'nshield', 'yubihsm']);
   });
 });

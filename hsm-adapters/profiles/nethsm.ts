@@ -1,0 +1,30 @@
+/** Defines the HSM profile for Nitrokey NetHSM. */
+
+import { ML_DSA } from '../algorithms.ts';
+import { generic } from './generic.ts';
+import type { Profile } from './profile.ts';
+
+/**
+ * Based on the module's source (Nitrokey/nethsm-pkcs11). Not tested against a real device. Custody is unknown, because the
+ * same module serves the vendor's software container.
+ */
+export const nethsm: Profile = {
+  ...generic,
+  name: 'nethsm',
+  module: 'Nitrokey NetHSM',
+  tested: 'untested on hardware',
+  transport: { kind: 'authenticated and encrypted', says: 'HTTPS, unless danger_insecure_cert is set' },
+  lacks: ['HS256', 'HS384', 'HS512', 'A256GCM', ...ML_DSA],
+  // A generated RSA key can both sign and decrypt, whatever the template says.
+  makes: ['ec', 'ed25519'],
+  login: { pin: 'the passphrase of the Operator', lockout: 'not documented: assume one attempt' },
+  keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
+  // CKA_LOCAL is false even for generated keys.
+  omits: ['CKA_COPYABLE', 'CKA_LOCAL'],
+  usageFromMechanisms: true,
+  sessions: {
+    ...generic.sessions,
+    threads: 'safe',
+    says: 'set max_idle_connections to the number of sessions',
+  },
+};

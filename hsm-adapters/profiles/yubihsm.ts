@@ -1,0 +1,32 @@
+/** Defines the HSM profile for the YubiHSM 2. */
+
+import { ML_DSA } from '../algorithms.ts';
+import { generic } from './generic.ts';
+import type { Profile } from './profile.ts';
+
+/** Based on the module's source (Yubico/yubihsm-shell). Not tested against a real device. */
+export const yubihsm: Profile = {
+  ...generic,
+  name: 'yubihsm',
+  module: 'YubiHSM 2',
+  tested: 'untested on hardware',
+  custody: 'hardware',
+  transport: { kind: 'authenticated and encrypted', says: 'an SCP03 session that ends in the device' },
+  lacks: ['A256GCM', ...ML_DSA],
+  makes: ['ec', 'ed25519', 'rsa', 'hmac'],
+  login: {
+    pin: 'the id of an authentication key as four hex digits, followed by its password',
+    lockout: 'not documented: assume one attempt',
+  },
+  // Replication needs session keys, which the device does not have.
+  keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
+  omits: ['CKA_WRAP_WITH_TRUSTED'],
+  typedHmacKeys: true,
+  // One command holds 2,048 bytes including its framing. Firmware 2.4 raises that to 3,136.
+  maxMessageBytes: 2019,
+  sessions: {
+    ...generic.sessions,
+    threads: 'serialised',
+    says: 'one command at a time; more sessions only queue',
+  },
+};
