@@ -16,6 +16,7 @@ import type { EncryptionCounter } from './gcm-limits.ts';
 import type { KeyCatalog, KeyVersion, ReplicaRemoval, TokenObject } from './key-catalog.ts';
 import { createSelfTestValue } from './key-self-test.ts';
 import { isInService } from './key-state.ts';
+import { checkLogKeySettings } from './log-key/log-key-algorithm.ts';
 import {
   type CreateKeyOptions,
   checkImportedNext,
@@ -27,6 +28,7 @@ import {
   requireAlgorithmSupport,
   requireRotatable,
   specSatisfies,
+  templateVersion,
 } from './new-key-request.ts';
 import { tokensFor } from './regions/tokens-for-key.ts';
 import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
@@ -125,16 +127,18 @@ export class KeyAdministration {
     return { next, holders };
   }
 
-  checkNextLogKey(token: string): readonly [NewKeyRequest, readonly TokenAdapter[]] {
-    const next = nextKey(this.#catalog.versions(this.#place.logKey).at(-1)!, '');
+  /** An empty `algorithm` keeps that of the active version. */
+  checkNextLogKey(token: string, algorithm = ''): readonly [NewKeyRequest, readonly TokenAdapter[]] {
+    const next = nextKey(templateVersion(this.#catalog.versions(this.#place.logKey))!, algorithm);
+    checkLogKeySettings(next);
     const tokens = tokensFor(next.name, this.#keys, [token]);
     requireAlgorithmSupport(next, tokens);
     return [next, tokens];
   }
 
   /** Only log key rotation may call this, because it also signs a key list for the new version. */
-  prepareNextLogKey(token: string): Promise<KeyVersion> {
-    return this.#serialize(() => this.#generate(...this.checkNextLogKey(token), 'pre-activation'));
+  prepareNextLogKey(token: string, algorithm = ''): Promise<KeyVersion> {
+    return this.#serialize(() => this.#generate(...this.checkNextLogKey(token, algorithm), 'pre-activation'));
   }
 
   /** Marks earlier in-service versions as destroyed and, for the log key, switches the log's signer. */
@@ -360,7 +364,7 @@ export class KeyAdministration {
     return version;
   }
 
-  /** The log key has one token, because each token would generate a different Ed25519 key. */
+  /** The log key has one token, even with ES256: replication wraps a key, and this one must never leave its token. */
   #logKeyToken(names: readonly string[]): TokenAdapter {
     if (names.length > 1)
       throw new Failure(

@@ -13,9 +13,15 @@ describe('A17: the broker’s own names', () => {
     expect(() => check({ key })).toThrow('only lastmile/log, the log key, can be created');
   });
 
-  it('A17: but for the log’s own, which is an Ed25519 key', () => {
+  it('A17: but for the log’s own, which is an Ed25519 or ES256 key', () => {
     expect(check({ key: 'lastmile/log' }).name).toBe('lastmile/log');
-    expect(() => check({ key: 'lastmile/log', algorithms: ['ES256'] })).toThrow('its algorithm is Ed25519');
+    expect(check({ key: 'lastmile/log', algorithms: ['ES256'] }).algorithms).toEqual(['ES256']);
+    expect(() => check({ key: 'lastmile/log', algorithms: ['ES384'] })).toThrow(
+      'Ed25519 or ES256, not ES384',
+    );
+    expect(() => check({ key: 'lastmile/log', algorithms: ['ES256'], verify: 'never' })).toThrow(
+      'verifies every',
+    );
     expect(() =>
       checkNewKey({ ...place, logKey: 'lastmile/2' }, { ...check({}), key: 'lastmile/log', verify: '' }, 0),
     ).toThrow('only lastmile/2');

@@ -15,6 +15,7 @@ import { Failure } from '../common/errors/failure.ts';
 import { FACTS } from './algorithms.ts';
 import type { ExistingOptions } from './existing-object.ts';
 import type { KeyCatalog, KeyVersion, Verification } from './key-catalog.ts';
+import { checkLogKeySettings } from './log-key/log-key-algorithm.ts';
 
 export interface KeyOptions {
   readonly key: string;
@@ -99,11 +100,9 @@ export function checkNewKey(
         ? `key ${logKey} exists already; recreate it only if no configured token has it (remove a dead token from lastmile.yaml); while it can still sign, rotate it with ${lastmile`audit rotate-key --reason '…'`}`
         : `key ${options.key} exists already`,
     );
-  const settings = settingsFrom(options, modulusBits);
-  const [first] = settings.algorithms;
-  if (options.key === logKey && first !== 'Ed25519')
-    throw invalid(`${logKey} signs the checkpoints of the log: its algorithm is Ed25519, not ${first}`);
-  return { name: options.key, ...settings };
+  const request = { name: options.key, ...settingsFrom(options, modulusBits) };
+  if (options.key === logKey) checkLogKeySettings(request);
+  return request;
 }
 
 /** Returns `templateVersion`. @throws Failure REQUEST_INVALID (unknown or reserved key); CONFLICT (next version exists) */
@@ -230,15 +229,17 @@ export function specSatisfies(found: KeySpec, needed: KeySpec): boolean {
 
 /** @throws Failure OPERATION_UNSUPPORTED if a token lacks one of the key's algorithms */
 export function requireAlgorithmSupport(
-  { algorithms }: Pick<NewKeyRequest, 'algorithms'>,
+  { name: key, algorithms }: Pick<NewKeyRequest, 'name' | 'algorithms'>,
   tokens: readonly TokenAdapter[],
 ): void {
   for (const { name, info } of tokens) {
     const lacking = algorithms.find((algorithm) => !info!.algorithms.includes(algorithm));
+    const hint =
+      isReservedKeyName(key) && lacking === 'Ed25519' ? '; use --algorithm ES256 for the log key' : '';
     if (lacking !== undefined)
       throw new Failure(
         'OPERATION_UNSUPPORTED',
-        `${lacking}: token ${name} (${info!.model}) does not support it`,
+        `${lacking}: token ${name} (${info!.model}) does not support it${hint}`,
       );
   }
 }

@@ -1,18 +1,24 @@
 import { generateKeyPairSync, sign } from 'node:crypto';
 import type { CheckpointSigner } from '../../broker/audit/publish/signers.ts';
-import { formatVerifierKey, makeVerifierKey } from '../../broker/audit/tlog/note.ts';
+import { formatVerifierKey, verifierKeyFromSpki } from '../../broker/audit/tlog/note.ts';
 
 /** A log's key in memory, where the product has one in an HSM. Counts what it signs. */
-export function makeLogSigner(origin: string): CheckpointSigner & { readonly signed: string[] } {
-  const { privateKey, publicKey } = generateKeyPairSync('ed25519');
-  const raw = publicKey.export({ format: 'der', type: 'spki' }).subarray(-32);
+export function makeLogSigner(
+  origin: string,
+  algorithm: 'Ed25519' | 'ES256' = 'Ed25519',
+): CheckpointSigner & { readonly signed: string[] } {
+  const { privateKey, publicKey } =
+    algorithm === 'ES256'
+      ? generateKeyPairSync('ec', { namedCurve: 'P-256' })
+      : generateKeyPairSync('ed25519');
+  const spki = publicKey.export({ format: 'der', type: 'spki' });
   const signed: string[] = [];
   return {
-    verifierKey: formatVerifierKey(makeVerifierKey(origin, raw)),
+    verifierKey: formatVerifierKey(verifierKeyFromSpki(origin, spki)),
     signed,
     async sign(bytes) {
       signed.push(Buffer.from(bytes).toString());
-      return sign(null, bytes, privateKey);
+      return sign(algorithm === 'ES256' ? 'sha256' : null, bytes, privateKey);
     },
   };
 }

@@ -3,10 +3,11 @@
 import { messageOf } from '../../common/unknown.ts';
 import { formatNote, parseVerifierKey, verifySignature } from '../tlog/note.ts';
 
-/** An Ed25519 key that signs checkpoints. It is in the HSM if the token supports Ed25519. */
+/** A key that signs checkpoints. */
 export interface CheckpointSigner {
   /** The C2SP verifier key. Its name is the log's origin. */
   readonly verifierKey: string;
+  /** Returns the signature as a note carries it, which is DER for ECDSA. */
   sign(bytes: Uint8Array): Promise<Uint8Array>;
   /** Called after this signer fails. True if the other signatures are sufficient. Defaults to false. */
   isOptional?(): boolean;

@@ -1,19 +1,21 @@
-/** Formats, parses and verifies signed notes (c2sp.org/signed-note) with Ed25519 keys. */
+/** Formats, parses and verifies signed notes (c2sp.org/signed-note) with Ed25519 and ECDSA P-256 keys. */
 
-import { createPublicKey, hash, verify } from 'node:crypto';
+import { createPublicKey, hash, type KeyObject, verify } from 'node:crypto';
 import { decodeBase64, encodeBase64, equalHashes, TlogError } from './hash.ts';
 
 export interface VerifierKey {
   readonly name: string;
-  /** First four bytes of SHA-256(name, 0x0A, type, public key). */
+  readonly type: SignatureType;
+  /** First four bytes of SHA-256(name, 0x0A, type, public key). For ECDSA, only the public key is hashed. */
   readonly noteKeyId: Uint8Array;
-  /** Ed25519, 32 bytes. */
+  /** The 32 bytes of an Ed25519 key, or the DER SubjectPublicKeyInfo of an ECDSA key. */
   readonly publicKey: Uint8Array;
 }
 
 interface NoteSignature {
   readonly name: string;
   readonly noteKeyId: Uint8Array;
+  /** DER for ECDSA. One text has many valid ECDSA signatures, so compare notes by their text. */
   readonly signature: Uint8Array;
 }
 
@@ -23,13 +25,16 @@ interface Note {
   readonly signatures: readonly NoteSignature[];
 }
 
-/** Signature types. A key of one type is not valid for the other. */
+/** Signature types. A key of one type is not valid for another. */
 const ED25519 = 0x01;
+const ECDSA = 0x02;
 export const ED25519_COSIGNATURE = 0x04;
-type SignatureType = typeof ED25519 | typeof ED25519_COSIGNATURE;
+type SignatureType = typeof ED25519 | typeof ECDSA | typeof ED25519_COSIGNATURE;
 const MAX_NOTE_BYTES = 1024 * 1024;
 const MAX_SIGNATURES = 100;
 const SPKI_ED25519 = Buffer.from('302a300506032b6570032100', 'hex');
+// Only the uncompressed form is accepted: key lists retire keys by vkey, so a key must have exactly one.
+const SPKI_P256 = Buffer.from('3059301306072a8648ce3d020106082a8648ce3d03010703420004', 'hex');
 // Signature lines start with an em dash.
 const DASH = '\u2014';
 
@@ -38,14 +43,30 @@ function isKeyName(name: string): boolean {
 }
 
 function noteKeyIdOf(name: string, publicKey: Uint8Array, type: SignatureType): Uint8Array {
-  return hash(
-    'sha256',
-    Buffer.concat([Buffer.from(`${name}\n`), Uint8Array.of(type), publicKey]),
-    'buffer',
-  ).subarray(0, 4);
+  const prefix = type === ECDSA ? [] : [Buffer.from(`${name}\n`), Uint8Array.of(type)];
+  return hash('sha256', Buffer.concat([...prefix, publicKey]), 'buffer').subarray(0, 4);
 }
 
-/** @param publicKey raw Ed25519, 32 bytes */
+export function isP256Spki(spki: Uint8Array): boolean {
+  return spki.length === SPKI_P256.length + 64 && SPKI_P256.equals(spki.subarray(0, SPKI_P256.length));
+}
+
+function keyObjectOf({ type, publicKey }: VerifierKey): KeyObject {
+  const key = Buffer.concat(type === ECDSA ? [publicKey] : [SPKI_ED25519, publicKey]);
+  try {
+    return createPublicKey({ key, format: 'der', type: 'spki' });
+  } catch (cause) {
+    throw new TlogError('the public key is not a point on its curve', { cause });
+  }
+}
+
+/** @throws TlogError unless `spki` is the DER SubjectPublicKeyInfo of an Ed25519 or P-256 key */
+export function verifierKeyFromSpki(name: string, spki: Uint8Array): VerifierKey {
+  return SPKI_ED25519.equals(spki.subarray(0, SPKI_ED25519.length))
+    ? makeVerifierKey(name, spki.slice(SPKI_ED25519.length))
+    : makeVerifierKey(name, spki, ECDSA);
+}
+
 export function makeVerifierKey(
   name: string,
   publicKey: Uint8Array,
@@ -55,13 +76,17 @@ export function makeVerifierKey(
     throw new TlogError(
       'a key name must not be empty or contain a space, a plus sign or a control character',
     );
-  if (publicKey.length !== 32) throw new TlogError('an Ed25519 public key must be 32 bytes');
-  return { name, noteKeyId: noteKeyIdOf(name, publicKey, type), publicKey };
+  const key = { name, type, noteKeyId: noteKeyIdOf(name, publicKey, type), publicKey };
+  if (type === ECDSA) {
+    if (!isP256Spki(publicKey)) throw new TlogError('an ECDSA public key must be an uncompressed P-256 key');
+    keyObjectOf(key);
+  } else if (publicKey.length !== 32) throw new TlogError('an Ed25519 public key must be 32 bytes');
+  return key;
 }
 
 /** Returns the key in the specification's vkey encoding, `name+keyid+base64`. */
 export function formatVerifierKey(key: VerifierKey): string {
-  return formatKeyOfType(key, ED25519);
+  return formatKeyOfType(key, key.type);
 }
 
 export function formatKeyOfType(key: VerifierKey, type: SignatureType): string {
@@ -70,18 +95,20 @@ export function formatKeyOfType(key: VerifierKey, type: SignatureType): string {
 }
 
 export function parseVerifierKey(vkey: string): VerifierKey {
-  return parseKeyOfType(vkey, ED25519);
+  return parseKey(vkey, [ED25519, ECDSA], 'an Ed25519 or ECDSA P-256 verifier key');
 }
 
-export function parseKeyOfType(vkey: string, type: SignatureType): VerifierKey {
+export function parseCosignatureKey(vkey: string): VerifierKey {
+  return parseKey(vkey, [ED25519_COSIGNATURE], 'an Ed25519 cosignature key (type 0x04)');
+}
+
+function parseKey(vkey: string, types: readonly SignatureType[], expected: string): VerifierKey {
   const match = /^([^+]+)\+([0-9a-f]{8})\+(.+)$/su.exec(vkey);
   if (match === null) throw new TlogError('a verifier key must have the form name+id+base64');
   const [, name, id, encoded] = match;
   const typed = decodeBase64(encoded!);
-  if (typed[0] !== type || typed.length !== 33)
-    throw new TlogError(
-      type === ED25519 ? 'not an Ed25519 verifier key' : 'not an Ed25519 cosignature key (type 0x04)',
-    );
+  const type = types.find((one) => one === typed[0]);
+  if (type === undefined) throw new TlogError(`not ${expected}`);
   const key = makeVerifierKey(name!, typed.subarray(1), type);
   if (Buffer.from(key.noteKeyId).toString('hex') !== id)
     throw new TlogError('the id of the verifier key does not match its hash');
@@ -118,12 +145,8 @@ export function parseNote(note: string): Note {
 }
 
 export function verifySignature(text: string, key: VerifierKey, signature: Uint8Array): boolean {
-  const spki = createPublicKey({
-    key: Buffer.concat([SPKI_ED25519, key.publicKey]),
-    format: 'der',
-    type: 'spki',
-  });
-  return signature.length === 64 && verify(null, Buffer.from(text), spki, signature);
+  if (key.type === ECDSA) return verify('sha256', Buffer.from(text), keyObjectOf(key), signature);
+  return signature.length === 64 && verify(null, Buffer.from(text), keyObjectOf(key), signature);
 }
 
 /** Returns the `keys` that signed, ignoring others. @throws TlogError if none did or their signature is invalid */

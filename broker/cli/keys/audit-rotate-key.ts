@@ -11,6 +11,7 @@ import { fields, json, write } from '../shared/output.ts';
 interface Flags extends ConnectionFlags {
   readonly reason: string;
   readonly token?: string;
+  readonly algorithm?: string;
   readonly overlap?: number;
   readonly wait: boolean;
 }
@@ -24,6 +25,7 @@ export function addAuditRotateKey(audit: Command, context: CliContext): void {
     )
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .option('--token <name>', "token to create the new key on (default: the current key's token)")
+    .option('--algorithm <name>', "Ed25519, or ES256 for a token without EdDSA (default: the current key's)")
     .option('--overlap <duration>', 'how long both keys sign, such as 15m, 8h or 30d (default: 1d)', delay)
     .option(
       '--no-wait',
@@ -34,10 +36,11 @@ export function addAuditRotateKey(audit: Command, context: CliContext): void {
       "\nExample:\n  lastmile audit rotate-key --token b --overlap 7d --reason 'a year old'\n",
     )
     .action(async (flags: Flags) => {
-      const { reason, token = '', overlap, wait } = flags;
+      const { reason, token = '', algorithm = '', overlap, wait } = flags;
       const request = {
         reason,
         token,
+        algorithm,
         noWait: !wait,
         ...(overlap === undefined ? {} : { overlapSeconds: overlap }),
       };

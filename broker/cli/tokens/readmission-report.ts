@@ -78,7 +78,7 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
     ),
     ...(groups.log ?? []).map(
       ({ key }) =>
-        `the log key is LOST, so the audit log is not being signed: restore the token and run this command again, or run ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} and distribute the new verifier key (docs/runbooks/log-key-lost.md)`,
+        `the log key is LOST, so the audit log is not being signed: restore the token and run this command again, or run ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} (ES256 on a token without EdDSA) and distribute the new verifier key (docs/runbooks/log-key-lost.md)`,
     ),
     ...outcome.formerSerials.map(
       (serial) =>

@@ -2,6 +2,7 @@
 
 import { z } from 'zod';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { CallOf } from '../../state/cluster/call.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
@@ -37,6 +38,12 @@ const HAS_TOKEN = {
   question: z.string(),
   answer: z.boolean(),
 };
+const ECDSA_LOG_KEY = {
+  name: 'ecdsa-log-key',
+  words: 'that it supports an ES256 log key (upgrade all brokers first)',
+  question: z.null(),
+  answer: z.literal(true),
+};
 
 /** Longer than the time for which a crashed broker still counts as live. */
 const ANSWER_MS = 8000;
@@ -57,6 +64,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     this.questions = this.#opened.use(new PeerQueries(cluster));
     this.questions.answer(VERSION_STATUS, ({ name, version }) => this.#versionStatus(name, version));
     this.questions.answer(HAS_TOKEN, (serial) => keys.tokenOf(serial) !== undefined);
+    this.questions.answer(ECDSA_LOG_KEY, () => true as const);
     encryptions.share(cluster);
     catalog.follow((key) => this.#expectEncryptions(key));
     // Also reserve encryption blocks when the database returns. A broker that started without it has none.
@@ -81,6 +89,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
    */
   async adopt(version: KeyVersion): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
+    if (isReservedKeyName(version.name) && version.spec.type === 'ec') await this.requireEcdsaLogKey();
     for (const object of version.objects) {
       const token = keys.tokenOf(object.tokenSerial);
       if (token === undefined) throw new Error(`token ${object.tokenSerial} is not configured`);
@@ -122,6 +131,14 @@ export class SharedKeys implements OtherBrokers, Disposable {
         'CONFLICT',
         `${next.id} is not activated: broker ${lacking.map(([origin]) => origin).join(', ')} uses the key, but none of its tokens has verified this version`,
       );
+  }
+
+  /**
+   * An older broker would misread the key as Ed25519 and hand its log over to a key that does not exist.
+   * @throws Failure CONFLICT if a live peer does not answer, as older ones do not; STATE_UNAVAILABLE
+   */
+  async requireEcdsaLogKey(): Promise<void> {
+    await this.questions.ask(ECDSA_LOG_KEY, null, { of: 'live', limitMs: ANSWER_MS });
   }
 
   /** @throws Failure CONFLICT if a live peer still has a token for the key; STATE_UNAVAILABLE */

@@ -247,6 +247,44 @@ it('refuses an unknown token, an overlap shorter than caches, and a lost key, an
   expect([fixture.states(key), fixture.rotating.rotations.list()]).toEqual([['active'], []]);
 });
 
+describe('with ES256', () => {
+  const algorithms = () => fixture.keys.catalog.versions(key).flatMap((version) => version.algorithms);
+
+  it('rotates from Ed25519 and back, across restarts, for a verifier that pinned the first key', async () => {
+    for (const [i, algorithm] of ['ES256', '', 'EdDSA'].entries()) {
+      await rotate({ algorithm });
+      await expectKeys([i + 1, i + 2]);
+      await log.close();
+      await start();
+      await fixture.pass(HOUR);
+      await expectKeys([i + 2]);
+      await checkReceipt();
+    }
+    expect([algorithms(), await breaks()]).toEqual([['Ed25519', 'ES256', 'ES256', 'Ed25519'], 0]);
+  });
+
+  it('does not inherit the algorithm of a rotation that was rolled back', async () => {
+    await rotate({ algorithm: 'ES256' });
+    await rollBack();
+    await rotate();
+    expect(algorithms()).toEqual(['Ed25519', 'ES256', 'Ed25519']);
+  });
+
+  it.each([
+    ['ES384', 'Ed25519 or ES256, not ES384'],
+    ['A256GCM', 'A256GCM is for encrypt'],
+    ['P-256', 'is not known'],
+  ])('refuses %s before it creates anything', async (algorithm, message) => {
+    await expect(rotate({ algorithm })).rejects.toThrow(message);
+    expect([algorithms(), fixture.rotating.rotations.list()]).toEqual([['Ed25519'], []]);
+  });
+
+  it('is suggested for a token without EdDSA', async () => {
+    Object.assign(fixture.keys.tokens[1]!.info, { algorithms: ['ES256'] });
+    await expect(rotate()).rejects.toThrow('use --algorithm ES256');
+  });
+});
+
 it.each(['RotateLogKey', 'RotateKey', 'ActivateKeyVersion'])(
   'needs the approval of a rule on %s',
   async (method) => {
@@ -257,13 +295,14 @@ lifecycle: [{ id: agreed, methods: [Admin.${method}], quorum: { approvals: 1, of
     await expect(rotate()).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
     fixture.people.approve(fixture.people.asked[0]);
     await expect(rotate({ token: 'one' })).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+    await expect(rotate({ algorithm: 'ES256' })).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
     await rotate();
     await expectKeys([1, 2]);
   },
 );
 
-describe('in a cluster, where the steward is another broker', () => {
-  const prepare = () => fixture.keys.administration.prepareNextLogKey('two');
+describe.each(['Ed25519', 'ES256'])('in a cluster, where another broker rotates to %s', (algorithm) => {
+  const prepare = () => fixture.keys.administration.prepareNextLogKey('two', algorithm);
   const bring = (version: number, state: KeyState) =>
     fixture.keys.catalog.changeStates([fixture.keys.catalog.find(key, version)!], state);
   async function replace(version: number): Promise<void> {

@@ -20,13 +20,14 @@ import { holdersOf, isLost } from '../replicas.ts';
 import { OVERLAP_OF_SIGNATURES_MS, URGENT } from '../rotation/plan-rotation.ts';
 import { auditedKeyChange, type LogKeySteps } from '../rotation/rotation-steps.ts';
 import type { TokenKeys } from '../token-keys.ts';
+import { OR_ES256 } from './log-key-algorithm.ts';
 import type { LogSigners } from './log-signers.ts';
 
 export interface LogKeyOptions {
   readonly signers: LogSigners;
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
-  readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere'> | undefined;
+  readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere' | 'requireEcdsaLogKey'> | undefined;
   readonly administration: Pick<KeyAdministration, 'checkNextLogKey' | 'prepareNextLogKey'>;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: { now(): number };
@@ -48,7 +49,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
     if (version !== undefined && !isLost(version, keys)) return version;
     throw new Failure(
       'CONFLICT',
-      `the log has no key that can sign for its successor: create one with ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} and distribute it to verifiers`,
+      `the log has no key that can sign for its successor: create one with ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} ${OR_ES256} and distribute it to verifiers`,
     );
   };
 
@@ -75,10 +76,17 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
 
   return {
     key,
-    plan({ by, reason, token: named, overlapMs = OVERLAP_OF_SIGNATURES_MS, isUrgent = false }) {
+    plan({
+      by,
+      reason,
+      token: named,
+      algorithm = '',
+      overlapMs = OVERLAP_OF_SIGNATURES_MS,
+      isUrgent = false,
+    }) {
       const version = inUse();
       const token = named || holdersOf(version, keys)[0]!;
-      administration.checkNextLogKey(token);
+      const [nextAlgorithm] = administration.checkNextLogKey(token, algorithm)[0].algorithms;
       const cachedMs = STATUS_MAX_AGE_SECONDS * 1000;
       if (overlapMs < cachedMs && !isUrgent && options.isPublishing())
         throw new Failure(
@@ -91,6 +99,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
         by,
         reason,
         token,
+        algorithm: nextAlgorithm === version.algorithms[0] ? '' : nextAlgorithm!,
         overlapMs,
         version: 0,
         step: 'prepare',
@@ -99,14 +108,15 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
     },
 
     async prepare(row) {
-      const { token = '' } = row;
+      const { token = '', algorithm } = row;
       let next = prepared();
       if (next === undefined) {
         // Check before writing the audit entry, because a blocked step is retried repeatedly.
         inUse();
-        administration.checkNextLogKey(token);
+        const [request] = administration.checkNextLogKey(token, algorithm);
+        if (request.spec.type === 'ec') await options.sharedKeys?.requireEcdsaLogKey();
         next = await auditedKeyChange('Admin.PrepareKeyVersion', row, { tokens: [token] }, options, () =>
-          administration.prepareNextLogKey(token),
+          administration.prepareNextLogKey(token, algorithm),
         );
       }
       await signers.sync(keys);

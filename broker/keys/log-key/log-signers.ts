@@ -17,14 +17,21 @@ import {
   type KeyList,
   parseKeyList,
 } from '../../audit/tlog/key-list.ts';
-import { formatVerifierKey, makeVerifierKey, parseNote, parseVerifierKey } from '../../audit/tlog/note.ts';
+import {
+  formatVerifierKey,
+  parseNote,
+  parseVerifierKey,
+  verifierKeyFromSpki,
+} from '../../audit/tlog/note.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { SerialWork } from '../../state/restriction-writes.ts';
+import { ecdsaToDer, sha256 } from '../algorithms.ts';
 import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from '../key-catalog.ts';
 import { isInService } from '../key-state.ts';
 import { STATUS_MAX_AGE_SECONDS, type StatementSigner } from '../publication/key-status.ts';
 import { isLost } from '../replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
+import { logKeyAlgorithm } from './log-key-algorithm.ts';
 
 const SIGN_MS = 5000;
 /** A retired key stays in /jwks.json until the last key-status list that it signed has been replaced and has left the caches. */
@@ -37,13 +44,14 @@ const RETIRED_PUBLISHED_MS = 2 * STATUS_MAX_AGE_SECONDS * 1000;
 const JWS_SIGNING_INPUT = /^[\w-]+\.[\w-]+$/;
 
 export function verifierKeyOf(origin: string, { publicKey }: Pick<TokenObject, 'publicKey'>): string {
-  // An Ed25519 SubjectPublicKeyInfo ends in the 32 bytes of the key (RFC 8410, section 4).
-  return formatVerifierKey(makeVerifierKey(origin, publicKey.slice(-32)));
+  return formatVerifierKey(verifierKeyFromSpki(origin, publicKey));
 }
 
 interface Signer extends CheckpointSigner {
   readonly version: KeyVersion;
   readonly publicKey: Uint8Array;
+  /** Returns the signature as JWS carries it, which is r‖s for ECDSA. */
+  signRaw(message: Uint8Array): Promise<Uint8Array>;
 }
 
 export class LogSigners {
@@ -85,7 +93,7 @@ export class LogSigners {
       sign: async (input) => {
         if (!JWS_SIGNING_INPUT.test(input))
           throw new Error('the log key signs only JWS signing input as a statement');
-        return await signer.sign(Buffer.from(input, 'ascii'));
+        return await signer.signRaw(Buffer.from(input, 'ascii'));
       },
     };
   }
@@ -240,26 +248,30 @@ export class LogSigners {
     const { publicKey } = version.objects[0]!;
     // Reread the catalog, because a restore may have moved the key to another token serial.
     const now = (): KeyVersion => this.#catalog.find(this.key, version.version) ?? version;
+    const algorithm = logKeyAlgorithm(publicKey);
+    const signRaw = async (message: Uint8Array): Promise<Uint8Array> => {
+      const serials = now()
+        .objects.filter((object) => Buffer.compare(object.publicKey, publicKey) === 0)
+        .map(({ tokenSerial }) => tokenSerial);
+      const binding = keys
+        .bindings(version.id)
+        .find(({ token }) => isLoggedIn(token) && serials.includes(token.info?.serial ?? ''));
+      if (binding === undefined)
+        throw new Failure('TOKEN_UNREACHABLE', 'the token that holds the log key is unreachable');
+      const takesDigest = algorithm === 'ES256' && binding.permitted?.ES256 !== 'message';
+      return binding.token.sign(
+        { object: binding.object, algorithm, data: takesDigest ? sha256(message) : message },
+        { deadline: performance.now() + SIGN_MS, isOwn: true },
+      );
+    };
     return {
       version,
       publicKey,
       verifierKey: verifierKeyOf(this.#audit.origin, { publicKey }),
       // Verifiers reject a checkpoint without the active key's signature, so only the next key is optional.
       isOptional: () => version.state === 'pre-activation',
-      sign: async (data) => {
-        const serials = now()
-          .objects.filter((object) => Buffer.compare(object.publicKey, publicKey) === 0)
-          .map(({ tokenSerial }) => tokenSerial);
-        const binding = keys
-          .bindings(version.id)
-          .find(({ token }) => isLoggedIn(token) && serials.includes(token.info?.serial ?? ''));
-        if (binding === undefined)
-          throw new Failure('TOKEN_UNREACHABLE', 'the token that holds the log key is unreachable');
-        return binding.token.sign(
-          { object: binding.object, algorithm: 'Ed25519', data },
-          { deadline: performance.now() + SIGN_MS, isOwn: true },
-        );
-      },
+      signRaw,
+      sign: algorithm === 'ES256' ? (message) => signRaw(message).then(ecdsaToDer) : signRaw,
     };
   }
 }

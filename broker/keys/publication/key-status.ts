@@ -14,6 +14,7 @@ import type { StaticDocument } from '../../proto/static-document.ts';
 import { sha256Text } from '../algorithms.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyState } from '../key-state.ts';
+import { logKeyAlgorithm } from '../log-key/log-key-algorithm.ts';
 import { isVerifying, type PublishedKey, verifyingKey } from './key-set.ts';
 
 /** A list's lifetime. It is renewed halfway through, and cached only briefly. */
@@ -36,7 +37,7 @@ interface KeyStatus {
 
 /** Signs statements other than checkpoints with the log key. */
 export interface StatementSigner {
-  /** Ed25519 SubjectPublicKeyInfo DER. */
+  /** The DER SubjectPublicKeyInfo of an Ed25519 or P-256 key. */
   readonly publicKey: Uint8Array;
   /** Also published: the next key, and the previous key while lists that it signed may be cached. */
   readonly otherKeys?: readonly Uint8Array[];
@@ -182,14 +183,15 @@ export class KeyStatusList {
     const number = shared ?? (this.#options.numberFloor ?? 0) + leafIndex;
     const iat = Math.floor(now() / 1000);
     const claims = { iss: this.#issuer, iat, exp: iat + LIST_LIFETIME_MS / 1000, number, keys: statuses };
+    const algorithm = logKeyAlgorithm(publicKey);
     // All libraries know `EdDSA`. The explicit `typ` prevents confusion with other JWTs (RFC 8725, section 3.11).
-    const { kid } = verifyingKey(publicKey, ['Ed25519']);
-    const input = [{ alg: 'EdDSA', typ: 'key-status+jwt', kid }, claims]
+    const { kid } = verifyingKey(publicKey, [algorithm]);
+    const input = [{ alg: algorithm === 'Ed25519' ? 'EdDSA' : algorithm, typ: 'key-status+jwt', kid }, claims]
       .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
       .join('.');
     const signature = await logKey.sign(input);
     const data = Buffer.from(input, 'ascii');
-    if (!verifySignatureSync({ algorithm: 'Ed25519', publicKey, content: 'message', data, signature }))
+    if (!verifySignatureSync({ algorithm, publicKey, content: 'message', data, signature }))
       throw new Error('its signature does not verify');
     this.#entry = undefined;
     return {

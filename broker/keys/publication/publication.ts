@@ -8,6 +8,7 @@
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
+import { logKeyAlgorithm } from '../log-key/log-key-algorithm.ts';
 import {
   isVerifying,
   keySet,
@@ -184,7 +185,7 @@ export class Publication {
     this.#list ??= new KeyStatusList({ ...this.#options, onChange: () => this.changed() });
     this.#list.tell(this.#origin, keyStatuses(this.#keys));
     this.#logKeys = this.#keysOfLog();
-    const ofLog = this.#logKeys.map((key) => verifyingKey(key, ['Ed25519']).jwk);
+    const ofLog = this.#logKeys.map((key) => verifyingKey(key, [logKeyAlgorithm(key)]).jwk);
     const { document } = this.#list;
     return [
       ...publications.flatMap((publication) =>

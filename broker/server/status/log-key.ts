@@ -2,6 +2,7 @@
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
+import { OR_ES256 } from '../../keys/log-key/log-key-algorithm.ts';
 import { isLost, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 
@@ -17,13 +18,13 @@ export function logKeyWarnings(
     readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'tokens'>;
   },
 ): readonly string[] {
-  const create = lastmile`keys create ${name} --purpose sign --algorithm Ed25519`;
+  const create = `${lastmile`keys create ${name} --purpose sign --algorithm Ed25519`} ${OR_ES256}`;
   // During a rotation, two versions are active until the older one has signed the handover.
   const version = catalog.versions(name).find(({ state }) => state === 'active');
   const newest = catalog.versions(name).at(-1);
   if (version === undefined && newest !== undefined)
     return [
-      `the log is not signed: all versions of its key are retired, which happens if the state predates the last rotation; ${lastmile`keys import ${name} --purpose sign --algorithm Ed25519 --token NAME --label LABEL`} binds the key that signed last, whose label is ${name}#VERSION; if that key is gone, ${create} creates a new one`,
+      `the log is not signed: all versions of its key are retired, which happens if the state predates the last rotation; ${lastmile`keys import ${name} --purpose sign --algorithm Ed25519 --token NAME --label LABEL`} (ES256 if it is an ECDSA key) binds the key that signed last, whose label is ${name}#VERSION; if that key is gone, ${create} creates a new one`,
     ];
   if (version === undefined)
     return [

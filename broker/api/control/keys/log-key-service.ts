@@ -17,14 +17,21 @@ export function serveLogKey({ serve, change, position }: OperatorMethods, servic
     const { noWait } = request;
     const [reason, token] = [truncateForAudit(request.reason), truncateForAudit(request.token)];
     const { overlapMs } = rotationDurations(request);
-    const wanted = { token, noWait, ...(overlapMs === undefined ? {} : { overlapMs }) };
+    const algorithm = truncateForAudit(request.algorithm);
+    // Include the algorithm only when set, so that approvals given before the field existed still match.
+    const wanted = {
+      token,
+      noWait,
+      ...(overlapMs === undefined ? {} : { overlapMs }),
+      ...(algorithm === '' ? {} : { algorithm }),
+    };
     const by = operatorOf(permission);
     const { value, leafIndex } = await change(
       permission,
       { why: reason, ...wanted },
       (note) =>
         withKeyApproval(services, permission, { method: 'Admin.RotateLogKey', key, wanted }, note, () =>
-          rotations.begin({ key, by, reason, token, overlapMs, isUrgent: noWait, isOfLog: true }),
+          rotations.begin({ key, by, reason, token, algorithm, overlapMs, isUrgent: noWait, isOfLog: true }),
         ),
       { key },
     );

@@ -1,7 +1,7 @@
 /** Parses witness policies (c2sp.org/tlog-policy), which list logs and witnesses and define the quorum. */
 
 import { equalHashes, TlogError } from '../hash.ts';
-import { ED25519_COSIGNATURE, parseKeyOfType, parseVerifierKey, type VerifierKey } from '../note.ts';
+import { parseCosignatureKey, parseVerifierKey, type VerifierKey } from '../note.ts';
 
 export interface Witness {
   /** The name within the policy. Cosignatures carry the key's name instead. */
@@ -78,7 +78,7 @@ class PolicyLines {
   #addWitness([name, vkey, url, ...rest]: readonly string[]): void {
     if (name === undefined || vkey === undefined || rest.length > 0)
       throw new TlogError('expected witness NAME VKEY [URL]');
-    const witness = { name, key: parseKeyOfType(vkey, ED25519_COSIGNATURE), url };
+    const witness = { name, key: parseCosignatureKey(vkey), url };
     // A cosignature does not cover its key's name, so one key under two names would count twice.
     if (this.#witnesses.some(({ key }) => equalHashes(key.publicKey, witness.key.publicKey)))
       throw new TlogError('another witness has the same public key');

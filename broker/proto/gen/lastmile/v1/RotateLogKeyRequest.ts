@@ -7,6 +7,7 @@ export interface RotateLogKeyRequest {
   'token'?: (string);
   'overlapSeconds'?: (number | string | Long);
   'noWait'?: (boolean);
+  'algorithm'?: (string);
   '_overlapSeconds'?: "overlapSeconds";
 }
 
@@ -15,5 +16,6 @@ export interface RotateLogKeyRequest__Output {
   'token': (string);
   'overlapSeconds'?: (number);
   'noWait': (boolean);
+  'algorithm': (string);
   '_overlapSeconds'?: "overlapSeconds";
 }
