@@ -24,13 +24,6 @@ import { narrow } from './narrowing.ts';
 import { refusal, tokenObjectTemplate } from './new-objects.ts';
 import { findObjects, findOne } from './objects.ts';
 import { Replicas } from './replicas.ts';
-import {
-  generationMechanism,
-  isSecret,
-  privateTemplate,
-  publicTemplate,
-  secretTemplate,
-} from './templates.ts';
 import { TokenObjects } from './token-objects.ts';
 import { importWrapped } from './wrapped-import.ts';
 
@@ -96,18 +89,12 @@ export class Administration {
   generate(object: NewObject): ObjectAttributes {
     this.#objects.check(object, 'made');
     return this.#objects.inSession((session) =>
-      this.#objects.create(session, object, 'generated', () => {
-        if (isSecret(object.spec)) {
-          const template = secretTemplate(object, 'permanent', this.#objects.profile, 'generated');
-          return this.#cryptoki.generateKey(session, generationMechanism(object.spec), template);
-        }
-        return this.#cryptoki.generateKeyPair(
-          session,
-          generationMechanism(object.spec),
-          publicTemplate(object, 'permanent', this.#objects.profile),
-          privateTemplate(object, 'permanent', this.#objects.profile),
-        ).privateKey;
-      }),
+      this.#objects.create(
+        session,
+        object,
+        'generated',
+        () => this.#objects.generate(session, object, 'permanent').key,
+      ),
     );
   }
 
@@ -163,7 +150,6 @@ export class Administration {
 
   #destroyPublic(session: SessionHandle, ckaId: string): void {
     const template = [{ type: CKA.CLASS, value: CKO.PUBLIC_KEY }, ...tokenObjectTemplate(ckaId)];
-    for (const handle of this.#cryptoki.findObjects(session, template, 8))
-      this.#cryptoki.destroyObject(session, handle);
+    this.#objects.destroyAll(session, this.#cryptoki.findObjects(session, template, 8));
   }
 }

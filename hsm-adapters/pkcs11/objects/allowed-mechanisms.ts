@@ -9,18 +9,49 @@ import type { TypedHmac } from './key-types.ts';
 
 /** An object can restrict its algorithms with CKA_ALLOWED_MECHANISMS or with a hash-specific HMAC key type. */
 
-/** Returns undefined if the object has neither restriction. */
-export function readPermitted(
+/** Returns undefined if the object does not restrict its mechanisms. */
+export function readAllowedMechanisms(
   cryptoki: Cryptoki,
   session: SessionHandle,
   handle: ObjectHandle,
-  spec: KeySpec,
-  typed: TypedHmac | undefined,
-  listed: ReadonlySet<number>,
-): PermittedAlgorithms | undefined {
-  const allowed = mechanismsIn(cryptoki.attribute(session, handle, CKA.ALLOWED_MECHANISMS));
-  if (allowed === undefined && typed === undefined) return undefined;
-  return permittedBy(allowed, typed, spec, listed);
+): ReadonlySet<number> | undefined {
+  return mechanismsIn(cryptoki.attribute(session, handle, CKA.ALLOWED_MECHANISMS));
+}
+
+const SIGNING = ['sign', 'verify'];
+const ENCRYPTING = ['encrypt', 'decrypt'];
+
+/** The usages of mechanisms that have only some. CKM_RSA_PKCS is absent, because it both signs and decrypts. */
+const MECHANISM_USAGES: ReadonlyMap<number, readonly string[]> = new Map([
+  ...ALGORITHMS.flatMap((algorithm) => [signingMechanism(algorithm), hashAndSignMechanism(algorithm)])
+    .flatMap((row) => row?.mechanism.mechanism ?? [])
+    .filter((type) => type !== CKM.RSA_PKCS)
+    .map((type) => [type, SIGNING] as const),
+  [CKM.RSA_PKCS_OAEP, [...ENCRYPTING, 'wrap', 'unwrap']],
+  [CKM.AES_GCM, [...ENCRYPTING, 'wrap', 'unwrap']],
+]);
+
+/**
+ * For modules whose usage flags are constants: keeps the flagged usages that an allowed mechanism can perform. An
+ * unknown mechanism may perform any. The public key's flags are constants too, so `sign` implies `verify`, and
+ * `decrypt` implies `encrypt`.
+ */
+export function usagesWithin(
+  allowed: ReadonlySet<number> | undefined,
+  flagged: readonly string[],
+): readonly string[] {
+  const usages = flagged.filter(
+    (usage) =>
+      allowed === undefined ||
+      [...allowed].some((type) => MECHANISM_USAGES.get(type)?.includes(usage) ?? true),
+  );
+  return [
+    ...new Set([
+      ...(usages.includes('sign') ? SIGNING : []),
+      ...(usages.includes('decrypt') ? ENCRYPTING : []),
+      ...usages,
+    ]),
+  ];
 }
 
 /** `allowed` is CKA_ALLOWED_MECHANISMS, or undefined if it is not set. `listed` is the token's mechanism list. */

@@ -66,9 +66,11 @@ export function attributeMismatch(
   origin: 'generated' | 'unwrapped',
   read: ObjectAttributes,
 ): string | undefined {
+  // NetHSM stores no label and reports the key's id instead.
+  const isLabelId = [object.ckaId, Buffer.from(object.ckaId, 'hex').toString('utf8')].includes(read.label);
   const expected: readonly (readonly [name: string, asked: unknown, got: unknown])[] = [
     ['CKA_ID', object.ckaId, read.ckaId],
-    ['CKA_LABEL', object.label, read.label],
+    ['CKA_LABEL', object.label, isLabelId ? object.label : read.label],
     ['key type', JSON.stringify(object.spec), JSON.stringify(read.spec)],
     ['usages', usagesOf(object.purpose).join(), read.usages.join()],
     ['CKA_SENSITIVE', true, read.sensitive],

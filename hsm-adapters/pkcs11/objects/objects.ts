@@ -5,7 +5,7 @@ import type { KeySpec } from '../../algorithms.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { CKA, CKK, CKO } from '../cryptoki/constants.ts';
 import type { Attribute, Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
-import { readPermitted } from './allowed-mechanisms.ts';
+import { permittedBy, readAllowedMechanisms, usagesWithin } from './allowed-mechanisms.ts';
 import {
   type FoundPublicKey,
   findPublicKey,
@@ -21,6 +21,8 @@ import { isOmitted } from './templates.ts';
 
 const MAX_CANDIDATES = 16;
 const MAX_LABEL_BYTES = 255;
+/** Fits a Cloud KMS resource name. In hex it must not exceed `MAX_TEXT` in supervisor/worker-messages.ts. */
+const MAX_ID_BYTES = 256;
 
 function queryTemplate(query: ObjectQuery): Attribute[] {
   const cls = query.kind === 'private' ? CKO.PRIVATE_KEY : CKO.SECRET_KEY;
@@ -29,7 +31,8 @@ function queryTemplate(query: ObjectQuery): Attribute[] {
     { type: CKA.TOKEN, value: true },
   ];
   if (query.ckaId !== undefined && query.label === undefined) {
-    if (!/^(?:[0-9a-f]{2}){1,64}$/i.test(query.ckaId)) throw invalid('CKA_ID must be 1 to 64 bytes of hex');
+    if (query.ckaId.length > 2 * MAX_ID_BYTES || !/^(?:[0-9a-f]{2})+$/i.test(query.ckaId))
+      throw invalid(`CKA_ID must be 1 to ${MAX_ID_BYTES} bytes of hex`);
     template.push({ type: CKA.ID, value: Buffer.from(query.ckaId, 'hex') });
   } else if (query.label !== undefined && query.ckaId === undefined) {
     const bytes = Buffer.byteLength(query.label);
@@ -122,6 +125,8 @@ export function readAttributes(
 ): ObjectAttributes {
   const { kind, profile, listed } = reading;
   const ckaId = cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);
+  if (ckaId.length > MAX_ID_BYTES)
+    throw unusable(`its CKA_ID has ${ckaId.length} bytes: give it one of at most ${MAX_ID_BYTES}`);
   const keyType = readNumber(readExisting(cryptoki, session, handle, CKA.KEY_TYPE, 'CKA_KEY_TYPE'));
   const publicHandles =
     kind === 'private' ? publicObjects(cryptoki, session, ckaId, keyType, reading.beside) : [];
@@ -137,17 +142,21 @@ export function readAttributes(
     reading,
   );
   const halves = [handle, ...publicHandles];
+  const flagged = readUsages(
+    profile,
+    (type) => halves.some((object) => isTrue(object, type)),
+    (type) => isTrue(handle, type),
+  );
+  const allowed = readAllowedMechanisms(cryptoki, session, handle);
+  const typed = typedHmac(keyType);
   return {
     ckaId: ckaId.toString('hex'),
     label: cryptoki.attribute(session, handle, CKA.LABEL)?.toString('utf8') ?? '',
     spec,
-    usages: readUsages(
-      profile,
-      (type) => halves.some((object) => isTrue(object, type)),
-      (type) => isTrue(handle, type),
-    ),
+    usages: profile.usageFromMechanisms === true ? usagesWithin(allowed, flagged) : flagged,
+    // No profile or override affects these two.
     sensitive: isTrue(handle, CKA.SENSITIVE),
-    extractable: unlessFalse(CKA.EXTRACTABLE),
+    extractable: cryptoki.attribute(session, handle, CKA.EXTRACTABLE)?.[0] !== 0,
     neverExtractable: unlessOmitted(CKA.NEVER_EXTRACTABLE),
     alwaysSensitive: unlessOmitted(CKA.ALWAYS_SENSITIVE),
     local: unlessOmitted(CKA.LOCAL),
@@ -156,7 +165,8 @@ export function readAttributes(
     alwaysAuthenticate: isTrue(handle, CKA.ALWAYS_AUTHENTICATE),
     publicKey: spki,
     publicKeyFrom: from,
-    permitted: readPermitted(cryptoki, session, handle, spec, typedHmac(keyType), listed),
+    permitted:
+      allowed === undefined && typed === undefined ? undefined : permittedBy(allowed, typed, spec, listed),
   };
 }
 

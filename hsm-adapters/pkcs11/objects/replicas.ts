@@ -19,7 +19,6 @@ import {
   kekTemplate,
   privateTemplate,
   publicObjectTemplate,
-  publicTemplate,
   secretTemplate,
   transportPublicTemplate,
   transportTemplates,
@@ -50,13 +49,14 @@ export class Replicas {
     return this.#objects.translated(() => {
       const session = openForObjects(this.#cryptoki, this.#objects.slot);
       try {
-        const templates = transportTemplates(TRANSPORT_BITS);
+        const templates = transportTemplates(TRANSPORT_BITS, this.#objects.profile);
         const pair = this.#cryptoki.generateKeyPair(
           session,
           generationMechanism({ type: 'rsa', modulusBits: TRANSPORT_BITS }),
           templates.publicKey,
           templates.privateKey,
         );
+        this.#objects.requireTemporary(session, pair.privateKey, pair.publicKey);
         const publicKey = readPublicKey(this.#cryptoki, session, 'rsa', pair.publicKey);
         const transport = this.#nextTransport;
         this.#nextTransport += 1;
@@ -127,8 +127,9 @@ export class Replicas {
           TRANSPORT_MECHANISM,
           open.privateKey,
           Buffer.from(replica.wrappedKek),
-          kekTemplate('unwrapping'),
+          kekTemplate('unwrapping', this.#objects.profile),
         );
+        this.#objects.requireTemporary(open.session, carrier);
         const attributes = this.#unwrapToToken(open.session, object, kwp, carrier, wrapped, publicKey);
         this.#cryptoki.destroyObject(open.session, carrier);
         return attributes;
@@ -156,28 +157,17 @@ export class Replicas {
     session: SessionHandle,
     object: NewObject,
   ): { key: ObjectHandle; publicKey: Uint8Array } {
-    const how = generationMechanism(object.spec);
-    if (isSecret(object.spec)) {
-      const template = secretTemplate(object, 'travelling', this.#objects.profile, 'generated');
-      return {
-        key: this.#cryptoki.generateKey(session, how, template),
-        publicKey: new Uint8Array(0),
-      };
-    }
-    const pair = this.#cryptoki.generateKeyPair(
-      session,
-      how,
-      publicTemplate(object, 'travelling', this.#objects.profile),
-      privateTemplate(object, 'travelling', this.#objects.profile),
-    );
-    const publicKey = readPublicKey(this.#cryptoki, session, object.spec.type, pair.publicKey);
-    this.#cryptoki.destroyObject(session, pair.publicKey);
-    return { key: pair.privateKey, publicKey };
+    const { key, publicKey: half } = this.#objects.generate(session, object, 'travelling');
+    if (half === undefined) return { key, publicKey: new Uint8Array(0) };
+    const publicKey = readPublicKey(this.#cryptoki, session, object.spec.type, half);
+    this.#cryptoki.destroyObject(session, half);
+    return { key, publicKey };
   }
 
   #generateKek(session: SessionHandle, role: 'wrapping' | 'local'): ObjectHandle {
     const how = generationMechanism({ type: 'aes', bytes: 32 });
-    return this.#cryptoki.generateKey(session, how, kekTemplate(role));
+    const template = kekTemplate(role, this.#objects.profile);
+    return this.#objects.requireTemporary(session, this.#cryptoki.generateKey(session, how, template));
   }
 
   #importTransport(session: SessionHandle, spki: Uint8Array): ObjectHandle {
@@ -188,7 +178,8 @@ export class Replicas {
         `a replica transport key must be RSA with at least ${TRANSPORT_BITS} bits`,
       );
     }
-    return this.#cryptoki.createObject(session, transportPublicTemplate(material.modulus, material.exponent));
+    const template = transportPublicTemplate(material.modulus, material.exponent, this.#objects.profile);
+    return this.#objects.requireTemporary(session, this.#cryptoki.createObject(session, template));
   }
 
   /** Unwraps a key into a non-extractable token object, and creates its public key object. */

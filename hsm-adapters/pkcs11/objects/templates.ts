@@ -5,14 +5,14 @@ import type { KeyPurpose, KeySpec } from '../../algorithms.ts';
 import type { OmittedAttribute, Profile } from '../../profiles/profile.ts';
 import { CKA, CKK, CKM, CKO, CKP_ML_DSA } from '../cryptoki/constants.ts';
 import { type Attribute, type Mechanism, mechanism } from '../cryptoki/cryptoki.ts';
-import { ecParams, type PublicMaterial } from './public-key.ts';
+import { ecParams, LEGACY_ED25519_OID, type PublicMaterial } from './public-key.ts';
 
 /**
  * Templates set every flag, because defaults are unsafe: SoftHSM's keys are non-sensitive with all usages. A private
  * key gets the signing flag, its public key object the verifying flag, and a secret key both flags of its pair.
  */
 
-type Lifetime =
+export type Lifetime =
   /** A non-extractable token object. */
   | 'permanent'
   /** An extractable session object, used during replication. */
@@ -20,10 +20,10 @@ type Lifetime =
   /** A non-extractable session object, used to test a module. */
   | 'temporary';
 
-function flags(values: Readonly<Record<number, boolean>>, profile?: Profile): Attribute[] {
+function flags(values: Readonly<Record<number, boolean>>, profile: Profile): Attribute[] {
   return Object.entries(values)
     .map(([type, value]) => ({ type: Number(type), value }))
-    .filter(({ type }) => profile === undefined || !isOmitted(profile, type));
+    .filter(({ type }) => !isOmitted(profile, type));
 }
 
 const OMITTABLE: Readonly<Record<OmittedAttribute, number>> = {
@@ -104,6 +104,10 @@ export function usagesOf(purpose: KeyPurpose): readonly string[] {
   return purpose === 'encrypt' ? ['encrypt', 'decrypt'] : ['sign', 'verify'];
 }
 
+/**
+ * CKA_WRAP_WITH_TRUSTED is never sent: it defaults to false, and YubiHSM 2 rejects it. Usage flags are sent even where
+ * the standard has a default, because modules deviate from it.
+ */
 export function privateTemplate(object: NewObject, lifetime: Lifetime, profile: Profile): Attribute[] {
   const permanent = lifetime === 'permanent';
   return [
@@ -121,7 +125,6 @@ export function privateTemplate(object: NewObject, lifetime: Lifetime, profile: 
         [CKA.DECRYPT]: object.purpose === 'encrypt',
         [CKA.UNWRAP]: false,
         [CKA.DERIVE]: false,
-        [CKA.WRAP_WITH_TRUSTED]: false,
       },
       profile,
     ),
@@ -137,7 +140,7 @@ function publicFlags(object: NewObject, permanent: boolean, profile: Profile): A
     ...flags(
       {
         [CKA.TOKEN]: permanent,
-        [CKA.PRIVATE]: false,
+        [CKA.PRIVATE]: profile.privatePublicKeys === true,
         ...(profile.crossedUsages
           ? {}
           : {
@@ -193,6 +196,8 @@ export function publicObjectTemplate(
   return [...template, ...immutableFlags(profile)];
 }
 
+const TYPED_HMAC = { 32: CKK.SHA256_HMAC, 48: CKK.SHA384_HMAC, 64: CKK.SHA512_HMAC } as const;
+
 export function secretTemplate(
   object: NewObject,
   lifetime: Lifetime,
@@ -201,9 +206,11 @@ export function secretTemplate(
 ): Attribute[] {
   const permanent = lifetime === 'permanent';
   const encrypts = object.purpose === 'encrypt';
+  const { spec } = object;
+  const isTyped = spec.type === 'hmac' && profile.typedHmacKeys === true;
   const template: Attribute[] = [
     { type: CKA.CLASS, value: CKO.SECRET_KEY },
-    { type: CKA.KEY_TYPE, value: keyType(object.spec) },
+    { type: CKA.KEY_TYPE, value: isTyped ? TYPED_HMAC[spec.bytes] : keyType(spec) },
     ...identity(object),
     ...flags(
       {
@@ -218,7 +225,6 @@ export function secretTemplate(
         [CKA.WRAP]: false,
         [CKA.UNWRAP]: false,
         [CKA.DERIVE]: false,
-        [CKA.WRAP_WITH_TRUSTED]: false,
       },
       profile,
     ),
@@ -226,11 +232,26 @@ export function secretTemplate(
   // SoftHSM rejects CKA_VALUE_LEN in an unwrap template (CKR_ATTRIBUTE_READ_ONLY). The length is read back instead.
   if (
     (origin === 'generated' || profile.keyWrap.valueLenOnUnwrap) &&
-    (object.spec.type === 'aes' || object.spec.type === 'hmac')
+    (spec.type === 'aes' || spec.type === 'hmac')
   ) {
-    template.push({ type: CKA.VALUE_LEN, value: object.spec.bytes });
+    template.push({ type: CKA.VALUE_LEN, value: spec.bytes });
   }
   return [...template, ...immutableFlags(profile)];
+}
+
+/**
+ * Returns an equivalent generation template to try once if the module refuses the standard one. Luna has another name
+ * for Ed25519's curve. YubiHSM 2 derives an HMAC key's length from its type. The result is read back either way.
+ */
+export function vendorVariant(
+  spec: KeySpec,
+  template: readonly Attribute[],
+  profile: Profile,
+): Attribute[] | undefined {
+  if (spec.type === 'ed25519')
+    return template.map((one) => (one.type === CKA.EC_PARAMS ? { ...one, value: LEGACY_ED25519_OID } : one));
+  if (spec.type !== 'hmac' || profile.typedHmacKeys !== true) return undefined;
+  return template.filter(({ type }) => type !== CKA.VALUE_LEN);
 }
 
 const KEY_GENERATION = {
@@ -247,70 +268,84 @@ export function generationMechanism(spec: KeySpec): Mechanism {
 }
 
 /** A one-time AES-256 key encryption key for one destination. The `wrapping` KEK is extractable, to be wrapped itself. */
-export function kekTemplate(role: 'wrapping' | 'unwrapping' | 'local'): Attribute[] {
+export function kekTemplate(role: 'wrapping' | 'unwrapping' | 'local', profile: Profile): Attribute[] {
   return [
     { type: CKA.CLASS, value: CKO.SECRET_KEY },
     { type: CKA.KEY_TYPE, value: CKK.AES },
-    ...flags({
-      [CKA.TOKEN]: false,
-      [CKA.PRIVATE]: true,
-      [CKA.SENSITIVE]: true,
-      [CKA.EXTRACTABLE]: role === 'wrapping',
-      [CKA.ENCRYPT]: false,
-      [CKA.DECRYPT]: false,
-      [CKA.SIGN]: false,
-      [CKA.VERIFY]: false,
-      [CKA.WRAP]: role !== 'unwrapping',
-      [CKA.UNWRAP]: role !== 'wrapping',
-      [CKA.DERIVE]: false,
-    }),
+    ...flags(
+      {
+        [CKA.TOKEN]: false,
+        [CKA.PRIVATE]: true,
+        [CKA.SENSITIVE]: true,
+        [CKA.EXTRACTABLE]: role === 'wrapping',
+        [CKA.ENCRYPT]: false,
+        [CKA.DECRYPT]: false,
+        [CKA.SIGN]: false,
+        [CKA.VERIFY]: false,
+        [CKA.WRAP]: role !== 'unwrapping',
+        [CKA.UNWRAP]: role !== 'wrapping',
+        [CKA.DERIVE]: false,
+      },
+      profile,
+    ),
     ...(role === 'unwrapping' ? [] : [{ type: CKA.VALUE_LEN, value: 32 }]),
   ];
 }
 
 /** The transport public key can only wrap, both where it is generated and where it is imported. */
-const TRANSPORT_PUBLIC_FLAGS: readonly Attribute[] = flags({
-  [CKA.TOKEN]: false,
-  [CKA.PRIVATE]: false,
-  [CKA.ENCRYPT]: false,
-  [CKA.VERIFY]: false,
-  [CKA.VERIFY_RECOVER]: false,
-  [CKA.WRAP]: true,
-  [CKA.DERIVE]: false,
-});
+function transportPublicFlags(profile: Profile): Attribute[] {
+  return flags(
+    {
+      [CKA.TOKEN]: false,
+      [CKA.PRIVATE]: profile.privatePublicKeys === true,
+      [CKA.ENCRYPT]: false,
+      [CKA.VERIFY]: false,
+      [CKA.VERIFY_RECOVER]: false,
+      [CKA.WRAP]: true,
+      [CKA.DERIVE]: false,
+    },
+    profile,
+  );
+}
 
 /** The destination's RSA transport key pair: session objects that can only wrap and unwrap the KEK. */
-export function transportTemplates(modulusBits: number): { publicKey: Attribute[]; privateKey: Attribute[] } {
+export function transportTemplates(
+  modulusBits: number,
+  profile: Profile,
+): { publicKey: Attribute[]; privateKey: Attribute[] } {
   return {
     publicKey: [
       { type: CKA.CLASS, value: CKO.PUBLIC_KEY },
       { type: CKA.MODULUS_BITS, value: modulusBits },
       { type: CKA.PUBLIC_EXPONENT, value: EXPONENT_65537 },
-      ...TRANSPORT_PUBLIC_FLAGS,
+      ...transportPublicFlags(profile),
     ],
     privateKey: [
       { type: CKA.CLASS, value: CKO.PRIVATE_KEY },
-      ...flags({
-        [CKA.TOKEN]: false,
-        [CKA.PRIVATE]: true,
-        [CKA.SENSITIVE]: true,
-        [CKA.EXTRACTABLE]: false,
-        [CKA.SIGN]: false,
-        [CKA.SIGN_RECOVER]: false,
-        [CKA.DECRYPT]: false,
-        [CKA.UNWRAP]: true,
-        [CKA.DERIVE]: false,
-      }),
+      ...flags(
+        {
+          [CKA.TOKEN]: false,
+          [CKA.PRIVATE]: true,
+          [CKA.SENSITIVE]: true,
+          [CKA.EXTRACTABLE]: false,
+          [CKA.SIGN]: false,
+          [CKA.SIGN_RECOVER]: false,
+          [CKA.DECRYPT]: false,
+          [CKA.UNWRAP]: true,
+          [CKA.DERIVE]: false,
+        },
+        profile,
+      ),
     ],
   };
 }
 
-export function transportPublicTemplate(modulus: Buffer, exponent: Buffer): Attribute[] {
+export function transportPublicTemplate(modulus: Buffer, exponent: Buffer, profile: Profile): Attribute[] {
   return [
     { type: CKA.CLASS, value: CKO.PUBLIC_KEY },
     { type: CKA.KEY_TYPE, value: CKK.RSA },
     { type: CKA.MODULUS, value: modulus },
     { type: CKA.PUBLIC_EXPONENT, value: exponent },
-    ...TRANSPORT_PUBLIC_FLAGS,
+    ...transportPublicFlags(profile),
   ];
 }

@@ -3,7 +3,9 @@
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { ckr, ckrName, ckrPerformed, ckrReason } from '../cryptoki/ckr.ts';
+import { CKA } from '../cryptoki/constants.ts';
 import {
+  type Attribute,
   CkrError,
   type Cryptoki,
   type ObjectHandle,
@@ -15,7 +17,16 @@ import { openForObjects, openForUse } from '../sessions/token-access.ts';
 import type { TypedHmac } from './key-types.ts';
 import { attributeMismatch, refusal, text, tokenObjectTemplate } from './new-objects.ts';
 import { type HiddenLength, readAttributes } from './objects.ts';
-import { fitsPurpose, generationMechanism, isSecret } from './templates.ts';
+import {
+  fitsPurpose,
+  generationMechanism,
+  isSecret,
+  type Lifetime,
+  privateTemplate,
+  publicTemplate,
+  secretTemplate,
+  vendorVariant,
+} from './templates.ts';
 
 /**
  * All methods are synchronous, because creation and search race in SoftHSM and the asynchronous forms in pkcs11js leak
@@ -84,6 +95,72 @@ export class TokenObjects {
     }
   }
 
+  /** Generates a secret key or a key pair. */
+  generate(
+    session: SessionHandle,
+    object: NewObject,
+    lifetime: Lifetime,
+  ): { readonly key: ObjectHandle; readonly publicKey?: ObjectHandle } {
+    const { cryptoki, profile } = this;
+    const { spec } = object;
+    const how = generationMechanism(spec);
+    const make = (template: readonly Attribute[]): ReturnType<TokenObjects['generate']> => {
+      if (isSecret(spec)) return { key: cryptoki.generateKey(session, how, template) };
+      const pair = cryptoki.generateKeyPair(
+        session,
+        how,
+        template,
+        privateTemplate(object, lifetime, profile),
+      );
+      return { key: pair.privateKey, publicKey: pair.publicKey };
+    };
+    const template = isSecret(spec)
+      ? secretTemplate(object, lifetime, profile, 'generated')
+      : publicTemplate(object, lifetime, profile);
+    let made: ReturnType<typeof make>;
+    try {
+      made = make(template);
+    } catch (error) {
+      const variant = vendorVariant(spec, template, profile);
+      if (variant === undefined || !mayBeTemplateRefusal(error)) throw error;
+      // A vendor's code does not prove that nothing was created.
+      if (cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1).length > 0) throw error;
+      made = make(variant);
+    }
+    if (lifetime !== 'permanent') this.requireTemporary(session, made.key, made.publicKey);
+    return made;
+  }
+
+  /**
+   * Returns `key` if it is a session object. Some modules ignore CKA_TOKEN=false, so closing the session would leave
+   * the key behind, possibly extractable. Then this destroys it and throws OPERATION_UNSUPPORTED.
+   */
+  requireTemporary(session: SessionHandle, key: ObjectHandle, publicKey?: ObjectHandle): ObjectHandle {
+    const handles = publicKey === undefined ? [key] : [key, publicKey];
+    let isTemporary = false;
+    try {
+      isTemporary = handles.every((one) => this.cryptoki.attribute(session, one, CKA.TOKEN)?.[0] === 0);
+    } finally {
+      if (!isTemporary) this.destroyAll(session, handles);
+    }
+    if (isTemporary) return key;
+    throw refusal(
+      'OPERATION_UNSUPPORTED',
+      'the token ignores CKA_TOKEN=false, and replication needs session keys: create the key on one token with --token',
+    );
+  }
+
+  /** Some modules destroy a key pair as a whole, so a handle that is already invalid is not an error. */
+  destroyAll(session: SessionHandle, handles: readonly ObjectHandle[]): void {
+    for (const handle of handles) {
+      try {
+        this.cryptoki.destroyObject(session, handle);
+      } catch (error) {
+        if (!(error instanceof CkrError) || ckrReason(error.ckr) !== 'KEY_MISSING_ON_TOKEN') throw error;
+      }
+    }
+  }
+
   /** Reads the object back and checks it. On failure, destroys everything with its CKA_ID, which was checked as unused. */
   create(
     session: SessionHandle,
@@ -98,9 +175,13 @@ export class TokenObjects {
       const attributes = this.read(session, handle, isSecret(object.spec) ? 'secret' : 'private');
       const difference = attributeMismatch(object, origin, attributes);
       if (difference !== undefined) {
-        throw new AdapterError('KEY_UNUSABLE', `the created key differs from the template: ${difference}`, {
-          performed: 'unknown',
-        });
+        throw new AdapterError(
+          'KEY_UNUSABLE',
+          `the created key differs from the template: ${difference} (${DOCTOR_HINT})`,
+          {
+            performed: 'unknown',
+          },
+        );
       }
       return attributes;
     } catch (error) {
@@ -111,9 +192,7 @@ export class TokenObjects {
 
   #cleanUp(session: SessionHandle, ckaId: string, reason: unknown): void {
     try {
-      for (const handle of this.cryptoki.findObjects(session, tokenObjectTemplate(ckaId), 8)) {
-        this.cryptoki.destroyObject(session, handle);
-      }
+      this.destroyAll(session, this.cryptoki.findObjects(session, tokenObjectTemplate(ckaId), 8));
     } catch (cause) {
       const message = `objects with CKA_ID ${ckaId} may be left on the token: ${text(cause)}; original error: ${text(reason)}`;
       throw new AdapterError('INVARIANT_BROKEN', message, { performed: 'unknown', cause });
@@ -169,6 +248,14 @@ export class TokenObjects {
     if (error instanceof AdapterError) return error;
     if (error instanceof CkrError) {
       const name = ckrName(error.ckr);
+      const known = CREATING_CALL.test(error.message) ? CREATION_FAILURES[name] : undefined;
+      // `create` has removed any part of the key, so nothing was performed.
+      if (known !== undefined)
+        return new AdapterError(known.reason, `${known.cause} (${error.message}): ${known.hint}`, {
+          performed: 'no',
+          ckr: name,
+          cause: error,
+        });
       // No existing key is involved here, so CKR_MECHANISM_INVALID means that the module lacks the mechanism.
       const reason =
         error.ckr === MECHANISM_INVALID
@@ -179,6 +266,36 @@ export class TokenObjects {
     }
     return new AdapterError('INVARIANT_BROKEN', text(error), { performed: 'unknown', cause: error });
   }
+}
+
+const CREATING_CALL = /^C_(GenerateKey|UnwrapKey|CreateObject)/;
+const DOCTOR_HINT = 'run `lastmile doctor`, which names the attribute and prints the overrides that fix it';
+const REFUSED = {
+  reason: 'OPERATION_UNSUPPORTED',
+  cause: "the token refused the key's template",
+  hint: DOCTOR_HINT,
+} as const;
+const FULL = {
+  reason: 'KEY_UNUSABLE',
+  cause: 'the token is full',
+  hint: 'destroy unused keys, then confirm with `lastmile doctor`',
+} as const;
+const CREATION_FAILURES: Readonly<Record<string, typeof REFUSED | typeof FULL>> = {
+  CKR_ATTRIBUTE_READ_ONLY: REFUSED,
+  CKR_ATTRIBUTE_TYPE_INVALID: REFUSED,
+  CKR_ATTRIBUTE_VALUE_INVALID: REFUSED,
+  CKR_TEMPLATE_INCOMPLETE: REFUSED,
+  CKR_TEMPLATE_INCONSISTENT: REFUSED,
+  CKR_DEVICE_MEMORY: FULL,
+};
+
+function mayBeTemplateRefusal(error: unknown): boolean {
+  if (!(error instanceof CkrError)) return false;
+  return (
+    CREATION_FAILURES[error.name] === REFUSED ||
+    ['CKR_CURVE_NOT_SUPPORTED', 'CKR_DOMAIN_PARAMS_INVALID'].includes(error.name) ||
+    error.ckr >= 0x8000_0000
+  );
 }
 
 const MECHANISM_INVALID = ckr('CKR_MECHANISM_INVALID');
