@@ -11,13 +11,23 @@ import {
 import type { KeyVersion, TokenObject, Verification } from './key-catalog.ts';
 import type { KeyState } from './key-state.ts';
 
+/**
+ * Returns the `spec` column, which also holds `extraUsages`. An older broker in the same cluster stores that column
+ * verbatim, so it refuses the key until it is upgraded and then accepts it. It would drop a new column for good.
+ */
+export function storedSpec({ spec, extraUsages }: KeyVersion): string {
+  return JSON.stringify({ ...spec, extraUsages });
+}
+
 export function fromRow(row: KeyVersionRow): KeyVersion {
+  const { extraUsages, ...spec } = JSON.parse(row.spec) as KeySpec & Pick<KeyVersion, 'extraUsages'>;
   return {
     ...row,
     id: `${row.name}#${row.version}`,
     purpose: row.purpose as KeyPurpose,
     algorithms: row.algorithms as readonly Algorithm[],
-    spec: JSON.parse(row.spec) as KeySpec,
+    spec,
+    ...(extraUsages === undefined ? {} : { extraUsages }),
     state: row.state as KeyState,
     verify: row.verify as Verification,
     objects: row.objects.filter(({ takenOffAt }) => takenOffAt === '').map(objectOf),

@@ -7,13 +7,15 @@ import type { EntryValue } from '../audit/entry/entry.ts';
 import { commandName } from '../common/command-hint.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { canBeNarrowed, kindOf } from './expected-attributes.ts';
+import { excessOf, kindOf, narrowingChanges } from './expected-attributes.ts';
 import { everyObject, type KeyCatalog } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
 
 export interface ExistingOptions {
   /** Permanently removes the usages that the key's purpose does not need. The object must be modifiable. */
   readonly narrow?: boolean | undefined;
+  /** Accepts usages that the key's purpose does not need, and leaves the object unchanged. */
+  readonly asIs?: boolean | undefined;
   /** Reports the object and any changes to it immediately, so that a failed import is audited with them too. */
   readonly onFound?: ((detail: { readonly [name: string]: EntryValue }) => void) | undefined;
 }
@@ -36,14 +38,7 @@ export async function findExisting(
   };
   let attributes = await read();
   if (narrow) {
-    // Narrowing is irreversible, so first reject an object that another key owns or that has a different purpose.
-    refuseOwned(catalog, token, attributes);
-    const needed = request.purpose === 'encrypt' ? 'decrypt' : 'sign';
-    if (!attributes.usages.includes(needed))
-      throw new Failure(
-        'KEY_UNUSABLE',
-        `the object cannot ${needed}: narrowing would leave it with no usages`,
-      );
+    requireNarrowable(catalog, token, attributes, request.purpose);
     const changed = await token.administration.narrow(query, request.purpose).catch(rethrowWithHint);
     onFound?.({ narrowed: [...changed] });
     attributes = await read();
@@ -63,6 +58,63 @@ export async function findExisting(
       `the given public key does not match the object: ${PUBLIC_KEY_SOURCES[attributes.publicKeyFrom]} has a different one`,
     );
   return attributes;
+}
+
+/** Narrowing is irreversible, so this first rejects an object that another key owns or that has a different purpose. */
+function requireNarrowable(
+  catalog: KeyCatalog,
+  token: TokenAdapter,
+  attributes: ObjectAttributes,
+  purpose: KeyPurpose,
+): void {
+  refuseOwned(catalog, token, attributes);
+  const needed = purpose === 'encrypt' ? 'decrypt' : 'sign';
+  if (!attributes.usages.includes(needed))
+    throw new Failure('KEY_UNUSABLE', `the object cannot ${needed}: narrowing would leave it with no usages`);
+}
+
+/** Returns the attributes that the object would have after narrowing. Never calls the token. @throws Failure */
+export function afterNarrowing(
+  catalog: KeyCatalog,
+  token: TokenAdapter,
+  attributes: ObjectAttributes,
+  purpose: KeyPurpose,
+): ObjectAttributes {
+  requireNarrowable(catalog, token, attributes, purpose);
+  const changes = narrowingChanges(attributes, purpose);
+  if (changes.length > 0 && !attributes.modifiable)
+    throw new Failure(
+      'KEY_UNUSABLE',
+      `it needs changes to ${changes.join(', ')}${narrowingHint('bound', attributes, purpose)}`,
+    );
+  const usages = attributes.usages.filter((usage) => !changes.includes(usage));
+  return { ...attributes, usages, sensitive: true, extractable: false };
+}
+
+/**
+ * True for an RSA decryption key that also transports keys. Wrapped keys are ordinary RSA-OAEP ciphertexts, so the
+ * broker would decrypt them for workloads. AES-GCM ciphertexts are bound to Lastmile's header, which prevents that.
+ */
+export function exposesWrappedKeys({ spec, usages }: ObjectAttributes, purpose: KeyPurpose): boolean {
+  return (
+    spec.type === 'rsa' && purpose === 'encrypt' && (usages.includes('wrap') || usages.includes('unwrap'))
+  );
+}
+
+/** Throws if the object belongs to a key that was imported as is. Its flags may allow unwrapping, but its purpose does not. */
+export function refuseAsUnwrappingKey(catalog: KeyCatalog, token: TokenAdapter, ckaId: string): void {
+  const owner = catalog
+    .all()
+    .find(
+      ({ extraUsages, objects }) =>
+        extraUsages !== undefined &&
+        objects.some((one) => one.tokenSerial === token.info!.serial && one.ckaId === ckaId.toLowerCase()),
+    );
+  if (owner !== undefined)
+    throw new Failure(
+      'REQUEST_INVALID',
+      `the unwrapping key is ${owner.id}, whose only purpose is ${owner.purpose}: wrap the key under another one`,
+    );
 }
 
 /** A second name for an object would bypass the first key's rules, or expose the reserved log key. */
@@ -113,8 +165,12 @@ function rethrowWithHint(error: unknown): never {
 }
 
 export function narrowingHint(provenance: string, attributes: ObjectAttributes, purpose: KeyPurpose): string {
-  if (provenance !== 'bound' || !canBeNarrowed(attributes, purpose)) return '';
+  const changes = narrowingChanges(attributes, purpose);
+  if (provenance !== 'bound' || changes.length === 0) return '';
+  const isAdoptable =
+    changes.length === excessOf(attributes, purpose).length && !exposesWrappedKeys(attributes, purpose);
+  const asIs = isAdoptable ? '; `--as-is` imports it unchanged' : '';
   return attributes.modifiable
-    ? '; `--narrow` removes that permanently'
-    : `; the object cannot be modified: ${CANNOT_NARROW_HINT}`;
+    ? `; \`--narrow\` removes that permanently${asIs}`
+    : `${asIs}; the object cannot be modified: ${CANNOT_NARROW_HINT}`;
 }

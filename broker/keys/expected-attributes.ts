@@ -31,7 +31,7 @@ export function catalogMismatch(
 
 /** Returns the reason that the object is unsuitable for this kind of key, or undefined. Does not check its identity. */
 export function attributeProblem(
-  key: Pick<KeyVersion, 'provenance' | 'purpose' | 'algorithms'>,
+  key: Pick<KeyVersion, 'provenance' | 'purpose' | 'algorithms' | 'extraUsages'>,
   found: ObjectAttributes,
 ): string | undefined {
   const weakness = weaknessOf(found);
@@ -48,7 +48,7 @@ export function attributeProblem(
     if (!found.alwaysSensitive) return 'CKA_ALWAYS_SENSITIVE is false: it was readable in the past';
     if (!found.neverExtractable) return 'CKA_NEVER_EXTRACTABLE is false: it was extractable in the past';
   }
-  const excess = excessOf(found, key.purpose);
+  const excess = excessOf(found, key.purpose).filter((usage) => key.extraUsages?.includes(usage) !== true);
   if (excess.length > 0) return `it may also ${excess.join(', ')}: a key has one purpose`;
   const missing = USAGES[key.purpose].find((usage) => !found.usages.includes(usage));
   if (missing !== undefined && !(isImported && missing === 'verify')) return `it may not ${missing}`;
@@ -61,12 +61,16 @@ export function attributeProblem(
   return `the object permits ${left === '' ? 'nothing that is used here' : `${left} alone`}, by CKA_ALLOWED_MECHANISMS or its key type: not ${forbidden.join(', ')}`;
 }
 
-/** True if the object is readable, extractable or has excess usages, all of which narrowing fixes. */
-export function canBeNarrowed(found: ObjectAttributes, purpose: KeyVersion['purpose']): boolean {
-  return !found.sensitive || found.extractable || excessOf(found, purpose).length > 0;
+/** Returns the usages that narrowing clears, then the attributes that it changes to make the key unreadable. */
+export function narrowingChanges(found: ObjectAttributes, purpose: KeyVersion['purpose']): readonly string[] {
+  return [
+    ...excessOf(found, purpose),
+    ...(found.sensitive ? [] : ['CKA_SENSITIVE']),
+    ...(found.extractable ? ['CKA_EXTRACTABLE'] : []),
+  ];
 }
 
-function excessOf({ usages }: ObjectAttributes, purpose: KeyVersion['purpose']): readonly string[] {
+export function excessOf({ usages }: ObjectAttributes, purpose: KeyVersion['purpose']): readonly string[] {
   return usages.filter((usage) => !USAGES[purpose].includes(usage));
 }
 

@@ -262,7 +262,7 @@ describe('F10: an object that may do too much', () => {
       const refused = await failureOf(fixture.administration.importKey(bound({ algorithms: [algorithm] })));
       expect(refused).toMatchObject({ reason: 'KEY_UNUSABLE', performed: 'no' });
       expect(refused.message).toBe(
-        'one: it may also decrypt, wrap: a key has one purpose; `--narrow` removes that permanently',
+        'one: it may also decrypt, wrap: a key has one purpose; `--narrow` removes that permanently; `--as-is` imports it unchanged',
       );
       expect(fixture.token.count('sign')).toBe(0);
     },

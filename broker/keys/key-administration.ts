@@ -10,8 +10,16 @@ import {
 import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { findExisting, narrowingHint, publicKeyOf, refuseOwned } from './existing-object.ts';
-import { attributeProblem, kindOf, specText } from './expected-attributes.ts';
+import {
+  afterNarrowing,
+  exposesWrappedKeys,
+  findExisting,
+  narrowingHint,
+  publicKeyOf,
+  refuseAsUnwrappingKey,
+  refuseOwned,
+} from './existing-object.ts';
+import { attributeProblem, excessOf, kindOf, narrowingChanges, specText } from './expected-attributes.ts';
 import type { EncryptionCounter } from './gcm-limits.ts';
 import type { KeyCatalog, KeyVersion, ReplicaRemoval, TokenObject } from './key-catalog.ts';
 import { createSelfTestValue } from './key-self-test.ts';
@@ -35,6 +43,8 @@ import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
 import type { UnfinishedObjects } from './unfinished-objects.ts';
+
+type AdoptionRequest = NewKeyRequest & Pick<KeyVersion, 'extraUsages'>;
 
 const WRAP_MECHANISMS = ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'] as const;
 
@@ -101,6 +111,25 @@ export class KeyAdministration {
       const imported = this.#importKey(options);
       return options.isNext === true ? imported : this.#finishCreation(imported);
     }, options.key);
+  }
+
+  /**
+   * Returns the changes that importing with `narrow` would make. Only reads the object.
+   *
+   * @throws Failure if the import would be refused, short of its self-test
+   */
+  previewNarrowing(options: ImportKeyOptions): Promise<readonly string[]> {
+    return this.#serialize(async () => {
+      const { token, request, given } = this.#checkImport({ ...options, narrow: true });
+      const { source } = options;
+      if ('blob' in source) throw new Error('#checkImport rejects narrowing a wrapped key');
+      const found = await findExisting(this.#catalog, token, request, source, given, {}).catch((error) => {
+        throw toOperatorFailure(error);
+      });
+      const attributes = afterNarrowing(this.#catalog, token, found, request.purpose);
+      this.#checkAttributes(this.#requestFor(options, attributes), { token, attributes }, 'bound');
+      return narrowingChanges(found, request.purpose);
+    });
   }
 
   /** Creates a `pre-activation` version. Empty `tokens` or `algorithm` keep the current ones. See `checkNext`. */
@@ -233,7 +262,12 @@ export class KeyAdministration {
     }
   }
 
-  async #importKey(options: ImportKeyOptions): Promise<KeyVersion> {
+  /** Runs every check that needs no token call. */
+  #checkImport(options: ImportKeyOptions): {
+    readonly token: TokenAdapter;
+    readonly request: NewKeyRequest;
+    readonly given: Uint8Array | undefined;
+  } {
     const { source } = options;
     const check = options.isNext === true ? checkImportedNext : checkNewKey;
     const [token] = tokensFor(options.key, this.#keys, [options.token]) as [TokenAdapter];
@@ -257,6 +291,43 @@ export class KeyAdministration {
         'REQUEST_INVALID',
         'narrow applies only to existing objects: an unwrapped key gets only the usages that it needs',
       );
+    if (options.asIs === true && ('blob' in source || options.narrow === true))
+      throw new Failure(
+        'REQUEST_INVALID',
+        'as_is leaves an existing object unchanged: it cannot be combined with narrow or a wrapped key',
+      );
+    if ('blob' in source) refuseAsUnwrappingKey(this.#catalog, token, source.unwrappingKeyId);
+    return { token, request, given };
+  }
+
+  /** Validates the request again with the object's real type and size, and adds the usages that `asIs` accepts. */
+  #requestFor(options: ImportKeyOptions, attributes: ObjectAttributes): AdoptionRequest {
+    const check = options.isNext === true ? checkImportedNext : checkNewKey;
+    const bits = attributes.spec.type === 'rsa' ? attributes.spec.modulusBits : 2048;
+    const exact = { ...check(this.#place, options, bits), spec: attributes.spec };
+    if (!exact.algorithms.every((algorithm) => specSatisfies(attributes.spec, specFor(algorithm, bits))))
+      throw new Failure(
+        'REQUEST_INVALID',
+        `the object is ${specText(attributes.spec)}: ${exact.algorithms.join(', ')} does not fit it`,
+      );
+    const extraUsages = excessOf(attributes, exact.purpose);
+    if (options.asIs !== true || extraUsages.length === 0) return exact;
+    if (exact.name === this.#place.logKey)
+      throw new Failure(
+        'KEY_UNUSABLE',
+        `the object may also ${extraUsages.join(', ')}, and ${exact.name} must only sign: use --narrow, or create a new key`,
+      );
+    if (exposesWrappedKeys(attributes, exact.purpose))
+      throw new Failure(
+        'KEY_UNUSABLE',
+        `the object may also wrap or unwrap, so workloads could decrypt the keys that were wrapped for it${narrowingHint('bound', attributes, exact.purpose)}`,
+      );
+    return { ...exact, extraUsages };
+  }
+
+  async #importKey(options: ImportKeyOptions): Promise<KeyVersion> {
+    const { source } = options;
+    const { token, request, given } = this.#checkImport(options);
     let unwrapped: NewObject | undefined;
     try {
       let attributes: ObjectAttributes;
@@ -284,13 +355,8 @@ export class KeyAdministration {
         attributes = await findExisting(this.#catalog, token, request, source, given, options);
       }
       refuseOwned(this.#catalog, token, attributes);
-      const bits = attributes.spec.type === 'rsa' ? attributes.spec.modulusBits : 2048;
-      const exact = { ...check(this.#place, options, bits), spec: attributes.spec };
-      if (!exact.algorithms.every((algorithm) => specSatisfies(attributes.spec, specFor(algorithm, bits))))
-        throw new Failure(
-          'REQUEST_INVALID',
-          `the object is ${specText(attributes.spec)}: ${exact.algorithms.join(', ')} does not fit it`,
-        );
+      const exact = this.#requestFor(options, attributes);
+      if (exact.extraUsages !== undefined) options.onFound?.({ extraUsages: [...exact.extraUsages] });
       const provenance = 'blob' in source ? 'imported' : 'bound';
       const state = options.isNext === true ? 'pre-activation' : 'active';
       const number = await this.#catalog.nextNumber(request.name);
@@ -303,8 +369,23 @@ export class KeyAdministration {
     }
   }
 
+  #checkAttributes(request: AdoptionRequest, { token, attributes }: ObjectOnToken, provenance: string): void {
+    // The log key must never have left its token, even if another tool created it. Otherwise its creator could forge
+    // the log.
+    const asIfFrom = request.name === this.#place.logKey ? 'created' : provenance;
+    const difference = attributeProblem({ ...request, provenance: asIfFrom }, attributes);
+    if (difference === undefined) return;
+    const isUnreadable = attributes.sensitive && !attributes.extractable;
+    // Once the extra usages are accepted, narrowing helps only a readable key.
+    const hint =
+      request.extraUsages !== undefined && isUnreadable
+        ? ''
+        : narrowingHint(provenance, attributes, request.purpose);
+    throw new Failure('KEY_UNUSABLE', `${token.name}: ${difference}${hint}`);
+  }
+
   async #adopt(
-    { number, ...request }: NewKeyRequest & { readonly number: number },
+    { number, ...request }: AdoptionRequest & { readonly number: number },
     madeInTurn: readonly ObjectOnToken[],
     provenance: string,
     state: 'active' | 'pre-activation',
@@ -312,17 +393,8 @@ export class KeyAdministration {
     // Sort in the order that the store returns, so that the order of published keys survives a restart.
     const made = madeInTurn.toSorted((a, b) => (a.token.info!.serial < b.token.info!.serial ? -1 : 1));
     const identity = { name: request.name, version: number };
-    // Even a bound log key must never have left its token, or its creator could forge the log.
-    const asIfFrom = request.name === this.#place.logKey ? 'created' : provenance;
     // Check the attributes of every object before using any of them.
-    for (const { token, attributes } of made) {
-      const difference = attributeProblem({ ...request, provenance: asIfFrom }, attributes);
-      if (difference !== undefined)
-        throw new Failure(
-          'KEY_UNUSABLE',
-          `${token.name}: ${difference}${narrowingHint(provenance, attributes, request.purpose)}`,
-        );
-    }
+    for (const one of made) this.#checkAttributes(request, one, provenance);
     const objects: TokenObject[] = [];
     for (const { token, attributes } of made) {
       objects.push({
@@ -348,6 +420,7 @@ export class KeyAdministration {
       // The key's earlier encryption count is unknown, so it may have reached the AES-GCM limit.
       decryptOnly: request.spec.type === 'aes' && (provenance === 'bound' || provenance === 'imported'),
       rawSigning: request.rawSigning,
+      ...(request.extraUsages === undefined ? {} : { extraUsages: request.extraUsages }),
       madeWith: objects.length,
       objects,
       takenOff: [],

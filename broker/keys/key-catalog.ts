@@ -9,7 +9,7 @@ import type { Cluster } from '../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { KeyRows, type KeyStore, type KeyVersionRow, type RotationStep } from '../state/tables/key-rows.ts';
 import { sha256Text } from './algorithms.ts';
-import { fromRow, type KeyRestriction, keysNamedIn, withRestrictions } from './catalog-rows.ts';
+import { fromRow, type KeyRestriction, keysNamedIn, storedSpec, withRestrictions } from './catalog-rows.ts';
 import { isCompromised, isInService, type KeyState } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
@@ -44,6 +44,8 @@ export interface KeyVersion {
   readonly decryptOnly: boolean;
   /** Allows signing raw messages and digests even if a typed signing rule names the key. */
   readonly rawSigning: boolean;
+  /** Usages beyond `purpose` that were accepted by an as-is import. The object may lose them, but not gain others. */
+  readonly extraUsages?: readonly string[];
   /** The number of tokens that it was created on. */
   readonly madeWith: number;
   /** The replicas. Empty only if the last token was removed while the version was being destroyed. */
@@ -167,7 +169,7 @@ export class KeyCatalog {
   async add(version: KeyVersion): Promise<void> {
     const objects = version.objects.map((object) => ({ ...object, takenOffAt: '' }));
     try {
-      await this.#store.insert({ ...version, spec: JSON.stringify(version.spec), objects });
+      await this.#store.insert({ ...version, spec: storedSpec(version), objects });
     } catch (error) {
       if (!(await this.#isStored(version))) throw error;
     }
@@ -347,7 +349,7 @@ function makeCatalogEntry(entry: KeyVersion): string {
     ...held
   } = others;
   // Omitted: removing or restoring a replica neither changes nor widens the approved request. See `originalObjects`.
-  const { objects: _here, takenOff: _gone, madeWith: _count, ...rest } = held;
+  const { objects: _here, takenOff: _gone, madeWith: _count, extraUsages, ...rest } = held;
   // Fails to compile until each new `KeyVersion` field is either included in approvals or omitted above.
   rest satisfies Record<string, never>;
   return canonicalize({
@@ -361,6 +363,7 @@ function makeCatalogEntry(entry: KeyVersion): string {
     rawSigning,
     // Included only when true, so that approvals from before this field existed stay valid.
     ...(decryptOnly ? { decryptOnly } : {}),
+    ...(extraUsages === undefined ? {} : { extraUsages: [...extraUsages] }),
     // Sort, because creation order and store order can differ and a restart must not invalidate an approval.
     objects: originalObjects(entry)
       .map(({ tokenSerial, ckaId, publicKey }) => ({

@@ -46,6 +46,8 @@ interface ImportFlags extends ConnectionFlags {
   readonly mechanism?: string;
   readonly publicKey?: string;
   readonly narrow?: boolean;
+  readonly dryRun?: boolean;
+  readonly asIs?: boolean;
   readonly next?: boolean;
   readonly verify?: string;
   readonly rawSigning?: boolean;
@@ -218,6 +220,13 @@ function addImport(keys: Command, context: CliContext): void {
       '--narrow',
       "permanently remove an existing object's usages that exceed --purpose, if the object is modifiable",
     )
+    .option('--dry-run', 'with --narrow: print the changes, and neither make them nor import the key')
+    .addOption(
+      new Option(
+        '--as-is',
+        "accept an existing object's usages that exceed --purpose, and leave it unchanged; the broker still allows only --purpose",
+      ).conflicts(['narrow', 'wrapped']),
+    )
     .option(
       '--next',
       'import as the next version of an existing key; it is self-tested, but unused until activated',
@@ -226,11 +235,11 @@ function addImport(keys: Command, context: CliContext): void {
     .addOption(rawSigningOption())
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --narrow\n  lastmile keys import legacy/mint --purpose sign --algorithm ES256 --token a --cka-id b003 --public-key key.pem\n  lastmile keys import moved/sign --purpose sign --algorithm ES256 --token a --wrapped key.bin --unwrapping-key 01a0 --mechanism aes-kwp --public-key key.pem\n',
+      '\nExamples:\n  lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --as-is\n  lastmile keys import legacy/sign --purpose sign --algorithm RS256 --token a --label old-signing-key --narrow --dry-run\n  lastmile keys import legacy/mint --purpose sign --algorithm ES256 --token a --cka-id b003 --public-key key.pem\n  lastmile keys import moved/sign --purpose sign --algorithm ES256 --token a --wrapped key.bin --unwrapping-key 01a0 --mechanism aes-kwp --public-key key.pem\n',
     )
     .action(async (key: string, flags: ImportFlags, asGiven: Command) => {
       const source = await importSource(context, flags, asGiven);
-      const { version, log } = await withControlClient(context, flags, (client) =>
+      const { version, wouldNarrow, log } = await withControlClient(context, flags, (client) =>
         client.admin('ImportKey', {
           key,
           purpose: flags.purpose,
@@ -239,12 +248,36 @@ function addImport(keys: Command, context: CliContext): void {
           verify: flags.verify ?? '',
           rawSigning: flags.rawSigning === true,
           next: flags.next === true,
+          asIs: flags.asIs === true,
           ...source,
         }),
       );
+      if (flags.dryRun === true)
+        return write(
+          context.stdout,
+          flags.json === true ? json({ wouldNarrow, log }) : dryRunText(wouldNarrow),
+        );
       await write(context.stdout, flags.json === true ? json({ version, log }) : keyText(version));
+      const risky =
+        version?.extraUsages.filter((usage) => ['wrap', 'unwrap', 'derive'].includes(usage)) ?? [];
+      if (risky.length > 0)
+        await write(
+          context.stderr,
+          `warning: anyone with the token's PIN can still ${risky.join(', ')} with this key, which can expose key material. Rotate it once no other application needs it.\n`,
+        );
     });
   withConnection(command, context);
+}
+
+function dryRunText(changes: readonly string[]): string {
+  const lines = changes.map((change) =>
+    change === 'CKA_SENSITIVE' || change === 'CKA_EXTRACTABLE'
+      ? `  ${change}: ${change === 'CKA_SENSITIVE' ? 'false -> true' : 'true -> false'}\n`
+      : `  CKA_${printable(change).toUpperCase().replace('-', '_')}: true -> false\n`,
+  );
+  const plan =
+    lines.length === 0 ? 'would change nothing.\n' : `would permanently change:\n${lines.join('')}`;
+  return `--narrow ${plan}Dry run: nothing was changed or imported.\n`;
 }
 
 interface TakeOffFlags extends ConnectionFlags {
@@ -295,11 +328,14 @@ async function importSource(
   context: CliContext,
   flags: ImportFlags,
   asGiven: Command,
-): Promise<Pick<ImportKeyRequest, 'ckaId' | 'label' | 'wrapped' | 'narrow' | 'publicKeyPem'>> {
+): Promise<
+  Pick<ImportKeyRequest, 'ckaId' | 'label' | 'wrapped' | 'narrow' | 'narrowDryRun' | 'publicKeyPem'>
+> {
   const { ckaId, label, wrapped, unwrappingKey, mechanism, narrow = false } = flags;
   if ([ckaId, label, wrapped].filter((source) => source !== undefined).length !== 1) {
     throw new CliError(EXIT.usage, 'give exactly one of --cka-id, --label and --wrapped');
   }
+  if (flags.dryRun === true && !narrow) throw new CliError(EXIT.usage, '--dry-run needs --narrow');
   const publicKeyPem =
     flags.publicKey === undefined ? '' : await readTextFile(context, flags.publicKey, MAX_WRAPPED_BYTES);
   if (wrapped === undefined) {
@@ -308,7 +344,10 @@ async function importSource(
       ['unwrappingKey', 'mechanism'],
       'an object that is already on the token is not unwrapped',
     );
-    return { ...(ckaId === undefined ? { label: label! } : { ckaId }), narrow, publicKeyPem };
+    const object = ckaId === undefined ? { label: label! } : { ckaId };
+    return flags.dryRun === true
+      ? { narrowDryRun: object, publicKeyPem }
+      : { ...object, narrow, publicKeyPem };
   }
   rejectUnusedOptions(asGiven, ['narrow'], 'an unwrapped key gets only the usages that its purpose needs');
   if (unwrappingKey === undefined || mechanism === undefined) {
@@ -360,7 +399,17 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
     ['state', v.state],
     ['created', v.createdAt],
     ['provenance', v.provenance],
+    [
+      'extra usages',
+      v.extraUsages.length === 0
+        ? ''
+        : `${v.extraUsages.join(', ')} (on the token only; the broker refuses them)`,
+    ],
     ...v.replicas.map((replica) => ['replica', replicaText(replica)] as const),
+    ...v.replicas.map(
+      ({ token, unverifiedAttributes: names }) =>
+        ['unverified', names.length === 0 ? '' : `${names.join(', ')} (omitted on ${token})`] as const,
+    ),
     [
       'usable replicas',
       `${live} of the original ${v.madeWith}${live === 0 ? ': this version is unavailable' : ''}`,

@@ -135,7 +135,9 @@ export function createKeyParameters(request: CreateKeyRequest__Output): KeyReque
 
 export function importKeyParameters(request: ImportKeyRequest__Output): KeyRequest['wanted'] {
   const { key: _key, purpose, algorithms, token, verify, rawSigning, source = '', ...one } = request;
-  const { wrapped: _wrapped, ckaId: _ckaId, label: _label, narrow, publicKeyPem, next, ...rest } = one;
+  const { wrapped: _wrapped, ckaId: _ckaId, label: _label, narrow, publicKeyPem, next, ...others } = one;
+  // A dry run needs no approval, and is never a request to approve.
+  const { asIs, narrowDryRun: _dryRun, ...rest } = others;
   rest satisfies Record<string, never>;
   // Read directly, because a oneof field may be on the decoded message's prototype.
   const { wrapped } = request;
@@ -149,6 +151,7 @@ export function importKeyParameters(request: ImportKeyRequest__Output): KeyReque
     // Include these only when set, so that approvals given before the fields existed still match.
     ...(narrow ? { narrow } : {}),
     ...(next ? { next } : {}),
+    ...(asIs ? { asIs } : {}),
     ...(publicKeyPem === '' ? {} : { publicKey: publicKeyPem }),
     ...(source === 'ckaId' ? { ckaId: request.ckaId ?? '' } : {}),
     ...(source === 'label' ? { label: request.label ?? '' } : {}),

@@ -56,6 +56,7 @@ export async function describeVersion(
     decryptOnly: version.decryptOnly,
     minDecryptVersion: version.purpose === 'encrypt' ? services.minDecrypt.of(version.name) : 0,
     rawSigning: version.rawSigning,
+    extraUsages: version.extraUsages ?? [],
     madeWith: version.madeWith,
     replicas: replicasOf(version, services.keys).map(({ serial, publicKey, token, state, why }) => {
       const own = published(publicKey.length === 0 ? undefined : publicKey, version);

@@ -91,38 +91,44 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
         source: request.source ?? '',
         ...(request.rawSigning ? { rawSigning: true } : {}),
         ...(request.narrow ? { narrow: true } : {}),
+        ...(request.source === 'narrowDryRun' ? { dryRun: true } : {}),
+        ...(request.asIs ? { asIs: true } : {}),
         ...(request.next ? { next: true } : {}),
       },
-      (note) => {
+      async (note) => {
         // Copy field by field: a decoded message keeps its defaults on the prototype, which a spread omits.
-        const { key, purpose, algorithms, token, verify, rawSigning, narrow, next } = request;
+        const { key, purpose, algorithms, token, verify, rawSigning, narrow, asIs, next } = request;
         const source = importSource(request);
+        const options = {
+          key,
+          purpose,
+          algorithms,
+          token,
+          verify,
+          rawSigning,
+          source,
+          narrow,
+          asIs,
+          isNext: next,
+        };
+        if (request.source === 'narrowDryRun')
+          return { wouldNarrow: await services.administration.previewNarrowing(options) };
         // Importing the next version needs the same approval as generating it.
         const isStep = next && services.policy().lifecycleQuorum('Admin.ImportKey', key) === undefined;
         const method = isStep ? 'Admin.PrepareKeyVersion' : 'Admin.ImportKey';
-        return versionWithKeyApproval(
+        const version = await versionWithKeyApproval(
           services,
           permission,
           { method, key, wanted: importKeyParameters(request) },
           note,
-          () =>
-            services.administration.importKey({
-              key,
-              purpose,
-              algorithms,
-              token,
-              verify,
-              rawSigning,
-              source,
-              narrow,
-              isNext: next,
-              onFound: note,
-            }),
+          () => services.administration.importKey({ ...options, onFound: note }),
         );
+        return { version };
       },
       { key: truncateForAudit(request.key) },
     );
-    return { version: await described(value), log: position(leafIndex) };
+    const { version, wouldNarrow } = value;
+    return { version: version && (await described(version)), wouldNarrow, log: position(leafIndex) };
   });
   serve<TakeOffReplicasRequest__Output>('Admin', 'TakeOffReplicas', async (request, permission) => {
     const { tokenSerial, keys, reason } = request;
@@ -162,6 +168,12 @@ function importSource(request: ImportKeyRequest__Output): ImportKeyOptions['sour
   const { publicKeyPem } = request;
   if (request.source === 'ckaId') return { ckaId: request.ckaId ?? '', publicKeyPem };
   if (request.source === 'label') return { label: request.label ?? '', publicKeyPem };
+  if (request.source === 'narrowDryRun') {
+    const { ckaId = '', label = '' } = request.narrowDryRun ?? {};
+    if ((ckaId === '') === (label === ''))
+      throw new Failure('REQUEST_INVALID', 'narrow_dry_run needs exactly one of cka_id and label');
+    return ckaId === '' ? { label, publicKeyPem } : { ckaId, publicKeyPem };
+  }
   const { wrapped } = request;
   if (wrapped === null || wrapped === undefined)
     throw new Failure('REQUEST_INVALID', 'one of cka_id, label or wrapped is required');

@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/admin.proto
 
 import type { WrappedKey as _lastmile_v1_WrappedKey, WrappedKey__Output as _lastmile_v1_WrappedKey__Output } from '../../lastmile/v1/WrappedKey.ts';
+import type { ExistingObject as _lastmile_v1_ExistingObject, ExistingObject__Output as _lastmile_v1_ExistingObject__Output } from '../../lastmile/v1/ExistingObject.ts';
 
 export interface ImportKeyRequest {
   'key'?: (string);
@@ -15,7 +16,9 @@ export interface ImportKeyRequest {
   'narrow'?: (boolean);
   'publicKeyPem'?: (string);
   'next'?: (boolean);
-  'source'?: "ckaId"|"label"|"wrapped";
+  'asIs'?: (boolean);
+  'narrowDryRun'?: (_lastmile_v1_ExistingObject | null);
+  'source'?: "ckaId"|"label"|"wrapped"|"narrowDryRun";
 }
 
 export interface ImportKeyRequest__Output {
@@ -31,5 +34,7 @@ export interface ImportKeyRequest__Output {
   'narrow': (boolean);
   'publicKeyPem': (string);
   'next': (boolean);
-  'source'?: "ckaId"|"label"|"wrapped";
+  'asIs': (boolean);
+  'narrowDryRun'?: (_lastmile_v1_ExistingObject__Output | null);
+  'source'?: "ckaId"|"label"|"wrapped"|"narrowDryRun";
 }

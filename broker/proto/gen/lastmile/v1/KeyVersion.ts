@@ -26,6 +26,7 @@ export interface KeyVersion {
   'destroyAt'?: (string);
   'madeOnFirmware'?: (string)[];
   'minDecryptVersion'?: (number);
+  'extraUsages'?: (string)[];
 }
 
 export interface KeyVersion__Output {
@@ -51,4 +52,5 @@ export interface KeyVersion__Output {
   'destroyAt': (string);
   'madeOnFirmware': (string)[];
   'minDecryptVersion': (number);
+  'extraUsages': (string)[];
 }

@@ -8,6 +8,7 @@ export interface Replica {
   'why'?: (string);
   'publicKeyPem'?: (string);
   'kid'?: (string);
+  'unverifiedAttributes'?: (string)[];
 }
 
 export interface Replica__Output {
@@ -17,4 +18,5 @@ export interface Replica__Output {
   'why': (string);
   'publicKeyPem': (string);
   'kid': (string);
+  'unverifiedAttributes': (string)[];
 }
