@@ -2,6 +2,7 @@
 
 import { cpSync, globSync, mkdirSync, readFileSync, realpathSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
+import { ensureShim } from '../launcher/addon.cjs';
 import { isNodeAtLeast, REQUIRED_NODE } from '../launcher/node.cjs';
 import { bundle, COMMAND_DIRECTORY } from './bundle.ts';
 
@@ -19,12 +20,14 @@ else {
  * @param source a source tree with its node_modules
  * @param out an empty or missing directory; pkcs11js must be resolvable from it at run time
  * @param commit reported by `lastmile version`
+ * @param compiler overrides `CXX`
  * @returns the directories of the bundled packages, relative to `source`
  */
 export async function buildTree(
   source: string,
   out: string,
   commit: string | undefined,
+  compiler?: string,
 ): Promise<readonly string[]> {
   const read = (path: string): string => readFileSync(join(source, path), 'utf8');
   const { name, version, description, license, type, dependencies, files } = JSON.parse(read('package.json'));
@@ -42,6 +45,9 @@ export async function buildTree(
     ...new Set(modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? [])),
   ];
   writeFileSync(join(out, 'broker/main.js'), MAIN, { mode: 0o755 });
+  ensureShim(process.execPath, out, compiler);
+  // The npm package serves every platform, so the launcher compiles the shim where it is installed.
+  writeFileSync(join(out, 'native/.npmignore'), '*\n');
   writeFileSync(join(out, 'THIRD-PARTY-LICENSES'), licences(packages));
 
   // The same documents and deployment files as the npm package, so that links work in both.

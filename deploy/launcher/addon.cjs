@@ -1,24 +1,29 @@
 /**
- * Builds pkcs11js, the one native add-on, if npm left none that loads: npm may skip install scripts, or link the add-on
- * against a distribution's libnode, which crashes in another Node.
+ * Builds the two native add-ons: Lastmile's own shim.c, and pkcs11js if npm left none that loads. npm may skip install
+ * scripts, or link pkcs11js against a distribution's libnode, which crashes in another Node.
  *
  * Usage: node deploy/launcher/addon.cjs [DIRECTORY]   the project that has pkcs11js installed; default: this one
  *        node deploy/launcher/addon.cjs --check-tools  fails with the install command if npm could not compile pkcs11js
  */
 
 const { spawnSync } = require('node:child_process');
-const { accessSync, constants, existsSync, mkdirSync, renameSync, rmSync } = require('node:fs');
+const { createHash } = require('node:crypto');
+const { accessSync, constants, existsSync, mkdirSync, readFileSync, renameSync, rmSync } = require('node:fs');
 const { dirname, join, resolve } = require('node:path');
 const { findNode } = require('./node.cjs');
 
 const COMPILER = process.env['CXX'] || 'g++';
 
+const SHARED_FLAGS = [
+  ...['-shared', '-fPIC', '-pthread'],
+  ...(process.platform === 'darwin' ? ['-undefined', 'dynamic_lookup'] : []),
+];
+
 /** The flags of node-gyp's release build. Calling the compiler directly needs neither make nor Python. */
 const FLAGS = [
-  ...['-shared', '-fPIC', '-pthread', '-O3', '-std=gnu++17', '-w'],
+  ...[...SHARED_FLAGS, '-O3', '-std=gnu++17', '-w'],
   ...['-fno-rtti', '-fno-exceptions', '-fno-strict-aliasing', '-fno-omit-frame-pointer'],
   ...['-DNODE_GYP_MODULE_NAME=pkcs11', '-DBUILDING_NODE_EXTENSION', '-DNAPI_DISABLE_CPP_EXCEPTIONS'],
-  ...(process.platform === 'darwin' ? ['-undefined', 'dynamic_lookup'] : []),
 ];
 const SOURCES = ['src/dl.cpp', 'src/common.cpp', 'src/main.cpp'];
 
@@ -35,19 +40,16 @@ function requireTools(tools) {
   throw new Error(`cannot build the PKCS#11 add-on without ${missing.join(', ')}. Run: ${install}`);
 }
 
+/** @param {string} project */
+const pkcs11jsIn = (project) => dirname(require.resolve('pkcs11js/package.json', { paths: [project] }));
+
 /**
  * @param {string} node the executable that will load the add-on
- * @param {string} [project] the directory from which pkcs11js is resolved
+ * @param {string} addon the file to create
+ * @param {{ compiler: string, cwd: string, args: readonly string[] }} how
  */
-function ensureAddon(node, project = __dirname) {
-  const directory = dirname(require.resolve('pkcs11js/package.json', { paths: [project] }));
-  const addon = join(directory, 'build/Release/pkcs11.node');
-  // In a child process, because an unsuitable add-on can crash it.
-  const load = () =>
-    spawnSync('sh', ['-c', 'ulimit -c 0; exec "$@"', 'sh', node, '-e', 'require(process.argv[1])', addon]);
-  if (load().status === 0) return;
-
-  requireTools([COMPILER]);
+function compile(node, addon, { compiler, cwd, args }) {
+  requireTools([compiler]);
   const headers = resolve(node, '../../include/node');
   if (!existsSync(join(headers, 'node_api.h')))
     throw new Error(`cannot build the PKCS#11 add-on: Node's headers are not in ${headers}`);
@@ -56,25 +58,66 @@ function ensureAddon(node, project = __dirname) {
     accessSync(dirname(addon), constants.W_OK);
   } catch {
     throw new Error(
-      `cannot build the PKCS#11 add-on: ${directory} is not writable. Run once: sudo ${node} ${__filename}`,
+      `cannot build the PKCS#11 add-on: ${dirname(addon)} is not writable. Run once: sudo ${node} ${__filename}`,
     );
   }
-  process.stderr.write('lastmile: building the PKCS#11 add-on (first use only)\n');
   // Renamed into place, so that concurrent first uses never load a partial file.
   const partial = `${addon}.${process.pid}`;
   try {
-    const args = [...FLAGS, `-I${headers}`, '-Iincludes', ...SOURCES, '-o', partial];
-    const built = spawnSync('sh', ['-c', `${COMPILER} "$@"`, 'sh', ...args], { cwd: directory });
+    const words = [`-I${headers}`, ...args, '-o', partial];
+    const built = spawnSync('sh', ['-c', `${compiler} "$@"`, 'sh', ...words], { cwd });
     if (built.status !== 0) throw new Error(`cannot build the PKCS#11 add-on:\n${built.stderr}`);
     renameSync(partial, addon);
   } finally {
     rmSync(partial, { force: true });
   }
+}
+
+/**
+ * Builds `native/shim.node`, unless it was built from the current source for this platform.
+ *
+ * @param {string} node
+ * @param {string} root the directory that contains `hsm-adapters/`
+ * @param {string} [compiler]
+ */
+function ensureShim(node, root, compiler = COMPILER) {
+  const addon = join(root, 'native/shim.node');
+  const digest = createHash('sha256').update(readFileSync(join(__dirname, 'shim.c')));
+  const id = `${process.platform}-${process.arch}-${digest.digest('hex')}`;
+  if (existsSync(addon) && readFileSync(addon).includes(id)) return;
+  const includes = `-I${join(pkcs11jsIn(__dirname), 'includes')}`;
+  const args = [...SHARED_FLAGS, '-O2', includes, `-DBUILD_ID="${id}"`, '-x', 'c', 'shim.c', '-ldl'];
+  compile(node, addon, { compiler, cwd: __dirname, args });
+}
+
+/**
+ * @param {string} node
+ * @param {string} project the directory from which pkcs11js is resolved
+ */
+function ensurePkcs11js(node, project) {
+  const directory = pkcs11jsIn(project);
+  const addon = join(directory, 'build/Release/pkcs11.node');
+  // In a child process, because an unsuitable add-on can crash it.
+  const load = () =>
+    spawnSync('sh', ['-c', 'ulimit -c 0; exec "$@"', 'sh', node, '-e', 'require(process.argv[1])', addon]);
+  if (load().status === 0) return;
+
+  requireTools([COMPILER]);
+  process.stderr.write('lastmile: building the PKCS#11 add-on (first use only)\n');
+  compile(node, addon, { compiler: COMPILER, cwd: directory, args: [...FLAGS, '-Iincludes', ...SOURCES] });
   const loaded = load();
   if (loaded.status !== 0) throw new Error(`the new PKCS#11 add-on does not load:\n${loaded.stderr}`);
 }
 
-module.exports = { ensureAddon };
+/** @param {string} node @param {string} [project] */
+function ensureAddon(node, project = __dirname) {
+  ensurePkcs11js(node, project);
+  // A clone or a build has its programs at the top. The npm package has them in dist/.
+  const top = join(__dirname, '../..');
+  ensureShim(node, existsSync(join(top, 'hsm-adapters/pkcs11/worker')) ? top : join(top, 'dist'));
+}
+
+module.exports = { ensureAddon, ensureShim };
 
 if (require.main === module) {
   try {

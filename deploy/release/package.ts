@@ -59,7 +59,7 @@ export async function makeRelease(directory: string): Promise<readonly string[]>
     mkdirSync(made);
     const source = join(scratch, 'source');
     installSource(source);
-    const bundled = await buildTree(source, tree, commit);
+    const bundled = await buildTree(source, tree, commit, 'g++');
     cpSync(join(source, NATIVE), join(tree, NATIVE), { recursive: true });
     run('tar', [
       ...['--create', '--format=gnu', '--sort=name', '--hard-dereference', `--mtime=@${seconds}`],

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { sourceCommit } from '../../broker/common/telemetry/version.ts';
 import { buildTree } from '../../deploy/build/build.ts';
+import { ensureShim } from '../../deploy/launcher/addon.cjs';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
@@ -16,6 +17,7 @@ export async function setup(): Promise<() => void> {
   // Some tests run the build as another user.
   chmodSync(directory, 0o711);
   process.env['RUN_CACHE'] = directory;
+  ensureShim(process.execPath, ROOT);
   await buildTree(ROOT, join(directory, 'build'), sourceCommit());
   cpSync(join(ROOT, 'node_modules/pkcs11js'), join(directory, 'node_modules/pkcs11js'), { recursive: true });
   return () => rmSync(directory, { recursive: true, force: true });

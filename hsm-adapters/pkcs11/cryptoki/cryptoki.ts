@@ -1,10 +1,12 @@
 /** Wraps pkcs11js in typed PKCS#11 calls with uniform errors. */
 
 import pkcs11js from 'pkcs11js';
+import type { Profile } from '../../profiles/profile.ts';
 import type { Placement } from './call-placement.ts';
-import { ckrName } from './ckr.ts';
+import { type CallPhase, ckrName } from './ckr.ts';
 import { ckrText } from './ckr-text.ts';
 import { CKF } from './constants.ts';
+import { loadModule, OPERATIONS, type StartCall } from './shim.ts';
 
 /**
  * This is the only importer of pkcs11js. It works around these problems:
@@ -14,6 +16,7 @@ import { CKF } from './constants.ts';
  *   alive until the call settles.
  * - The asynchronous forms of key creation, wrapping and unwrapping leak memory, so only the synchronous forms are
  *   offered.
+ * - C_*Init, C_GenerateRandom and the session calls have no asynchronous form. The `*OffThread` methods use the shim.
  * - C_Finalize crashes most modules while a call is in flight, so `finalize` throws instead.
  * - Without CKF_OS_LOCKING_OK, SoftHSM disables its mutexes although pool threads call it.
  *
@@ -57,10 +60,23 @@ interface OaepParameter {
 }
 
 /** A pkcs11js mechanism. `mechanism` builds reusable ones, and `gcmMechanism` builds one per call. */
-export type Mechanism = pkcs11js.Mechanism & { readonly [handleKind]: 'mechanism' };
+export type Mechanism = pkcs11js.Mechanism & {
+  readonly [handleKind]: 'mechanism';
+  /** The same mechanism in the form that the shim expects. See `StartCall`. */
+  readonly words: readonly number[];
+  readonly iv?: Uint8Array;
+  readonly aad?: Uint8Array;
+};
 
 export function mechanism(type: number, parameter?: PssParameter | OaepParameter): Mechanism {
-  return { mechanism: type, parameter: nativeParameter(parameter) } as unknown as Mechanism;
+  const words = [type];
+  if (parameter !== undefined)
+    words.push(
+      parameter.hashAlg,
+      parameter.mgf,
+      ...(parameter.type === 'pss' ? [parameter.saltLen] : [1, 0, 0]),
+    );
+  return { mechanism: type, parameter: nativeParameter(parameter), words } as unknown as Mechanism;
 }
 
 function nativeParameter(parameter: PssParameter | OaepParameter | undefined): object | null {
@@ -80,10 +96,16 @@ function nativeParameter(parameter: PssParameter | OaepParameter | undefined): o
 const CKM_AES_GCM = 0x1087;
 
 /** Uses a 128-bit tag. Both buffers must outlive the operation. Callers enforce 12-byte IVs and non-empty `aad`. */
-export function gcmMechanism(iv: Uint8Array, aad: Uint8Array): Mechanism {
+export function gcmMechanism(
+  iv: Uint8Array,
+  aad: Uint8Array,
+  type: number = CKM_AES_GCM,
+  ivBits: number = 8 * iv.length,
+): Mechanism {
   // CK_PARAMS_AES_GCM would leave ulIvBits uninitialised, so use CK_PARAMS_GCM.
-  const parameter = { type: pkcs11js.CK_PARAMS_GCM, iv, ivBits: 8 * iv.length, aad, tagBits: 128 };
-  return { mechanism: CKM_AES_GCM, parameter } as unknown as Mechanism;
+  const parameter = { type: pkcs11js.CK_PARAMS_GCM, iv, ivBits, aad, tagBits: 128 };
+  const words = [type, 0, iv.length, ivBits, 0, aad.length, 128];
+  return { mechanism: type, parameter, words, iv, aad } as unknown as Mechanism;
 }
 
 export interface Attribute {
@@ -103,8 +125,14 @@ export interface RawTokenInfo {
   readonly hardware: string;
 }
 
-/** Receives either an error or the number of bytes that the module wrote to the output buffer. */
-export type Settled = (error: CkrError | CryptokiError | undefined, length: number) => void;
+/** Receives an error or the number of bytes in the output buffer. `phase` is `before` if C_*Init failed. */
+export type Settled = (
+  error: CkrError | CryptokiError | undefined,
+  length: number,
+  phase?: CallPhase,
+) => void;
+
+export type KeyCall = 'C_Sign' | 'C_Encrypt' | 'C_Decrypt';
 
 /** Synchronous without `done`. With it, runs on a pool thread and passes one null argument despite the typings. */
 type NativeCall = (
@@ -114,28 +142,41 @@ type NativeCall = (
   done?: (error: Error | null, written: Buffer | null) => void,
 ) => Buffer | undefined;
 
+type Access = 'read-only' | 'read-write';
+const SESSION_FLAGS = { 'read-only': CKF.SERIAL_SESSION, 'read-write': CKF.SERIAL_SESSION | CKF.RW_SESSION };
+
 const UNAVAILABLE = 0xffffffff;
 /** An empty buffer with a non-null address. */
 const EMPTY_INPUT: Buffer = Buffer.allocUnsafeSlow(1).subarray(0, 0);
 
 export class Cryptoki {
+  /** True if a call may wait for a device. Requests must then use only the `*OffThread` methods. */
+  readonly isRemote: boolean;
   readonly #native: pkcs11js.PKCS11;
+  readonly #startCall: StartCall;
   /** Buffers that pool threads may be reading or writing, with one entry per call in flight. */
-  readonly #inFlight = new Set<readonly Uint8Array[]>();
+  readonly #inFlight = new Set<readonly unknown[]>();
 
-  private constructor(native: pkcs11js.PKCS11) {
+  private constructor(native: pkcs11js.PKCS11, startCall: StartCall, isRemote: boolean) {
+    this.isRemote = isRemote;
+    this.#startCall = startCall;
     this.#native = native;
   }
 
   /** Loads the module. Load only one per process, because C_Initialize is process-wide. */
-  static load(path: string): Cryptoki {
+  static load(path: string, profile?: Pick<Profile, 'deepBind' | 'transport'>): Cryptoki {
     const native = new pkcs11js.PKCS11();
     try {
+      const startCall = loadModule(path, profile);
       native.load(path);
+      return new Cryptoki(
+        native,
+        startCall,
+        profile !== undefined && profile.transport.kind !== 'in process',
+      );
     } catch (cause) {
       throw new CryptokiError(`cannot load the module: ${firstLine(cause)}`, { cause });
     }
-    return new Cryptoki(native);
   }
 
   get callsInFlight(): number {
@@ -202,8 +243,8 @@ export class Cryptoki {
     this.#sync('C_SetPIN', () => this.#native.C_SetPIN(session, old, next));
   }
 
-  openSession(slot: SlotHandle, access: 'read-only' | 'read-write'): SessionHandle {
-    const flags = access === 'read-write' ? CKF.SERIAL_SESSION | CKF.RW_SESSION : CKF.SERIAL_SESSION;
+  openSession(slot: SlotHandle, access: Access): SessionHandle {
+    const flags = SESSION_FLAGS[access];
     return this.#sync('C_OpenSession', () => this.#native.C_OpenSession(slot, flags)) as SessionHandle;
   }
 
@@ -263,6 +304,46 @@ export class Cryptoki {
       done,
       where,
     );
+  }
+
+  /** Runs C_*Init and then `call` on one pool thread. */
+  useKeyOffThread(
+    call: KeyCall,
+    session: SessionHandle,
+    how: Mechanism,
+    key: ObjectHandle,
+    input: Uint8Array,
+    output: Buffer,
+    done: Settled,
+  ): void {
+    const data = input.length === 0 ? EMPTY_INPUT : input;
+    const settle = this.#hold(call, [how, data, output], done);
+    this.#startCall(settle, OPERATIONS[call], session, key, output, data, how.words, how.iv, how.aad);
+  }
+
+  randomOffThread(session: SessionHandle, output: Buffer, done: Settled): void {
+    const settle = this.#hold('C_GenerateRandom', [output], done);
+    this.#startCall(settle, OPERATIONS.C_GenerateRandom, session, 0, output);
+  }
+
+  /** The session is valid only if there is no error. */
+  openSessionOffThread(
+    slot: SlotHandle,
+    access: Access,
+    done: (error: Error | undefined, session: SessionHandle) => void,
+  ): void {
+    const session = Buffer.alloc(slot.length) as SessionHandle;
+    const settle = this.#hold('C_OpenSession', [session], (error) => done(error, session));
+    this.#startCall(settle, OPERATIONS.C_OpenSession, slot, SESSION_FLAGS[access], session);
+  }
+
+  closeSessionOffThread(session: SessionHandle, done: Settled): void {
+    this.#startCall(this.#hold('C_CloseSession', [], done), OPERATIONS.C_CloseSession, session);
+  }
+
+  /** Checks that the token answers C_GetTokenInfo. */
+  probeOffThread(slot: SlotHandle, done: Settled): void {
+    this.#startCall(this.#hold('C_GetTokenInfo', [], done), OPERATIONS.C_GetTokenInfo, slot);
   }
 
   generateKey(session: SessionHandle, how: Mechanism, template: readonly Attribute[]): ObjectHandle {
@@ -395,6 +476,17 @@ export class Cryptoki {
       this.#inFlight.delete(held);
       throw toCryptokiError(call, error);
     }
+  }
+
+  /** Counts a call as in flight, and keeps `held` alive, until the shim calls the returned function. */
+  #hold(call: string, held: readonly unknown[], done: Settled): Parameters<StartCall>[0] {
+    this.#inFlight.add(held);
+    return (ckr, length, initFailed) => {
+      this.#inFlight.delete(held);
+      if (ckr === 0) done(undefined, length);
+      else if (initFailed) done(new CkrError(ckr, `${call}Init`), 0, 'before');
+      else done(new CkrError(ckr, call), 0);
+    };
   }
 
   #sync<T>(call: string, run: () => T): T {

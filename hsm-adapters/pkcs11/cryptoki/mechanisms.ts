@@ -12,6 +12,7 @@ import {
   purposeOf,
   SCHEMES,
 } from '../../algorithms.ts';
+import type { Profile } from '../../profiles/profile.ts';
 import { CKG, CKM } from './constants.ts';
 import { type Mechanism, mechanism } from './cryptoki.ts';
 
@@ -174,8 +175,8 @@ export const RSA_OAEP_SHA1: Mechanism = mechanism(CKM.RSA_PKCS_OAEP, {
 });
 
 /** Returns the mechanism that a token must list to support the algorithm. */
-export function mechanismType(algorithm: Algorithm): number {
-  if (algorithm === 'A256GCM') return CKM.AES_GCM;
+export function mechanismType(algorithm: Algorithm, profile?: Pick<Profile, 'gcmMechanism'>): number {
+  if (algorithm === 'A256GCM') return profile?.gcmMechanism ?? CKM.AES_GCM;
   if (algorithm === 'RSA-OAEP-256') return CKM.RSA_PKCS_OAEP;
   return signingMechanism(algorithm)!.mechanism.mechanism;
 }

@@ -103,7 +103,9 @@ describe('session pool', () => {
     const { pool, source, borrow } = makePool(1);
     const first = borrow();
     const waiting = borrow();
-    const fresh = pool.replace(first.session!);
+    const again = new FakeBorrower();
+    pool.replace(first.session!, again);
+    const fresh = again.session!;
     expect([source.open_.has(first.session!.handle), waiting.session]).toEqual([false, undefined]);
     pool.giveBack(fresh);
     expect(waiting.session).toBe(fresh);
@@ -258,15 +260,12 @@ describe('session pool', () => {
             const holder = held[each.pick % held.length];
             if (holder === undefined) continue;
             const session = holder.session!;
-            if (each.kind !== 'replace') returned.add(holder);
+            returned.add(holder);
             if (each.kind !== 'giveBack') dead.add(session.handle);
             if (each.kind !== 'replace') pool[each.kind](session);
             else {
-              try {
-                holder.session = pool.replace(session);
-              } catch {
-                returned.add(holder);
-              }
+              borrowers.push(new FakeBorrower());
+              pool.replace(session, borrowers.at(-1)!);
             }
           }
           const lent = holders().map(({ session }) => session!);
@@ -284,5 +283,81 @@ describe('session pool', () => {
       }),
       { numRuns: 300 },
     );
+  });
+});
+
+describe('a pool that opens and closes sessions off the main thread', () => {
+  function remotePool(sessions: number) {
+    const source = new FakeSource();
+    const calls: (() => void)[] = [];
+    const offThread: SessionSource<number>['offThread'] = {
+      open: (opened, failed) =>
+        void calls.push(() => {
+          let handle: number;
+          try {
+            handle = source.open();
+          } catch (error) {
+            return failed(error);
+          }
+          opened(handle);
+        }),
+      close: (handle, done) => void calls.push(() => done(source.close(handle))),
+    };
+    const blocks = () => expect.unreachable('a call on the main thread');
+    const pool = new SessionPool<number>(
+      { open: blocks, close: blocks, isLimit: source.isLimit, offThread },
+      { sessions, maxQueued: 100, now: () => 0, closeFailed: blocks },
+    );
+    const borrow = (options = {}) => {
+      const borrower = new FakeBorrower(options);
+      pool.borrow(borrower);
+      return borrower;
+    };
+    const settle = () => {
+      while (calls.length > 0) calls.shift()!();
+    };
+    return { pool, source, calls, borrow, settle };
+  }
+
+  it('opens one for each borrower at once, up to the limit', () => {
+    const { calls, borrow, settle } = remotePool(3);
+    const borrowers = [borrow(), borrow(), borrow(), borrow()];
+    expect(calls).toHaveLength(3);
+    settle();
+    expect(borrowers.map(({ session }) => session?.ordinal)).toEqual([0, 1, 2, undefined]);
+  });
+
+  it('waits for a close before it opens the replacement', () => {
+    const { pool, calls, borrow, settle } = remotePool(1);
+    const [first, second] = [borrow(), borrow()];
+    settle();
+    pool.discard(first.session!);
+    expect(calls).toHaveLength(1);
+    settle();
+    expect(second.session?.handle).toBe(2);
+  });
+
+  it.each([0, 1, 2])('shrinks to the limit of %i that the token has, or refuses', (limit) => {
+    const { pool, source, borrow, settle } = remotePool(4);
+    source.tokenLimit = limit;
+    const borrowers = [borrow(), borrow(), borrow(), borrow()];
+    settle();
+    expect([pool.lent, pool.limit]).toEqual([limit, limit || 4]);
+    expect(borrowers.filter(({ refusal }) => refusal === 'NO_SESSION')).toHaveLength(limit === 0 ? 4 : 0);
+  });
+
+  it('opens another session for a borrower that avoids the idle one', () => {
+    const { borrow, settle } = remotePool(2);
+    const picky = borrow({ notSession: 0 });
+    settle();
+    expect(picky.session?.ordinal).toBe(1);
+  });
+
+  it('closes a session that opens after the pool has closed', () => {
+    const { pool, source, borrow, settle } = remotePool(2);
+    borrow();
+    pool.close();
+    settle();
+    expect([source.everOpened.length, source.open_.size]).toEqual([1, 0]);
   });
 });

@@ -7,7 +7,7 @@ import type { AdapterReason } from '../../adapter.ts';
  * session, which keeps the login alive, is outside the pool.
  *
  * Invariants:
- * - idle + lent <= limit
+ * - idle + lent + being opened or closed <= limit
  * - One borrower holds a session from before C_*Init until the operation's last call has settled.
  * - A session whose operation failed is closed and never reused.
  * - Each borrower gets exactly one callback: `granted` or `refused`.
@@ -39,6 +39,13 @@ export interface SessionSource<H> {
   close(handle: H): void;
   /** True if the token's session limit is reached. The pool then shrinks to the sessions that it has. */
   isLimit(error: unknown): boolean;
+  /** If set, the pool uses these instead of `open` and `close`. They must not call back before they return. */
+  readonly offThread?: OffThreadSource<H> | undefined;
+}
+
+interface OffThreadSource<H> {
+  open(opened: (handle: H) => void, failed: (error: unknown) => void): void;
+  close(handle: H, done: (error: unknown) => void): void;
 }
 
 export interface PoolOptions {
@@ -59,6 +66,8 @@ export class SessionPool<H> {
   #queue: (Borrower<H> | undefined)[] = [];
   #head = 0;
   #limit: number;
+  #opening = 0;
+  #closing = 0;
   #pumping = false;
   #closed = false;
 
@@ -119,20 +128,13 @@ export class SessionPool<H> {
     this.#pump();
   }
 
-  /** Swaps a failed session for a new one. Throws if none can be opened, and the borrower then holds no session. */
-  replace(session: PooledSession<H>): PooledSession<H> {
+  /** Closes a failed session, and puts `borrower` at the front of the queue for another. */
+  replace(session: PooledSession<H>, borrower: Borrower<H>): void {
     this.#take(session);
     this.#close(session);
-    let handle: H;
-    try {
-      handle = this.#source.open();
-    } catch (error) {
-      this.#pump();
-      throw error;
-    }
-    const fresh = { handle, ordinal: this.#nextOrdinal(-1) };
-    this.#lent.add(fresh);
-    return fresh;
+    if (this.#closed) borrower.refused('TOKEN_UNREACHABLE', undefined);
+    else this.#queue.splice(this.#head, 0, borrower);
+    this.#pump();
   }
 
   /** Refuses queued borrowers whose deadline has passed. The pool's owner calls this from a coarse timer. */
@@ -168,6 +170,15 @@ export class SessionPool<H> {
 
   #close(session: PooledSession<H>): void {
     this.#freeOrdinals.push(session.ordinal);
+    if (this.#source.offThread !== undefined) {
+      this.#closing += 1;
+      this.#source.offThread.close(session.handle, (error) => {
+        this.#closing -= 1;
+        if (error !== undefined) this.#options.closeFailed(error);
+        this.#pump();
+      });
+      return;
+    }
     try {
       this.#source.close(session.handle);
     } catch (error) {
@@ -233,6 +244,10 @@ export class SessionPool<H> {
       if (at === this.#idle.length - 1) return this.#idle.pop()!;
       return this.#idle.splice(at, 1)[0]!;
     }
+    if (this.#source.offThread !== undefined) {
+      this.#openOffThread(this.#source.offThread);
+      return WAIT;
+    }
     if (this.open >= this.#limit) return WAIT;
     let handle: H;
     try {
@@ -245,6 +260,40 @@ export class SessionPool<H> {
       return new NoSession(false, error);
     }
     return { handle, ordinal: this.#nextOrdinal(avoid) };
+  }
+
+  /** Starts to open one session for each waiting borrower, up to the limit. */
+  #openOffThread(source: OffThreadSource<H>): void {
+    while (this.#opening < this.queued && this.open + this.#opening + this.#closing < this.#limit) {
+      this.#opening += 1;
+      source.open(
+        (handle) => {
+          this.#opening -= 1;
+          const session = { handle, ordinal: this.#nextOrdinal(-1) };
+          if (this.#closed) this.#close(session);
+          else this.#idle.push(session);
+          this.#pump();
+        },
+        (error) => {
+          this.#opening -= 1;
+          this.#openFailed(error);
+        },
+      );
+    }
+  }
+
+  #openFailed(error: unknown): void {
+    const others = this.open + this.#opening + this.#closing;
+    if (this.#source.isLimit(error) && others > 0) {
+      // Until one session has opened, the token's limit is unknown. The calls that are still running will decide.
+      if (this.open === 0) return;
+      this.#limit = others;
+    } else if (this.queued > 0) {
+      const borrower = this.#queue[this.#head]!;
+      this.#unqueue(this.#head);
+      borrower.refused('NO_SESSION', error);
+    }
+    this.#pump();
   }
 
   #nextOrdinal(avoid: number): number {

@@ -4,7 +4,7 @@ import { AdapterError } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { ckr } from '../cryptoki/ckr.ts';
 import { CkrError, Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
-import { type PoolOptions, SessionPool } from './session-pool.ts';
+import { type PoolOptions, SessionPool, type SessionSource } from './session-pool.ts';
 import { type FoundToken, findToken, type TokenChoice } from './token.ts';
 import { WorkerSession } from './worker-session.ts';
 
@@ -14,7 +14,7 @@ export function loadToken(
   profile: Profile,
   choice: TokenChoice,
 ): { readonly cryptoki: Cryptoki; readonly token: FoundToken } {
-  const cryptoki = Cryptoki.load(module);
+  const cryptoki = Cryptoki.load(module, profile);
   cryptoki.initialize(libraryParameters(profile));
   return { cryptoki, token: findToken(cryptoki, choice) };
 }
@@ -30,9 +30,11 @@ function libraryParameters({ name, libraryParameters: variable }: Profile): stri
   );
 }
 
-export function openForUse(cryptoki: Cryptoki, slot: SlotHandle, { sessions }: Profile): SessionHandle {
-  return cryptoki.openSession(slot, sessions.readOnly ? 'read-only' : 'read-write');
+export function openForUse(cryptoki: Cryptoki, slot: SlotHandle, profile: Profile): SessionHandle {
+  return cryptoki.openSession(slot, accessForUse(profile));
 }
+
+const accessForUse = ({ sessions }: Profile) => (sessions.readOnly ? 'read-only' : 'read-write');
 
 /** Some tokens require a read-write session even for session objects. */
 export function openForObjects(cryptoki: Cryptoki, slot: SlotHandle): SessionHandle {
@@ -47,11 +49,19 @@ export function openPool(
   profile: Profile,
   options: PoolOptions,
 ): SessionPool<WorkerSession> {
+  const offThread: SessionSource<WorkerSession>['offThread'] = {
+    open: (opened, failed) =>
+      cryptoki.openSessionOffThread(slot, accessForUse(profile), (error, handle) =>
+        error === undefined ? opened(new WorkerSession(handle)) : failed(error),
+      ),
+    close: ({ handle }, done) => cryptoki.closeSessionOffThread(handle, done),
+  };
   return new SessionPool<WorkerSession>(
     {
       open: () => new WorkerSession(openForUse(cryptoki, slot, profile)),
       close: ({ handle }) => cryptoki.closeSession(handle),
       isLimit: (error) => error instanceof CkrError && error.ckr === SESSION_COUNT,
+      offThread: cryptoki.isRemote ? offThread : undefined,
     },
     options,
   );

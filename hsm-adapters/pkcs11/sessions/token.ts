@@ -98,7 +98,9 @@ export function describeToken(
     pinFinalTry: flag(CKF.USER_PIN_FINAL_TRY),
     pinLocked: flag(CKF.USER_PIN_LOCKED),
     sessions: Math.max(1, Math.min(known.sessions, granted)),
-    algorithms: ALGORITHMS.filter((name) => !profile.lacks.includes(name) && listed.has(mechanismType(name))),
+    algorithms: ALGORITHMS.filter(
+      (name) => !profile.lacks.includes(name) && listed.has(mechanismType(name, profile)),
+    ),
     moduleSha256: known.moduleSha256,
     namesakes,
   };

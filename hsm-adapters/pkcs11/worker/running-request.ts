@@ -1,7 +1,8 @@
 /** Executes sign, encrypt, decrypt and random requests as PKCS#11 calls on one session. */
 
-import { ckrName } from '../cryptoki/ckr.ts';
-import { CkrError, CryptokiError, gcmMechanism, type Mechanism, type Settled } from '../cryptoki/cryptoki.ts';
+import { type CallPhase, ckrName } from '../cryptoki/ckr.ts';
+import { CkrError, CryptokiError, type KeyCall, type Mechanism, type Settled } from '../cryptoki/cryptoki.ts';
+import { gcmDecryption, gcmEncryption, generatesIv } from '../cryptoki/gcm.ts';
 import { GCM_IV_BYTES, GCM_TAG_BYTES, RSA_OAEP_256, type SigningMechanism } from '../cryptoki/mechanisms.ts';
 import type { Borrower, PooledSession, Refusal } from '../sessions/session-pool.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
@@ -34,8 +35,7 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
       this.begin(session);
     } catch (error) {
       // `begin` throws only before the key is used.
-      this.admission.pool.discard(session);
-      this.admission.fail(this.id, error, 'before');
+      this.failed(session, error, 'before');
     }
   }
 
@@ -46,19 +46,52 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
     else this.admission.replies.failed(this.id, { reason, performed: 'no', message: REFUSALS[reason] });
   }
 
-  /** Calls C_*Init and starts the call that uses the key, inline or on a thread. Must throw only before that call. */
+  /** Starts the request's calls. Must throw only before the key is used. */
   protected abstract begin(session: Session): void;
+
+  /** Calls C_*Init and then `call`. A failed C_*Init throws if the module is in process, and otherwise goes to `done`. */
+  protected useKey(
+    call: KeyCall,
+    session: Session,
+    object: BoundObject,
+    how: Mechanism,
+    input: Uint8Array,
+    output: Buffer,
+    done: Settled,
+  ): void {
+    const { cryptoki } = this.admission;
+    const { handle } = session.handle;
+    if (cryptoki.isRemote) {
+      cryptoki.useKeyOffThread(call, handle, how, object.handle, input, output, done);
+      return;
+    }
+    const { init, run } = METHODS[call];
+    cryptoki[init](handle, how, object.handle);
+    object.placement.place((where) => cryptoki[run](handle, input, output, done, where));
+  }
+
+  protected draw(session: Session, bytes: number, use: (random: Buffer) => void): void {
+    this.admission.random.drawThen(session.handle.handle, bytes, use, (error) =>
+      this.failed(session, error, 'before'),
+    );
+  }
 
   protected end(session: Session): void {
     this.admission.trouble.fine();
     this.admission.pool.giveBack(session);
   }
 
-  protected failed(session: Session, error: unknown): void {
+  protected failed(session: Session, error: unknown, phase: CallPhase = 'run'): void {
     this.admission.pool.discard(session);
-    this.admission.fail(this.id, error, 'run');
+    this.admission.fail(this.id, error, phase);
   }
 }
+
+const METHODS = {
+  C_Sign: { init: 'signInit', run: 'sign' },
+  C_Encrypt: { init: 'encryptInit', run: 'encrypt' },
+  C_Decrypt: { init: 'decryptInit', run: 'decrypt' },
+} as const;
 
 const REFUSALS: Readonly<Record<Exclude<Refusal, 'NO_SESSION'>, string>> = {
   QUEUE_FULL: 'the queue for a session is full',
@@ -87,14 +120,13 @@ export class SignRequest extends RunningRequest {
   }
 
   protected override begin(session: Session): void {
-    const { cryptoki, replies } = this.admission;
-    const { handle, output } = session.handle;
+    const { replies } = this.admission;
+    const { output } = session.handle;
     const bytes = this.#row.outputBytes(this.#object.spec);
     const room = bytes <= output.length ? output : Buffer.allocUnsafeSlow(bytes);
-    cryptoki.signInit(handle, this.#row.mechanism, this.#object.handle);
-    const signed: Settled = (error, length) => {
+    const signed: Settled = (error, length, phase) => {
       if (error === undefined) this.#object.counter.calls += 1;
-      if (error !== undefined) this.failed(session, error);
+      if (error !== undefined) this.failed(session, error, phase);
       else if (length !== bytes)
         this.failed(session, new CryptokiError(`a signature of ${length} bytes, not ${bytes}`));
       else {
@@ -102,8 +134,14 @@ export class SignRequest extends RunningRequest {
         this.end(session);
       }
     };
-    this.#object.placement.place((where) =>
-      cryptoki.sign(handle, this.#input(session.handle), room, signed, where),
+    this.useKey(
+      'C_Sign',
+      session,
+      this.#object,
+      this.#row.mechanism,
+      this.#input(session.handle),
+      room,
+      signed,
     );
   }
 
@@ -136,27 +174,35 @@ export class EncryptRequest extends RunningRequest {
   }
 
   protected override begin(session: Session): void {
-    const { cryptoki, random, replies } = this.admission;
-    const { handle, output } = session.handle;
-    const iv = random.draw(handle, GCM_IV_BYTES);
-    const bytes = this.#data.length + GCM_TAG_BYTES;
+    if (generatesIv(this.admission.profile)) this.#encrypt(session, undefined);
+    else this.draw(session, GCM_IV_BYTES, (iv) => this.#encrypt(session, iv));
+  }
+
+  #encrypt(session: Session, ownIv: Buffer | undefined): void {
+    const { profile, replies } = this.admission;
+    const { output } = session.handle;
+    const { how, addedBytes, split } = gcmEncryption(profile, ownIv, this.#associatedData);
+    const bytes = this.#data.length + addedBytes;
     const room = bytes <= output.length ? output : Buffer.allocUnsafeSlow(bytes);
-    // The mechanism points into `iv` and the associated data. This request keeps both alive until it ends.
-    cryptoki.encryptInit(handle, gcmMechanism(iv, this.#associatedData), this.#object.handle);
-    const encrypted: Settled = (error, length) => {
+    const encrypted: Settled = (error, length, phase) => {
       if (error === undefined) this.#object.counter.calls += 1;
-      if (error !== undefined) this.failed(session, error);
+      if (error !== undefined) this.failed(session, error, phase);
       else if (length !== bytes)
-        this.failed(session, new CryptokiError(`a ciphertext of ${length} bytes, not ${bytes}`));
+        this.failed(
+          session,
+          new CryptokiError(
+            `a ciphertext of ${length} bytes, not ${bytes}: check the token’s \`gcm_iv\` and \`gcm_iv_bytes\``,
+          ),
+        );
       else {
-        const sealed = room.subarray(0, length);
+        const { iv, sealed } = split(room.subarray(0, length));
         const ordinal = Buffer.from([session.ordinal >> 8, session.ordinal & 0xff]);
         replies.done(this.id, ordinal, iv, sealed);
         rememberKnownGood(this.#object, { iv, associatedData: this.#associatedData, sealed });
         this.end(session);
       }
     };
-    this.#object.placement.place((where) => cryptoki.encrypt(handle, this.#data, room, encrypted, where));
+    this.useKey('C_Encrypt', session, this.#object, how, this.#data, room, encrypted);
   }
 }
 
@@ -185,8 +231,8 @@ export class DecryptRequest extends RunningRequest {
   protected override begin(session: Session): void {
     const { replies } = this.admission;
     const isGcm = this.#algorithm === 'A256GCM';
-    this.#decrypt(session, this.#message, (error, plaintext) => {
-      if (error !== undefined) this.#rejected(session, error);
+    this.#decrypt(session, this.#message, (error, plaintext, phase) => {
+      if (error !== undefined) this.#rejected(session, error, phase);
       else if (isGcm && plaintext.length !== this.#message.sealed.length - GCM_TAG_BYTES) {
         plaintext.fill(0);
         this.failed(session, new CryptokiError(`a plaintext of ${plaintext.length} bytes`));
@@ -202,28 +248,26 @@ export class DecryptRequest extends RunningRequest {
   #decrypt(
     session: Session,
     message: Sealed,
-    done: (error: Error | undefined, plaintext: Buffer) => void,
+    done: (error: Error | undefined, plaintext: Buffer, phase: CallPhase) => void,
   ): void {
-    const { cryptoki } = this.admission;
-    const { handle, output } = session.handle;
+    const { output } = session.handle;
+    const { how, input } =
+      this.#algorithm === 'A256GCM'
+        ? gcmDecryption(this.admission.profile, message)
+        : { how: RSA_OAEP_256, input: message.sealed };
     // SoftHSM requires output space for the tag too, and leaves the operation active if the buffer is too small.
-    const bytes = message.sealed.length;
-    const room = bytes <= output.length ? output : Buffer.allocUnsafeSlow(bytes);
-    const how: Mechanism =
-      this.#algorithm === 'A256GCM' ? gcmMechanism(message.iv, message.associatedData) : RSA_OAEP_256;
-    cryptoki.decryptInit(handle, how, this.#object.handle);
-    this.#object.placement.place((where) =>
-      cryptoki.decrypt(
-        handle,
-        message.sealed,
-        room,
-        (error, length) => {
-          if (error === undefined) this.#object.counter.calls += 1;
-          done(error, room.subarray(0, length));
-        },
-        where,
-      ),
-    );
+    const room = input.length <= output.length ? output : Buffer.allocUnsafeSlow(input.length);
+    let isSettled = false;
+    try {
+      this.useKey('C_Decrypt', session, this.#object, how, input, room, (error, length, phase = 'run') => {
+        isSettled = true;
+        if (error === undefined) this.#object.counter.calls += 1;
+        done(error, room.subarray(0, length), phase);
+      });
+    } catch (error) {
+      if (isSettled || !(error instanceof Error)) throw error;
+      done(error, room.subarray(0, 0), 'before');
+    }
   }
 
   /**
@@ -231,44 +275,40 @@ export class DecryptRequest extends RunningRequest {
    * Otherwise any client could take the token out of service. Other modules report invalid data, which gets the same
    * error to avoid a decryption oracle.
    */
-  #rejected(session: Session, error: Error): void {
+  #rejected(session: Session, error: Error, phase: CallPhase): void {
     const { knownGood } = this.#object;
     if (!(error instanceof CkrError)) {
-      this.failed(session, error);
+      this.failed(session, error, phase);
       return;
     }
     const name = ckrName(error.ckr);
-    if (BAD_DATA.includes(name)) {
+    // The caller chooses the IV's length, so a token that refuses an unusual one has not failed.
+    const isBadIv = this.#message.iv.length > GCM_IV_BYTES && BAD_PARAMETER.includes(name);
+    if (isBadIv || (phase === 'run' && BAD_DATA.includes(name))) {
       this.admission.pool.discard(session);
       this.#reject(name);
       return;
     }
     const isAmbiguous = this.admission.profile.ambiguousRejections[this.#algorithm].includes(name);
-    if (!isAmbiguous || knownGood === undefined) {
-      this.failed(session, error);
+    if (phase === 'before' || !isAmbiguous || knownGood === undefined) {
+      this.failed(session, error, phase);
       return;
     }
-    let fresh: Session;
-    try {
-      fresh = this.admission.pool.replace(session);
-    } catch (cause) {
-      this.admission.fail(this.id, cause, 'run');
-      return;
-    }
-    try {
-      this.#decrypt(fresh, knownGood, (stillBad, plaintext) => {
-        plaintext.fill(0);
-        if (stillBad !== undefined) {
-          this.failed(fresh, error);
-          return;
-        }
-        this.#reject(name);
-        this.end(fresh);
-      });
-    } catch (cause) {
-      this.admission.pool.discard(fresh);
-      this.admission.fail(this.id, cause, 'run');
-    }
+    this.admission.pool.replace(session, {
+      deadline: Number.POSITIVE_INFINITY,
+      notSession: -1,
+      refused: (_reason, cause) => this.admission.fail(this.id, cause ?? error, 'run'),
+      granted: (other) =>
+        this.#decrypt(other, knownGood, (stillBad, plaintext, failedIn) => {
+          plaintext.fill(0);
+          if (stillBad !== undefined) {
+            this.failed(other, failedIn === 'before' ? stillBad : error);
+            return;
+          }
+          this.#reject(name);
+          this.end(other);
+        }),
+    });
   }
 
   #reject(ckr: string): void {
@@ -283,6 +323,11 @@ export class DecryptRequest extends RunningRequest {
 
 /** Codes for invalid input. In a decryption they can only refer to the ciphertext. */
 const BAD_DATA: readonly string[] = ['CKR_DATA_INVALID', 'CKR_DATA_LEN_RANGE'];
+const BAD_PARAMETER: readonly string[] = [
+  'CKR_MECHANISM_PARAM_INVALID',
+  'CKR_MECHANISM_INVALID',
+  'CKR_ARGUMENTS_BAD',
+];
 
 export class RandomRequest extends RunningRequest {
   readonly #bytes: number;
@@ -293,10 +338,11 @@ export class RandomRequest extends RunningRequest {
   }
 
   protected override begin(session: Session): void {
-    const drawn = this.admission.random.draw(session.handle.handle, this.#bytes);
-    this.admission.replies.done(this.id, drawn);
-    drawn.fill(0);
-    this.end(session);
+    this.draw(session, this.#bytes, (drawn) => {
+      this.admission.replies.done(this.id, drawn);
+      drawn.fill(0);
+      this.end(session);
+    });
   }
 }
 

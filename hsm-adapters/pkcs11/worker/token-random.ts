@@ -27,6 +27,35 @@ export class TokenRandom {
   draw(session: SessionHandle, bytes: number): Buffer {
     const drawn = Buffer.alloc(Math.max(bytes, DRAW_BYTES));
     this.#cryptoki.random(session, drawn);
+    return this.#mix(drawn, bytes);
+  }
+
+  /** Like `draw`, but calls a remote module on a pool thread, and then passes errors to `failed`. */
+  drawThen(
+    session: SessionHandle,
+    bytes: number,
+    use: (random: Buffer) => void,
+    failed: (error: unknown) => void,
+  ): void {
+    if (!this.#cryptoki.isRemote) {
+      use(this.draw(session, bytes));
+      return;
+    }
+    const drawn = Buffer.alloc(Math.max(bytes, DRAW_BYTES));
+    this.#cryptoki.randomOffThread(session, drawn, (error) => {
+      let mixed: Buffer;
+      try {
+        if (error !== undefined) throw error;
+        mixed = this.#mix(drawn, bytes);
+      } catch (cause) {
+        failed(cause);
+        return;
+      }
+      use(mixed);
+    });
+  }
+
+  #mix(drawn: Buffer, bytes: number): Buffer {
     const head = drawn.subarray(0, DRAW_BYTES);
     if (head.equals(this.#last) || head.equals(ZEROS)) {
       throw new RandomBroken('the token’s random number generator returned zeros or the same bytes twice');
