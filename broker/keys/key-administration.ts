@@ -258,7 +258,13 @@ export class KeyAdministration {
       return version;
     } catch (error) {
       if (!mayBeInCatalog(error)) await removeObjects(named, made);
-      throw toOperatorFailure(error, isMade ? undefined : made.at(-1));
+      const writing = isMade ? undefined : made.at(-1);
+      const failure = toOperatorFailure(error, writing);
+      if (writing === undefined || failure.reason !== 'OPERATION_UNSUPPORTED') throw failure;
+      throw new Failure(failure.reason, `token ${writing.name}: ${failure.message}`, {
+        performed: failure.performed,
+        cause: error,
+      });
     }
   }
 

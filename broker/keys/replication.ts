@@ -36,8 +36,14 @@ export async function createReplicas(
   }
   const transports: { token: TokenAdapter; transport: number; publicKey: Uint8Array }[] = [];
   try {
-    for (const token of others)
-      transports.push({ token, ...(await token.administration.openReplicaTransport()) });
+    for (const token of others) {
+      const opened = await token.administration.openReplicaTransport().catch((error) => {
+        // The caller attributes the error to the last token in `touched`.
+        touched.push(token);
+        throw error;
+      });
+      transports.push({ token, ...opened });
+    }
     touched.push(source);
     const { attributes, replicas } = await source.administration.generateReplicated(
       object,

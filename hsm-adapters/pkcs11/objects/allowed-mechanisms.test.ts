@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import type { KeySpec } from '../../algorithms.ts';
 import { CKM } from '../cryptoki/constants.ts';
-import { permittedBy } from './allowed-mechanisms.ts';
+import { permittedBy, usagesWithin } from './allowed-mechanisms.ts';
 import { keyTypeName, typedHmac } from './key-types.ts';
 
 const RSA: KeySpec = { type: 'rsa', modulusBits: 2048 };
@@ -44,5 +44,21 @@ describe('F16: typed HMAC keys', () => {
     expect([0x10, 0x28, 0x2e, 0x1f].map(typedHmac)).toEqual([undefined, undefined, undefined, undefined]);
     expect(keyTypeName(0x28)).toContain('CKK_SHA_1_HMAC');
     expect(keyTypeName(0x8000_0042)).toContain('0x80000042');
+  });
+});
+
+describe('constant usage flags', () => {
+  const SIGNS = ['sign', 'verify'];
+  const DECRYPTS = ['encrypt', 'decrypt'];
+
+  it.each<[string, number[] | undefined, string[], string[]]>([
+    ['ECDSA cannot derive', [CKM.ECDSA], ['sign', 'derive'], SIGNS],
+    ['PSS cannot decrypt', [CKM.RSA_PKCS_PSS], ['sign', 'decrypt'], SIGNS],
+    ['OAEP cannot sign', [CKM.RSA_PKCS_OAEP], ['sign', 'decrypt'], DECRYPTS],
+    ['PKCS #1 v1.5 can do both', [CKM.RSA_PKCS], ['sign', 'decrypt'], [...SIGNS, ...DECRYPTS]],
+    ['an unknown mechanism may do anything', [CKM.ECDSA, 0x1050], ['sign', 'derive'], [...SIGNS, 'derive']],
+    ['no list restricts nothing', undefined, ['sign', 'derive'], [...SIGNS, 'derive']],
+  ])('%s', (_, allowed, flagged, usages) => {
+    expect(usagesWithin(allowed && new Set(allowed), flagged)).toEqual(usages);
   });
 });

@@ -23,7 +23,7 @@ import {
   transportPublicTemplate,
   transportTemplates,
 } from './templates.ts';
-import type { TokenObjects } from './token-objects.ts';
+import { isTemplateRefusal, type TokenObjects } from './token-objects.ts';
 
 export class Replicas {
   readonly #objects: TokenObjects;
@@ -64,7 +64,12 @@ export class Replicas {
         return { transport, publicKey };
       } catch (error) {
         this.#cryptoki.closeSession(session);
-        throw error;
+        if (!isTemplateRefusal(error)) throw error;
+        throw new AdapterError(
+          'OPERATION_UNSUPPORTED',
+          `the token refused the transport key (${error.message}), and replication needs session keys: run \`lastmile doctor\`, or create the key on one token with --token`,
+          { performed: 'no', ckr: error.name, cause: error },
+        );
       }
     });
   }

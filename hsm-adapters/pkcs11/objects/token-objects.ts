@@ -289,6 +289,10 @@ const CREATION_FAILURES: Readonly<Record<string, typeof REFUSED | typeof FULL>> 
   CKR_DEVICE_MEMORY: FULL,
 };
 
+export function isTemplateRefusal(error: unknown): error is CkrError {
+  return error instanceof CkrError && CREATION_FAILURES[error.name] === REFUSED;
+}
+
 function mayBeTemplateRefusal(error: unknown): boolean {
   if (!(error instanceof CkrError)) return false;
   return (

@@ -153,6 +153,27 @@ describe('a key that people have to agree to', () => {
     });
   });
 
+  it('needs its own approval to be imported as is, and none for a dry run', async () => {
+    const request = { ...KEY, token: 'one', ckaId: '0a' };
+    const textOf = (at: number) => (people.asked[at]!.content as { text: string }).text;
+    await expect(admin('ImportKey', request)).rejects.toMatchObject(required);
+    expect(textOf(0)).toBe(
+      '{"algorithms":["ES256"],"ckaId":"0a","key":"app/new","purpose":"","rawSigning":false,"source":"ckaId","token":"one","verify":""}',
+    );
+    people.approve(people.asked[0]);
+    await expect(admin('ImportKey', { ...request, asIs: true })).rejects.toMatchObject({
+      reason: 'APPROVAL_REQUIRED',
+    });
+    expect(JSON.parse(textOf(1))).toEqual({ ...JSON.parse(textOf(0)), asIs: true });
+    const spec = { type: 'ec', curve: 'P-256' } as const;
+    const wide = { usages: ['sign', 'derive'], modifiable: true };
+    fixture.token.place({ ckaId: '0a'.repeat(16), label: 'old', spec, purpose: 'sign' }, wide);
+    const dryRun = { ...KEY, token: 'one', narrow: true, narrowDryRun: { label: 'old' } };
+    expect(await admin('ImportKey', dryRun)).toMatchObject({ wouldNarrow: ['derive'] });
+    expect(fixture.token.count('narrow')).toBe(0);
+    expect(fixture.catalog.all()).toEqual([]);
+  });
+
   it('is not rotated by people who may agree to one of the steps alone', async () => {
     const lifecycle = (methods: string): string => `
   - id: ${methods.replace('.', '-')}

@@ -1,0 +1,124 @@
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
+import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { KeysCluster } from '../../test/fakes/keys-cluster.ts';
+import { once } from '../../test/fakes/memory-cluster.ts';
+import { catalogEntryOf } from './key-catalog.ts';
+import type { ImportKeyOptions } from './new-key-request.ts';
+
+const CKA_ID = 'ab'.repeat(16);
+const EC = { ckaId: CKA_ID, label: 'theirs', spec: { type: 'ec', curve: 'P-256' }, purpose: 'sign' } as const;
+const RSA = { ...EC, spec: { type: 'rsa', modulusBits: 2048 } } as const;
+const WIDE = { usages: ['sign', 'verify', 'encrypt', 'decrypt', 'unwrap'], modifiable: true };
+const EXTRA = ['encrypt', 'decrypt', 'unwrap'];
+const REQUEST: ImportKeyOptions = {
+  key: 'app/old',
+  purpose: '',
+  algorithms: ['ES256'],
+  token: 'one',
+  verify: '',
+  source: { ckaId: CKA_ID },
+};
+const WRAPPED = { blob: Buffer.alloc(40), mechanism: 'aes-kwp', publicKeyPem: '', unwrappingKeyId: '01' };
+
+let fixture: KeyUseFixture;
+beforeEach(() => {
+  fixture = new KeyUseFixture();
+});
+afterEach(() => fixture.close());
+
+const place = (more: Partial<ObjectAttributes> = {}, object: NewObject = EC) =>
+  fixture.token.place(object, { ...WIDE, ...more });
+
+describe('an as-is import', () => {
+  const adopt = (more: Partial<ImportKeyOptions> = {}) =>
+    fixture.administration.importKey({ ...REQUEST, asIs: true, ...more });
+
+  it('leaves the object unchanged, and the key has one purpose', async () => {
+    place({}, RSA);
+    expect(await adopt({ algorithms: ['RS256'] })).toMatchObject({ purpose: 'sign', extraUsages: EXTRA });
+    expect(fixture.token.count('narrow')).toBe(0);
+    const encrypting = fixture.keyUse.encryption.encrypt(callerOf(), callFor(), {
+      key: 'app/old',
+      version: 0,
+      plaintext: Buffer.of(1),
+      associatedData: Buffer.of(),
+    });
+    expect((await failureOf(encrypting)).message).toContain('sign');
+    const source = { ...WRAPPED, unwrappingKeyId: CKA_ID.toUpperCase() };
+    const unwrapping = adopt({ key: 'app/new', algorithms: ['HS256'], asIs: false, source });
+    expect((await failureOf(unwrapping)).message).toContain('app/old#1, whose only purpose is sign');
+  });
+
+  it.each<[string, Partial<ObjectAttributes>, Partial<ImportKeyOptions>, NewObject?]>([
+    ['CKA_EXTRACTABLE is true', { extractable: true }, {}],
+    ['CKA_SENSITIVE is false', { sensitive: false }, {}],
+    ['it may not sign', { usages: ['derive'] }, {}],
+    ['cannot be combined', {}, { narrow: true }],
+    ['cannot be combined', {}, { source: WRAPPED }],
+    [
+      'must only sign',
+      {},
+      { key: 'lastmile/log', algorithms: ['Ed25519'] },
+      { ...EC, spec: { type: 'ed25519' } },
+    ],
+    ['could decrypt the keys that were wrapped', {}, { algorithms: ['RSA-OAEP-256'] }, RSA],
+  ])('is refused: %s', async (why, attributes, options, object = EC) => {
+    place(attributes, object);
+    const { message } = await failureOf(adopt(options));
+    expect(message).toContain(why);
+    expect(message).not.toContain('--as-is');
+    expect(fixture.catalog.all()).toEqual([]);
+    expect(fixture.token.count('narrow')).toBe(0);
+  });
+
+  it('lets the object lose a usage, but not gain one', async () => {
+    place();
+    const version = await adopt();
+    const passes = (usages: readonly string[]) => {
+      fixture.token.alter(CKA_ID, { usages });
+      return fixture.keys.selfTestNow(version, version.objects[0]!);
+    };
+    expect(await passes(['sign', 'verify'])).toBe(true);
+    expect(await passes([...WIDE.usages, 'derive'])).toBe(false);
+  });
+
+  it('passes no extra usages to the next version', async () => {
+    place();
+    await adopt();
+    const next = await fixture.administration.prepareNext('app/old', []);
+    expect(next).not.toHaveProperty('extraUsages');
+    expect(catalogEntryOf(next)).not.toContain('extraUsages');
+  });
+
+  it('is usable at another broker of the cluster', async () => {
+    await using cluster = new KeysCluster();
+    const [a, b] = await cluster.two();
+    cluster.token.place(EC, WIDE);
+    const version = await a.administration.importKey({ ...REQUEST, asIs: true });
+    await once(b, () => b.keys.bindings(version.id).length === 1);
+    const replicated = b.catalog.find('app/old', 1)!;
+    expect(replicated.extraUsages).toEqual(EXTRA);
+    expect(catalogEntryOf(replicated)).toBe(catalogEntryOf(version));
+  });
+});
+
+describe('a dry run of narrowing', () => {
+  it('lists the changes and makes none', async () => {
+    place({ extractable: true });
+    expect(await fixture.administration.previewNarrowing(REQUEST)).toEqual([...EXTRA, 'CKA_EXTRACTABLE']);
+    expect(fixture.token.count('narrow')).toBe(0);
+    expect(fixture.catalog.all()).toEqual([]);
+  });
+
+  it.each<[string, Partial<ObjectAttributes>, Partial<ImportKeyOptions>]>([
+    ['cannot be modified', { modifiable: false }, {}],
+    ['does not fit it', {}, { algorithms: ['ES384'] }],
+    ['CKA_ALWAYS_AUTHENTICATE', { alwaysAuthenticate: true }, {}],
+    ['no such key', {}, { source: { label: 'other' } }],
+  ])('predicts a refusal: %s', async (why, attributes, options) => {
+    place(attributes);
+    const failure = await failureOf(fixture.administration.previewNarrowing({ ...REQUEST, ...options }));
+    expect(failure.message).toContain(why);
+  });
+});
