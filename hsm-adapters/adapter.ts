@@ -59,6 +59,32 @@ export class AdapterError extends Error {
   }
 }
 
+/** True for a vendor's or unknown return code that the profile does not explain, and that has not shown a token fault. */
+export function isUnknownCode(error: unknown): error is AdapterError & { readonly ckr: string } {
+  return (
+    error instanceof AdapterError &&
+    error.reason === 'INVARIANT_BROKEN' &&
+    /^(0x|CKR_VENDOR_DEFINED$)/.test(error.ckr ?? '')
+  );
+}
+
+/** A message exceeds the profile's `maxMessageBytes`. The token was not called. Callers may see the text. */
+export class MessageTooLong extends AdapterError {
+  readonly bytes: number;
+
+  constructor({ algorithm, data }: SignOperation, limit: number) {
+    const instead = algorithm.startsWith('HS')
+      ? 'send a hash of the data'
+      : 'use a key that signs a digest, such as ES256';
+    super(
+      'OPERATION_UNSUPPORTED',
+      `the message has ${data.length} bytes, but the key's token accepts at most ${limit} for ${algorithm}: ${instead}, or move the key to a token without this limit`,
+      { performed: 'no' },
+    );
+    this.bytes = data.length;
+  }
+}
+
 export type ObjectRef = number;
 
 /** `software` means process memory (SoftHSM, NSS). Only `hardware` satisfies a requirement for hardware keys. */
@@ -254,6 +280,8 @@ export interface TokenAdapter {
   /** The name in lastmile.yaml. */
   readonly name: string;
   readonly region?: string | undefined;
+  /** The active profile and overrides. */
+  readonly settings?: Pick<TokenConfig, 'profile' | 'overrides'> | undefined;
   readonly state: TokenState;
   /** Set once a worker has found the token, and kept across worker restarts. */
   readonly info: TokenInfo | undefined;

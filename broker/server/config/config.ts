@@ -25,7 +25,7 @@ import { checkDocument } from './checks.ts';
 import { type ClusterConfig, toCluster } from './cluster.ts';
 import { toEgress } from './egress.ts';
 import { type HttpsListenerConfig, toDestination, toHttpsListener } from './pages-and-courier.ts';
-import { toOverrides } from './profile-overrides.ts';
+import { explainFixedField, toOverrides } from './profile-overrides.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
 import { type OtlpConfig, toOtlp, toSink } from './sinks.ts';
 import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
@@ -200,7 +200,7 @@ function parse(
   if (!parsed.ok) throw new ConfigError(parsed.issues);
   const { source } = parsed;
   const read = readSource(source, configSchema);
-  if (!read.ok) throw new ConfigError(read.issues);
+  if (!read.ok) throw new ConfigError(read.issues.map(explainFixedField));
   const findings = new Issues(source);
   checkDocument(read.value, findings);
   findings.throwIfAny();

@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
 import { OMITTABLE_ATTRIBUTES, type ProfileOverrides } from '../../../hsm-adapters/profiles/profile.ts';
+import type { SourceIssue } from '../../../policy/source/source-issue.ts';
 import { isRecord } from '../../common/unknown.ts';
 
 const keyTypes = z.array(z.enum(['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac']));
@@ -19,7 +20,7 @@ export const overridesSchema = z
       ),
     refinements: z
       .record(
-        z.string().regex(/^(CKR_[A-Z_]+|0x8[0-9a-f]{7})$/),
+        z.string().regex(/^(CKR_[A-Z_]+|0x[0-9a-f]{8})$/),
         z.enum([
           'REQUEST_INVALID',
           'CIPHERTEXT_REJECTED',
@@ -67,6 +68,15 @@ export const overridesSchema = z
   .describe(
     'Corrections to the profile. Each value replaces the profile’s, and is audited. Custody, transport and fitness for production cannot be overridden.',
   );
+
+/** Replaces the schema's "unknown field" for the profile fields that security decisions depend on. */
+export function explainFixedField(issue: SourceIssue): SourceIssue {
+  const field = /^tokens\[\d+\]\.overrides\.(custody|unfit|transport)$/.exec(issue.path)?.[1];
+  if (field === undefined) return issue;
+  const { file, line, column, path } = issue;
+  const message = `\`${field}\` cannot be overridden, because it determines which keys the token may hold: remove it, or select the \`profile\` that matches the device`;
+  return { file, line, column, path, message };
+}
 
 export function toOverrides(written: z.output<typeof overridesSchema>): ProfileOverrides {
   const camelCase = (fields: object): object =>

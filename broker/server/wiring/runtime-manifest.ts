@@ -9,6 +9,7 @@ import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
+import { describeOverrides } from '../../keys/tokens/token-profile.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { ConfigReloader } from '../reload/config-reloader.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
@@ -155,7 +156,9 @@ const MODES = { software: 'software token', hardware: 'hardware', unknown: 'not 
 
 function describeToken(token: TokenAdapter): Record<string, string | boolean> {
   const { info } = token;
-  if (info === undefined) return { name: token.name, state: token.state };
+  const overrides = describeOverrides(token).join('; ');
+  const profile = overrides === '' ? {} : { profile: token.settings!.profile, overrides };
+  if (info === undefined) return { name: token.name, state: token.state, ...profile };
   return {
     name: token.name,
     serial: info.serial,
@@ -164,6 +167,7 @@ function describeToken(token: TokenAdapter): Record<string, string | boolean> {
     mode: MODES[info.custody],
     ...(info.mode === 'fips' ? { fips: true } : {}),
     module: info.moduleSha256,
+    ...profile,
   };
 }
 

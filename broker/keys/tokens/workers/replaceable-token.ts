@@ -150,6 +150,10 @@ export class ReplaceableToken implements TokenAdapter {
     return this.#current.config.region;
   }
 
+  get settings(): TokenConfig {
+    return this.#current.config;
+  }
+
   get state(): TokenAdapter['state'] {
     return this.#current.adapter.state;
   }
