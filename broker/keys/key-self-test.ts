@@ -9,6 +9,7 @@ import {
   AdapterError,
   type AdapterReason,
   type DecryptOperation,
+  isUnknownCode,
   type ObjectAttributes,
   type OperationContext,
   type TokenAdapter,
@@ -46,7 +47,7 @@ const TRANSIENT_REASONS: ReadonlySet<AdapterReason> = new Set([
 ]);
 
 export function isTransientTokenError(error: unknown): boolean {
-  return error instanceof AdapterError && TRANSIENT_REASONS.has(error.reason);
+  return isUnknownCode(error) || (error instanceof AdapterError && TRANSIENT_REASONS.has(error.reason));
 }
 
 const SELF_TEST_TIMEOUT_MS = 10_000;

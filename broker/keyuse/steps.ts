@@ -52,6 +52,7 @@ import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { catalogEntryOf, type KeyCatalog } from '../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Binding, TokenKeys } from '../keys/token-keys.ts';
+import { tokensAcceptingMessage } from '../keys/tokens/placement.ts';
 import { Quarantine } from '../keys/tokens/quarantine.ts';
 import type { TokenPool } from '../keys/tokens/token-pool.ts';
 import { type Freshness, staleReplicaFailure } from '../state/cluster/freshness.ts';
@@ -582,6 +583,13 @@ export class KeyUseSteps {
         }
         if (binding !== undefined) pool.release(binding, error);
         trace?.leave(toFailure(error instanceof Refused ? error.failure : error).reason);
+        const only = tokensAcceptingMessage(error, keys, permitted.version, permitted.only);
+        if (only !== undefined && !only.has(token?.info?.serial ?? '')) {
+          // The token was not called, so this was no attempt.
+          permitted = { ...permitted, only };
+          tries--;
+          continue;
+        }
         const work = { permitted, consumed, attempts, input: content };
         if (token === undefined || error instanceof Failure || error instanceof Refused) {
           // The key was used before the error. Record the attempt, so that the reservation is kept.

@@ -6,6 +6,7 @@ import {
   type DecryptOperation,
   type Device,
   type EncryptResult,
+  MessageTooLong,
   type ObjectRef,
   type OperationContext,
   type SignOperation,
@@ -37,6 +38,7 @@ import { RsaGenerationTracker } from './rsa-generation.ts';
 import { findAccessProblems } from './token-files.ts';
 import { identityProblem } from './token-identity.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
+import { UnknownCodeCheck } from './unknown-codes.ts';
 import { type UseMeter, WorkerMeter } from './use-meter.ts';
 import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
 import { type PinChangeOptions, startMessage, workerSpec } from './worker-start.ts';
@@ -106,6 +108,8 @@ class TokenSupervisor implements PinChanger {
   readonly #worker: WorkerProcess;
   readonly #requests: RequestTable;
   readonly #operations: RemoteOperations;
+  readonly #checked: UnknownCodeCheck;
+  readonly #maxMessageBytes: number;
   readonly #status: TokenStatus;
   readonly #meter: UseMeter | undefined;
   #channel: FrameChannel | undefined;
@@ -148,11 +152,23 @@ class TokenSupervisor implements PinChanger {
       hangs: () => this.#replaceWorker(`the module has not answered for ${config.hangLimitMs} ms`),
     });
     this.#operations = new RemoteOperations(this.#requests, config.hangLimitMs, () => this.#admit());
+    this.#checked = new UnknownCodeCheck(this.#operations, {
+      now: () => this.#timers.now(),
+      faulty: (error, isPersistent) => {
+        this.#degrade(error);
+        if (isPersistent && this.#phase.kind === 'serving')
+          this.#replaceWorker(`known-good operations keep failing: ${withCode(error)}`);
+      },
+    });
+    this.#maxMessageBytes = profile.maxMessageBytes ?? Number.POSITIVE_INFINITY;
     this.#occupation = new RsaGenerationTracker(this.#requests, (request, decode) =>
       this.#administer(request, decode),
     );
     this.administration = remoteAdministration(
-      (request, decode) => this.#occupation.administer(request, decode),
+      (request, decode) => {
+        if (request.op === 'bind' || request.op === 'release') this.#checked.forget(request.ref);
+        return this.#occupation.administer(request, decode);
+      },
       (error) => {
         // An AdapterError means that no worker is serving, so the reference is already invalid.
         if (!(error instanceof AdapterError)) this.#log(`release failed: ${String(error)}`);
@@ -234,7 +250,9 @@ class TokenSupervisor implements PinChanger {
   }
 
   sign(operation: SignOperation, context: OperationContext): Promise<Uint8Array> {
-    return this.#operations.sign(operation, context);
+    if (operation.data.length > this.#maxMessageBytes)
+      return Promise.reject(new MessageTooLong(operation, this.#maxMessageBytes));
+    return this.#checked.sign(operation, context);
   }
 
   encrypt(
@@ -243,15 +261,15 @@ class TokenSupervisor implements PinChanger {
     associatedData: Uint8Array,
     context: OperationContext,
   ): Promise<EncryptResult> {
-    return this.#operations.encrypt(object, plaintext, associatedData, context);
+    return this.#checked.encrypt(object, plaintext, associatedData, context);
   }
 
   decrypt(operation: DecryptOperation, context: OperationContext): Promise<Uint8Array> {
-    return this.#operations.decrypt(operation, context);
+    return this.#checked.decrypt(operation, context);
   }
 
   random(bytes: number, context: OperationContext): Promise<Uint8Array> {
-    return this.#operations.random(bytes, context);
+    return this.#checked.random(bytes, context);
   }
 
   changePin(): Promise<void> {
@@ -533,6 +551,7 @@ class TokenSupervisor implements PinChanger {
     switch (outcome) {
       case 'accepted':
         this.#loginGeneration += 1;
+        this.#checked.reset();
         this.#operations.meter =
           this.#meter &&
           new WorkerMeter(this.#meter.of(info.serial), (query) =>
@@ -627,12 +646,14 @@ class TokenSupervisor implements PinChanger {
 
   #onFailure(id: number, failure: WorkerFailure): void {
     this.#requests.failed(id, failure);
-    if (isTokenFault(failure)) {
-      this.#log(`an operation failed: ${withCode(failure)}`);
-      this.#successesToRecover = SUCCESSES_TO_RECOVER;
-      if (this.#phase.kind === 'serving' && !this.#phase.isDegraded) this.#serve(true);
-    }
+    if (isTokenFault(failure)) this.#degrade(failure);
     this.#answered();
+  }
+
+  #degrade(failure: WorkerFailure): void {
+    this.#log(`an operation failed: ${withCode(failure)}`);
+    this.#successesToRecover = SUCCESSES_TO_RECOVER;
+    if (this.#phase.kind === 'serving' && !this.#phase.isDegraded) this.#serve(true);
   }
 
   #answered(): void {

@@ -1,6 +1,12 @@
 /** Maps token adapter errors to failures for callers and operators, and decides which are retryable. */
 
-import { AdapterError, type AdapterReason, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import {
+  AdapterError,
+  type AdapterReason,
+  isUnknownCode,
+  MessageTooLong,
+  type TokenAdapter,
+} from '../../../hsm-adapters/adapter.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { Failure } from './failure.ts';
 
@@ -40,7 +46,10 @@ export function toFailure(error: unknown): Failure {
   if (error instanceof Failure) return error;
   if (error instanceof AdapterError) {
     const { reason, text } = PUBLIC_FAILURES[error.reason];
-    return new Failure(reason, text, { performed: error.performed, cause: error });
+    return new Failure(reason, error instanceof MessageTooLong ? error.message : text, {
+      performed: error.performed,
+      cause: error,
+    });
   }
   return new Failure('INTERNAL', 'internal error', { performed: 'unknown', cause: error });
 }
@@ -56,7 +65,7 @@ export function isRetryableAdapterError(error: unknown): boolean {
     case 'KEY_MISSING_ON_TOKEN':
       return true;
     default:
-      return false;
+      return isUnknownCode(error);
   }
 }
 

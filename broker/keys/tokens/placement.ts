@@ -1,9 +1,10 @@
 /** Derives a queue name from the tokens that hold a key version, and builds the failure for when none is usable. */
 
-import { isServing } from '../../../hsm-adapters/adapter.ts';
+import { isServing, MessageTooLong } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { TokenKeys } from '../token-keys.ts';
+import { profileOf } from './token-profile.ts';
 
 const PLACEMENTS = new WeakMap<KeyVersion, string>();
 
@@ -30,4 +31,20 @@ export function noUsableTokenFailure(version: KeyVersion | undefined, keys: Toke
     return new Failure('TOKEN_LOGIN_BLOCKED', "the token's login is blocked: an operator must unblock it");
   }
   return new Failure('TOKEN_UNREACHABLE', 'no token that holds the key can be reached');
+}
+
+/** If `error` is a `MessageTooLong`, returns the serials among `only` that accept the message. Undefined if none. */
+export function tokensAcceptingMessage(
+  error: unknown,
+  keys: Pick<TokenKeys, 'bindings'>,
+  version: KeyVersion | undefined,
+  only: ReadonlySet<string> | undefined,
+): ReadonlySet<string> | undefined {
+  if (!(error instanceof MessageTooLong) || version === undefined) return undefined;
+  const serials = keys
+    .bindings(version.id)
+    .filter(({ token }) => error.bytes <= (profileOf(token)?.maxMessageBytes ?? error.bytes))
+    .map(({ token }) => token.info?.serial ?? '')
+    .filter((serial) => only?.has(serial) ?? true);
+  return serials.length === 0 ? undefined : new Set(serials);
 }

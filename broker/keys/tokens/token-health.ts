@@ -1,6 +1,6 @@
 /** Tracks each token's latency and runs its circuit breaker and health probe. */
 
-import { AdapterError, isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { AdapterError, isServing, isUnknownCode, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 
 /** An `open` circuit gets no work for a while. A `half-open` one gets one trial operation at a time. */
 export type Circuit = 'closed' | 'open' | 'half-open';
@@ -192,6 +192,8 @@ export function verdictOf(error: unknown): Verdict {
   if (error === undefined) return 'answered';
   // A broker error: the token was not called or is not at fault.
   if (!(error instanceof AdapterError)) return 'nothing';
+  // The cause is unknown, so the failure neither counts against the token nor makes it look fast.
+  if (isUnknownCode(error)) return 'nothing';
   switch (error.reason) {
     case 'TOKEN_UNREACHABLE':
     case 'SESSION_LOST':

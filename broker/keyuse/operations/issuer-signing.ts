@@ -17,6 +17,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { FACTS } from '../../keys/algorithms.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { KeyState } from '../../keys/key-state.ts';
+import { tokensAcceptingMessage } from '../../keys/tokens/placement.ts';
 import { Quarantine } from '../../keys/tokens/quarantine.ts';
 import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
 import { type Content, describeContent } from '../request-validation.ts';
@@ -130,10 +131,10 @@ export class IssuerSigning {
     data: Uint8Array,
     attempts: Attempt[],
   ): Promise<Uint8Array> {
-    const { pool, freezes } = this.#options;
+    const { pool, freezes, keys } = this.#options;
     const { version, jose, publicKey, message } = request;
     const holders = version.objects.filter((object) => sameBytes(object.publicKey, publicKey));
-    const only = new Set(holders.map(({ tokenSerial }) => tokenSerial));
+    let only: ReadonlySet<string> = new Set(holders.map(({ tokenSerial }) => tokenSerial));
     const assertAllowed = (): void => {
       const objection = this.objection(request);
       if (objection !== undefined) throw objection;
@@ -164,6 +165,11 @@ export class IssuerSigning {
       } catch (error) {
         pool.release(binding, error);
         if (error instanceof Failure) throw error;
+        const accepting = tokensAcceptingMessage(error, keys, version, only);
+        if (accepting !== undefined && accepting.size < only.size) {
+          only = accepting;
+          continue;
+        }
         attempts.push(describeAttempt(token, 'failed', started, error));
         if (attempts.length < 2 && isRetryableAdapterError(error)) continue;
         throw error;
