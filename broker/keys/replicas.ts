@@ -1,10 +1,12 @@
 /** Reports the health of each replica of a key version, distinguishing temporary outages from permanent loss. */
 
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
 import { isDestroyedOrDestroying } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';
+import { mustBeNamed } from './tokens/token-profile.ts';
 
 type ReplicaState =
   /** Verified on a serving token. */
@@ -116,12 +118,26 @@ export function tokensMissingVersion(
   );
 }
 
-/** Names the tokens for the next version. @throws Failure CONFLICT if one is no longer configured */
+/**
+ * Names the tokens for the next version. Beside an HSM, a software token is kept only for a key that is on no HSM, and
+ * only if that very device has the version. @throws Failure CONFLICT if a token is no longer configured, or none is left
+ */
 export function holdersOf(version: KeyVersion, keys: Tokens): readonly string[] {
   const gone = version.objects.find(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) === undefined);
-  if (gone === undefined) return tokensOfVersion(version, keys).map(({ name }) => name);
+  if (gone !== undefined)
+    throw new Failure(
+      'CONFLICT',
+      `${version.id} has a replica on a token with serial ${gone.tokenSerial}, which is not configured: remove that token's replicas, or name the tokens`,
+    );
+  const holders = tokensOfVersion(version, keys);
+  let kept = holders.filter((token) => !mustBeNamed(token, keys.tokens));
+  if (kept.length === 0)
+    kept = holders.filter(({ knownSerial }) =>
+      version.objects.some(({ tokenSerial }) => tokenSerial === knownSerial),
+    );
+  if (kept.length > 0 || holders.length === 0) return kept.map(({ name }) => name);
   throw new Failure(
     'CONFLICT',
-    `${version.id} has a replica on a token with serial ${gone.tokenSerial}, which is not configured: remove that token's replicas, or name the tokens`,
+    `a software token has replaced the device that held ${version.id}, and gets the key only if you name it: choose the tokens with ${lastmile`keys prepare ${version.name} --token TOKEN --reason '…'`}`,
   );
 }

@@ -1,16 +1,61 @@
 /** Selects the tokens on which a new key version is created. */
 
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { needsKeyPerToken } from '../../../hsm-adapters/algorithms.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import type { NewKeyRequest } from '../new-key-request.ts';
+import { mustBeNamed, profileOf } from '../tokens/token-profile.ts';
 import type { Regions } from './regions.ts';
 
+interface Tokens {
+  readonly tokens: readonly TokenAdapter[];
+  readonly regions: Regions;
+}
+
 /**
- * Selects `names`, or else `usual`, or else all tokens. @throws Failure REQUEST_INVALID for an unknown name; CONFLICT
+ * Returns the tokens that can generate a new key. A token that is down counts, so that no key silently lacks a replica.
+ * @throws Failure OPERATION_UNSUPPORTED if there is none; CONFLICT for a residency violation
+ */
+export function ableTokens(
+  { name, algorithms, spec }: NewKeyRequest,
+  { tokens, regions }: Tokens,
+): readonly TokenAdapter[] {
+  const obstacle = (token: TokenAdapter): string | undefined => {
+    const { info } = token;
+    const lacking = algorithms.find((algorithm) => info?.algorithms.includes(algorithm) === false);
+    if (lacking !== undefined) return `${lacking}: token ${token.name} (${info!.model}) does not support it`;
+    if (profileOf(token)?.makes.includes(spec.type) === false)
+      return `token ${token.name} cannot generate ${spec.type} keys: create the key with the vendor's tools and import it`;
+    return mustBeNamed(token, tokens)
+      ? `token ${token.name} is a software token, so it gets the key only with --token ${token.name}`
+      : undefined;
+  };
+  const homes = regions.homes(name, tokens, false);
+  const able = homes.filter((token) => obstacle(token) === undefined);
+  if (able.length === 0 && homes.length > 0)
+    throw new Failure('OPERATION_UNSUPPORTED', homes.map(obstacle).join('; '));
+  return able;
+}
+
+/** Names the `ableTokens` that can replicate the key to each other, or else the first alone. */
+export function defaultTokens(request: NewKeyRequest, keys: Tokens): readonly string[] {
+  const { spec } = request;
+  const able = ableTokens(request, keys);
+  if (needsKeyPerToken(spec)) return able.map((token) => token.name);
+  const wrapping = able.filter((token) => {
+    const wrap = profileOf(token)?.keyWrap;
+    return wrap === undefined || (wrap.aesKwp !== undefined && wrap.wraps.includes(spec.type));
+  });
+  return (wrapping.length > 1 ? wrapping : able.slice(0, 1)).map((token) => token.name);
+}
+
+/**
+ * Selects `names`, or else `usual`, or else all tokens that need not be named. @throws Failure REQUEST_INVALID for an unknown name; CONFLICT
  * for a residency violation; TOKEN_UNREACHABLE if a token is not serving
  */
 export function tokensFor(
   key: string,
-  { tokens, regions }: { readonly tokens: readonly TokenAdapter[]; readonly regions: Regions },
+  { tokens, regions }: Tokens,
   names: readonly string[],
   usual: () => readonly string[] = () => [],
 ): readonly TokenAdapter[] {
@@ -20,8 +65,8 @@ export function tokensFor(
       throw new Failure('REQUEST_INVALID', `there is no token ${JSON.stringify(name.slice(0, 64))}`);
     return token;
   });
-  // This is always a copy, because tokens can be added while a key is being created.
-  const chosen = regions.homes(key, named.length === 0 ? tokens : named, names.length > 0);
+  const wanted = named.length === 0 ? tokens.filter((token) => !mustBeNamed(token, tokens)) : named;
+  const chosen = regions.homes(key, wanted, names.length > 0);
   const away = chosen.find((token) => !isServing(token) || token.info === undefined);
   if (away !== undefined)
     throw new Failure(
