@@ -36,6 +36,7 @@ beforeAll(async () => {
     start: (config, isDrained, objection) =>
       createTokenAdapter({ config, isDrained, objection, ledger, log, timers, pipelining: PIPELINING + 2 }),
     workerLoginBlocker: () => undefined,
+    check: () => undefined,
     keys: () => all.keys,
     audit: { append: (draft) => all.log.append(draft) },
     log,

@@ -8,6 +8,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { isLoggedIn } from '../../token-keys.ts';
+import { hasSharedLogin } from '../token-profile.ts';
 import type { TokenWorker } from './replaceable-token.ts';
 import { type SwappingToken, waitUntilStarted } from './swapping-token.ts';
 
@@ -46,15 +47,17 @@ export class ModuleSwaps {
   problem({ name, current }: SwappingToken): string {
     const why = this.#failures.get(current);
     if (why === undefined) return '';
-    return `it keeps its old worker: ${why}. A restart loads ${current.config.module} as it is: make sure that it works, then run ${lastmile`tokens swap-module ${name} --reason '…'`}`;
+    const outcome = hasSharedLogin(current.config) ? 'the module swap failed' : 'it keeps its old worker';
+    return `${outcome}: ${why}. A restart loads ${current.config.module} as it is: make sure that it works, then run ${lastmile`tokens swap-module ${name} --reason '…'`}`;
   }
 
   /** Describes a blocked swap for `lastmile status`. Empty if there is none. */
   waiting(token: SwappingToken): string {
     const seen = this.#seen.get(token);
-    return seen?.isWaiting === true && !seen.isHandled
-      ? 'a new module file waits until a fresh worker may log in, and gets its trial then'
-      : '';
+    if (seen?.isWaiting !== true || seen.isHandled) return '';
+    return hasSharedLogin(token.settings)
+      ? `a new module file waits: ${this.#obstacle(token) ?? `run ${lastmile`tokens swap-module ${token.name} --reason '…'`}`}`
+      : 'a new module file waits until a fresh worker may log in, and gets its trial then';
   }
 
   /**

@@ -8,6 +8,7 @@ import type { Log } from '../../../common/telemetry/log.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { SerialWork } from '../../../state/restriction-writes.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
+import { hasSharedLogin } from '../token-profile.ts';
 import { ReplaceableToken, TokenWorker } from './replaceable-token.ts';
 
 /** No step is durable: after a crash the broker loads the module that lastmile.yaml names. */
@@ -27,6 +28,8 @@ interface SwappingOptions {
   /** Starts a supervised worker. Throws if the settings are invalid. */
   readonly start: (config: TokenConfig, isDrained: boolean, objection: LoginCheck) => TokenAdapter;
   readonly workerLoginBlocker: (config: TokenConfig) => string | undefined;
+  /** Throws if `start` would refuse the token's files. */
+  readonly check: (config: TokenConfig) => void;
   readonly keys: () => TokenKeys;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly log: Log;
@@ -69,7 +72,8 @@ export class SwappingToken extends ReplaceableToken {
         await this.#candidate?.close();
         const why = messageOf(error);
         await this.#failed('worker-refused', why);
-        throw new Failure('CONFLICT', `token ${this.name} keeps its worker and its settings: ${why}`);
+        const kept = this.current === old ? 'its worker and its settings' : 'its settings';
+        throw new Failure('CONFLICT', `token ${this.name} keeps ${kept}: ${why}`);
       } finally {
         this.#candidate = undefined;
       }
@@ -102,6 +106,7 @@ export class SwappingToken extends ReplaceableToken {
     const { start, keys } = this.#options;
     if (this.#isClosed) throw new Error('it is being closed');
     this.#step('starting');
+    if (hasSharedLogin(old.config) || hasSharedLogin(config)) return await this.#replaceInTurn(old, config);
     if (!isLoggedIn(this)) {
       this.swap(
         new TokenWorker(
@@ -115,9 +120,7 @@ export class SwappingToken extends ReplaceableToken {
     const { serial, moduleSha256 } = this.info!;
     const login = this.loginGeneration;
     const adapter: TokenAdapter = start(config, this.isDrained, (found) =>
-      this.#candidate === adapter && found.serial !== serial
-        ? `it found the device with serial ${found.serial}, not ${serial}, and did not log in`
-        : undefined,
+      this.#candidate === adapter ? otherDeviceProblem(found, serial) : undefined,
     );
     this.#candidate = adapter;
     const next = new TokenWorker(adapter, config);
@@ -143,6 +146,48 @@ export class SwappingToken extends ReplaceableToken {
     this.swap(next);
     this.#step('swapped');
     return { rollbackReason: this.#trial(old, next, trialMs) };
+  }
+
+  /**
+   * With a shared login, the old worker must exit before the new one starts, so the token is briefly down. Failed
+   * settings are rolled back, but a module cannot be: its old code is gone with the old worker.
+   */
+  async #replaceInTurn(old: TokenWorker, config: TokenConfig): Promise<Swapped> {
+    const { start, keys, check, workerLoginBlocker } = this.#options;
+    check(config);
+    const before = isLoggedIn(this) ? this.info : undefined;
+    const blocker = before && workerLoginBlocker(config);
+    if (blocker !== undefined) throw new Error(blocker);
+    const { proven } = keys().report(this);
+    const restart = async (settings: TokenConfig, objection: LoginCheck): Promise<void> => {
+      await this.current.adapter.close();
+      if (this.#isClosed) throw new Error('it is being closed');
+      this.swap(new TokenWorker(start(settings, this.isDrained, objection), settings));
+      await waitUntilStarted(this);
+      await keys().settled();
+    };
+    let serial = before?.serial;
+    try {
+      await restart(config, (found) => otherDeviceProblem(found, serial ?? found.serial));
+      if (before === undefined) return { rollbackReason: Promise.resolve(undefined) };
+      const { unusable } = keys().report(this);
+      const lost = proven.find((key) => unusable.has(key));
+      const why = troubleOf(this) ?? (lost && `${lost}: ${unusable.get(lost)}`);
+      if (why !== undefined) throw new Error(`the new worker failed: ${why}`);
+      const module = this.info!.moduleSha256;
+      await this.#record('worker-replaced', 'allow', {
+        module,
+        before: before.moduleSha256,
+        keys: proven.length,
+      });
+    } catch (error) {
+      if (this.current === old || config !== old.config) await restart(old.config, () => undefined);
+      throw error;
+    } finally {
+      serial = undefined;
+    }
+    this.#step('kept');
+    return { rollbackReason: Promise.resolve(undefined) };
   }
 
   #trial(old: TokenWorker, next: TokenWorker, trialMs: number): Promise<string | undefined> {
@@ -244,6 +289,12 @@ export class SwappingToken extends ReplaceableToken {
       detail,
     });
   }
+}
+
+function otherDeviceProblem(found: TokenInfo, serial: string): string | undefined {
+  return found.serial === serial
+    ? undefined
+    : `it found the device with serial ${found.serial}, not ${serial}, and did not log in`;
 }
 
 function troubleOf(adapter: TokenAdapter): string | undefined {

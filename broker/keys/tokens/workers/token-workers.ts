@@ -2,7 +2,7 @@
 
 import { resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import type { PinReference, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
+import { isServing, type PinReference, type TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledger.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
@@ -13,6 +13,7 @@ import type { ConfiguredPathKind } from '../../../common/config/paths.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
+import { hasSharedLogin } from '../token-profile.ts';
 import { type ActivePins, hasChanged, nextPinRewriteProblem } from './active-pins.ts';
 import { ModuleSwaps } from './module-swaps.ts';
 import { PinChanges } from './pin-changes.ts';
@@ -65,6 +66,8 @@ export class TokenWorkers {
   constructor(options: TokenWorkersOptions) {
     this.#options = options;
     this.modules = new ModuleSwaps(options.tokens, options.log, (token) => {
+      if (hasSharedLogin(token.settings) && isServing(token))
+        return `it has a shared login, so the old worker cannot stand by while a new module is tried: run ${lastmile`tokens drain ${token.name} --wait --reason '…'`}, swap the module, then undrain it`;
       const { step, isRunning } = this.pins.describe(token);
       return step === 'changed' && isRunning
         ? `a fresh worker is taking over after a change of its PIN; ${lastmile`status`} shows how far that is`
@@ -96,6 +99,7 @@ export class TokenWorkers {
     const token: SwappingToken = new SwappingToken(first, isDrained, {
       ...this.#options,
       workerLoginBlocker: (config) => pins.workerLoginBlocker(config),
+      check: (config) => this.#check(config),
       start: (config, isDrained, objection) => {
         if (!isFirst) this.#check(config);
         isFirst = false;
