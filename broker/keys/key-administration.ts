@@ -38,7 +38,7 @@ import {
   specSatisfies,
   templateVersion,
 } from './new-key-request.ts';
-import { tokensFor } from './regions/tokens-for-key.ts';
+import { ableTokens, defaultTokens, tokensFor } from './regions/tokens-for-key.ts';
 import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
@@ -223,8 +223,8 @@ export class KeyAdministration {
     const request = checkNewKey(this.#place, options, options.modulusBits === 0 ? 2048 : options.modulusBits);
     const tokens =
       request.name === this.#place.logKey
-        ? [this.#logKeyToken(options.tokens)]
-        : tokensFor(request.name, this.#keys, options.tokens);
+        ? [this.#logKeyToken(request, options.tokens)]
+        : tokensFor(request.name, this.#keys, options.tokens, () => defaultTokens(request, this.#keys));
     requireAlgorithmSupport(request, tokens);
     return this.#generate(request, tokens, 'active');
   }
@@ -444,18 +444,16 @@ export class KeyAdministration {
   }
 
   /** The log key has one token, even with ES256: replication wraps a key, and this one must never leave its token. */
-  #logKeyToken(names: readonly string[]): TokenAdapter {
+  #logKeyToken(request: NewKeyRequest, names: readonly string[]): TokenAdapter {
     if (names.length > 1)
       throw new Failure(
         'REQUEST_INVALID',
         `${this.#place.logKey} identifies the log, so it must be one key on one token; name one`,
       );
-    const serving = this.#keys.tokens.find(isServing);
-    const [token] = tokensFor(
-      this.#place.logKey,
-      this.#keys,
-      names.length === 0 && serving !== undefined ? [serving.name] : names,
-    );
+    const [token] = tokensFor(request.name, this.#keys, names, () => {
+      const able = ableTokens(request, this.#keys);
+      return (able.some(isServing) ? able.filter(isServing) : able).slice(0, 1).map(({ name }) => name);
+    });
     return token!;
   }
 }

@@ -129,7 +129,7 @@ describe('a plan that is wrong', () => {
 
   it('asks for what a token cannot do, and is told which', async () => {
     Object.assign(fixture.tokens[1]!.info, { algorithms: ['ES256'] });
-    expect(await failureOf(create({ algorithms: ['ES384'] }))).toMatchObject({
+    expect(await failureOf(create({ algorithms: ['ES384'], tokens: ['one', 'two'] }))).toMatchObject({
       reason: 'OPERATION_UNSUPPORTED',
       message: 'ES384: token two (fake) does not support it',
     });

@@ -6,6 +6,7 @@ import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { type LossSources, tokenLossImpact } from '../../keys/tokens/token-loss-impact.ts';
 import type { TokenLoad } from '../../keys/tokens/token-pool.ts';
+import { describeOverrides } from '../../keys/tokens/token-profile.ts';
 import type { AcceptTokenRequest__Output } from '../../proto/gen/lastmile/v1/AcceptTokenRequest.ts';
 import type { DrainTokenRequest__Output } from '../../proto/gen/lastmile/v1/DrainTokenRequest.ts';
 import type { UnblockTokenRequest__Output } from '../../proto/gen/lastmile/v1/UnblockTokenRequest.ts';
@@ -108,6 +109,8 @@ export function describeTokens(
       serial: token.info?.serial ?? '',
       label: token.info?.label ?? '',
       region: token.region ?? '',
+      profile: token.settings?.profile ?? '',
+      overrides: describeOverrides(token),
       model: token.info?.model ?? '',
       firmware: token.info?.firmware ?? '',
       state: token.state,

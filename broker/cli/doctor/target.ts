@@ -19,6 +19,7 @@ import { KnownTokenRows } from '../../state/tables/token-rows.ts';
 import type { DoctorOptions } from '../shared/doctor-report.ts';
 import type { ModuleLaunchOptions } from './phases.ts';
 import type { TokenSettings } from './recommendations.ts';
+import { requireOnlyLogin } from './shared-login.ts';
 
 export interface DoctorTarget extends ModuleLaunchOptions, TokenSettings {
   /** Undefined means that the HSM profile is detected from the module. */
@@ -70,6 +71,7 @@ async function targetFromConfig(
     const names = config.tokens.map((other) => other.name).join(', ');
     throw new CliError(EXIT.usage, `${path} has no token \`${name}\`; available tokens: ${names}`);
   }
+  requireOnlyLogin(config.state, token);
   if (token.nextPin !== undefined)
     throw new CliError(
       EXIT.usage,

@@ -127,7 +127,7 @@ function addPrepare(keys: Command, context: CliContext): void {
     .argument('<key>', 'key name')
     .option(
       '--token <name>',
-      "token to create it on (repeatable); defaults to the newest version's tokens",
+      "token to create it on (repeatable); defaults to the newest version's tokens, except software tokens if it is also on an HSM",
       collect,
       [],
     )

@@ -153,7 +153,7 @@ function addCreate(keys: Command, context: CliContext): void {
     .requiredOption('--algorithm <name>', 'JOSE algorithm name (repeatable for RSA keys)', collect, [])
     .option(
       '--token <name>',
-      'token to create it on (repeatable); defaults to all capable tokens; Ed25519 and ML-DSA get a different key on each token',
+      'token to create it on (repeatable); defaults to all capable tokens, except software tokens beside an HSM; Ed25519 and ML-DSA get a different key on each token',
       collect,
       [],
     )

@@ -276,6 +276,8 @@ function tokenDetails(t: TokenStatus__Output): string {
     ['others with this label', t.namesakes.join(', ')],
     ['label', t.label],
     ['model', t.model],
+    ['profile', t.profile],
+    ['overrides', t.overrides.join('; ')],
     ['firmware', t.firmware],
     ['mode', modeOf(t)],
     ['software token', softwareOf(t)],

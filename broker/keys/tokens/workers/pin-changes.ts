@@ -12,6 +12,7 @@ import type { Log } from '../../../common/telemetry/log.ts';
 import { SerialWork } from '../../../state/restriction-writes.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { isLoggedIn } from '../../token-keys.ts';
+import { hasSharedLogin } from '../token-profile.ts';
 import { type ActivePins, hasChanged, releaseHint, writtenAt } from './active-pins.ts';
 import type { ModuleSwaps } from './module-swaps.ts';
 import { pinStatusFile } from './pin-status-file.ts';
@@ -71,6 +72,11 @@ export class PinChanges {
       const [old, next] = [pinName(token.current.config.pin), pinName(token.current.config.nextPin)];
       const isSame = row.old === old && row.next === next;
       if (row.step === 'changing') return;
+      if (hasSharedLogin(token.settings))
+        throw conflict(
+          token,
+          "it has a shared login, and a PIN change needs a second one: stop the broker, change the PIN with the vendor's tools, store it in the source for `pin`, then start the broker",
+        );
       const objection = this.#options.pins.workerLoginBlocker(token.current.config);
       if (objection !== undefined) throw conflict(token, objection);
       if (row.step === 'changed' && isSame) return;
@@ -191,6 +197,11 @@ export class PinChanges {
    * change the new broker restarts all workers, and a held one could not log in. `close` would also stall on a plan.
    */
   checkForUpgrade(): () => void {
+    const shared = this.#options.tokens().find(({ settings }) => hasSharedLogin(settings));
+    if (shared !== undefined)
+      throw new Error(
+        `token ${shared.name} has a shared login, so two brokers cannot use it at once: stop the broker, then start the new version`,
+      );
     const numbers = this.#options.tokens().map((token) => [token, this.#rowOf(token).number] as const);
     return () => {
       for (const [token, before] of numbers) {

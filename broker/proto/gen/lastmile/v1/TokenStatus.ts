@@ -32,6 +32,8 @@ export interface TokenStatus {
   'soleKeys'?: (string)[];
   'capacityPercent'?: (number);
   'region'?: (string);
+  'profile'?: (string);
+  'overrides'?: (string)[];
 }
 
 export interface TokenStatus__Output {
@@ -64,4 +66,6 @@ export interface TokenStatus__Output {
   'soleKeys': (string)[];
   'capacityPercent': (number);
   'region': (string);
+  'profile': (string);
+  'overrides': (string)[];
 }

@@ -1,0 +1,83 @@
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { FakeToken } from '../../../test/fakes/fake-token.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+
+let fixture: KeyUseFixture;
+let [soft, a, b] = [] as unknown as [FakeToken, FakeToken, FakeToken];
+beforeEach(() => {
+  fixture = new KeyUseFixture(['soft', 'a', 'b']);
+  [soft, a, b] = fixture.tokens as [FakeToken, FakeToken, FakeToken];
+  Object.assign(a.info, { custody: 'hardware' });
+  Object.assign(b.info, { custody: 'unknown' });
+});
+afterEach(() => fixture.close());
+
+const names = ({ objects }: KeyVersion) =>
+  objects.map(({ tokenSerial }) => fixture.tokenOf(tokenSerial).name);
+const create = async (algorithm: string, ...tokens: string[]) =>
+  names(await fixture.create('app/k', algorithm, { tokens }));
+const rotate = async (...tokens: string[]) =>
+  names(await fixture.administration.prepareNext('app/k', tokens));
+const override = (token: FakeToken, overrides: object) =>
+  Object.assign(token, { settings: { profile: 'generic', overrides } });
+
+describe('a software token beside an HSM', () => {
+  it('gets no new key by default, not even the log key', async () => {
+    expect(await create('ES256')).toEqual(['a', 'b']);
+    expect(names(await fixture.create('lastmile/log', 'Ed25519'))).toEqual(['a']);
+    expect(soft.objects).toEqual([]);
+  });
+
+  it.each(['app/k', 'lastmile/log'])(
+    'is no fallback for %s while the HSMs are down or lack the algorithm',
+    async (key) => {
+      for (const token of [a, b]) token.setState('down');
+      await expect(fixture.create(key, 'Ed25519')).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
+      for (const token of [a, b]) Object.assign(token.info, { algorithms: ['ES256'] });
+      await expect(fixture.create(key, 'Ed25519')).rejects.toThrow(
+        /only with --token soft.*token a .*does not support it/,
+      );
+      expect(soft.objects).toEqual([]);
+    },
+  );
+
+  it('gets a key when named, but not the next version of a key that is also on an HSM', async () => {
+    expect(await create('ES256', 'a', 'soft')).toEqual(['a', 'soft']);
+    expect(await rotate()).toEqual(['a']);
+  });
+
+  it('keeps a key that is on no HSM', async () => {
+    await create('ES256', 'soft');
+    expect(await rotate()).toEqual(['soft']);
+  });
+
+  it('must be named after it has replaced the key’s HSM', async () => {
+    await create('ES256', 'a');
+    a.initialiseAgain('serial-new');
+    Object.assign(a.info, { custody: 'software' });
+    await a.accept('serial-new');
+    await expect(rotate()).rejects.toThrow(/software token has replaced.*keys prepare app\/k --token/);
+    expect(await rotate('a')).toEqual(['a']);
+  });
+});
+
+describe('by default a key', () => {
+  it('skips a token that lacks the algorithm', async () => {
+    Object.assign(a.info, { algorithms: ['RS256'] });
+    expect(await create('ES256')).toEqual(['b']);
+  });
+
+  it('skips a token that cannot generate it', async () => {
+    override(a, { makes: ['rsa'] });
+    expect(await create('ES256')).toEqual(['b']);
+  });
+
+  it.each([
+    ['ES256', ['a']],
+    ['Ed25519', ['a', 'b']],
+  ])('of type %s is on %j if the tokens cannot wrap it', async (algorithm, expected) => {
+    override(b, { keyWrap: { wraps: ['aes'] } });
+    expect(await create(algorithm)).toEqual(expected);
+  });
+});
