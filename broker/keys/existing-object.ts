@@ -10,6 +10,7 @@ import { Failure } from '../common/errors/failure.ts';
 import { excessOf, kindOf, narrowingChanges } from './expected-attributes.ts';
 import { everyObject, type KeyCatalog } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
+import { profileOf } from './tokens/token-profile.ts';
 
 export interface ExistingOptions {
   /** Permanently removes the usages that the key's purpose does not need. The object must be modifiable. */
@@ -82,7 +83,11 @@ export function afterNarrowing(
 ): ObjectAttributes {
   requireNarrowable(catalog, token, attributes, purpose);
   const changes = narrowingChanges(attributes, purpose);
-  if (changes.length > 0 && !attributes.modifiable)
+  const profile = profileOf(token);
+  if (profile?.crossedUsages === true)
+    throw new Failure('OPERATION_UNSUPPORTED', `${profile.name} does not keep separate usage flags`);
+  // An omitted CKA_MODIFIABLE reads as false, whatever its value.
+  if (changes.length > 0 && !attributes.modifiable && profile?.omits.includes('CKA_MODIFIABLE') !== true)
     throw new Failure(
       'KEY_UNUSABLE',
       `it needs changes to ${changes.join(', ')}${narrowingHint('bound', attributes, purpose)}`,

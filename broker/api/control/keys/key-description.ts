@@ -6,6 +6,7 @@ import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-ver
 import { distinctPublicKeys } from '../../../keys/public-keys.ts';
 import { replicasOf } from '../../../keys/replicas.ts';
 import type { TokenKeys } from '../../../keys/token-keys.ts';
+import { profileOf } from '../../../keys/tokens/token-profile.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 
 export interface KeyDescriptionServices {
@@ -60,7 +61,16 @@ export async function describeVersion(
     madeWith: version.madeWith,
     replicas: replicasOf(version, services.keys).map(({ serial, publicKey, token, state, why }) => {
       const own = published(publicKey.length === 0 ? undefined : publicKey, version);
-      return { serial, token: token?.name ?? '', state, why, publicKeyPem: own.pem, kid: own.kid };
+      const unverifiedAttributes = (token && profileOf(token)?.omits) ?? [];
+      return {
+        serial,
+        token: token?.name ?? '',
+        state,
+        why,
+        publicKeyPem: own.pem,
+        kid: own.kid,
+        unverifiedAttributes,
+      };
     }),
     publicKeys: publicKeys.length,
     publishedAt: services.publishedAt(version.name),
