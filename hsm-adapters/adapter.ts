@@ -161,7 +161,7 @@ export interface SignOperation {
 }
 
 export interface EncryptResult {
-  /** 12 bytes. */
+  /** 12 bytes, or up to 16 if the HSM generated it. */
   readonly iv: Uint8Array;
   /** Ciphertext and 16-byte tag. */
   readonly sealed: Uint8Array;
@@ -172,7 +172,7 @@ export interface EncryptResult {
 export interface DecryptOperation {
   readonly object: ObjectRef;
   readonly algorithm: 'A256GCM' | 'RSA-OAEP-256';
-  /** A256GCM: 12 bytes. RSA-OAEP-256: empty. */
+  /** A256GCM: 12 to 16 bytes. RSA-OAEP-256: empty. */
   readonly iv: Uint8Array;
   readonly sealed: Uint8Array;
   readonly associatedData: Uint8Array;
@@ -316,7 +316,7 @@ export interface TokenAdapter {
   readonly administration: TokenAdministration;
 
   sign(operation: SignOperation, context: OperationContext): Promise<Uint8Array>;
-  /** Encrypts with AES-256-GCM. The worker generates the IV as the XOR of the token's RNG and its own CSPRNG. */
+  /** Encrypts with AES-256-GCM. Unless the HSM generates the IV, the worker generates it as the XOR of the token's RNG and its own CSPRNG. */
   encrypt(
     object: ObjectRef,
     plaintext: Uint8Array,

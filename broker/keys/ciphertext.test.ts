@@ -126,3 +126,31 @@ function set(bytes: Buffer, at: number, value: number): Buffer {
   copy[at] = value;
   return copy;
 }
+
+describe('a ciphertext with an IV that an HSM generated', () => {
+  const header = ciphertextHeader('A256GCM', 'a/b', 1);
+  const sealed = Buffer.alloc(17, 0x22);
+
+  it.each([13, 16])('records the length of a %i-byte IV', (bytes) => {
+    const iv = Buffer.alloc(bytes, 0x11);
+    const joined = joinCiphertext(header, iv, sealed);
+    expect(joined).toEqual(Buffer.concat([Buffer.from('LMc2'), header, Buffer.of(bytes), iv, sealed]));
+    expect(parseCiphertext(joined)).toMatchObject({ algorithm: 'A256GCM', key: 'a/b', iv, sealed, header });
+    expect(parseCiphertext(joined.subarray(0, -1))).toBeUndefined();
+  });
+
+  it.each([
+    ['A256GCM', 0],
+    ['A256GCM', 12],
+    ['A256GCM', 17],
+    ['RSA-OAEP-256', 16],
+  ] as const)('refuses the long form for %s with an IV of %i bytes', (algorithm, bytes) => {
+    const parts = [
+      Buffer.from('LMc2'),
+      ciphertextHeader(algorithm, 'a/b', 1),
+      Buffer.of(bytes),
+      randomBytes(64),
+    ];
+    expect(parseCiphertext(Buffer.concat(parts))).toBeUndefined();
+  });
+});

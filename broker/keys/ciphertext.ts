@@ -5,6 +5,9 @@
  *     header: u8 algorithm (1 A256GCM, 2 RSA-OAEP-256) · u32 key version · key name (UTF-8, to the header's end)
  *     body:   A256GCM: 12-byte IV · ciphertext · 16-byte tag;  RSA-OAEP-256: the RSA block
  *
+ * If an HSM generated an IV of 13 to 16 bytes, the magic is "LMc2" and the body starts with a u8 IV length. The header
+ * cannot hold that length, because it is authenticated before the token returns the IV.
+ *
  * A ciphertext names its key and version, so decryption survives rotation. AES-GCM's associated data is
  * `lastmile-ct-v1` · u16 header length · header · the caller's data, so the header is authenticated.
  */
@@ -21,7 +24,9 @@ interface Ciphertext {
 
 const MAGIC = Buffer.from('LMc1');
 const DOMAIN = Buffer.from('lastmile-ct-v1');
-export const IV_BYTES = 12;
+const LONG_IV_MAGIC = Buffer.from('LMc2');
+const IV_BYTES = 12;
+const MAX_IV_BYTES = 16;
 const TAG_BYTES = 16;
 
 /** Returns the length-prefixed header, which appears in both the ciphertext and the associated data. */
@@ -39,7 +44,14 @@ export function associatedDataFor(header: Uint8Array, callers: Uint8Array): Buff
   return Buffer.concat([DOMAIN, header, callers]);
 }
 
+/** False if the format cannot hold the IV, or if it is all zeros, as from a broken generator. */
+export function isUsableIv(iv: Uint8Array): boolean {
+  return iv.length >= IV_BYTES && iv.length <= MAX_IV_BYTES && iv.some((byte) => byte !== 0);
+}
+
 export function joinCiphertext(header: Uint8Array, iv: Uint8Array, sealed: Uint8Array): Buffer {
+  if (iv.length > IV_BYTES)
+    return Buffer.concat([LONG_IV_MAGIC, header, Uint8Array.of(iv.length), iv, sealed]);
   return Buffer.concat([MAGIC, header, iv, sealed]);
 }
 
@@ -48,7 +60,8 @@ export function parseCiphertext(
   bytes: Uint8Array,
 ): (Ciphertext & { readonly header: Uint8Array }) | undefined {
   const input = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  if (input.length < 11 || !input.subarray(0, 4).equals(MAGIC)) return undefined;
+  const hasLongIv = input.subarray(0, 4).equals(LONG_IV_MAGIC);
+  if (input.length < 11 || !(hasLongIv || input.subarray(0, 4).equals(MAGIC))) return undefined;
   const length = input.readUInt16BE(4);
   const body = 6 + length;
   if (length < 6 || length > 5 + 128 || input.length <= body) return undefined;
@@ -58,11 +71,21 @@ export function parseCiphertext(
   const key = input.toString('utf8', 11, body);
   if (Buffer.byteLength(key) !== length - 5) return undefined;
   if (kind === 1) {
-    if (input.length < body + IV_BYTES + TAG_BYTES + 1) return undefined;
-    const iv = input.subarray(body, body + IV_BYTES);
-    return { algorithm: 'A256GCM', key, version, iv, sealed: input.subarray(body + IV_BYTES), header };
+    const [start, ivBytes] = hasLongIv ? [body + 1, input[body]!] : [body, IV_BYTES];
+    // Each ciphertext has one encoding, because guards and the audit log identify it by its digest.
+    if (hasLongIv && (ivBytes <= IV_BYTES || ivBytes > MAX_IV_BYTES)) return undefined;
+    const end = start + ivBytes;
+    if (input.length < end + TAG_BYTES + 1) return undefined;
+    return {
+      algorithm: 'A256GCM',
+      key,
+      version,
+      iv: input.subarray(start, end),
+      sealed: input.subarray(end),
+      header,
+    };
   }
-  if (kind === 2) {
+  if (kind === 2 && !hasLongIv) {
     return {
       algorithm: 'RSA-OAEP-256',
       key,

@@ -162,7 +162,13 @@ describe('RecentIvs', () => {
     expect(ivs.admit('k#1', Buffer.alloc(12))).toBe(false);
   });
 
-  it.each([0, 8, 11, 13, 16])('admits none of %i bytes', (bytes) => {
+  it('checks the longer IVs that an HSM generates in the same way', () => {
+    const ivs = new RecentIvs();
+    const admitted = [1, 1, 0].map((byte) => ivs.admit('k#1', Buffer.alloc(16, byte)));
+    expect(admitted).toEqual([true, false, false]);
+  });
+
+  it.each([0, 8, 11, 17, 32])('admits none of %i bytes', (bytes) => {
     expect(new RecentIvs().admit('k#1', Buffer.alloc(bytes, 1))).toBe(false);
   });
 

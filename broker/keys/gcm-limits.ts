@@ -3,7 +3,7 @@
 import { Failure } from '../common/errors/failure.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import type { EncryptionRows, EncryptionStore } from '../state/tables/encryption-rows.ts';
-import { IV_BYTES } from './ciphertext.ts';
+import { isUsableIv } from './ciphertext.ts';
 
 /** NIST SP 800-38D, section 8.3: at most 2^32 invocations per key with random 96-bit IVs. */
 export const MAX_ENCRYPTIONS = 2 ** 32;
@@ -129,8 +129,7 @@ export class RecentIvs {
 
   /** Records the IV. Returns false if it must not be used. */
   admit(keyId: string, iv: Uint8Array): boolean {
-    // The ciphertext format has a fixed IV length, so any other length would make the data undecryptable.
-    if (iv.length !== IV_BYTES || iv.every((byte) => byte === 0)) return false;
+    if (!isUsableIv(iv)) return false;
     const text = `${keyId} ${Buffer.from(iv.buffer, iv.byteOffset, iv.byteLength).toString('latin1')}`;
     if (this.#seen.has(text)) return false;
     this.#seen.add(text);

@@ -22,7 +22,7 @@ import { encryptForPublicKey, FACTS, sha256 } from './algorithms.ts';
 import {
   associatedDataFor,
   ciphertextHeader,
-  IV_BYTES,
+  isUsableIv,
   joinCiphertext,
   parseCiphertext,
 } from './ciphertext.ts';
@@ -84,7 +84,11 @@ export async function createSelfTestValue(
       associatedDataFor(header, RESERVED_PREFIX),
       context,
     );
-    if (iv.length !== IV_BYTES) throw new Failure('KEY_UNUSABLE', 'the token made an IV of the wrong length');
+    if (!isUsableIv(iv))
+      throw new Failure(
+        'KEY_UNUSABLE',
+        `token ${token.name} returned an IV that is zero or has the wrong length: check its \`gcm_iv\` override`,
+      );
     return joinCanary(plaintext, joinCiphertext(header, iv, sealed));
   } finally {
     token.administration.release(ref);

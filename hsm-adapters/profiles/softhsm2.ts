@@ -10,6 +10,8 @@ export const softhsm2: Profile = {
   tested: 'run',
   custody: 'software',
   unfit: undefined,
+  // Signs with elliptic curves a quarter faster on Node's OpenSSL than on Debian 12's, and both are OpenSSL 3.
+  deepBind: false,
   transport: { kind: 'in process', says: 'keys are stored in local files' },
   // OAEP supports only SHA-1. Other hashes return CKR_ARGUMENTS_BAD.
   lacks: ['RSA-OAEP-256', ...ML_DSA],

@@ -112,17 +112,19 @@ function isReason(value: string): value is AdapterReason {
   return Object.hasOwn(REASONS, value);
 }
 
-const IV_BYTES = 12;
+const MIN_IV_BYTES = 12;
+const MAX_IV_BYTES = 16;
 const TAG_BYTES = 16;
 
 /** `length` is the length of the plaintext. */
 export function readEncryptResult(payload: Buffer, length: number): EncryptResult {
-  if (payload.length !== 2 + IV_BYTES + length + TAG_BYTES) throw malformed('ciphertext');
+  const ivBytes = payload.length - 2 - length - TAG_BYTES;
+  if (ivBytes < MIN_IV_BYTES || ivBytes > MAX_IV_BYTES) throw malformed('ciphertext');
   const own = detach(payload);
   return {
     session: own.readUInt16BE(0),
-    iv: own.subarray(2, 2 + IV_BYTES),
-    sealed: own.subarray(2 + IV_BYTES),
+    iv: own.subarray(2, 2 + ivBytes),
+    sealed: own.subarray(2 + ivBytes),
   };
 }
 

@@ -182,4 +182,6 @@ export function mechanismType(algorithm: Algorithm, profile?: Pick<Profile, 'gcm
 }
 
 export const GCM_IV_BYTES = 12;
+/** Only an HSM generates IVs that are longer than `GCM_IV_BYTES`. */
+export const GCM_MAX_IV_BYTES = 16;
 export const GCM_TAG_BYTES = 16;

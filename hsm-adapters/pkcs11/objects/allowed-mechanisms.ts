@@ -60,13 +60,14 @@ export function permittedBy(
   typed: TypedHmac | undefined,
   spec: KeySpec,
   listed: ReadonlySet<number>,
+  gcm: number = CKM.AES_GCM,
 ): PermittedAlgorithms {
   const isAllowed = (mechanism: number): boolean => allowed === undefined || allowed.has(mechanism);
   const found: { [algorithm in Algorithm]?: 'digest' | 'message' } = {};
   for (const algorithm of ALGORITHMS) {
     if (typed !== undefined && algorithm !== typed) continue;
     if (algorithm === 'A256GCM') {
-      if (spec.type === 'aes' && isAllowed(CKM.AES_GCM)) found[algorithm] = 'message';
+      if (spec.type === 'aes' && isAllowed(gcm)) found[algorithm] = 'message';
       continue;
     }
     if (algorithm === 'RSA-OAEP-256') {

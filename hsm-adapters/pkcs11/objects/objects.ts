@@ -166,7 +166,9 @@ export function readAttributes(
     publicKey: spki,
     publicKeyFrom: from,
     permitted:
-      allowed === undefined && typed === undefined ? undefined : permittedBy(allowed, typed, spec, listed),
+      allowed === undefined && typed === undefined
+        ? undefined
+        : permittedBy(allowed, typed, spec, listed, profile.gcmMechanism),
   };
 }
 

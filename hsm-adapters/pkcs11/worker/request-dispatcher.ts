@@ -9,6 +9,7 @@ import { type CallPhase, ckrName, ckrPerformed, ckrReason, isFatal } from '../cr
 import { CkrError, type Cryptoki, type ObjectHandle } from '../cryptoki/cryptoki.ts';
 import {
   GCM_IV_BYTES,
+  GCM_MAX_IV_BYTES,
   GCM_TAG_BYTES,
   hashAndSignMechanism,
   signingMechanism,
@@ -225,7 +226,8 @@ export class RequestDispatcher {
     // A malformed ciphertext gets the same reason as one that fails to decrypt.
     const plausible =
       name === 'A256GCM'
-        ? message.iv.length === GCM_IV_BYTES &&
+        ? message.iv.length >= GCM_IV_BYTES &&
+          message.iv.length <= GCM_MAX_IV_BYTES &&
           message.sealed.length >= GCM_TAG_BYTES &&
           message.associatedData.length > 0
         : message.iv.length === 0 &&

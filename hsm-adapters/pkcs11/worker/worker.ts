@@ -80,6 +80,7 @@ const child = readChildArguments();
 await startLifeline();
 let state: State = { kind: 'new' };
 let consecutiveFailures = 0;
+let isProbing = false;
 const stopwatch = new Stopwatch();
 let expiryCheck: NodeJS.Timeout | undefined;
 
@@ -240,12 +241,22 @@ function answerCount({ admission, cryptoki, anchor }: Serving, payload: Buffer):
 /** Probes the token after a suspicious failure. The token is lost if it does not respond or keeps failing. */
 function suspect(cryptoki: Cryptoki, token: FoundToken, failure: WorkerFailure): void {
   if (failure.reason === 'TOKEN_UNREACHABLE') consecutiveFailures += 1;
-  try {
-    cryptoki.tokenInfo(token.slot);
-  } catch (error) {
+  const lost = (error: unknown) =>
     // Ask for a new worker regardless of the return code, vendor codes included.
     gone({ ...failureOf(error), reason: 'TOKEN_UNREACHABLE' });
-    return;
+  if (!cryptoki.isRemote) {
+    try {
+      cryptoki.tokenInfo(token.slot);
+    } catch (error) {
+      lost(error);
+    }
+  } else if (!isProbing) {
+    // The pool has one spare thread.
+    isProbing = true;
+    cryptoki.probeOffThread(token.slot, (error) => {
+      isProbing = false;
+      if (error !== undefined) lost(error);
+    });
   }
   if (consecutiveFailures >= MAX_CONSECUTIVE_FAILURES)
     gone({ ...failure, message: `${consecutiveFailures} failures in a row, the last: ${failure.message}` });

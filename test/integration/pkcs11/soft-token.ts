@@ -76,6 +76,8 @@ export class WorkerError extends Error {
 
 export interface WorkerOptions {
   readonly module?: string;
+  readonly profile?: string;
+  readonly overrides?: object;
   readonly environment?: Readonly<Record<string, string>>;
   readonly pinFile?: string;
   readonly user?: ChildUser;
@@ -122,7 +124,8 @@ export class TestWorker {
     const start = {
       token: token.label,
       module,
-      profile: 'softhsm2',
+      profile: options.profile ?? 'softhsm2',
+      overrides: options.overrides,
       pin: { file: pinFile },
       sessions,
       ...choice,
@@ -195,7 +198,8 @@ export class TestWorker {
     header.writeUInt32BE(10_000, 4);
     header.writeUInt32BE(associatedData.length, 8);
     const done = await this.request(WorkerFrame.Encrypt, header, associatedData, data).answer;
-    return { session: done.readUInt16BE(0), iv: done.subarray(2, 14), sealed: done.subarray(14) };
+    const ivEnd = done.length - data.length - 16;
+    return { session: done.readUInt16BE(0), iv: done.subarray(2, ivEnd), sealed: done.subarray(ivEnd) };
   }
 
   decrypt(
