@@ -11,6 +11,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/file.h>
 #include <sys/mman.h>
 #include <time.h>
 #include <unistd.h>
@@ -169,6 +170,7 @@ static word adapt(struct template *t, word *argument, word class, word mechanism
   if (is("sessionKeys", "refused") && flag_is(t, CKA_TOKEN, 0)) return CKR_ATTRIBUTE_VALUE_INVALID;
   if (is("sessionKeys", "stored")) put(t, CKA_TOKEN, &yes, 1);
   if (number("full") && flag_is(t, CKA_TOKEN, 1)) return CKR_DEVICE_MEMORY;
+  if (number("legacyEdwardsCurve") && equals(find(t, CKA_EC_PARAMS), ED25519, sizeof ED25519)) return CKR_ATTRIBUTE_VALUE_INVALID;
   if (number("legacyEdwardsCurve") && equals(find(t, CKA_EC_PARAMS), LEGACY_ED25519, sizeof LEGACY_ED25519))
     put(t, CKA_EC_PARAMS, ED25519, sizeof ED25519);
   if (number("typedHmacKeys") && mechanism == CKM_GENERIC_SECRET_KEY_GEN) {
@@ -367,7 +369,7 @@ static int is_too_long(const word *a) {
 }
 
 /* The host's one login is a lock on the switch file, which the kernel releases when the process exits. */
-static int lock_login(short type) { return fcntl(switches_fd, F_SETLK, &(struct flock){.l_type = type, .l_len = 1}) == 0; }
+static int lock_login(int how) { return flock(switches_fd, how | LOCK_NB) == 0; }
 
 static word run(int n, word *a) {
   struct template first, second;
@@ -397,8 +399,8 @@ static word run(int n, word *a) {
     case GET_MECHANISM_LIST: return list_mechanisms(a[0], (word *)a[1], (word *)a[2]);
     case GET_MECHANISM_INFO: return (a[1] = real_mechanism(a[1])) == UNAVAILABLE ? CKR_MECHANISM_INVALID : call(n, a);
     case OPEN_SESSION: return number("readWriteSessionsOnly") && !(a[1] & 2) ? CKR_FUNCTION_FAILED : call(n, a);
-    case LOGIN: return number("sharedLogin") && !lock_login(F_WRLCK) ? CKR_USER_ANOTHER_ALREADY_LOGGED_IN : call(n, a);
-    case LOGOUT: case FINALIZE: return lock_login(F_UNLCK), call(n, a);
+    case LOGIN: return number("sharedLogin") && !lock_login(LOCK_EX) ? CKR_USER_ANOTHER_ALREADY_LOGGED_IN : call(n, a);
+    case LOGOUT: case FINALIZE: return lock_login(LOCK_UN), call(n, a);
     case GET_ATTRIBUTES: return read_attributes(a);
     case CREATE_OBJECT: return (result = adapt(&first, a + 1, UNAVAILABLE, UNAVAILABLE)) ? result : call(n, a);
     case GENERATE_KEY: return (result = adapt(&first, a + 2, CKO_SECRET_KEY, mechanism.type)) ? result : call(n, a);
@@ -427,7 +429,7 @@ word C_GetFunctionList(struct list **out) {
     const char *path = getenv("VENDOR_TARGET"), *file = getenv("VENDOR_SWITCHES");
     void *library = path == NULL ? NULL : dlopen(path, RTLD_NOW | RTLD_LOCAL);
     word (*get)(struct list **) = library == NULL ? NULL : (word(*)(struct list **))dlsym(library, "C_GetFunctionList");
-    if (get == NULL || file == NULL || (switches_fd = open(file, O_RDWR | O_CLOEXEC)) < 0) return CKR_GENERAL_ERROR;
+    if (get == NULL || file == NULL || (switches_fd = open(file, O_RDONLY | O_CLOEXEC)) < 0) return CKR_GENERAL_ERROR;
     switches = mmap(NULL, RECORDS * RECORD_BYTES, PROT_READ, MAP_SHARED, switches_fd, 0);
     if (switches == MAP_FAILED || get(&target) != 0) return CKR_GENERAL_ERROR;
     own = (struct list){{2, 40}, {ALL(NAME)}};

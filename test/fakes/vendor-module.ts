@@ -101,7 +101,7 @@ interface AllSwitches {
   labelIsId: boolean;
   /** HMAC keys must be generated with a type such as CKK_SHA256_HMAC. */
   typedHmacKeys: boolean;
-  /** Ed25519 keys name their curve 1.3.6.1.4.1.11591.15.1. Templates may use either name. */
+  /** Ed25519 keys name their curve 1.3.6.1.4.1.11591.15.1. The RFC 8410 name is refused. */
   legacyEdwardsCurve: boolean;
   /**
    * The device generates the IV for encryption. `parameter`: C_Encrypt writes it to the caller's 12 zero bytes. `suffix`:
@@ -228,7 +228,7 @@ export class VendorModule {
     execFileSync('gcc', [...options, '-o', this.module, source, '-ldl', '-lpthread']);
     const path = join(this.#directory, 'switches');
     writeFileSync(path, Buffer.alloc(RECORDS * RECORD_BYTES));
-    chmodSync(path, 0o666);
+    chmodSync(path, 0o644);
     this.#file = openSync(path, 'r+');
     this.environment = { VENDOR_TARGET: target, VENDOR_SWITCHES: path };
     this.set(switches);
