@@ -23,7 +23,11 @@ export const cloudhsm: Profile = {
   lacks: ['Ed25519', ...ML_DSA],
   makes: ['ec', 'rsa', 'aes', 'hmac'],
   refinements: {},
-  ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
+  // The code for a bad tag is not documented. An unlisted one would let bad ciphertexts take the token out of service.
+  ambiguousRejections: {
+    A256GCM: ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'],
+    'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'],
+  },
   login: {
     pin: 'the name and password of a crypto user, as `name:password`',
     lockout: 'not documented: assume one attempt',

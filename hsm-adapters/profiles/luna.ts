@@ -24,7 +24,11 @@ export const luna: Profile = {
   lacks: [...ML_DSA],
   makes: ['ec', 'ed25519', 'rsa', 'aes', 'hmac'],
   refinements: {},
-  ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
+  // The code for a bad tag is not documented. An unlisted one would let bad ciphertexts take the token out of service.
+  ambiguousRejections: {
+    A256GCM: ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'],
+    'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'],
+  },
   login: {
     pin: 'the password, or the challenge secret, of the partition’s Crypto Officer or Crypto User',
     lockout:

@@ -20,7 +20,6 @@ export const yubihsm: Profile = {
   },
   // Replication needs session keys, which the device does not have.
   keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
-  omits: ['CKA_WRAP_WITH_TRUSTED'],
   typedHmacKeys: true,
   // One command holds 2,048 bytes including its framing. Firmware 2.4 raises that to 3,136.
   maxMessageBytes: 2019,

@@ -22,18 +22,20 @@ typedef unsigned char byte;
 typedef word (*function)(word, word, word, word, word, word, word, word);
 struct attribute { word type; void *value; word length; };
 struct mechanism { word type; void *parameter; word length; };
+struct oaep { word hash, mgf, source; byte *label; word label_bytes; };
 struct gcm { byte *iv; word iv_bytes, iv_bits; byte *aad; word aad_bytes, tag_bits; };
 
 enum { FUNCTIONS = 68, RECORDS = 48, RECORD_BYTES = 256, MAX_ATTRIBUTES = 64, TAG_BYTES = 16 };
 /* Positions in CK_FUNCTION_LIST. */
 enum { FINALIZE = 1, GET_INFO = 2, GET_FUNCTION_LIST = 3, GET_TOKEN_INFO = 6, GET_MECHANISM_LIST = 7, GET_MECHANISM_INFO = 8,
        OPEN_SESSION = 12, LOGIN = 18, LOGOUT = 19, CREATE_OBJECT = 20, GET_ATTRIBUTES = 24, ENCRYPT_INIT = 29,
-       ENCRYPT = 30, DECRYPT_INIT = 33, DECRYPT = 34, SIGN_INIT = 42, SIGN = 43, VERIFY_INIT = 48, VERIFY = 49, GENERATE_KEY = 58,
-       GENERATE_KEY_PAIR = 59, WRAP_KEY = 60, UNWRAP_KEY = 61, GENERATE_RANDOM = 64 };
+       ENCRYPT = 30, DECRYPT_INIT = 33, DECRYPT = 34, DIGEST_INIT = 37, DIGEST = 38,
+       SIGN_INIT = 42, SIGN = 43, VERIFY_INIT = 48, VERIFY = 49, GENERATE_KEY = 58, GENERATE_KEY_PAIR = 59, WRAP_KEY = 60, UNWRAP_KEY = 61,
+       GENERATE_RANDOM = 64 };
 enum { CKR_GENERAL_ERROR = 5, CKR_FUNCTION_FAILED = 6, CKR_ATTRIBUTE_TYPE_INVALID = 0x12, CKR_ATTRIBUTE_VALUE_INVALID = 0x13,
        CKR_DEVICE_MEMORY = 0x31, CKR_ENCRYPTED_DATA_LEN_RANGE = 0x41, CKR_FUNCTION_NOT_SUPPORTED = 0x54, CKR_MECHANISM_INVALID = 0x70,
        CKR_MECHANISM_PARAM_INVALID = 0x71, CKR_TEMPLATE_INCONSISTENT = 0xd1, CKR_USER_ANOTHER_ALREADY_LOGGED_IN = 0x104,
-       CKR_BUFFER_TOO_SMALL = 0x150 };
+       CKR_ENCRYPTED_DATA_INVALID = 0x40, CKR_BUFFER_TOO_SMALL = 0x150 };
 enum { CKA_CLASS = 0, CKA_TOKEN = 1, CKA_PRIVATE = 2, CKA_LABEL = 3, CKA_KEY_TYPE = 0x100, CKA_ID = 0x102, CKA_SENSITIVE = 0x103,
        CKA_ENCRYPT = 0x104, CKA_DECRYPT = 0x105, CKA_WRAP = 0x106, CKA_UNWRAP = 0x107, CKA_SIGN = 0x108, CKA_SIGN_RECOVER = 0x109,
        CKA_VERIFY = 0x10a, CKA_DERIVE = 0x10c, CKA_VALUE_LEN = 0x161, CKA_EXTRACTABLE = 0x162, CKA_LOCAL = 0x163,
@@ -42,7 +44,8 @@ enum { CKO_PUBLIC_KEY = 2, CKO_PRIVATE_KEY = 3, CKO_SECRET_KEY = 4 };
 enum { CKK_RSA = 0, CKK_GENERIC_SECRET = 0x10, CKK_SHA256_HMAC = 0x2b, CKK_SHA512_HMAC = 0x2d, CKK_EC_EDWARDS = 0x40 };
 enum { CKM_RSA_KEY_PAIR_GEN = 0, CKM_RSA_PKCS = 1, CKM_RSA_X_509 = 3, CKM_RSA_OAEP = 9, CKM_RSA_PSS = 0xd, CKM_SHA256_HMAC = 0x251,
        CKM_SHA384_HMAC = 0x261, CKM_SHA512_HMAC = 0x271, CKM_GENERIC_SECRET_KEY_GEN = 0x350, CKM_EC_KEY_PAIR_GEN = 0x1040,
-       CKM_ECDSA = 0x1041, CKM_EDDSA = 0x1057, CKM_AES_GCM = 0x1087, CKM_AES_KEY_WRAP = 0x2109, CKM_AES_KEY_WRAP_PAD = 0x210a };
+       CKM_ECDSA = 0x1041, CKM_EDDSA = 0x1057, CKM_AES_GCM = 0x1087, CKM_AES_KEY_WRAP = 0x2109, CKM_AES_KEY_WRAP_PAD = 0x210a,
+       CKM_SHA256 = 0x250 };
 #define UNAVAILABLE (~0UL)
 
 static byte yes = 1, no = 0;
@@ -269,7 +272,13 @@ static word read_attributes(const word *a) {
 
 enum iv_source { CALLER, PARAMETER, PREFIX, SUFFIX };
 /* The operation that a session has started. Only the session's current thread uses it. */
-struct operation { struct operation *next; word session, mechanism, key; enum iv_source source; struct gcm gcm; byte iv[16], *caller_iv; };
+struct operation {
+  struct operation *next;
+  word session, mechanism, key;
+  enum iv_source source;
+  struct gcm gcm;
+  byte iv[16], *caller_iv, is_oaep, label_hash[32];
+};
 static struct operation *operations;
 static pthread_mutex_t operations_lock = PTHREAD_MUTEX_INITIALIZER;
 
@@ -291,12 +300,56 @@ static word start_gcm(int n, struct operation *op) {
   return REAL(n, op->session, (word)&gcm, op->key);
 }
 
+/* SoftHSM2 has OAEP only with SHA-1, so the SHA-256 variant is raw RSA and the decoding of RFC 8017, section 7.1.2. */
+static void sha256(word session, const byte *data, word bytes, byte *out) {
+  struct mechanism mechanism = {CKM_SHA256};
+  word length = 32;
+  REAL(DIGEST_INIT, session, (word)&mechanism);
+  REAL(DIGEST, session, (word)(bytes == 0 ? &no : data), bytes, (word)out, (word)&length);
+}
+
+static void unmask(word session, const byte *seed, word seed_bytes, byte *data, word bytes) {
+  byte input[516] = {0}, mask[32];
+  memcpy(input, seed, seed_bytes);
+  for (word i = 0; i < bytes; i++) {
+    input[seed_bytes + 3] = i / 32;
+    if (i % 32 == 0) sha256(session, input, seed_bytes + 4, mask);
+    data[i] ^= mask[i % 32];
+  }
+}
+
+static word start_oaep(const word *a, struct operation *op, const struct oaep *given) {
+  struct mechanism raw = {CKM_RSA_X_509};
+  sha256(a[0], given->label, given->label_bytes, op->label_hash);
+  word result = REAL(DECRYPT_INIT, a[0], (word)&raw, a[2]);
+  op->is_oaep = result == 0;
+  return result;
+}
+
+static word decrypt_oaep(const word *a, struct operation *op) {
+  byte block[512];
+  word bytes = sizeof block, at = 65, *length = (word *)a[4];
+  if (a[3] == 0) return *length = a[2], 0;
+  op->is_oaep = 0;
+  if (REAL(DECRYPT, a[0], a[1], a[2], (word)block, (word)&bytes) != 0) return CKR_ENCRYPTED_DATA_INVALID;
+  unmask(a[0], block + 33, bytes - 33, block + 1, 32);
+  unmask(a[0], block + 1, 32, block + 33, bytes - 33);
+  while (at < bytes - 1 && block[at] == 0) at++;
+  if (block[0] != 0 || block[at++] != 1 || memcmp(block + 33, op->label_hash, 32) != 0) return CKR_ENCRYPTED_DATA_INVALID;
+  if (*length < bytes - at) return CKR_BUFFER_TOO_SMALL;
+  memcpy((byte *)a[3], block + at, *length = bytes - at);
+  return 0;
+}
+
 static word start_cipher(int n, const word *a, word device_mechanism) {
   struct mechanism *mechanism = (struct mechanism *)a[1];
   struct gcm *given = mechanism->parameter;
   struct operation *op = operation_of(a[0]);
   enum iv_source source = CALLER;
   op->source = CALLER;
+  op->is_oaep = 0;
+  if (number("oaepSha256") && n == DECRYPT_INIT && mechanism->type == CKM_RSA_OAEP && *(word *)mechanism->parameter == CKM_SHA256)
+    return start_oaep(a, op, mechanism->parameter);
   if (mechanism->type != CKM_AES_GCM) return call(n, a);
   if (given == NULL || mechanism->length != sizeof *given) return CKR_MECHANISM_PARAM_INVALID;
   if (lists("prefixGcmMechanism", device_mechanism)) source = PREFIX;
@@ -334,6 +387,7 @@ static word encrypt_data(const word *a) {
 
 static word decrypt_data(const word *a) {
   struct operation *op = operation_of(a[0]);
+  if (op->is_oaep) return decrypt_oaep(a, op);
   if (op->source != PREFIX) return call(DECRYPT, a);
   if (a[2] < 12 + TAG_BYTES) return op->source = CALLER, CKR_ENCRYPTED_DATA_LEN_RANGE;
   word *length = (word *)a[4], room = *length, plain = a[2] - 12 - TAG_BYTES, capacity = a[2];
@@ -410,7 +464,7 @@ static word run(int n, word *a) {
     case UNWRAP_KEY: return (result = adapt(&first, a + 5, UNAVAILABLE, UNAVAILABLE)) ? result : call(n, a);
     case ENCRYPT_INIT: case DECRYPT_INIT: return start_cipher(n, a, device_mechanism);
     case ENCRYPT: return encrypt_data(a);
-    case DECRYPT: return decrypt_data(a);
+    case DECRYPT: return (result = decrypt_data(a)) == CKR_GENERAL_ERROR && text("badTagCode") ? number("badTagCode") : result;
     case SIGN_INIT: case VERIFY_INIT: return operation_of(a[0])->mechanism = mechanism.type, call(n, a);
     case SIGN: case VERIFY: return is_too_long(a) ? fail(n, a, number("tooLongCode")) : call(n, a);
     default: return call(n, a);

@@ -112,6 +112,10 @@ interface AllSwitches {
   gcmMechanism: number;
   /** A vendor's GCM mechanism that takes no IV parameter. A 12-byte IV precedes the ciphertext, in both directions. */
   prefixGcmMechanism: number;
+  /** The result of decrypting with a wrong GCM tag. SoftHSM2 returns CKR_GENERAL_ERROR. */
+  badTagCode: number;
+  /** Adds RSA-OAEP decryption with SHA-256, which SoftHSM2 lacks. */
+  oaepSha256: boolean;
   aesKwpMechanism: number;
   aesKwMechanism: number;
   /** Longer input to EdDSA and HMAC fails with `tooLongCode`. */
@@ -128,11 +132,13 @@ const HMAC = ['CKM_SHA256_HMAC', 'CKM_SHA384_HMAC', 'CKM_SHA512_HMAC'] as const;
 const AES_KEY_WRAP = ['CKM_AES_KEY_WRAP', 'CKM_AES_KEY_WRAP_PAD'] as const;
 const CKR_ARGUMENTS_BAD = 7;
 const CKR_DATA_LEN_RANGE = 0x21;
+const CKR_DEVICE_ERROR = 0x30;
 
 const luna = {
   manufacturer: 'SafeNet, Inc.',
   library: 'Chrystoki',
   model: 'LunaSA 7',
+  oaepSha256: true,
   legacyEdwardsCurve: true,
   missingMechanisms: AES_KEY_WRAP,
   aesKwpMechanism: 0x8000_0171,
@@ -144,6 +150,7 @@ export const VENDORS = {
     manufacturer: 'AWS CloudHSM',
     library: 'CloudHSM PKCS#11',
     model: 'hsm2m.medium',
+    oaepSha256: true,
     missingFunctions: ['C_SetPIN', 'C_SetAttributeValue'],
     missingMechanisms: [...EDDSA, 'CKM_AES_KEY_WRAP_PAD'],
     unknownAttributes: ['CKA_COPYABLE', 'CKA_SIGN_RECOVER', 'CKA_VERIFY_RECOVER', 'CKA_ALWAYS_AUTHENTICATE'],
@@ -163,6 +170,7 @@ export const VENDORS = {
     manufacturer: 'nCipher Corp. Ltd',
     library: 'nCipher PKCS#11',
     model: '',
+    oaepSha256: true,
     publicKeysPrivate: false,
     typedHmacKeys: true,
     aesKwpMechanism: 0x210b,
@@ -171,6 +179,7 @@ export const VENDORS = {
     manufacturer: 'Yubico (www.yubico.com)',
     library: 'YubiHSM PKCS#11 Library',
     model: 'YubiHSM',
+    oaepSha256: true,
     missingFunctions: ['C_SetPIN'],
     missingMechanisms: ['CKM_AES_GCM', ...AES_KEY_WRAP],
     refusedEcRsaAttributes: ['CKA_WRAP_WITH_TRUSTED'],
@@ -184,18 +193,21 @@ export const VENDORS = {
     manufacturer: 'Google',
     library: 'Cryptoki Library for Cloud KMS',
     model: 'Cloud KMS Token',
+    oaepSha256: true,
     serial: '0000000000000000',
     missingFunctions: ['C_SetPIN', 'C_CreateObject', 'C_SetAttributeValue', 'C_WrapKey', 'C_UnwrapKey'],
     missingMechanisms: [...EDDSA, 'CKM_AES_GCM', ...AES_KEY_WRAP],
     labelOnlyTemplates: true,
     typedHmacKeys: true,
     gcmMechanism: 0x8001_e101,
+    badTagCode: CKR_DEVICE_ERROR,
     gcmIv: 'parameter',
   },
   nethsm: {
     manufacturer: 'Nitrokey',
     library: 'Nitrokey NetHSM PKCS#11 library',
     model: 'NetHSM',
+    oaepSha256: true,
     serial: 'unknown',
     missingFunctions: ['C_SetAttributeValue', 'C_VerifyInit', 'C_WrapKey', 'C_UnwrapKey'],
     missingMechanisms: ['CKM_AES_GCM', ...HMAC, ...AES_KEY_WRAP],
