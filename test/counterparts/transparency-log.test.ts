@@ -143,6 +143,19 @@ counterpart('the log, to programs that are not ours', [GO, SSH], () => {
     await untilStatus(admin, ({ witnesses }) => witnesses[0]!.problem === '');
   });
 
+  test('is verified by the Go program with an ECDSA key, which litewitness refuses', async () => {
+    await using admin = await operator(instance);
+    await admin.admin('RollBackRotation', { key: 'lastmile/log', reason: 'another algorithm' });
+    const { verifierKeys } = await admin.admin('RotateLogKey', { reason: 'old', algorithm: 'ES256' });
+    await grow('seventh', 1);
+    await writeFile(file('vkeys'), verifierKeys[1]!);
+    const proof = ['-proof', file('seventh.tlog-proof'), '-entry', file('seventh.entry')];
+    expect(await verifier('-directory', file('seventh'), ...proof)).toMatchObject({ code: 0, stderr: '' });
+    await expect(witnessctl('add-key', '-key', verifierKeys[1]!)).rejects.toThrow(
+      'Error parsing verifier key',
+    );
+  });
+
   test('is stopped by litewitness when it was put back with its state', async () => {
     await instance.end();
     await must('sh', [

@@ -162,10 +162,10 @@ export class ExportingLog implements AsyncDisposable {
     await this.use({ policy, input, inputs, ...more });
   }
 
-  /** Hands over from `signer` to a new key, which it returns. */
+  /** Hands over from `signer` to a new ECDSA key, which it returns. */
   async rotateKey(): Promise<CheckpointSigner> {
     const { log, signer } = this;
-    const next = makeLogSigner(log.origin);
+    const next = makeLogSigner(log.origin, 'ES256');
     const tree = parseTreeHead(parseNote((await log.reader.witnessedCheckpoint()).note).text);
     const list = await signNote(
       formatKeyList({ ...tree, key: next.verifierKey, retired: [signer.verifierKey] }),

@@ -89,10 +89,10 @@ beforeAll(async () => {
       ['built/p384', ['ES384']],
     ] as const)
       await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: [...algorithms] });
-    // Two more keys come after the log's first.
+    // Two more keys come after the log's first, which is Ed25519.
     await lastmile('audit', 'verifier-key', '--out', at('first.vkey'));
     for (const token of ['b', 'a'])
-      await admin.admin('RotateLogKey', { token, reason: 'old', overlapSeconds: 0 });
+      await admin.admin('RotateLogKey', { token, algorithm: 'ES256', reason: 'old', overlapSeconds: 0 });
   } finally {
     admin.close();
   }

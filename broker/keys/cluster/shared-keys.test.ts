@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { z } from 'zod';
 import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { once } from '../../../test/fakes/memory-cluster.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
@@ -14,6 +15,21 @@ beforeEach(async () => {
 afterEach(() => all[Symbol.asyncDispose]());
 
 const proven = (broker: KeysBroker, id: string) => once(broker, () => broker.keys.bindings(id).length === 1);
+
+describe('an ES256 log key', () => {
+  it('is refused, leaving no object, until every running broker confirms that it supports one', async () => {
+    const topic = { name: 'ecdsa-log-key', words: '', question: z.null(), answer: z.boolean() };
+    b.sharedKeys.questions.answer(topic, () => false);
+    await expect(a.create('lastmile/log', 'ES256')).rejects.toThrow('upgrade all brokers first');
+    expect([a.states('lastmile/log'), all.token.objects]).toEqual([[], []]);
+  });
+
+  it('is bound at the other broker', async () => {
+    await a.create('lastmile/log', 'ES256');
+    await proven(b, 'lastmile/log#1');
+    expect(b.states('lastmile/log')).toEqual(['active']);
+  });
+});
 
 describe('a key that is made at one broker', () => {
   it('is proven on the tokens of the other, which has encryptions in hand', async () => {

@@ -276,7 +276,7 @@ export const configSchema = z.strictObject({
         .regex(/^lastmile\/[A-Za-z0-9._-]{1,64}$/, 'must be a key under `lastmile/`, such as lastmile/log')
         .default('lastmile/log')
         .describe(
-          'The Ed25519 key that signs checkpoints. Keys under `lastmile/` cannot be used by workloads.',
+          'The Ed25519 or ES256 key that signs checkpoints. Keys under `lastmile/` cannot be used by workloads.',
         ),
       checkpoint_interval: duration({ min: '100ms', max: '1h' })
         .prefault('1s')

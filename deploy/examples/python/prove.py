@@ -41,7 +41,8 @@ CURVES = [
 TILE = 256
 HASH = 32
 ED25519_SPKI = bytes.fromhex("302a300506032b6570032100")
-NOTE_ED25519 = 1
+P256_SPKI = bytes.fromhex("3059301306072a8648ce3d020106082a8648ce3d03010703420004")
+NOTE_ED25519, NOTE_ECDSA = b"\1", b"\2"
 KEY_LIST = re.compile(
     r"lastmile-log-keys-v1\ntree (\d+) (\S+)\nkey (\S+)\n(?:next \S+\n)?((?:retired \S+\n)*)\n(?:.+\n)+"
 )
@@ -297,27 +298,35 @@ def root_of(leaf_hash, leaf, size, path):
 
 
 def read_keys(text):
-    """Parses one verifier key per line (c2sp.org/signed-note) into 32-byte public keys by name and id."""
+    """Parses one verifier key per line (c2sp.org/signed-note) into SubjectPublicKeyInfo by name and id."""
     keys = {}
     for line in text.split():
         name, key_id, encoded = line.split("+", 2)
         key = base64.b64decode(encoded, validate=True)
-        if key[0] != NOTE_ED25519 or sha256(name.encode(), b"\n", key)[:4].hex() != key_id:
-            raise ValueError(f"{line}: not an Ed25519 verifier key")
-        keys[name, bytes.fromhex(key_id)] = key[1:]
+        if key[:-32] == NOTE_ED25519:
+            spki, digest = ED25519_SPKI + key[1:], sha256(name.encode(), b"\n", key)
+        elif key[:-64] == NOTE_ECDSA + P256_SPKI:
+            spki, digest = key[1:], sha256(key[1:])
+        else:
+            raise ValueError(f"{line}: not an Ed25519 or ECDSA P-256 verifier key")
+        if digest[:4].hex() != key_id:
+            raise ValueError(f"{line}: the id of the verifier key does not match its hash")
+        keys[name, digest[:4]] = spki
     if not keys:
         raise ValueError("no verifier key")
     return keys
 
 
-def signed_by(text, signature, public_key):
+def signed_by(text, signature, spki):
     with tempfile.TemporaryDirectory() as scratch:
-        files = {"key": ED25519_SPKI + public_key, "text": text, "signature": signature}
+        files = {"key": spki, "text": text, "signature": signature}
         for name, content in files.items():
             (pathlib.Path(scratch) / name).write_bytes(content)
         at = {name: str(pathlib.Path(scratch) / name) for name in files}
         command = ["openssl", "pkeyutl", "-verify", "-pubin", "-keyform", "DER", "-inkey", at["key"]]
         command += ["-rawin", "-in", at["text"], "-sigfile", at["signature"]]
+        if spki.startswith(P256_SPKI):
+            command += ["-digest", "sha256"]
         return subprocess.run(command, capture_output=True, check=False).returncode == 0
 
 

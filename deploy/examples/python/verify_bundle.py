@@ -35,7 +35,7 @@ FIELDS = {
 MAX_LINE_BYTES = 12 << 20
 REMEMBERED = {"policy": 8, "evidence": 512, "cited": 512}
 CLOCK_SKEW_SECONDS = 300
-LOG_KEY, WITNESS_KEY = 1, 4
+LOG_KEY, ECDSA_LOG_KEY, WITNESS_KEY = 1, 2, 4
 KEY_LIST = re.compile(r"lastmile-log-keys-v1\ntree (\S+) (\S+)\nkey (\S+)\n(?:next (\S+)\n)?((?:retired \S+\n)*)")
 ORIGINS = re.compile(r"lastmile-origins-v1\nissued (\S+)\nexpires (\S+)\n((?:log \S+ \S+ \S+\n)+)")
 MALFORMED = (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError)
@@ -166,6 +166,9 @@ KEY_TYPES = {
     "P-521": "06072a8648ce3d020106052b81040023",
     "RSA": "06092a864886f70d0101010500",
 }
+# The curve y**2 = x**3 - 3x + b (SEC 2, section 2.4.2).
+P256_PRIME = 2**256 - 2**224 + 2**192 + 2**96 - 1
+P256_B = 0x5AC635D8AA3A93E7B3EBBD55769886BC651D06B0CC53B0F63BCE3C3E27D2604B
 
 
 def spki_of(key_type, *numbers):
@@ -177,15 +180,22 @@ def spki_of(key_type, *numbers):
     return der(0x30, der(0x30, bytes.fromhex(KEY_TYPES[key_type])) + der(3, b"\0" + key))
 
 
-# Signed notes: checkpoints, key lists, the list of origins. A key is (name, id, SubjectPublicKeyInfo).
+# Signed notes: checkpoints, key lists, the list of origins. A key is (name, id, SubjectPublicKeyInfo, algorithm).
 
 
 def key_of(vkey, key_type=LOG_KEY):
     name, key_id, encoded = vkey.split("+", 2)
     key = from64(encoded)
-    need(len(key) == 33 and key[0] == key_type, "not an Ed25519 key for this purpose")
-    need(sha256(name.encode(), b"\n", key)[:4].hex() == key_id, "the id of a key is not its hash")
-    return name, bytes.fromhex(key_id), spki_of("Ed25519", key[1:])
+    if key_type == LOG_KEY and len(key) == 92 and key[0] == ECDSA_LOG_KEY:
+        algorithm, spki, digest = "ES256", spki_of("P-256", key[-64:]), sha256(key[1:])
+        x, y = (int.from_bytes(half, "big") for half in (key[-64:-32], key[-32:]))
+        is_point = max(x, y) < P256_PRIME and (x**3 - 3 * x + P256_B - y**2) % P256_PRIME == 0
+        need(key[1:] == spki and is_point, "not an uncompressed P-256 key")
+    else:
+        need(len(key) == 33 and key[0] == key_type, "not a key for this purpose")
+        algorithm, spki, digest = "Ed25519", spki_of("Ed25519", key[1:]), sha256(name.encode(), b"\n", key)
+    need(digest[:4].hex() == key_id, "the id of a key is not its hash")
+    return name, digest[:4], spki, algorithm
 
 
 class Note:
@@ -207,7 +217,7 @@ class Note:
         """Returns the keys that signed the note. A signature line that names one of `keys` must verify."""
         named = {key for key in keys if self.signatures(key)}
         for key in named:
-            holds = openssl_verifies("Ed25519", key[2], self.text.encode(), self.signatures(key)[0])
+            holds = openssl_verifies(key[3], key[2], self.text.encode(), self.signatures(key)[0])
             need(holds, f"the signature of {key[0]} is wrong")
         return named
 
@@ -543,7 +553,7 @@ def read_checkpoint(records, pinned, listed):
             named = {key, key_of(match[4] or match[3]), *ended}
             signers = key_list.signers(keys)
             if signers:
-                need({name for name, _, _ in named} == {origin}, "the key list names a key of another log")
+                need({name for name, *_ in named} == {origin}, "the key list names a key of another log")
                 need(signers <= ended | {key}, "the key list names another key without retiring its signer")
                 is_continued &= is_consistent(old_size, old_root, size, root, proof)
                 retired |= ended

@@ -1,5 +1,6 @@
 // Checks an audit bundle with nothing of Lastmile. Notes and Merkle proofs are verified by golang.org/x/mod: every short
 // proof is completed to the proof of RFC 6962 first. The rest is written from docs/reference/bundle-format.md.
+// github.com/transparency-dev/formats reads the verifier keys.
 //
 //	bundle -origins-key VKEY [-witness VKEY]... FILE
 //
@@ -21,6 +22,7 @@ import (
 	"strconv"
 	"strings"
 
+	formats "github.com/transparency-dev/formats/note"
 	"golang.org/x/mod/sumdb/note"
 	"golang.org/x/mod/sumdb/tlog"
 )
@@ -40,7 +42,7 @@ func main() {
 	keys := map[string]string{}
 	for _, log := range linesOf(open(decode(b.take("origins", 1)[0]), *originsKey), "log") {
 		if log[1] <= b.period[1] && (log[2] == "-" || log[2] > b.period[0]) {
-			keys[must(note.NewVerifier(log[0])).Name()] = log[0]
+			keys[must(formats.NewVerifier(log[0])).Name()] = log[0]
 		}
 	}
 	for len(keys) > 0 {
@@ -188,7 +190,7 @@ func (w witness) Verify(text, signature []byte) bool {
 }
 
 func open(signed []byte, vkey string) string {
-	return must(note.Open(signed, note.VerifierList(must(note.NewVerifier(vkey))))).Text
+	return must(note.Open(signed, note.VerifierList(must(formats.NewVerifier(vkey))))).Text
 }
 
 func linesOf(text, keyword string) (found [][]string) {

@@ -1,5 +1,6 @@
 // Checks a Lastmile audit directory, or a copy, with nothing of Lastmile: c2sp.org/signed-note, tlog-checkpoint, tlog-tiles,
-// tlog-proof. Notes and tree arithmetic are those of golang.org/x/mod; tile paths and bundles are written from the specification.
+// tlog-proof. Notes and tree arithmetic are those of golang.org/x/mod, and keys those of github.com/transparency-dev/formats.
+// Tile paths and bundles are written from the specification.
 //
 //	verifier -directory AUDIT -vkey FILE [-old CHECKPOINT] [-proof TLOG-PROOF -entry ENTRY]
 //
@@ -19,6 +20,7 @@ import (
 	"strconv"
 	"strings"
 
+	formats "github.com/transparency-dev/formats/note"
 	"golang.org/x/mod/sumdb/note"
 	"golang.org/x/mod/sumdb/tlog"
 )
@@ -83,7 +85,7 @@ func readKeys(path string) (note.Verifiers, error) {
 	}
 	var keys []note.Verifier
 	for _, line := range strings.Fields(string(text)) {
-		key, err := note.NewVerifier(line)
+		key, err := formats.NewVerifier(line)
 		if err != nil {
 			return nil, err
 		}

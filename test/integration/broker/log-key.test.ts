@@ -2,19 +2,20 @@
 
 import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { createLocalJWKSet, type JSONWebKeySet, jwtVerify } from 'jose';
 import { expect, it, onTestFinished } from 'vitest';
 import { words } from '../../conformance/lastmile-program.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
-const [begin, verify, back, compromised] = readFileSync(
+const [begin, verify, back, compromised, toEcdsa] = readFileSync(
   new URL('../../../docs/guides/rotate-log-key.md', import.meta.url),
   'utf8',
 ).match(/^(?:lastmile .*\n)+/gm)!;
 
-it('rotates the log key, and a verifier that pinned the first key follows', async () => {
-  let instance = await startInstance();
-  onTestFinished(async () => void (await instance.stop()));
+/** Returns the working directory, and a function that runs commands there and requires them to succeed. */
+function terminalOf(instance: RunningInstance) {
   const cwd = dirname(instance.directory);
   symlinkSync(instance.directory, join(cwd, '.lastmile'));
   symlinkSync(join(instance.directory, 'audit'), join(cwd, 'copy'));
@@ -27,6 +28,36 @@ it('rotates the log key, and a verifier that pinned the first key follows', asyn
     }
     return printed;
   };
+  return { cwd, run };
+}
+
+it('switches to ES256, which serves receipts, the monitor, the key status list, a restart and a backup', async () => {
+  let instance: RunningInstance = await startPublishingInstance();
+  onTestFinished(async () => void (await instance.stop()));
+  const { cwd, run } = terminalOf(instance);
+  await run(
+    'audit verifier-key --out log.vkey\naudit monitor --once --state monitor.db --verifier-key @log.vkey',
+  );
+  await run(`${toEcdsa!.trim()} --overlap 0 --no-wait\n${verify}`);
+  expect(readFileSync(join(cwd, 'current.vkey'), 'utf8')).toContain('+AjBZMBMGByqGSM49');
+  await instance.end('SIGKILL');
+  instance = await instance.serveAgain();
+  await run(`audit show 1 --verifier-key @current.vkey
+audit monitor --once --state monitor.db --verifier-key @log.vkey
+backup create backup
+backup verify backup --verifier-key @log.vkey`);
+  onTestFinished(trustInstance(instance.directory));
+  const published = (path: string) => fetch(`https://localhost:${instance.publicationPort}/${path}`);
+  await expect.poll(async () => (await published('key-status.jwt')).status, { timeout: 30_000 }).toBe(200);
+  const keys = createLocalJWKSet((await (await published('jwks.json')).json()) as JSONWebKeySet);
+  const { protectedHeader } = await jwtVerify(await (await published('key-status.jwt')).text(), keys);
+  expect(protectedHeader.alg).toBe('ES256');
+});
+
+it('rotates the log key, and a verifier that pinned the first key follows', async () => {
+  let instance = await startInstance();
+  onTestFinished(async () => void (await instance.stop()));
+  const { cwd, run } = terminalOf(instance);
   const signatures = async () => (await run('audit checkpoint')).match(/ example\.org\S+ /g)?.length;
   const current = () => readFileSync(join(cwd, 'current.vkey'), 'utf8');
   const [state, backup] = [join(instance.directory, 'state'), join(cwd, 'state-backup')];

@@ -151,7 +151,7 @@ test(
     await until('it is resumed', () => signs(two, 'billing/k'), PATIENCE_MS);
     await run(two, 'keys rotate billing/k --overlap 2s --keep 0 --no-wait --reason test');
     await one.stop();
-    await run(two, 'audit rotate-key --overlap 0 --no-wait --reason test');
+    await run(two, 'audit rotate-key --algorithm ES256 --overlap 0 --no-wait --reason test');
     await until(
       'the next version is in use',
       async () => (await states(two, 'billing/k')).endsWith(',active'),
