@@ -3,7 +3,7 @@
 import { dirname, join } from 'node:path';
 import { InitError } from '../../server/dev/init-error.ts';
 import { installPin, type Platform, requireSafePaths } from './platform.ts';
-import type { ProductionSettings } from './templates.ts';
+import { moduleDirectories, type ProductionSettings } from './templates.ts';
 
 interface ContainerOptions {
   readonly image: string;
@@ -37,6 +37,10 @@ export function containerPlatform(
     '--cap-drop ALL --cap-add CHOWN --cap-add DAC_OVERRIDE --cap-add KILL --cap-add SETGID --cap-add SETUID',
     ...mounted.map((path) => `--volume ${path}:${path}:ro`),
     `--volume ${data}:${data}`,
+    // Unlike --volume, --mount fails if the key directory is missing, instead of creating an empty one.
+    ...moduleDirectories(texts).map(({ path, holdsKeys }) =>
+      holdsKeys ? `--mount type=bind,source=${path},target=${path}` : `--tmpfs ${path}:mode=1777`,
+    ),
     ...run.published.map((ports) => `--publish '${ports}'`),
     `--env LASTMILE_INSTANCE=${directory}`,
     `"$@" ${run.image} serve`,

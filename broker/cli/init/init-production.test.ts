@@ -91,6 +91,7 @@ describe('N3: a first production configuration', () => {
     ],
     ['a broker of another trust domain', { brokerId: 'spiffe://example.com/broker' }, /ID in example\.org/],
     ['a broker that is more than one line', { brokerId: 'spiffe://example.org/b\n#' }, /ID in example\.org/],
+    ['an invalid group name', { groups: ['a b'] }, /name of a group/],
     ['a listener that is none', { host: 'everywhere' }, /IP address/],
     ['a variable that loads code', { environment: { LD_PRELOAD: '/x' } }, /can load code/],
   ])('N3: of %s nothing is written', async (_what, options, why) => {
@@ -107,6 +108,46 @@ describe('N3: a first production configuration', () => {
       expect(readdirSync(directory)).toEqual([name]);
     },
   );
+});
+
+test.each([
+  ['generic', 'Ed25519'],
+  ['cloudhsm', 'ES256'],
+])('the printed log key command suits the profile %s', async (profile, algorithm) => {
+  expect(await make({ profile })).toContain(`lastmile/log --purpose sign --algorithm ${algorithm} `);
+});
+
+describe('a profile’s host requirements', () => {
+  const KEYS = '/opt/nfast/kmdata/local';
+
+  test('are in the token’s configuration, where the options take precedence', async () => {
+    const steps = await make({
+      profile: 'nshield',
+      platform: { name: 'container', image: 'hsm', metricsPort: 9500 },
+      groups: ['extra'],
+      environment: { CKNFAST_LOADSHARING: '0' },
+    });
+    expect(config().tokens[0]).toMatchObject({
+      groups: ['extra', 'nfast'],
+      environment: { CKNFAST_ASSUME_SINGLE_PROCESS: '0', CKNFAST_LOADSHARING: '0' },
+    });
+    expect(read('run-container.sh').toString()).toContain(`--mount type=bind,source=${KEYS},target=${KEYS}`);
+    expect(steps).toContain(`${KEYS}. That directory holds the keys`);
+  });
+
+  test('name a group that this host lacks only in a comment, so that the broker can start', async () => {
+    await make({ profile: 'luna' });
+    expect(config().tokens[0]?.groups).toEqual([]);
+    expect(read('lastmile.yaml').toString()).toContain('# Add hsmusers to `groups`');
+  });
+
+  test('put the keys on the pod’s persistent volume', async () => {
+    await make({ profile: 'nshield', platform: { name: 'kubernetes', image: 'hsm', hsms: [] } });
+    expect(parse(read('kustomization.yaml').toString()).patchesStrategicMerge).toEqual(['hsm-volumes.yaml']);
+    expect(parse(read('hsm-volumes.yaml').toString()).spec.template.spec.containers).toEqual([
+      { name: 'lastmile', volumeMounts: [{ name: 'data', mountPath: KEYS, subPath: 'hsm-0' }] },
+    ]);
+  });
 });
 
 describe('a first configuration for a platform', () => {

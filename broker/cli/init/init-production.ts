@@ -2,15 +2,17 @@
 
 import { join } from 'node:path';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import { formatAddress, type ListenAddress, listenAddress } from '../../common/config/values.ts';
 import { parseConfig } from '../../server/config/config.ts';
 import { InitError } from '../../server/dev/init-error.ts';
+import { hasGroup } from '../shared/host-groups.ts';
 import { containerPlatform } from './container.ts';
 import { kubernetesPlatform, POD } from './kubernetes.ts';
 import type { Platform } from './platform.ts';
 import { systemdPlatform } from './systemd.ts';
-import { type ProductionSettings, productionYaml } from './templates.ts';
+import { moduleDirectories, type ProductionSettings, productionYaml } from './templates.ts';
 import { writeProductionFiles } from './write-files.ts';
 
 /** Paths are absolute. Undefined paths default to files beside lastmile.yaml. */
@@ -37,6 +39,7 @@ export interface ProductionOptions {
   readonly serial: string | undefined;
   readonly pinFile: string | undefined;
   readonly environment: Readonly<Record<string, string>>;
+  readonly groups?: readonly string[];
 }
 
 /** The credential name that deploy/systemd/lastmile.service loads. */
@@ -75,6 +78,10 @@ export async function createProductionConfiguration(options: ProductionOptions):
     workloads: formatAddress({ host: options.host, port: options.workloadsPort }),
     control: onLoopback(options.controlPort),
   };
+  const { host } = findProfile(options.profile) ?? {};
+  // An image has its own /etc/group.
+  const isImage = options.platform !== undefined && 'image' in options.platform;
+  const hostGroups = (host?.groups ?? []).filter((group) => isImage || hasGroup(group));
   const { texts, platform } = adaptToPlatform(options, {
     administrator,
     trustDomain,
@@ -90,7 +97,8 @@ export async function createProductionConfiguration(options: ProductionOptions):
       profile: options.profile,
       match: { ...(label === undefined ? {} : { label }), ...(serial === undefined ? {} : { serial }) },
       pin: pinFile === undefined ? { credential: PIN_CREDENTIAL } : { file: pinFile },
-      environment: options.environment,
+      environment: { ...host?.environment, ...options.environment },
+      groups: [...new Set([...(options.groups ?? []), ...hostGroups])],
     },
   });
   const yaml = productionYaml(texts);
@@ -139,6 +147,7 @@ function adaptToPlatform(
         base: shipped('kubernetes/base'),
         image: wanted.image,
         hsms: wanted.hsms.map(addressOf),
+        directories: moduleDirectories(texts),
       };
       return { texts, platform: kubernetesPlatform(directory, overlay) };
     }

@@ -4,6 +4,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import { type Platform, requireSafePaths } from './platform.ts';
+import type { ModuleDirectories } from './templates.ts';
 
 /** Names and paths that must match the pod in deploy/kubernetes/base. */
 export const POD = {
@@ -21,9 +22,10 @@ interface Overlay {
   readonly image: string;
   /** The IP addresses and TCP ports that the network policy lets the pod connect to. */
   readonly hsms: readonly { readonly host: string; readonly port: number }[];
+  readonly directories: ModuleDirectories;
 }
 
-export function kubernetesPlatform(directory: string, { base, image, hsms }: Overlay): Platform {
+export function kubernetesPlatform(directory: string, { base, image, hsms, directories }: Overlay): Platform {
   requireSafePaths([directory]);
   const kubectl = `kubectl --namespace ${POD.namespace}`;
   const apply = `kubectl apply --kustomize ${directory}`;
@@ -33,7 +35,8 @@ export function kubernetesPlatform(directory: string, { base, image, hsms }: Ove
   return {
     files: {
       ...Object.fromEntries(copied),
-      'kustomization.yaml': kustomization(image),
+      'kustomization.yaml': kustomization(image, directories.length > 0),
+      ...(directories.length === 0 ? {} : { 'hsm-volumes.yaml': volumesPatch(directories) }),
       'hsm-egress.yaml': egressPolicy(hsms),
     },
     placePin: [
@@ -52,7 +55,7 @@ export function kubernetesPlatform(directory: string, { base, image, hsms }: Ove
   };
 }
 
-function kustomization(image: string): string {
+function kustomization(image: string, hasVolumes: boolean): string {
   const [, name, tag, digest] = /^(.+?)(?::([\w.-]+))?(?:@(.+))?$/.exec(image) ?? [];
   const version =
     digest === undefined ? `newTag: ${JSON.stringify(tag ?? 'latest')}` : `digest: ${JSON.stringify(digest)}`;
@@ -64,7 +67,7 @@ bases:
   - base
 resources:
   - hsm-egress.yaml
-images:
+${hasVolumes ? 'patchesStrategicMerge:\n  - hsm-volumes.yaml\n' : ''}images:
   - name: lastmile
     newName: ${JSON.stringify(name)}
     ${version}
@@ -75,6 +78,40 @@ configMapGenerator:
 generatorOptions:
   disableNameSuffixHash: true
 `;
+}
+
+/** Keys go on the data volume, which outlives the pod. The worker of the first token has the user id 64010. */
+function volumesPatch(directories: ModuleDirectories): string {
+  const mounts = directories.map(({ path, holdsKeys }, at) => {
+    const [name, root] = holdsKeys ? ['data', '/var/lib/lastmile'] : ['tmp', '/tmp'];
+    return { name, root, path, subPath: `hsm-${at}` };
+  });
+  const commands = mounts.map(
+    ({ root, subPath }) => `mkdir -p -m 0700 ${root}/${subPath}; chown 64010:64010 ${root}/${subPath}`,
+  );
+  return `# Mounts the directories that the PKCS#11 module writes to. Those on the volume \`data\` hold keys: back them up.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: ${POD.statefulSet}
+spec:
+  template:
+    spec:
+      initContainers:
+        - name: hsm-directories
+          image: lastmile
+          command: [sh, -euc, "${commands.join('; ')}"]
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL], add: [CHOWN, DAC_OVERRIDE] }
+          volumeMounts:
+            - { name: data, mountPath: /var/lib/lastmile }
+            - { name: tmp, mountPath: /tmp }
+      containers:
+        - name: lastmile
+          volumeMounts:
+${mounts.map(({ name, path, subPath }) => `            - { name: ${name}, mountPath: ${path}, subPath: ${subPath} }\n`).join('')}`;
 }
 
 function egressPolicy(hsms: Overlay['hsms']): string {

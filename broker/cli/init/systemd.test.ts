@@ -36,6 +36,13 @@ test('the drop-in has the places that were chosen', () => {
   ]);
 });
 
+test.each([
+  ['nshield', '/opt/nfast/kmdata/local'],
+  ['cloudhsm', '-/opt/cloudhsm/run'],
+])('the module of profile %s can write to its directory', (profile, path) => {
+  expect(settingsOf({ token: { ...TEXTS.token, profile } })).toContain(`ReadWritePaths=/srv/data ${path}`);
+});
+
 test('with a PIN in a file it has no credential, without which the unit would not start', () => {
   expect(settingsOf({ token: { ...TEXTS.token, pin: { file: '/run/pin' } } }).at(-1)).toBe(
     'LoadCredentialEncrypted=',

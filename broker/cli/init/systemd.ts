@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { InitError } from '../../server/dev/init-error.ts';
 import { encryptPin, installPin, type Platform, requireSafePaths } from './platform.ts';
-import type { ProductionSettings } from './templates.ts';
+import { moduleDirectories, type ProductionSettings } from './templates.ts';
 
 /** Paths that `ProtectHome=` and `PrivateTmp=` hide from the service. */
 const HIDDEN = /^\/(home|root|run\/user|tmp|var\/tmp)(\/|$)/;
@@ -21,10 +21,12 @@ export function systemdPlatform(directory: string, texts: ProductionSettings, un
       'PLACE_UNUSABLE',
       `the unit hides home and temporary directories, so the broker could not access ${hidden}: choose a path under /etc, /opt, /run, /srv or /var/lib`,
     );
+  // Without its key directory the unit must not start. The prefix `-` makes the others optional.
+  const writable = moduleDirectories(texts).map(({ path, holdsKeys }) => ` ${holdsKeys ? '' : '-'}${path}`);
   const dropIn = `# Adapts lastmile.service to this machine. See docs/guides/install-systemd.md for other settings.
 [Service]
 Environment=LASTMILE_INSTANCE=${directory}
-ReadWritePaths=${data}
+ReadWritePaths=${data}${writable.join('')}
 # An empty assignment clears the credentials that the unit lists.
 LoadCredentialEncrypted=
 ${'file' in pin ? '' : `LoadCredentialEncrypted=${pin.credential}:${source}\n`}`;

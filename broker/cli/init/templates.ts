@@ -1,5 +1,8 @@
 /** Holds the templates for an initial production lastmile.yaml and policy.yaml, which the user then maintains. */
 
+import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
+import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
+
 export interface ProductionSettings {
   readonly administrator: string;
   readonly trustDomain: string;
@@ -24,6 +27,7 @@ export interface ProductionSettings {
     readonly pin: { readonly file: string } | { readonly credential: string };
     readonly directory?: string;
     readonly environment: Readonly<Record<string, string>>;
+    readonly groups?: readonly string[];
   };
 }
 
@@ -75,8 +79,21 @@ ${Object.entries(token.match)
   .join(
     '',
   )}${'file' in token.pin ? `    pin: { file: ${quoted(token.pin.file)} }` : `    # See LoadCredentialEncrypted= in deploy/systemd/lastmile.service\n    pin: { credential: ${quoted(token.pin.credential)} }`}
-${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}`;
+${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}${groupsYaml(token)}`;
 }
+
+function groupsYaml({ profile, groups = [] }: ProductionSettings['token']): string {
+  const absent = findProfile(profile)?.host?.groups?.filter((group) => !groups.includes(group)) ?? [];
+  const hint = `    # Add ${absent.join(', ')} to \`groups\` once the vendor's client is installed. A worker cannot start with an unknown group.\n`;
+  return `${absent.length === 0 ? '' : hint}${groups.length === 0 ? '' : `    groups: ${quoted(groups)}\n`}`;
+}
+
+/** Returns the directories that the token's module writes to. */
+export function moduleDirectories({ token }: ProductionSettings): ModuleDirectories {
+  return findProfile(token.profile)?.host?.directories ?? [];
+}
+
+export type ModuleDirectories = NonNullable<NonNullable<Profile['host']>['directories']>;
 
 function identityYaml({ workloadApi, brokerId, trustBundle, certificate, key }: ProductionSettings): string {
   if (workloadApi !== undefined)

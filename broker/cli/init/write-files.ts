@@ -8,7 +8,7 @@ import { createFile } from '../../common/fs/replace-file.ts';
 import type { ClientProfile } from '../../server/dev/client-profiles.ts';
 import { InitError } from '../../server/dev/init-error.ts';
 import { encryptPin, installPin, type Platform } from './platform.ts';
-import { type ProductionSettings, productionPolicyYaml } from './templates.ts';
+import { moduleDirectories, type ProductionSettings, productionPolicyYaml } from './templates.ts';
 
 /** The name of the administrator's client profile. Operator commands use it when `--as` is omitted. */
 const OPERATOR = 'operator';
@@ -99,6 +99,10 @@ function nextSteps(directory: string, texts: ProductionSettings, platform: Platf
       : [
           `Register the pod with your SPIFFE issuer as ${texts.brokerId}. Configure the agent on this machine to write the trust bundle:`,
         ];
+  const directories = moduleDirectories(texts).map(
+    ({ path, holdsKeys }) =>
+      `The token's worker must be able to write to ${path}.${holdsKeys ? ' That directory holds the keys, and `backup create` omits it: back it up separately.' : ''}\n`,
+  );
   return `Wrote ${['lastmile.yaml', 'policy.yaml', ...written].join(', ')} and client/${OPERATOR}.json in ${directory}. Review the first two files, then:
 
 1. ${indented([...identity, texts.trustBundle])}
@@ -125,6 +129,6 @@ function nextSteps(directory: string, texts: ProductionSettings, platform: Platf
 7. Verify the audit log and its signature:
      ${lastmileLine`audit verify --verifier-key @log.vkey --instance ${directory}`}
 
-For more information, see ${platform.guide}
+${directories.join('')}For more information, see ${platform.guide}
 `;
 }

@@ -31,6 +31,7 @@ export interface ProductionFlags {
   readonly serial?: string;
   readonly pinFile?: string;
   readonly env: readonly string[];
+  readonly group: readonly string[];
   readonly workloadsPort: number;
   readonly controlPort: number;
 }
@@ -59,6 +60,9 @@ const OPTIONS = [
   new Option('--label <label>', 'select the token by label'),
   new Option('--serial <serial>', 'select the token by serial number'),
   new Option('--env <NAME=value>', 'environment variable for the module (repeatable)')
+    .argParser(collect)
+    .default([], 'none'),
+  new Option('--group <name>', "supplementary group for the module's user (repeatable)")
     .argParser(collect)
     .default([], 'none'),
   new Option(
@@ -157,6 +161,7 @@ export async function initProduction(
     serial: flags.serial,
     pinFile: maybeAt(flags.pinFile),
     environment: parseEnvOptions(flags.env),
+    groups: flags.group,
   });
   await write(
     context.stdout,
