@@ -1,7 +1,8 @@
 /** Defines the frames between `lastmile doctor` and the child process that loads the module. */
 
-import type { TokenConfig } from '../adapter.ts';
+import type { ObjectAttributes, TokenConfig } from '../adapter.ts';
 import type { Algorithm } from '../algorithms.ts';
+import type { ProfileOverrides } from '../profiles/profile.ts';
 
 /** The child receives one command and streams its findings, so that a module crash does not lose earlier results. */
 export const DoctorFrame = {
@@ -9,10 +10,17 @@ export const DoctorFrame = {
   Order: 1,
   /** ← process: JSON `DoctorFinding`. */
   Finding: 2,
+  /** broker →: empty. Ends the command between two calls, because a killed module may leave half a key behind. */
+  Stop: 3,
 } as const;
 
 export type DoctorCommand =
-  | { readonly part: 'inventory'; readonly module: string; readonly libraryParameters?: string | undefined }
+  | {
+      readonly part: 'inventory';
+      readonly module: string;
+      readonly libraryParameters?: string | undefined;
+      readonly deepBind?: boolean | undefined;
+    }
   | {
       readonly part: 'examination';
       readonly module: string;
@@ -100,8 +108,20 @@ export type DoctorFinding =
       readonly works: boolean;
       /** The failing call and its return code. */
       readonly why?: string | undefined;
+      /** Set if only a session key could be tested: the reason that `keys create` would fail. */
+      readonly notCreated?: string | undefined;
+      /** The test key as it was read back. The public key is in base64. */
+      readonly attributes?:
+        | (Omit<ObjectAttributes, 'publicKey'> & { readonly publicKey: string })
+        | undefined;
     }
-  /** A test key that is a token object. It is reported before its creation and after its removal. */
+  /** The algorithms for which keys can be created and used once every `fix` is applied. */
+  | { readonly kind: 'creatable'; readonly algorithms: readonly Algorithm[] }
+  /** A confirmed correction. `overrides` includes the configured ones and all earlier corrections. */
+  | { readonly kind: 'fix'; readonly overrides: ProfileOverrides; readonly reasons: readonly string[] }
+  | { readonly kind: 'unfixable'; readonly says: string }
+  | { readonly kind: 'wrapping'; readonly type: string; readonly why: string | undefined }
+  /** A test key. It is reported before its creation and after its removal. */
   | { readonly kind: 'trial-key'; readonly ckaId: string; readonly is: 'made' | 'removed' }
   | { readonly kind: 'load'; readonly load: LoadFinding }
   | { readonly kind: 'failed'; readonly why: string }

@@ -1,40 +1,67 @@
 /** Implements `lastmile doctor`, which tests a PKCS#11 module and recommends a configuration for it. */
 
-import type { PinReference } from '../../../hsm-adapters/adapter.ts';
-import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
+import { isPlaceholderSerial, type PinReference } from '../../../hsm-adapters/adapter.ts';
+import { type Algorithm, purposeOf } from '../../../hsm-adapters/algorithms.ts';
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
-import type { Inventory, InventoryToken } from '../../../hsm-adapters/protocol/doctor-frames.ts';
+import type {
+  DoctorFinding,
+  Inventory,
+  InventoryToken,
+} from '../../../hsm-adapters/protocol/doctor-frames.ts';
 import { findAccessProblems } from '../../../hsm-adapters/supervisor/token-files.ts';
 import { initialiseToken } from '../../../hsm-adapters/supervisor/token-init.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { messageOf } from '../../common/unknown.ts';
+import { attributeProblem } from '../../keys/expected-attributes.ts';
 import type { DoctorExamination, DoctorOptions, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
+import { accessProblems, hostFindings } from './host.ts';
 import { examineAndCleanUp, runDoctorPhase } from './phases.ts';
-import { FILE_ACCESS_HINT, findingsOf, INITIALISE_HINT, recommendedConfig } from './recommendations.ts';
-import { type DoctorTarget, describeModuleUser, likelyProfile, resolveDoctorTarget } from './target.ts';
+import {
+  FILE_ACCESS_HINT,
+  findingsOf,
+  INITIALISE_HINT,
+  recommendedConfig,
+  toWritten,
+} from './recommendations.ts';
+import {
+  type DoctorTarget,
+  describeModuleUser,
+  likelyProfile,
+  resolveDoctorTarget,
+  withHostSettings,
+} from './target.ts';
 
 /** Never loads the module here. Each phase runs in a child, isolated like a token worker and killed if it hangs. */
 export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
-  const target = await resolveDoctorTarget(options);
-  const given = target.profile;
+  const resolved = await resolveDoctorTarget(options);
+  // Without --config, test the settings that will be recommended. With it, test the token as it is configured.
+  const targetFor = (name: string): DoctorTarget =>
+    options.config === undefined ? withHostSettings(resolved, findProfile(name)?.host) : resolved;
+  const given = resolved.profile;
   if (given !== undefined && findProfile(given) === undefined)
     throw new CliError(
       EXIT.usage,
       `no profile \`${given}\`; available profiles: ${PROFILE_NAMES.join(', ')}`,
     );
-  if (options.initialise !== undefined) await initialise(target, options.initialise);
-  const inventory = await takeInventory(target, options);
-  const suggested = suggestProfile({ ...inventory, path: target.module });
-  const profile = findProfile(given ?? suggested) as Profile;
+  const guessed = targetFor(likelyProfile(resolved));
+  if (options.initialise !== undefined) await initialise(guessed, options.initialise);
+  const inventory = await takeInventory(guessed, options);
+  const suggested = suggestProfile({ ...inventory, path: resolved.module });
+  const profile = findProfile(given ?? suggested, resolved.overrides) as Profile;
+  const target = targetFor(profile.name);
   const chosen =
     given !== undefined ? 'given' : suggested === 'generic' ? 'nothing recognised' : 'recognised';
-  const closed = await unreadablePaths(target, profile.name);
+  const isTokenMissing = matchingTokens(target, inventory).length === 0;
+  // A module may treat unreadable files as absent, and offer a free slot instead of the token.
+  const closed = (await accessProblems(target, [profile.name, suggested], isTokenMissing))
+    .filter(({ is }) => is === 'closed')
+    .map(({ says }) => says);
   const token = chosenToken(target, inventory, closed);
-  const examined =
+  const { examined, overrides = target.overrides } =
     target.pin === undefined || token === undefined
-      ? undefined
+      ? { examined: undefined }
       : await examineToken(target, options, profile, token, target.pin);
   return {
     module: target.module,
@@ -59,15 +86,15 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     silentSlots: inventory.silentSlots,
     examined,
     recommended:
-      token === undefined ? undefined : recommendedConfig(target, profile, token, inventory, examined),
-    findings: findingsOf(profile, inventory, closed, examined),
+      token === undefined
+        ? undefined
+        : recommendedConfig({ ...target, overrides }, profile, token, inventory, examined),
+    overrides: overrides && toWritten(overrides),
+    findings: [
+      ...findingsOf(target, profile, inventory, closed, examined),
+      ...(await hostFindings(target, profile)),
+    ],
   };
-}
-
-/** Describes the paths that the module's user cannot read. The module may treat them as empty, or fail. */
-async function unreadablePaths(target: DoctorTarget, profile: string): Promise<readonly string[]> {
-  const obstacles = await findAccessProblems({ ...target, profile }, target.user);
-  return obstacles.filter(({ is }) => is === 'closed').map(({ says }) => says);
 }
 
 async function initialise(
@@ -100,10 +127,12 @@ async function takeInventory(target: DoctorTarget, options: DoctorOptions): Prom
     part: 'inventory',
     module: target.module,
     libraryParameters,
+    deepBind: findProfile(likelyProfile(target), target.overrides)?.deepBind,
   });
   const inventory = findings.find((finding) => finding.kind === 'inventory')?.inventory;
   if (inventory !== undefined) return inventory;
-  const obstacles = await findAccessProblems({ ...target, profile: likelyProfile(target) }, target.user);
+  const likely = [likelyProfile(target), likelyProfile({ ...target, profile: undefined })];
+  const obstacles = await accessProblems(target, likely, true);
   const why = [
     `${end === 'failed' ? '' : `the module ${end}, `}${detail}`,
     ...obstacles.map(({ says }) => says),
@@ -121,14 +150,17 @@ async function examineToken(
   profile: Profile,
   token: InventoryToken,
   pin: PinReference,
-): Promise<DoctorExamination> {
+): Promise<{ readonly examined: DoctorExamination; readonly overrides?: object | undefined }> {
   if (pin.kind !== 'file')
     throw new CliError(EXIT.usage, 'doctor can read a PIN only from a file: use --pin-file without --config');
   const { findings, end, detail, left } = await examineAndCleanUp(target, options, {
     part: 'examination',
     module: target.module,
     profile: profile.name,
-    ...(target.serial === undefined ? { label: token.label } : { serial: target.serial }),
+    overrides: target.overrides,
+    ...(target.serial === undefined || isPlaceholderSerial(target.serial)
+      ? { label: token.label }
+      : { serial: target.serial }),
     pin: { file: pin.path },
     require: target.require,
     sessions: options.sessions,
@@ -136,29 +168,54 @@ async function examineToken(
   });
   const login = findings.find((finding) => finding.kind === 'login');
   const sessions = findings.find((finding) => finding.kind === 'sessions');
-  return {
+  const creatable = findings.find((finding) => finding.kind === 'creatable')?.algorithms;
+  const tried = findings.filter((finding) => finding.kind === 'algorithm');
+  const unsuitable = new Map(tried.map((finding) => [finding.algorithm, unsuitability(finding)]));
+  const isUsable = (algorithm: Algorithm): boolean =>
+    creatable?.includes(algorithm) === true && unsuitable.get(algorithm) === undefined;
+  const examined: DoctorExamination = {
     token: token.label,
     login: login?.outcome ?? 'not-tried',
     loginDetail: login?.why,
     sessions:
       sessions === undefined ? undefined : { opened: sessions.opened, refusedWith: sessions.refusedWith },
-    algorithms: findings.flatMap((finding) =>
-      finding.kind === 'algorithm'
-        ? [
-            {
-              algorithm: finding.algorithm,
-              works: finding.works,
-              why: finding.why,
-              unexpected: isUnexpected(profile, finding.algorithm, finding.works),
-            },
-          ]
-        : [],
-    ),
+    algorithms: tried.map(({ algorithm, why: failure, notCreated }) => {
+      const why = failure ?? unsuitable.get(algorithm);
+      const works = why === undefined;
+      const unexpected = isUnexpected(profile, algorithm, works);
+      return {
+        algorithm,
+        works,
+        why,
+        unexpected,
+        notCreated,
+        worksWithOverrides: (!works && isUsable(algorithm)) || undefined,
+      };
+    }),
+    wrapping: findings
+      .filter((finding) => finding.kind === 'wrapping')
+      .map(({ type, why }) => ({ type, works: why === undefined, why })),
+    logKey: creatable && ((['Ed25519', 'ES256'] as const).find(isUsable) ?? 'none'),
+    quirks: findings.flatMap((finding): DoctorExamination['quirks'] => {
+      if (finding.kind === 'fix') return finding.reasons.map((says) => ({ says, isFixed: true }));
+      return finding.kind === 'unfixable' ? [{ says: finding.says, isFixed: false }] : [];
+    }),
     loads: findings.flatMap((finding) => (finding.kind === 'load' ? [finding.load] : [])),
     left,
     end,
     endDetail: detail,
   };
+  return { examined, overrides: findings.findLast((finding) => finding.kind === 'fix')?.overrides };
+}
+
+/** Applies the check that the broker runs on a key before it uses it. */
+function unsuitability({
+  algorithm,
+  attributes,
+}: Extract<DoctorFinding, { kind: 'algorithm' }>): string | undefined {
+  if (attributes === undefined) return undefined;
+  const key = { provenance: 'created', purpose: purposeOf(algorithm), algorithms: [algorithm] } as const;
+  return attributeProblem(key, { ...attributes, publicKey: Buffer.from(attributes.publicKey, 'base64') });
 }
 
 /** True if the result contradicts the HSM profile. The profile for unknown modules predicts no results. */
@@ -166,17 +223,25 @@ function isUnexpected(profile: Profile, algorithm: Algorithm, works: boolean): b
   return profile.tested !== 'unknown module' && works === profile.lacks.includes(algorithm);
 }
 
-function chosenToken(
-  target: DoctorTarget,
-  { tokens }: Inventory,
-  closed: readonly string[],
-): InventoryToken | undefined {
-  const initialisedTokens = tokens.filter(({ initialised }) => initialised);
-  const matches = initialisedTokens.filter(
-    ({ label, serial }) =>
+function matchingTokens(target: DoctorTarget, { tokens }: Inventory): readonly InventoryToken[] {
+  return tokens.filter(
+    ({ initialised, label, serial }) =>
+      initialised &&
+      // A device that reports another serial is not the one that `identity` stands for, and must not get its PIN.
+      (target.identity === undefined || isPlaceholderSerial(serial) || serial === target.identity) &&
       (target.label === undefined || label === target.label) &&
       (target.serial === undefined || serial === target.serial),
   );
+}
+
+function chosenToken(
+  target: DoctorTarget,
+  inventory: Inventory,
+  closed: readonly string[],
+): InventoryToken | undefined {
+  const { tokens } = inventory;
+  const initialisedTokens = tokens.filter(({ initialised }) => initialised);
+  const matches = matchingTokens(target, inventory);
   const isSpecified = target.label !== undefined || target.serial !== undefined;
   if (matches.length === 1 || (matches.length > 0 && !isSpecified && target.pin === undefined))
     return matches[0];

@@ -37,6 +37,7 @@ export function runDoctorPhase(
   place: ModuleLaunchOptions,
   options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
   order: DoctorCommand,
+  interrupted?: AbortSignal,
 ): Promise<PhaseResult> {
   const root = treeRoot();
   const pinFile = order.part === 'inventory' ? undefined : order.pin.file;
@@ -93,12 +94,14 @@ export function runDoctorPhase(
         },
       },
     );
+    interrupted?.addEventListener('abort', () => child.channel?.send(DoctorFrame.Stop, 0, Buffer.alloc(0)));
     child.start();
   });
 }
 
 /**
- * A second process removes test keys that had to be token objects; `left` lists the CKA_IDs that may remain.
+ * A second process removes the test keys, because the first may have crashed, and the TPM module holds on to a key that
+ * failed to sign until it is unloaded. `left` lists the CKA_IDs that may remain.
  * The child reports each key before creating it, so a crash cannot hide one.
  */
 export async function examineAndCleanUp(
@@ -106,13 +109,30 @@ export async function examineAndCleanUp(
   options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
   order: Extract<DoctorCommand, { part: 'examination' }>,
 ): Promise<PhaseResult & { readonly left: readonly string[] }> {
-  const examination = await runDoctorPhase(place, options, order);
-  const trials = trialKeys(examination.findings, 'made');
-  if (trials.length === 0) return { ...examination, left: [] };
-  const { sessions: _, measureMs: __, ...token } = order;
-  const removal = await runDoctorPhase(place, options, { ...token, part: 'removal', keys: trials });
-  const removed = trialKeys(removal.findings, 'removed');
-  return { ...examination, left: trials.filter((ckaId) => !removed.includes(ckaId)) };
+  // A signal ends the examination, but not the removal.
+  const interruption = new AbortController();
+  const interrupt = (): void => interruption.abort();
+  for (const signal of STOP_SIGNALS) process.on(signal, interrupt);
+  try {
+    const result = await runDoctorPhase(place, options, order, interruption.signal);
+    const examination: PhaseResult = interruption.signal.aborted
+      ? { ...result, end: 'failed', detail: 'interrupted' }
+      : result;
+    const trials = remainingKeys(examination.findings);
+    if (trials.length === 0) return { ...examination, left: [] };
+    const { sessions: _, measureMs: __, ...token } = order;
+    const removal = await runDoctorPhase(place, options, { ...token, part: 'removal', keys: trials });
+    return { ...examination, left: remainingKeys([...examination.findings, ...removal.findings]) };
+  } finally {
+    for (const signal of STOP_SIGNALS) process.off(signal, interrupt);
+  }
+}
+
+const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+function remainingKeys(findings: readonly DoctorFinding[]): readonly string[] {
+  const removed = new Set(trialKeys(findings, 'removed'));
+  return trialKeys(findings, 'made').filter((ckaId) => !removed.has(ckaId));
 }
 
 function trialKeys(findings: readonly DoctorFinding[], which: 'made' | 'removed'): readonly string[] {

@@ -1,9 +1,10 @@
 /** Turns the results of `lastmile doctor` into a recommended token configuration and a list of findings. */
 
-import type { PinReference } from '../../../hsm-adapters/adapter.ts';
+import { isPlaceholderSerial, type PinReference } from '../../../hsm-adapters/adapter.ts';
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { productionRejectionReason } from '../../../hsm-adapters/profiles/profiles.ts';
 import type { Inventory, InventoryToken, LoadFinding } from '../../../hsm-adapters/protocol/doctor-frames.ts';
+import { isRecord } from '../../common/unknown.ts';
 import type { DoctorExamination } from '../shared/doctor-report.ts';
 
 export interface TokenSettings {
@@ -12,6 +13,8 @@ export interface TokenSettings {
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
   readonly groups: readonly string[];
+  readonly overrides: object | undefined;
+  readonly identity: string | undefined;
 }
 
 /** One for the anchor session, which keeps the token logged in, and one for key administration. */
@@ -47,7 +50,7 @@ export function recommendedConfig(
   const sessions = Math.max(1, Math.min(measured ?? DEFAULT_SESSIONS, granted));
   // A duplicate, blank or all-zero serial number does not identify the token.
   const isSerial =
-    /[^0 ]/.test(token.serial) &&
+    !isPlaceholderSerial(token.serial) &&
     inventory.tokens.filter(({ serial }) => serial === token.serial).length === 1;
   const name =
     token.label
@@ -58,12 +61,14 @@ export function recommendedConfig(
     settings.pin?.kind === 'file'
       ? `{ file: ${quoted(settings.pin.path)} }`
       : '{ file: /etc/lastmile/pins/… }';
+  const identity = settings.identity ?? (token.serial === '' ? name.slice(0, 16) : undefined);
   const lines = [
     'tokens:',
     `  - name: ${name.slice(0, 63)}`,
     `    module: ${quoted(settings.module)}`,
     `    profile: ${profile.name}`,
     isSerial ? `    serial: ${JSON.stringify(token.serial)}` : `    label: ${quoted(token.label)}`,
+    ...(identity === undefined ? [] : [`    identity: ${JSON.stringify(identity)}`]),
     `    pin: ${pin}`,
     `    sessions: ${sessions}`,
     ...(settings.directory === '/' ? [] : [`    directory: ${quoted(settings.directory)}`]),
@@ -72,8 +77,32 @@ export function recommendedConfig(
       `      ${variable}: ${quoted(value)}`,
     ]),
     ...(settings.groups.length === 0 ? [] : [`    groups: [${settings.groups.join(', ')}]`]),
+    ...(settings.overrides === undefined
+      ? []
+      : yamlLines({ overrides: toWritten(settings.overrides) }, '    ')),
   ];
   return `${lines.join('\n')}\n`;
+}
+
+/** Converts `ProfileOverrides` to the key names of lastmile.yaml. */
+export function toWritten(overrides: object): object {
+  return Object.fromEntries(
+    Object.entries(overrides).map(([name, value]) => [
+      name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
+      name === 'keyWrap' && isRecord(value) ? toWritten(value) : value,
+    ]),
+  );
+}
+
+const MECHANISM_KEY = /^(gcm_mechanism|aes_kwp?)$/;
+
+function yamlLines(fields: object, indent: string): readonly string[] {
+  return Object.entries(fields).flatMap(([name, value]) => {
+    const key = `${indent}${name.startsWith('0x') ? JSON.stringify(name) : name}:`;
+    if (Array.isArray(value)) return [`${key} [${value.join(', ')}]`];
+    if (!isRecord(value)) return [`${key} ${MECHANISM_KEY.test(name) ? `0x${value.toString(16)}` : value}`];
+    return Object.keys(value).length === 0 ? [`${key} {}`] : [key, ...yamlLines(value, `${indent}  `)];
+  });
 }
 
 /** Quotes a YAML scalar if necessary. A JSON string is a valid double-quoted YAML string. */
@@ -82,11 +111,30 @@ function quoted(text: string): string {
 }
 
 export const FILE_ACCESS_HINT =
-  'make that user the owner of those files, or give it read access to them and search access to their parent directories';
+  'make that user the owner of those files, or give it read access to them and search access to their parent directories; if they belong to a group, use --group, or `groups` in lastmile.yaml';
 export const INITIALISE_HINT =
   'initialise one with --initialise LABEL, --so-pin-file and --pin-file; on an HSM, create the token with the vendor’s tools';
 
+function deviationsOf({ quirks, algorithms, logKey }: DoctorExamination): readonly string[] {
+  const findings = quirks.map(({ says, isFixed }) =>
+    isFixed
+      ? `${says}; use the \`overrides\` below`
+      : `${says}; create such keys with the vendor’s tools and adopt them with \`keys import\``,
+  );
+  const sessionOnly = algorithms.filter(({ works, notCreated }) => works && notCreated !== undefined);
+  if (sessionOnly.length > 0)
+    findings.push(
+      `\`keys create\` will fail for ${sessionOnly.map(({ algorithm }) => algorithm).join(', ')}, although existing keys work: ${sessionOnly[0]?.notCreated}`,
+    );
+  if (logKey === 'none')
+    findings.push(
+      'the log key cannot be created on this token: import an Ed25519 or ES256 key as lastmile/log, or create it on another token',
+    );
+  return findings;
+}
+
 export function findingsOf(
+  settings: TokenSettings,
   profile: Profile,
   { tokens, silentSlots }: Inventory,
   closed: readonly string[],
@@ -105,13 +153,14 @@ export function findingsOf(
   const left = examined?.left ?? [];
   if (left.length > 0)
     findings.push(
-      `test keys labelled "lastmile doctor" may remain on the token: delete those with CKA_ID ${left.join(', ')}`,
+      `test keys labelled "lastmile doctor …" may remain on the token: delete those with CKA_ID ${left.join(', ')}`,
     );
   const failed = examined?.loads.filter((load) => load.failed > 0) ?? [];
   if (failed.length > 0)
     findings.push(
       `operations failed under load: ${failed.map((load) => `${load.failed} of ${load.algorithm} on ${load.sessions} sessions`).join(', ')}`,
     );
+  if (examined !== undefined) findings.push(...deviationsOf(examined));
   const objection = productionRejectionReason(profile.name);
   if (objection !== undefined) findings.push(`refused in production: ${objection}`);
   if (profile.custody === 'software') findings.push('software token: its keys are held in process memory');
@@ -132,7 +181,19 @@ export function findingsOf(
     else if (token.pinFinalTry) findings.push(`token "${token.label}": one more wrong PIN locks it`);
     else if (token.pinCountLow) findings.push(`token "${token.label}": wrong PINs were tried`);
   }
-  const serials = tokens.filter(({ initialised }) => initialised).map(({ serial }) => serial);
+  if (settings.identity === undefined)
+    for (const { label, serial } of tokens.filter(
+      (one) => one.initialised && isPlaceholderSerial(one.serial),
+    ))
+      findings.push(
+        serial === ''
+          ? `token "${label}" has a blank serial number, so the broker will not log in: select it by \`label\` and give it a unique, permanent \`identity\``
+          : `token "${label}" has no real serial number: select it by \`label\`, and give each further such token an \`identity\``,
+      );
+  const serials = tokens
+    .filter(({ initialised }) => initialised)
+    .map(({ serial }) => serial)
+    .filter((serial) => !isPlaceholderSerial(serial));
   if (new Set(serials).size < serials.length)
     findings.push(
       'several tokens share a serial number: use only one of them, because keys and findings are tracked by serial',

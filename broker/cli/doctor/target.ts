@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
 import { DEFAULT_UID_BASE, type RoleUsers, roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
 import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -17,6 +18,7 @@ import { findSoftHsm2 } from '../../server/dev/module-path.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { KnownTokenRows } from '../../state/tables/token-rows.ts';
 import type { DoctorOptions } from '../shared/doctor-report.ts';
+import { hasGroup } from '../shared/host-groups.ts';
 import type { ModuleLaunchOptions } from './phases.ts';
 import type { TokenSettings } from './recommendations.ts';
 import { requireOnlyLogin } from './shared-login.ts';
@@ -27,6 +29,7 @@ export interface DoctorTarget extends ModuleLaunchOptions, TokenSettings {
   readonly label: string | undefined;
   readonly serial: string | undefined;
   readonly require: TokenConfig['require'];
+  readonly overrides: TokenConfig['overrides'];
 }
 
 export async function resolveDoctorTarget(options: DoctorOptions): Promise<DoctorTarget> {
@@ -36,14 +39,25 @@ export async function resolveDoctorTarget(options: DoctorOptions): Promise<Docto
 }
 
 async function targetFromOptions(options: DoctorOptions): Promise<DoctorTarget> {
-  const { profile, label, serial, pinFile, directory, environment } = options;
+  const { profile, label, serial, pinFile, directory, environment, groups = [] } = options;
+  const unknown = groups.find((group) => !hasGroup(group));
+  if (unknown !== undefined)
+    throw new CliError(
+      EXIT.usage,
+      `--group ${JSON.stringify(unknown)}: /etc/group has no such group that a token worker can use`,
+      {
+        advice: 'check the name; the vendor’s installer usually creates the group',
+      },
+    );
   const module = options.module ?? findSoftHsm2();
   const place = { module, profile: likelyProfile({ module, profile }), directory, environment };
   const roles = roleUsers();
   const owner = await owningWorkerIndex(place, DEFAULT_UID_BASE);
-  return {
+  const target: DoctorTarget = {
     module,
     profile,
+    overrides: undefined,
+    identity: undefined,
     label: options.initialise?.label ?? label,
     serial,
     require: undefined,
@@ -53,6 +67,14 @@ async function targetFromOptions(options: DoctorOptions): Promise<DoctorTarget> 
     groups: [],
     user: owner === undefined ? nextWorker(roles) : roles.worker(owner),
   };
+  return withHostSettings(target, { groups });
+}
+
+/** Adds a profile's variables, and those of its groups that exist. Variables that are already set win. */
+export function withHostSettings(target: DoctorTarget, host: Profile['host']): DoctorTarget {
+  const groups = [...new Set([...target.groups, ...(host?.groups ?? []).filter(hasGroup)])];
+  const user = target.user && { ...target.user, groups: roleUsers().worker(0, groups)?.groups ?? [] };
+  return { ...target, groups, user, environment: { ...host?.environment, ...target.environment } };
 }
 
 /** Returns the given HSM profile, or guesses one from the module's path before the module is loaded. */
@@ -80,14 +102,29 @@ async function targetFromConfig(
         advice: `${lastmile`status`} shows which PIN is current: keep only that one in ${path}`,
       },
     );
-  const { module, label, require, pin, directory, environment, groups } = token;
+  const { module, label, require, pin, directory, environment, groups, overrides, identity } = token;
   const user = (await workerUsers(config))[at];
   const profile = options.profile ?? token.profile;
   // A token that is about to be initialised has no known serial number.
   const isNew = options.initialise !== undefined;
-  const serial = token.serial ?? options.serial ?? (isNew ? undefined : knownSerial(config.state, token));
-  if (!isNew && serial !== undefined) await requireCurrentPin(config.state, token, serial);
-  return { module, profile, label, serial, require, pin, directory, environment, groups, user };
+  const isKnown = !isNew && identity === undefined;
+  const serial = token.serial ?? options.serial ?? (isKnown ? knownSerial(config.state, token) : undefined);
+  const filedUnder = identity ?? serial;
+  if (!isNew && filedUnder !== undefined) await requireCurrentPin(config.state, token, filedUnder);
+  return {
+    module,
+    profile,
+    label,
+    serial,
+    require,
+    pin,
+    directory,
+    environment,
+    groups,
+    user,
+    overrides,
+    identity,
+  };
 }
 
 /** Runs before `pin` is sent. @throws CliError if logins are on hold, the PIN was replaced or the state is unreadable */

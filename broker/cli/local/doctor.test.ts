@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
@@ -42,6 +43,9 @@ const REPORT: DoctorReport = {
       { algorithm: 'Ed25519', works: false, why: 'C_Sign: CKR_MECHANISM_INVALID', unexpected: true },
     ],
     loads: [{ algorithm: 'ES256', sessions: 4, perSecond: 2000, p50Ms: 2, p99Ms: 9, wrong: 0, failed: 1 }],
+    wrapping: [{ type: 'ec', works: true, why: undefined }],
+    logKey: 'ES256',
+    quirks: [],
     left: [],
     end: 'done',
     endDetail: undefined,
@@ -65,6 +69,8 @@ describe('lastmile doctor', () => {
       'lib.so',
       '--env',
       'A=b=c',
+      '--group',
+      'hsmusers',
       '--pin-file',
       'pin',
       '--sessions',
@@ -80,6 +86,7 @@ describe('lastmile doctor', () => {
           pinFile: join(terminal.cwd, 'pin'),
           directory: terminal.cwd,
           environment: { A: 'b=c' },
+          groups: ['hsmusers'],
           config: undefined,
           initialise: undefined,
           sessions: 4,
@@ -105,6 +112,39 @@ describe('lastmile doctor', () => {
     ])
       expect(out).toContain(part);
     expect(out).not.toContain('\u001b');
+  });
+
+  it('writes a bug report without environment values, labels, serials or the module’s output', async () => {
+    terminal.doctorReport = {
+      ...REPORT,
+      closed: ['user id 64010 may not read /srv/SECRET'],
+      tokens: [{ ...REPORT.tokens[0]!, label: 'SECRET', serial: 'SECRET' }],
+      examined: {
+        ...REPORT.examined!,
+        token: 'SECRET',
+        end: 'crashed',
+        endDetail: 'trying ES256 (SIGABRT: PIN CKR_SECRET)',
+      },
+      recommended: 'environment: { A: SECRET }',
+      findings: ['token "SECRET": its PIN is locked'],
+    };
+    const { code } = await terminal.run(['doctor', '--env', 'A=SECRET', '--report', 'report.json']);
+    const text = readFileSync(join(terminal.cwd, 'report.json'), 'utf8');
+    expect(code).toBe(1);
+    expect(text).not.toContain('SECRET');
+    expect(JSON.parse(text)).toMatchObject({
+      module: 'lib.so',
+      tokens: [{ firmware: '7.8' }],
+      examined: { step: 'trying ES256', endDetail: ['SIGABRT'], algorithms: [{}, { works: false }] },
+    });
+  });
+
+  it('still prints the results if the bug report cannot be written', async () => {
+    terminal.doctorReport = REPORT;
+    const { code, out, err } = await terminal.run(['doctor', '--report', 'absent/report.json']);
+    expect(code).toBe(1);
+    expect(out).toContain('luna');
+    expect(err).toContain('cannot write the report');
   });
 
   it('shows it whole to machines', async () => {
@@ -142,6 +182,7 @@ describe('lastmile doctor', () => {
     [['--initialise', 'one']],
     [['--config', 'x.yaml']],
     [['--env', '=x']],
+    [['--config', 'x', '--token', 'a', '--group', 'g']],
     [['--config', 'x', '--token', 'a', '--module', 'm']],
   ])('refuses %s', async (args) => {
     const { code } = await terminal.run(['doctor', ...args]);

@@ -1,11 +1,15 @@
 /** Defines the options of `lastmile doctor` and formats its report as text. */
 
+import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { collect, plainSeconds, positiveInteger } from '../input/arguments.ts';
+import { bugReport } from '../shared/bug-report.ts';
 import type { CliContext } from '../shared/context.ts';
-import type { DoctorExamination, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
+import type { DoctorExamination, DoctorOptions, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { tasks } from './tasks.ts';
 
@@ -19,6 +23,8 @@ interface Flags {
   readonly soPinFile?: string;
   readonly directory?: string;
   readonly env: readonly string[];
+  readonly group: readonly string[];
+  readonly report?: string;
   readonly config?: string;
   readonly token?: string;
   readonly sessions: number;
@@ -36,7 +42,7 @@ export function addDoctor(program: Command, context: CliContext): void {
   program
     .command('doctor')
     .description(
-      'Test a PKCS#11 module and recommend a configuration. Loads the module in a temporary process and lists its tokens, mechanisms and limits. With a PIN, it also tests every algorithm and measures throughput with one and with many sessions. It logs in once, so a wrong PIN costs one attempt. Test keys are session objects. On tokens without session objects (TPMs, smart cards), they are created as by `keys create` and destroyed afterwards.',
+      'Test a PKCS#11 module and recommend a configuration. Loads the module in a temporary process and lists its tokens, mechanisms and limits. With a PIN, it also creates keys as `keys create` does, tests every algorithm and key wrapping, finds the overrides that the token needs, and measures throughput. A wrong PIN costs one attempt. It destroys its test keys, and reports any that remain.',
     )
     .option('--module <path>', "path of the PKCS#11 library (default: the distribution's SoftHSM2)")
     .option('--config <file>', 'read all token settings from this lastmile.yaml; requires --token')
@@ -52,6 +58,7 @@ export function addDoctor(program: Command, context: CliContext): void {
     .option('--so-pin-file <file>', 'file that contains the security officer PIN for --initialise')
     .option('--directory <dir>', 'working directory for the module (default: the current directory)')
     .option('--env <NAME=value>', 'environment variable for the module (repeatable)', collect, [])
+    .option('--group <name>', "supplementary group for the module's user (repeatable)", collect, [])
     .option('--sessions <n>', 'maximum number of concurrent sessions', positiveInteger, DEFAULT_SESSIONS)
     .option(
       '--measure <duration>',
@@ -60,6 +67,7 @@ export function addDoctor(program: Command, context: CliContext): void {
       DEFAULT_MEASURE_SECONDS,
     )
     .option('--mechanisms', 'list every mechanism of every token')
+    .option('--report <file>', 'also write the results, without secrets or labels, for a bug report')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
@@ -74,10 +82,15 @@ Examples:
         throw new CliError(EXIT.usage, '--config and --token must be used together');
       if (flags.config !== undefined && flags.module !== undefined)
         throw new CliError(EXIT.usage, '--config already specifies the module: omit --module');
+      if (flags.config !== undefined && flags.group.length > 0)
+        throw new CliError(
+          EXIT.usage,
+          '--config already specifies the groups: omit --group, and set the token’s `groups`',
+        );
       if ((flags.initialise === undefined) !== (flags.soPinFile === undefined))
         throw new CliError(EXIT.usage, '--initialise and --so-pin-file must be used together');
       const at = (path: string | undefined) => (path === undefined ? undefined : resolve(context.cwd, path));
-      const report = await tasks.doctor({
+      const options: DoctorOptions = {
         module: at(flags.module),
         profile: flags.profile,
         label: flags.label,
@@ -85,6 +98,7 @@ Examples:
         pinFile: at(flags.pinFile),
         directory: at(flags.directory) ?? context.cwd,
         environment: parseEnvOptions(flags.env),
+        groups: flags.group,
         config:
           flags.config === undefined || flags.token === undefined
             ? undefined
@@ -96,18 +110,27 @@ Examples:
         sessions: flags.sessions,
         measureMs: flags.measure * 1000,
         hangLimitMs: HANG_LIMIT_MS,
+      };
+      const save = (outcome: DoctorReport | Error) => writeBugReport(at(flags.report), options, outcome);
+      const report = await tasks.doctor(options).catch(async (error: unknown) => {
+        // The diagnosis matters more than a failure to save it.
+        if (error instanceof Error)
+          await save(error).catch((also: unknown) => write(context.stderr, `${messageOf(also)}\n`));
+        throw error;
       });
       await write(
         context.stdout,
         flags.json === true ? json(report) : text(report, flags.mechanisms === true),
       );
+      await save(report);
       const isListed = report.tokens.some(({ initialised }) => initialised);
       if (report.closed.length > 0 && !isListed)
         throw new CliError(
           EXIT.failed,
           `cannot determine whether tokens exist: ${report.closed.join('; ')}`,
           {
-            advice: 'give that user read access to the files, or make it their owner',
+            advice:
+              'give that user read access to the files, make it their owner, or add it to their group with --group',
           },
         );
       const bad = report.examined;
@@ -118,6 +141,20 @@ Examples:
           advice: 'correct the PIN before you try again: tokens lock after repeated failures',
         });
     });
+}
+
+async function writeBugReport(
+  file: string | undefined,
+  options: DoctorOptions,
+  outcome: DoctorReport | Error,
+): Promise<void> {
+  if (file === undefined) return;
+  await writeFile(file, json(bugReport(VERSION, options, outcome))).catch((cause: unknown) => {
+    throw new CliError(EXIT.failed, `cannot write the report: ${messageOf(cause)}`, {
+      advice: 'choose another path for --report',
+      cause,
+    });
+  });
 }
 
 export function parseEnvOptions(pairs: readonly string[]): Record<string, string> {
@@ -183,6 +220,8 @@ function examinationText({
   loginDetail,
   sessions,
   algorithms,
+  wrapping,
+  logKey,
   loads,
 }: DoctorExamination): string {
   const head = fields([
@@ -194,13 +233,23 @@ function examinationText({
         ? ''
         : `${sessions.opened}${sessions.refusedWith === undefined ? '' : `, then ${sessions.refusedWith}`}`,
     ],
+    ['log key', logKey ?? ''],
+    ...wrapping.map(
+      ({ type, why }) => [`replicates ${type}`, why === undefined ? 'yes' : `no: ${why}`] as const,
+    ),
   ]);
   if (algorithms.length === 0) return head;
   const tried = table(
     ['ALGORITHM', 'WORKS', 'ERROR'],
-    algorithms.map(({ algorithm, works, why, unexpected }) => [
+    algorithms.map(({ algorithm, works, why, unexpected, notCreated, worksWithOverrides }) => [
       algorithm,
-      works ? 'yes' : 'no',
+      works
+        ? notCreated === undefined
+          ? 'yes'
+          : 'existing keys'
+        : worksWithOverrides
+          ? 'with overrides'
+          : 'no',
       `${why ?? ''}${unexpected ? ' (differs from the profile)' : ''}`,
     ]),
   );

@@ -13,6 +13,8 @@ export interface DoctorReport {
   readonly examined: DoctorExamination | undefined;
   /** The recommended section of lastmile.yaml. Undefined if no token was selected. */
   readonly recommended: string | undefined;
+  /** The token's complete `overrides`, as in lastmile.yaml: the configured ones and the confirmed corrections. */
+  readonly overrides?: object | undefined;
   /** Most serious first. */
   readonly findings: readonly string[];
 }
@@ -57,7 +59,21 @@ export interface DoctorExamination {
     readonly why: string | undefined;
     /** True if the result contradicts the HSM profile. */
     readonly unexpected: boolean;
+    /** Set if the algorithm works with an existing key, but `keys create` would fail. */
+    readonly notCreated?: string | undefined;
+    /** True if it fails as configured, but works with the recommended overrides. */
+    readonly worksWithOverrides?: true | undefined;
   }[];
+  /** Replication by key type, with the recommended overrides. */
+  readonly wrapping: readonly {
+    readonly type: string;
+    readonly works: boolean;
+    readonly why: string | undefined;
+  }[];
+  /** The algorithm to create the log key with, given the recommended overrides. Undefined if the test did not finish. */
+  readonly logKey: 'Ed25519' | 'ES256' | 'none' | undefined;
+  /** Deviations from the profile. If `isFixed`, the recommended overrides cover it. */
+  readonly quirks: readonly { readonly says: string; readonly isFixed: boolean }[];
   readonly loads: readonly {
     readonly algorithm: string;
     readonly sessions: number;
@@ -85,6 +101,8 @@ export interface DoctorOptions {
   /** The module's working directory, as an absolute path. */
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
+  /** Supplementary groups for the module's user. */
+  readonly groups?: readonly string[];
   /** The path of lastmile.yaml and a token's name in it. If set, the settings above are read from that token. */
   readonly config: { readonly path: string; readonly token: string } | undefined;
   /** If set, first initialises a token with this label, using `pinFile` for its user PIN. */

@@ -10,9 +10,9 @@ import {
 import { FrameError } from '../../processes/frame-channel.ts';
 import { findProfile } from '../../profiles/profiles.ts';
 import { type DoctorCommand, type DoctorFinding, DoctorFrame } from '../../protocol/doctor-frames.ts';
-import { Administration } from '../objects/administration.ts';
+import { loadModule } from '../cryptoki/shim.ts';
 import { login, Pin } from '../sessions/login.ts';
-import { loadToken, openForUse } from '../sessions/token-access.ts';
+import { loadToken, openForObjects } from '../sessions/token-access.ts';
 import { readInventory } from './inventory.ts';
 import { removeProbeKeys } from './probe-keys.ts';
 import { runTokenChecks } from './token-checks.ts';
@@ -24,6 +24,7 @@ let isBusy = false;
 
 const channel = connectToParent({
   frame: (type, _id, payload) => {
+    if (type === DoctorFrame.Stop) process.kill(process.pid, 'SIGKILL');
     if (type !== DoctorFrame.Order || isBusy) throw new FrameError(`frame of type ${type}`);
     isBusy = true;
     void execute(JSON.parse(payload.toString('utf8')) as DoctorCommand);
@@ -59,6 +60,13 @@ async function execute(order: DoctorCommand): Promise<void> {
 function takeInventory(order: Extract<DoctorCommand, { part: 'inventory' }>): void {
   isolate();
   tell({ kind: 'step', step: 'loading the module and reading its metadata' });
+  try {
+    loadModule(order.module, { deepBind: order.deepBind !== false });
+  } catch (error) {
+    // graphene fails in the same way, and its error has the module's return code.
+    readInventory(order.module, order.libraryParameters);
+    throw error;
+  }
   tell({ kind: 'inventory', inventory: readInventory(order.module, order.libraryParameters) });
 }
 
@@ -68,11 +76,12 @@ async function examineToken(order: Extract<DoctorCommand, { part: 'examination' 
 }
 
 function removeKeys(order: Extract<DoctorCommand, { part: 'removal' }>): void {
-  const { cryptoki, token, profile, pin } = openToken(order);
+  const { cryptoki, token, pin } = openToken(order);
   tell({ kind: 'step', step: 'removing the test keys' });
-  const { outcome, why } = login(cryptoki, openForUse(cryptoki, token.slot, profile), pin);
+  const session = openForObjects(cryptoki, token.slot);
+  const { outcome, why } = login(cryptoki, session, pin);
   if (outcome !== 'accepted') throw new Error(`login failed: ${why ?? outcome}`);
-  removeProbeKeys(new Administration(cryptoki, token.slot, profile), order.keys, tell);
+  removeProbeKeys(cryptoki, session, order.keys, tell);
 }
 
 function openToken(order: Exclude<DoctorCommand, { part: 'inventory' }>) {

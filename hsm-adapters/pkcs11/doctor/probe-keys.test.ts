@@ -10,7 +10,7 @@ import {
   type SessionHandle,
   type SlotHandle,
 } from '../cryptoki/cryptoki.ts';
-import { ProbeKeys } from './probe-keys.ts';
+import { ProbeKeys, removeProbeKeys } from './probe-keys.ts';
 
 /** A fake token that generates keys unless `refuse` rejects them, and cannot read them back. */
 function tokenThat(
@@ -23,6 +23,7 @@ function tokenThat(
     openSession: (_slot: Buffer, access: string) => Buffer.from(access),
     closeSession: () => undefined,
     findObjects: () => [],
+    attribute: () => Buffer.of(0),
     generateKey: (session: SessionHandle, _how: unknown, template: readonly Attribute[]) => {
       const isLasting = template.find(({ type }) => type === CKA.TOKEN)?.value === true;
       asked.push(`${isLasting ? 'lasting' : 'temporary'}, ${told.length} told`);
@@ -32,28 +33,42 @@ function tokenThat(
     },
   } as unknown as Cryptoki;
   const slot = Buffer.alloc(8) as unknown as SlotHandle;
-  const keys = new ProbeKeys(cryptoki, slot, generic, (finding) => told.push(finding));
-  return { key: keys.key({ type: 'aes', bytes: 32 }, 'encrypt'), told, asked };
+  const keys = new ProbeKeys(cryptoki, slot, (finding) => told.push(finding));
+  return { key: keys.key(generic, { type: 'aes', bytes: 32 }, 'encrypt'), told, asked };
 }
 
-describe('C4: a key to try a token with', () => {
-  test('is a session object, also where sessions that only read may not make one', () => {
-    const { key, told } = tokenThat(({ canWrite }) => (canWrite ? undefined : 'CKR_SESSION_READ_ONLY'));
-    expect(key).toMatchObject({ object: { spec: { type: 'aes' } } });
-    expect(told).toEqual([]);
-  });
-
-  test('is made as `keys create` makes it where there are no session objects, and told before it can be there', () => {
-    const { asked, told } = tokenThat(({ isLasting }) =>
-      isLasting ? 'CKR_DEVICE_MEMORY' : 'CKR_TEMPLATE_INCONSISTENT',
-    );
-    expect(asked).toEqual(['temporary, 0 told', 'lasting, 1 told']);
+describe('a test key', () => {
+  test('is a token object, and is announced before it can exist', () => {
+    const { key, asked, told } = tokenThat(() => 'CKR_TEMPLATE_INCONSISTENT');
+    expect(asked).toEqual(['lasting, 1 told']);
     expect(told).toMatchObject([{ kind: 'trial-key', is: 'made' }]);
+    expect(key).toMatchObject({ cause: 'template' });
   });
 
-  test('is not asked for twice where the token makes none of its kind', () => {
+  test('is a session object, created in a read-write session, if the token is full', () => {
+    const { key } = tokenThat(({ canWrite, isLasting }) =>
+      isLasting ? 'CKR_DEVICE_MEMORY' : canWrite ? undefined : 'CKR_SESSION_READ_ONLY',
+    );
+    expect(key).toMatchObject({
+      object: { spec: { type: 'aes' } },
+      notCreated: expect.stringContaining('CKR_DEVICE_MEMORY'),
+    });
+  });
+
+  test('is not requested twice if the token does not support its type', () => {
     const { key, asked } = tokenThat(() => 'CKR_MECHANISM_INVALID');
-    expect(key).toContain('CKR_MECHANISM_INVALID');
+    expect(key).toMatchObject({ why: expect.stringContaining('CKR_MECHANISM_INVALID') });
     expect(asked).toHaveLength(1);
   });
+});
+
+test('removal spares the other keys of a module that ignores the search template', () => {
+  const destroyed: Buffer[] = [];
+  const cryptoki = {
+    findObjects: () => [Buffer.of(1)],
+    attribute: () => Buffer.from('a production key'),
+    destroyObject: (_session: Buffer, object: Buffer) => destroyed.push(object),
+  } as unknown as Cryptoki;
+  removeProbeKeys(cryptoki, Buffer.alloc(8) as SessionHandle, ['ab'.repeat(16)], () => undefined);
+  expect(destroyed).toEqual([]);
 });

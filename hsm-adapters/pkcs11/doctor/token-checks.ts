@@ -1,7 +1,8 @@
 /** Tests a token's algorithms, session limit and throughput with temporary keys. */
 
 import crypto from 'node:crypto';
-import { ALGORITHMS, type Algorithm, type KeySpec, purposeOf, specFor } from '../../algorithms.ts';
+import { setImmediate } from 'node:timers/promises';
+import { ALGORITHMS, type Algorithm, purposeOf } from '../../algorithms.ts';
 import { unmetRequirements } from '../../firmware.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import type { DoctorCommand, DoctorFinding, LoadFinding } from '../../protocol/doctor-frames.ts';
@@ -10,15 +11,16 @@ import { ckrName } from '../cryptoki/ckr.ts';
 import { ckrText } from '../cryptoki/ckr-text.ts';
 import { CKF } from '../cryptoki/constants.ts';
 import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
-import { signingMechanism } from '../cryptoki/mechanisms.ts';
+import { GCM_TAG_BYTES, signingMechanism } from '../cryptoki/mechanisms.ts';
 import { modeOf } from '../objects/fips-mode.ts';
 import { login, type Pin } from '../sessions/login.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
 import type { FoundToken } from '../sessions/token.ts';
-import { openForUse, openPool } from '../sessions/token-access.ts';
+import { openForObjects, openForUse, openPool } from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
 import { RequestDispatcher } from '../worker/request-dispatcher.ts';
 import { TokenRandom } from '../worker/token-random.ts';
+import { type AlgorithmResult, isCreatable, keyKindOf, OverrideSearch } from './override-search.ts';
 import { type ProbeKey, ProbeKeys } from './probe-keys.ts';
 
 /** The inputs of one test run. The run logs in once and uses the same session and operation code as a worker. */
@@ -40,19 +42,53 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
     return;
   }
   tell({ kind: 'step', step: 'logging in' });
-  const anchor = openForUse(cryptoki, token.slot, profile);
+  const { anchor, refused } = openAnchor(examination);
   const { outcome, ckr, why } = login(cryptoki, anchor, pin);
   tell({ kind: 'login', outcome, ...(ckr === undefined ? {} : { why: `${ckr}, ${why}` }) });
   if (outcome !== 'accepted') return;
   tell({ kind: 'step', step: `opening ${order.sessions} sessions` });
   // Open the administration session first, because a worker also needs one in addition to its pool.
-  const keys = new ProbeKeys(cryptoki, token.slot, profile, tell);
-  const opened = openAsMany(() => openForUse(cryptoki, token.slot, profile), order.sessions);
+  const keys = new ProbeKeys(cryptoki, token.slot, tell);
+  const probe = new TokenProbe(examination, keys);
+  const search = new OverrideSearch(profile, order.overrides ?? {}, {
+    keys,
+    listed: cryptoki.mechanisms(token.slot),
+    use: (variant, algorithm, key) => probe.use(variant, algorithm, key),
+    tell,
+  });
+  if (refused !== undefined)
+    search.adopt([{ says: 'the token refuses read-only sessions', set: { readOnlySessions: false } }]);
+  const configured = search.profile;
+  const opened = openAsMany(() => openForUse(cryptoki, token.slot, configured), order.sessions);
   for (const session of opened.sessions) cryptoki.closeSession(session);
   tell({ kind: 'sessions', opened: opened.sessions.length, refusedWith: opened.refusedWith });
-  const trial = new TokenProbe(examination, keys, Math.max(1, opened.sessions.length));
-  const working = await trial.algorithms();
-  for (const algorithm of BENCHMARKED.filter((name) => working.has(name))) await trial.load(algorithm);
+  let results = await probe.algorithms(configured, tell);
+  search.templates();
+  await search.gcm();
+  if (search.profile !== configured) results = await probe.algorithms(search.profile);
+  search.gaps(results);
+  const creatable = ALGORITHMS.filter((algorithm) => isCreatable(results.get(algorithm)!));
+  tell({ kind: 'creatable', algorithms: creatable });
+  await search.wrapping(creatable);
+  for (const algorithm of BENCHMARKED) {
+    const { key, why } = results.get(algorithm)!;
+    if (key !== undefined && why === undefined)
+      await probe.load(search.profile, algorithm, key, Math.max(1, opened.sessions.length));
+  }
+  // A worker cannot even log in with the configured profile.
+  if (refused !== undefined) throw refused;
+}
+
+function openAnchor({ cryptoki, token, profile }: Examination): {
+  anchor: SessionHandle;
+  refused?: CkrError;
+} {
+  try {
+    return { anchor: openForUse(cryptoki, token.slot, profile) };
+  } catch (error) {
+    if (!(error instanceof CkrError) || !profile.sessions.readOnly) throw error;
+    return { anchor: openForObjects(cryptoki, token.slot), refused: error };
+  }
 }
 
 function reasonToSkipLogin({ cryptoki, token, profile, order }: Examination): string | undefined {
@@ -91,50 +127,69 @@ const NO_DEADLINE = Number.MAX_SAFE_INTEGER;
 
 class TokenProbe {
   readonly #cryptoki: Cryptoki;
-  readonly #profile: Profile;
   readonly #keys: ProbeKeys;
   readonly #order: Examination['order'];
   readonly #tell: Examination['tell'];
   readonly #slot: SlotHandle;
-  readonly #sessions: number;
   readonly #answers = new Map<number, (outcome: Buffer | WorkerFailure) => void>();
   #nextId = 1;
 
-  constructor({ cryptoki, token, profile, order, tell }: Examination, keys: ProbeKeys, sessions: number) {
+  constructor({ cryptoki, token, order, tell }: Examination, keys: ProbeKeys) {
     this.#cryptoki = cryptoki;
-    this.#profile = profile;
     this.#keys = keys;
     this.#order = order;
     this.#tell = tell;
     this.#slot = token.slot;
-    this.#sessions = sessions;
   }
 
-  async algorithms(): Promise<ReadonlySet<Algorithm>> {
-    const working = new Set<Algorithm>();
-    const { admission, pool } = this.#worker(1);
+  /** Tries every algorithm, and passes each result to `report` as soon as it is known. */
+  async algorithms(
+    profile: Profile,
+    report?: Examination['tell'],
+  ): Promise<ReadonlyMap<Algorithm, AlgorithmResult>> {
+    const results = new Map<Algorithm, AlgorithmResult>();
     for (const algorithm of ALGORITHMS) {
       this.#tell({ kind: 'step', step: `trying ${algorithm}` });
-      const why = await this.#try(admission, algorithm);
-      if (why === undefined) working.add(algorithm);
-      this.#tell({ kind: 'algorithm', algorithm, works: why === undefined, why });
+      // Lets a Stop frame in, even if the module runs every call inline.
+      await setImmediate();
+      const { spec, purpose } = keyKindOf(algorithm);
+      const made = this.#keys.key(profile, spec, purpose);
+      const { key, why } =
+        'why' in made
+          ? { key: undefined, why: made.why }
+          : { key: made, why: await this.use(profile, algorithm, made) };
+      results.set(algorithm, { key, why });
+      const attributes = key?.attributes && {
+        ...key.attributes,
+        publicKey: Buffer.from(key.publicKey).toString('base64'),
+      };
+      report?.({
+        kind: 'algorithm',
+        algorithm,
+        works: why === undefined,
+        why,
+        notCreated: key?.notCreated,
+        attributes,
+      });
     }
-    pool.close();
-    return working;
+    return results;
   }
 
   /** Measures throughput with one key on an increasing number of sessions, then verifies every signature. */
-  async load(algorithm: 'ES256' | 'RS256'): Promise<void> {
-    const key = this.#keys.key(testKeySpec(algorithm), 'sign');
-    if (typeof key === 'string') return;
-    for (const sessions of powersUpTo(this.#sessions)) {
+  async load(profile: Profile, algorithm: 'ES256' | 'RS256', key: ProbeKey, most: number): Promise<void> {
+    for (const sessions of powersUpTo(most)) {
       this.#tell({ kind: 'step', step: `${algorithm} on ${sessions} sessions at once` });
-      this.#tell({ kind: 'load', load: await this.#measure(algorithm, key, sessions) });
+      this.#tell({ kind: 'load', load: await this.#measure(profile, algorithm, key, sessions) });
     }
   }
 
-  async #measure(algorithm: 'ES256' | 'RS256', key: ProbeKey, sessions: number): Promise<LoadFinding> {
-    const { admission, pool } = this.#worker(sessions);
+  async #measure(
+    profile: Profile,
+    algorithm: 'ES256' | 'RS256',
+    key: ProbeKey,
+    sessions: number,
+  ): Promise<LoadFinding> {
+    const { admission, pool } = this.#worker(profile, sessions);
     admission.bind(1, key.object);
     const times: number[] = [];
     const outcomes: { readonly message: Buffer; readonly signature: Buffer }[] = [];
@@ -179,11 +234,8 @@ class TokenProbe {
   }
 
   /** Returns the reason that the algorithm fails, or undefined if it works. */
-  async #try(admission: RequestDispatcher, algorithm: Algorithm): Promise<string | undefined> {
-    const spec = testKeySpec(algorithm);
-    const purpose = purposeOf(algorithm);
-    const key = this.#keys.key(spec, purpose);
-    if (typeof key === 'string') return key;
+  async use(profile: Profile, algorithm: Algorithm, key: ProbeKey): Promise<string | undefined> {
+    const { admission, pool } = this.#worker(profile, 1);
     const ref = this.#nextId;
     admission.bind(ref, key.object);
     try {
@@ -192,6 +244,8 @@ class TokenProbe {
       return await this.#trySigning(admission, ref, algorithm, key);
     } catch (error) {
       return reasonOf(error);
+    } finally {
+      pool.close();
     }
   }
 
@@ -223,8 +277,13 @@ class TokenProbe {
   async #tryGcm(admission: RequestDispatcher, ref: number): Promise<string | undefined> {
     const sealed = await this.#request((id) => admission.encrypt(id, ref, NO_DEADLINE, AAD, MESSAGE));
     if (!Buffer.isBuffer(sealed)) return sealed.message;
-    // u16 session · 12-byte IV · ciphertext and tag.
-    const message = { iv: sealed.subarray(2, 14), associatedData: AAD, sealed: sealed.subarray(14) };
+    // A token that was expected to generate the IV may have used the zeros in the parameter.
+    const again = await this.#request((id) => admission.encrypt(id, ref, NO_DEADLINE, AAD, MESSAGE));
+    if (!Buffer.isBuffer(again)) return again.message;
+    if (again.subarray(2).equals(sealed.subarray(2))) return 'two encryptions used the same IV';
+    // u16 session · IV · ciphertext and tag.
+    const ivEnd = sealed.length - MESSAGE.length - GCM_TAG_BYTES;
+    const message = { iv: sealed.subarray(2, ivEnd), associatedData: AAD, sealed: sealed.subarray(ivEnd) };
     const opened = await this.#request((id) =>
       admission.decrypt(id, ref, ALGORITHMS.indexOf('A256GCM'), NO_DEADLINE, -1, message),
     );
@@ -260,8 +319,11 @@ class TokenProbe {
     });
   }
 
-  #worker(sessions: number): { admission: RequestDispatcher; pool: SessionPool<WorkerSession> } {
-    const pool = openPool(this.#cryptoki, this.#slot, this.#profile, {
+  #worker(
+    profile: Profile,
+    sessions: number,
+  ): { admission: RequestDispatcher; pool: SessionPool<WorkerSession> } {
+    const pool = openPool(this.#cryptoki, this.#slot, profile, {
       sessions,
       maxQueued: sessions,
       now: () => 0,
@@ -275,7 +337,7 @@ class TokenProbe {
       cryptoki: this.#cryptoki,
       pool,
       // Ignore the profile's declared gaps, because the test exists to find them.
-      profile: { ...this.#profile, lacks: [] },
+      profile: { ...profile, lacks: [] },
       replies: {
         done: (id, ...parts) => settle(id, Buffer.concat(parts)),
         failed: (id, failure) => settle(id, failure),
@@ -286,12 +348,6 @@ class TokenProbe {
     });
     return { admission, pool };
   }
-}
-
-/** Returns the test key's type. One 64-byte key covers all three HMAC algorithms. */
-function testKeySpec(algorithm: Algorithm): KeySpec {
-  const spec = specFor(algorithm, 2048);
-  return spec.type === 'hmac' ? { type: 'hmac', bytes: 64 } : spec;
 }
 
 function hashOf(algorithm: Algorithm): string {

@@ -56,6 +56,24 @@ describe('doctor distinguishes an unreadable token from a missing one', () => {
     await expect(diagnose(options({ label: 'one' }))).rejects.toThrow(`may not read ${closed},`);
   });
 
+  test.each(['generic', 'luna'])(
+    'an unreadable token is recognised under the profile %s',
+    async (profile) => {
+      // Without a profile that locates the tokens, the working directory's owner selects the user.
+      if (user !== undefined) chownSync(directory, user.uid, user.gid);
+      makeToken(directory, 'one', user);
+      const closed = join(tokens, readdirSync(tokens)[0] ?? '');
+      chmodSync(closed, 0o000);
+      const report = await diagnose(options({ profile }));
+      expect(report.closed).toContainEqual(expect.stringContaining(`may not read ${closed},`));
+      expect(report.findings.join()).not.toContain('--initialise');
+    },
+  );
+
+  test('an unknown group is a usage error', async () => {
+    await expect(diagnose(options({ groups: ['no-such-group'] }))).rejects.toThrow('has no such group');
+  });
+
   test('an empty directory is reported as empty, and its user can initialise a token there', async () => {
     const empty = await diagnose(options());
     expect(empty).toMatchObject({ closed: [], user: expect.stringContaining(`user id ${uid},`) });
