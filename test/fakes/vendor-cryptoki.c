@@ -232,7 +232,8 @@ static word constant_attribute(const word *a, struct attribute *out) {
         if (type == CKK_RSA) allowed[count++] = CKM_RSA_PSS;
       }
       if (private && type == CKK_RSA && read_word(a, CKA_DECRYPT) == 1) {
-        allowed[count++] = CKM_RSA_X_509;
+        /* A key that the module generates has every mechanism. */
+        if (count > 0) allowed[count++] = CKM_RSA_X_509;
         allowed[count++] = CKM_RSA_OAEP;
       }
       return answer(out, allowed, count * sizeof(word));
@@ -463,7 +464,8 @@ static word run(int n, word *a) {
       return (result = adapt(&second, a + 4, CKO_PRIVATE_KEY, mechanism.type)) ? result : call(n, a);
     case UNWRAP_KEY: return (result = adapt(&first, a + 5, UNAVAILABLE, UNAVAILABLE)) ? result : call(n, a);
     case ENCRYPT_INIT: case DECRYPT_INIT: return start_cipher(n, a, device_mechanism);
-    case ENCRYPT: return encrypt_data(a);
+    case ENCRYPT:
+      return text("maxMessageBytes") && a[2] > number("maxMessageBytes") ? fail(n, a, number("tooLongCode")) : encrypt_data(a);
     case DECRYPT: return (result = decrypt_data(a)) == CKR_GENERAL_ERROR && text("badTagCode") ? number("badTagCode") : result;
     case SIGN_INIT: case VERIFY_INIT: return operation_of(a[0])->mechanism = mechanism.type, call(n, a);
     case SIGN: case VERIFY: return is_too_long(a) ? fail(n, a, number("tooLongCode")) : call(n, a);

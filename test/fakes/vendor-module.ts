@@ -118,7 +118,7 @@ interface AllSwitches {
   oaepSha256: boolean;
   aesKwpMechanism: number;
   aesKwMechanism: number;
-  /** Longer input to EdDSA and HMAC fails with `tooLongCode`. */
+  /** Longer input to EdDSA, HMAC and encryption fails with `tooLongCode`. */
   maxMessageBytes: number;
   tooLongCode: number;
   readWriteSessionsOnly: boolean;
