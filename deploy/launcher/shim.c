@@ -196,6 +196,14 @@ static napi_value start(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
+static CK_FUNCTION_LIST_PTR loaded;
+
+/* pkcs11js gets the module's functions from here. Asking the module twice gives two instances with p11-kit-client. */
+CK_RV C_GetFunctionList(CK_FUNCTION_LIST_PTR_PTR list) {
+  *list = loaded;
+  return loaded == NULL ? CKR_GENERAL_ERROR : CKR_OK;
+}
+
 static napi_value load(napi_env env, napi_callback_info info) {
   napi_value args[2], function = NULL;
   size_t count = 2;
@@ -212,6 +220,7 @@ static napi_value load(napi_env env, napi_callback_info info) {
     napi_throw_error(env, NULL, why == NULL ? "C_GetFunctionList is missing" : why);
   } else if (get(&module) != CKR_OK || module == NULL) napi_throw_error(env, NULL, "C_GetFunctionList failed");
   else napi_create_function(env, "start", NAPI_AUTO_LENGTH, start, module, &function);
+  loaded = module;
   return function;
 }
 

@@ -6,7 +6,7 @@ import type { Placement } from './call-placement.ts';
 import { type CallPhase, ckrName } from './ckr.ts';
 import { ckrText } from './ckr-text.ts';
 import { CKF } from './constants.ts';
-import { loadModule, OPERATIONS, type StartCall } from './shim.ts';
+import { loadModule, OPERATIONS, SHIM_PATH, type StartCall } from './shim.ts';
 
 /**
  * This is the only importer of pkcs11js. It works around these problems:
@@ -168,7 +168,7 @@ export class Cryptoki {
     const native = new pkcs11js.PKCS11();
     try {
       const startCall = loadModule(path, profile);
-      native.load(path);
+      native.load(SHIM_PATH);
       return new Cryptoki(
         native,
         startCall,

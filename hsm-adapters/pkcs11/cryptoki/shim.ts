@@ -35,14 +35,17 @@ export type StartCall = (
   aad?: Uint8Array,
 ) => void;
 
+/** Loaded as a PKCS#11 module, the shim returns the functions of the last `loadModule`. */
+export const SHIM_PATH: string = fileURLToPath(new URL('../../../native/shim.node', import.meta.url));
+
 // Loaded on import, because a worker drops the permission to load add-ons before it loads the module.
 const shim = { exports: {} as { load(path: string, deepBind: boolean): StartCall } };
-process.dlopen(shim, fileURLToPath(new URL('../../../native/shim.node', import.meta.url)));
+process.dlopen(shim, SHIM_PATH);
 
 /**
  * Loads a PKCS#11 module for the life of the process, so that it uses the libraries that it links instead of those in
  * Node's executable. The first load decides that. Call this before graphene's `Module.load(path)`, which then gets the
- * same instance. `Cryptoki.load` calls it itself.
+ * same library. `Cryptoki.load` calls it itself.
  */
 export function loadModule(path: string, profile?: Pick<Profile, 'deepBind'>): StartCall {
   return shim.exports.load(path, profile?.deepBind !== false);
