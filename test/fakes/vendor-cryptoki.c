@@ -430,7 +430,7 @@ static word run(int n, word *a) {
   struct template first, second;
   struct mechanism mechanism = {0};
   word result, delay = number("delayMicros"), device_mechanism = 0;
-  if (delay > 0 && n >= OPEN_SESSION) {
+  if (delay > 0 && (n >= OPEN_SESSION || n == GET_TOKEN_INFO)) {
     struct timespec wait = {delay / 1000000, delay % 1000000 * 1000};
     while (nanosleep(&wait, &wait) != 0) {}
   }

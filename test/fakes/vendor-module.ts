@@ -64,7 +64,7 @@ interface AllSwitches {
   model: string;
   /** Replaces the token's serial number. May be empty. */
   serial: string;
-  /** Added to every call on a session, like a network round trip. */
+  /** Added to C_GetTokenInfo and to every call on a session, like a network round trip. */
   delayMicros: number;
   /** New token objects fail with CKR_DEVICE_MEMORY. */
   full: boolean;
