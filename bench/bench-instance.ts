@@ -16,6 +16,8 @@ export interface FullPathKey {
   readonly key: string;
   readonly algorithm: FullPathAlgorithm;
   readonly verify: 'always' | 'never';
+  /** Defaults to both tokens. */
+  readonly tokens?: readonly string[];
 }
 
 /** RSA and Ed25519 do not allow `verify: never`, because one faulty signature can leak such a key. */
@@ -41,14 +43,15 @@ const CREATE_KEY_LIMIT_MS = 30_000;
 export async function startBenchInstance(
   program?: string,
   alsoPrepare?: (directory: string) => Promise<void>,
+  keys: readonly FullPathKey[] = FULL_PATH_KEYS,
 ): Promise<RunningInstance> {
   const prepare = (directory: string) => addRules(directory).then(() => alsoPrepare?.(directory));
   const instance = await startInstance({ prepare, program });
   try {
     await using operator = await connectControl(connection(instance, 'operator'));
-    for (const { key, algorithm, verify } of FULL_PATH_KEYS) {
+    for (const { key, algorithm, verify, tokens = [] } of keys) {
       const purpose = algorithm === 'A256GCM' ? 'encrypt' : 'sign';
-      const request = { key, purpose, algorithms: [algorithm], verify };
+      const request = { key, purpose, algorithms: [algorithm], verify, tokens: [...tokens] };
       await operator.admin('CreateKey', request, { deadlineMs: CREATE_KEY_LIMIT_MS });
     }
     return instance;

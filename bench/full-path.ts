@@ -42,18 +42,21 @@ export class FullPath {
    * @param program see `startBenchInstance`
    * @param prepare edits the instance's files before it starts
    */
-  static async open(program?: string, prepare?: (directory: string) => Promise<unknown>): Promise<FullPath> {
+  static async open(
+    program?: string,
+    prepare?: (directory: string) => Promise<unknown>,
+    keys: readonly FullPathKey[] = FULL_PATH_KEYS,
+  ): Promise<FullPath> {
     using unopened = new DisposableStack();
     const module = unopened.use(new ModuleTime());
-    const instance = await startBenchInstance(program, async (directory) => {
+    const configure = async (directory: string) => {
       await module.install(directory);
       await prepare?.(directory);
-    });
+    };
+    const instance = await startBenchInstance(program, configure, keys);
     unopened.move();
     const load = new BenchChild<LoadRequest>(new URL('load-generator.ts', import.meta.url));
-    const signingKeys = FULL_PATH_KEYS.filter(({ algorithm }) => algorithm !== 'A256GCM').map(
-      ({ key }) => key,
-    );
+    const signingKeys = keys.filter(({ algorithm }) => algorithm !== 'A256GCM').map(({ key }) => key);
     const path = new FullPath(instance, load, module);
     try {
       await load.request({ kind: 'connect', options: connection(instance, 'payments'), signingKeys });

@@ -1,6 +1,7 @@
 import { writeFile } from 'node:fs/promises';
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { setup as buildInCache } from '../test/fakes/run-cache.ts';
 import { approvalRows } from './approvals.ts';
 import { AUDIT_PARTS } from './audit/parts.ts';
 import { LARGEST, type Sized, sizedTo } from './audit/size.ts';
@@ -26,6 +27,7 @@ import { exchangeRows } from './identity/exchange.ts';
 import { handshakeRows } from './identity/handshake.ts';
 import { identitiesRows } from './identity/identities.ts';
 import { moduleSwapRows } from './module-swap.ts';
+import { networkHsmRows } from './network-hsm.ts';
 import { policyReloadRows } from './policy-reload.ts';
 import { PROFILED_ROLES, profiles } from './probe/profile.ts';
 import { slowestSteps } from './probe/slowest.ts';
@@ -35,7 +37,7 @@ import { RawPkcs11 } from './raw-pkcs11.ts';
 import { fsyncMs, realFileSystem } from './real-file-system.ts';
 import { machineLine, otherTable, rowsOf, scenarioTable, targetTable, threadTable } from './report.ts';
 import { rotationRows } from './rotation.ts';
-import { SCENARIOS, type Scenario } from './scenarios.ts';
+import { HEADLINE_SCENARIOS, SCENARIOS, type Scenario } from './scenarios.ts';
 import { simulationRows } from './simulate.ts';
 import { slowTokenRows } from './slow-token.ts';
 import type { Row } from './targets.ts';
@@ -46,16 +48,19 @@ import { BUSY_LOADS, warmCompilers } from './warm-up.ts';
 import { WorkerPath } from './worker-path.ts';
 
 /** `npm run bench`: docs/contributing/benchmarks.md describes the measures and the method. */
-const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE] [--profile ROLE] [--slowest]
+const USAGE = `usage: npm run bench -- [--all] [--json FILE] [--only NAME]... [--seconds N] [--rounds N] [--long] [--entries N] [--program FILE] [--profile ROLE] [--slowest]
 
+Builds the source tree and measures the headline rows in under 5 minutes: a network HSM, the overhead on SoftHSM2, and memory.
+
+  --all         run every benchmark, in about half an hour; --long and --entries imply it unless there is --only
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`
-  --seconds N   duration of each sample, default 1
+  --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\`
   --rounds N    samples per scenario, default 3
   --long        run a million operations before measuring memory, and use full-size audit logs
   --entries N   size of the largest audit log: 100,000 by default, 10 million with --long
-  --program FILE  the program to measure, such as dist/broker/main.js; default: this source tree
+  --program FILE  the program to measure, such as dist/broker/main.js; default with --all or --only: this source tree
   --profile ROLE  instead of measures, show the 20 most expensive functions of ${PROFILED_ROLES.join(', ')} in each scenario of the full path
   --slowest     instead of measures, show the time per step in the slowest 1% of requests of each full-path scenario
 `;
@@ -72,6 +77,7 @@ const SLICE_SECONDS = 3;
 
 const { values: flags } = parseArgs({
   options: {
+    all: { type: 'boolean', default: false },
     json: { type: 'string' },
     only: { type: 'string', multiple: true },
     seconds: { type: 'string', default: '1' },
@@ -85,7 +91,13 @@ const { values: flags } = parseArgs({
   },
 });
 
-const program = flags.program && resolve(flags.program);
+const isDiagnostic = flags.profile !== undefined || flags.slowest;
+const isHeadline = !(flags.all || flags.only || flags.long || flags.entries || isDiagnostic);
+const HEADLINE = [...HEADLINE_SCENARIOS, 'memory', 'network-hsm'];
+/** Measures that the scenario table does not show. */
+const DERIVED = /^worker_path.*vs_raw$|_vs_echo_p(50|99)_|^own_per_verify_|^switches_per_op_/;
+
+let program = flags.program && resolve(flags.program);
 const interrupted = new AbortController();
 for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.once(signal, () => interrupted.abort(new Error(`ended by ${signal}`)));
@@ -137,6 +149,7 @@ function progress(text: string): void {
 }
 
 function isWanted(name: string): boolean {
+  if (isHeadline) return HEADLINE.includes(name);
   // `cluster` needs PostgreSQL. `container` needs root and a container engine, and builds for minutes.
   if (flags.only === undefined) return name !== 'cluster' && name !== 'container';
   return flags.only.some((wanted) => name.includes(wanted));
@@ -153,9 +166,14 @@ async function main(): Promise<void> {
   const rounds = Math.ceil(positive(flags.rounds, 'rounds'));
   const sized = sizedTo(positive(flags.entries ?? String(flags.long ? LARGEST : LARGEST / 100), 'entries'));
   const scenarios = SCENARIOS.filter(({ name }) => isWanted(name));
-  const others = ['refusals', 'memory', 'decisions', 'simulate', ...Object.keys(STANDALONE_PARTS)].filter(
-    isWanted,
-  );
+  const others = [
+    'refusals',
+    'memory',
+    'decisions',
+    'simulate',
+    'network-hsm',
+    ...Object.keys(STANDALONE_PARTS),
+  ].filter(isWanted);
   if (scenarios.length + others.length === 0)
     throw new Error(`no benchmark matches ${flags.only?.join(' or ')}`);
   // The tokens, the instance and the audit log all go under TMPDIR.
@@ -164,9 +182,15 @@ async function main(): Promise<void> {
   const fsync = fsyncMs(place);
   say(`${machineLine()}; fsync ${fsync.toFixed(2)} ms`);
 
-  if (flags.profile !== undefined || flags.slowest) return await runDiagnostics(scenarios, seconds * rounds);
+  if (isDiagnostic) return await runDiagnostics(scenarios, seconds * rounds);
 
   await using resources = new AsyncDisposableStack();
+  if (isHeadline && program === undefined) {
+    // The memory target applies to a build. From source, each process also loads the type stripper.
+    progress('building');
+    resources.defer(await buildInCache());
+    program = join(process.env['RUN_CACHE']!, 'build/broker/main.js');
+  }
   const parts = await openParts(scenarios, others, resources);
   const samples = await takeRounds(parts, scenarios, seconds, rounds);
   const rows: Row[] = [...rowsOf(samples)];
@@ -181,7 +205,12 @@ async function main(): Promise<void> {
     more.push(...decisionRows());
   }
   const broken: string[] = [];
-  const standalone: typeof STANDALONE_PARTS = { ...STANDALONE_PARTS, simulate: () => simulationRows() };
+  const standalone: typeof STANDALONE_PARTS = {
+    ...STANDALONE_PARTS,
+    simulate: () => simulationRows(),
+    // An encryption takes 50 ms, so longer samples reduce the error from operations that finish late.
+    'network-hsm': (signal) => networkHsmRows({ signal, program, seconds: 2 * seconds, rounds }),
+  };
   for (const [name, measure] of Object.entries(standalone)) {
     if (!others.includes(name)) continue;
     progress(name);
@@ -202,12 +231,12 @@ async function main(): Promise<void> {
     );
   }
   say('');
-  say(`${scenarioTable(samples, rows)}\n`);
+  if (scenarios.length > 0) say(`${scenarioTable(samples, rows)}\n`);
   if (parts.full !== undefined) say(`${threadTable(rows)}\n`);
-  say(
-    `${otherTable([...more, ...rows.filter(({ measure }) => /^worker_path.*vs_raw$|_vs_echo_p99_/.test(measure))])}\n`,
-  );
-  say(targetTable(rows));
+  // The network scenarios' CPU time by thread goes only to --json.
+  const shown = more.filter(({ measure }) => !/^network_.*_per_op_/.test(measure));
+  say(`${otherTable([...shown, ...rows.filter(({ measure }) => DERIVED.test(measure))])}\n`);
+  say(targetTable(rows, flags.only === undefined && !isHeadline));
   if (flags.json !== undefined) await writeFile(flags.json, `${JSON.stringify(rows, null, 2)}\n`);
   if (broken.length > 0) {
     say(`\n${broken.join('\n')}`);
@@ -347,7 +376,7 @@ async function memoryRows(full: FullPath): Promise<readonly Row[]> {
     return { operations: full.checkedResults, memory: full.memory() };
   };
   // Take two samples with work between them, to measure growth.
-  const first = await goOnTo(flags.long ? SETTLED_OPERATIONS : 0);
+  const first = await goOnTo(flags.long || flags.only === undefined ? SETTLED_OPERATIONS : 0);
   const { operations, memory } = await goOnTo(Math.max(flags.long ? MILLION : 0, first.operations + 1));
   const mib = total(memory);
   const growth = ((mib - total(first.memory)) * 100_000) / (operations - first.operations);
@@ -359,6 +388,9 @@ async function memoryRows(full: FullPath): Promise<readonly Row[]> {
     })),
     { measure: 'pss_total_mib', value: mib, unit: 'MiB' },
     { measure: 'pss_total_mib_operations', value: operations, unit: '1' },
+    ...(operations >= SETTLED_OPERATIONS
+      ? [{ measure: 'pss_total_mib_settled', value: mib, unit: 'MiB' }]
+      : []),
     ...(operations >= MILLION
       ? [
           { measure: 'pss_total_mib_after_1m_ops', value: mib, unit: 'MiB' },

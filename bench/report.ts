@@ -39,7 +39,7 @@ function scenarioRows({ name, part }: Scenario, samples: readonly Sample[]): rea
   ];
 }
 
-function cpuRows(name: string, samples: readonly FullPathSample[]): readonly Row[] {
+export function cpuRows(name: string, samples: readonly FullPathSample[]): readonly Row[] {
   const rows = (what: string, unit: string, of: (sample: FullPathSample) => ByRole): Row[] =>
     [...new Set(samples.flatMap((sample) => Object.keys(of(sample))))].map((part) => ({
       measure: `${name}_${what}_per_op_${part.replaceAll(/[- ]/g, '_')}`,
@@ -182,12 +182,14 @@ export function threadTable(rows: readonly Row[]): string {
   return table(['µs/op (switches)', ...Object.values(THREADS)], lines);
 }
 
-export function targetTable(rows: readonly Row[]): string {
+/** Omits the targets that the run did not measure, unless `isComplete`. */
+export function targetTable(rows: readonly Row[], isComplete: boolean): string {
   return table(
     ['', 'measured', 'target', ''],
-    TARGETS.map((target) => {
+    TARGETS.flatMap((target) => {
       const { verdict, value } = judge(target, rows);
-      return [target.measure, formatNumber(value), `${target.relation} ${target.bound}`, verdict];
+      if (verdict === 'not measured' && !isComplete) return [];
+      return [[target.measure, formatNumber(value), `${target.relation} ${target.bound}`, verdict]];
     }),
   );
 }

@@ -67,6 +67,19 @@ export const SCENARIOS: readonly Scenario[] = [
   fullScenario(5, DIGEST_LOAD, 'digest'),
 ];
 
+/** The scenarios of a default run. */
+export const HEADLINE_SCENARIOS: readonly string[] = [
+  ...[...rawScenarios('ES256'), ...rawScenarios('RS256')].map(({ name }) => name),
+  'raw_es256_alone',
+  'echo_unary1',
+  'echo_unary64',
+  'es256_unary1',
+  'es256_unary64',
+  'es256_stream256',
+  'rs256_unary64',
+  'rs256_stream64',
+];
+
 function rawScenarios(algorithm: BenchAlgorithm): Scenario[] {
   const prefix = `raw_${algorithm.toLowerCase()}`;
   return [

@@ -1,7 +1,7 @@
 import { describe, expect, test } from 'vitest';
 import type { Sample } from './closed-loop.ts';
 import { rowsOf } from './report.ts';
-import { SCENARIOS } from './scenarios.ts';
+import { HEADLINE_SCENARIOS, SCENARIOS } from './scenarios.ts';
 import { judge, TARGETS } from './targets.ts';
 
 /** Every scenario at its own speed, so that a ratio of the wrong two is found out. */
@@ -26,6 +26,11 @@ function everything(rounds: number): Map<string, Sample[]> {
 
 /** Measured apart from the scenarios. */
 const APART = [
+  'network_es256_vs_direct',
+  'network_a256gcm_vs_direct',
+  'network_two_tokens_vs_one',
+  'network_2ms_vs_softhsm',
+  'pss_total_mib_settled',
   'module_swap_gap_ms',
   'failover_gap_ms_crash',
   'failover_gap_ms_hang_over_limit',
@@ -102,6 +107,34 @@ describe('targets', () => {
     samples.set('raw_rs256_one_process', [fast]);
     const row = rowsOf(samples).find(({ measure }) => measure === 'worker_path_rs256_vs_raw');
     expect(row?.value).toBe(samples.get('worker_path_rs256')![0]!.operations / 9000);
+  });
+
+  test('the headline scenarios are enough for the SoftHSM2 overhead measures', () => {
+    const samples = new Map([...everything(1)].filter(([name]) => HEADLINE_SCENARIOS.includes(name)));
+    expect(samples.size).toBe(HEADLINE_SCENARIOS.length);
+    expect(rowsOf(samples).map(({ measure }) => measure)).toEqual(
+      expect.arrayContaining([
+        'own_per_verify_stream256',
+        'own_per_verify_unary64',
+        'switches_per_op_at_1',
+        'es256_unary64_vs_echo',
+        'es256_stream256_vs_raw',
+        'rs256_unary64_vs_raw',
+        'rs256_stream64_vs_raw',
+        'es256_added_vs_echo_p50_at_1',
+      ]),
+    );
+  });
+
+  test('saturated CPUs excuse only a target that names a CPU measure', () => {
+    const target = { measure: 'm', relation: 'at least', bound: 1.8 } as const;
+    const rows = (cpu: number) => [
+      { measure: 'm', value: 1.5, unit: 'ratio' },
+      { measure: 'cpu', value: cpu, unit: 'ratio' },
+    ];
+    expect(judge({ ...target, cpuUse: 'cpu' }, rows(0.95)).verdict).toBe('limited by the CPU');
+    expect(judge({ ...target, cpuUse: 'cpu' }, rows(0.6)).verdict).toBe('missed');
+    expect(judge(target, rows(0.95)).verdict).toBe('missed');
   });
 
   test('what was not measured is neither met nor missed', () => {

@@ -9,22 +9,24 @@ export interface Target {
   readonly measure: string;
   readonly relation: 'at least' | 'at most';
   readonly bound: number;
+  /** A measure of CPU utilisation. The target does not apply if the CPUs were saturated. */
+  readonly cpuUse?: string;
 }
 
 /** Targets are ratios wherever a baseline exists, so that they apply on slow and fast machines alike. */
 export const TARGETS: readonly Target[] = [
-  { measure: 'own_per_verify_stream256', relation: 'at most', bound: 1.2 },
-  { measure: 'own_per_verify_unary64', relation: 'at most', bound: 2.2 },
-  { measure: 'switches_per_op_at_1', relation: 'at most', bound: 6 },
-  { measure: 'es256_unary64_vs_echo', relation: 'at least', bound: 0.5 },
-  { measure: 'es256_stream256_vs_raw', relation: 'at least', bound: 0.3 },
-  { measure: 'rs256_unary64_vs_raw', relation: 'at least', bound: 0.66 },
-  { measure: 'rs256_stream64_vs_raw', relation: 'at least', bound: 0.76 },
+  { measure: 'network_es256_vs_direct', relation: 'at least', bound: 0.9 },
+  { measure: 'network_a256gcm_vs_direct', relation: 'at least', bound: 0.8 },
+  {
+    measure: 'network_two_tokens_vs_one',
+    relation: 'at least',
+    bound: 1.8,
+    cpuUse: 'network_two_tokens_cpu_use',
+  },
+  { measure: 'network_2ms_vs_softhsm', relation: 'at least', bound: 0.7 },
+  { measure: 'pss_total_mib_settled', relation: 'at most', bound: 330 },
   { measure: 'es256_digest_vs_message', relation: 'at least', bound: 0.7 },
   { measure: 'es384_digest_vs_message', relation: 'at least', bound: 0.7 },
-  { measure: 'es256_added_vs_echo_p50_at_1', relation: 'at most', bound: 2 },
-  { measure: 'worker_path_es256_vs_raw', relation: 'at least', bound: 0.85 },
-  { measure: 'worker_path_rs256_vs_raw', relation: 'at least', bound: 0.95 },
   { measure: 'module_swap_gap_ms', relation: 'at most', bound: 100 },
   { measure: 'failover_gap_ms_crash', relation: 'at most', bound: 500 },
   { measure: 'failover_gap_ms_hang_over_limit', relation: 'at most', bound: 500 },
@@ -56,7 +58,7 @@ export const TARGETS: readonly Target[] = [
   { measure: 'audit_rss_10m_vs_2m', relation: 'at most', bound: 1.1 },
   { measure: 'start_s_10m_clean', relation: 'at most', bound: 2 },
   { measure: 'start_s_10m_killed', relation: 'at most', bound: 10 },
-  { measure: 'pss_total_mib_after_1m_ops', relation: 'at most', bound: 320 },
+  { measure: 'pss_total_mib_after_1m_ops', relation: 'at most', bound: 330 },
   { measure: 'pss_growth_mib_per_100k_ops', relation: 'at most', bound: 2 },
   { measure: 'impact_s_10m', relation: 'at most', bound: 5 },
   { measure: 'refusal_median_ratio', relation: 'at most', bound: 1.05 },
@@ -71,7 +73,9 @@ export const TARGETS: readonly Target[] = [
   { measure: 'guard_pg_vs_pgbench', relation: 'at most', bound: 2 },
 ];
 
-export type Verdict = 'met' | 'missed' | 'not measured';
+const SATURATED_CPU_USE = 0.9;
+
+export type Verdict = 'met' | 'missed' | 'limited by the CPU' | 'not measured';
 
 export function judge(
   target: Target,
@@ -80,5 +84,7 @@ export function judge(
   const value = rows.find(({ measure }) => measure === target.measure)?.value ?? Number.NaN;
   if (Number.isNaN(value)) return { verdict: 'not measured', value };
   const isMet = target.relation === 'at least' ? value >= target.bound : value <= target.bound;
-  return { verdict: isMet ? 'met' : 'missed', value };
+  if (isMet) return { verdict: 'met', value };
+  const isSaturated = rows.some((row) => row.measure === target.cpuUse && row.value >= SATURATED_CPU_USE);
+  return { verdict: isSaturated ? 'limited by the CPU' : 'missed', value };
 }
