@@ -24,7 +24,7 @@ import type { EncryptionCounter } from './gcm-limits.ts';
 import type { KeyCatalog, KeyVersion, ReplicaRemoval, TokenObject } from './key-catalog.ts';
 import { createSelfTestValue } from './key-self-test.ts';
 import { isInService } from './key-state.ts';
-import { checkLogKeySettings } from './log-key/log-key-algorithm.ts';
+import { checkLogKeySettings } from './log-key-algorithm.ts';
 import {
   type CreateKeyOptions,
   checkImportedNext,

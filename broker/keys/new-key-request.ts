@@ -15,7 +15,7 @@ import { Failure } from '../common/errors/failure.ts';
 import { FACTS } from './algorithms.ts';
 import type { ExistingOptions } from './existing-object.ts';
 import type { KeyCatalog, KeyVersion, Verification } from './key-catalog.ts';
-import { checkLogKeySettings } from './log-key/log-key-algorithm.ts';
+import { checkLogKeySettings } from './log-key-algorithm.ts';
 
 export interface KeyOptions {
   readonly key: string;

@@ -28,10 +28,10 @@ import { SerialWork } from '../../state/restriction-writes.ts';
 import { ecdsaToDer, sha256 } from '../algorithms.ts';
 import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from '../key-catalog.ts';
 import { isInService } from '../key-state.ts';
+import { logKeyAlgorithm } from '../log-key-algorithm.ts';
 import { STATUS_MAX_AGE_SECONDS, type StatementSigner } from '../publication/key-status.ts';
 import { isLost } from '../replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
-import { logKeyAlgorithm } from './log-key-algorithm.ts';
 
 const SIGN_MS = 5000;
 /** A retired key stays in /jwks.json until the last key-status list that it signed has been replaced and has left the caches. */

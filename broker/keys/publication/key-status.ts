@@ -14,7 +14,7 @@ import type { StaticDocument } from '../../proto/static-document.ts';
 import { sha256Text } from '../algorithms.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyState } from '../key-state.ts';
-import { logKeyAlgorithm } from '../log-key/log-key-algorithm.ts';
+import { logKeyAlgorithm } from '../log-key-algorithm.ts';
 import { isVerifying, type PublishedKey, verifyingKey } from './key-set.ts';
 
 /** A list's lifetime. It is renewed halfway through, and cached only briefly. */

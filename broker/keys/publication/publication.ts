@@ -8,7 +8,7 @@
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
-import { logKeyAlgorithm } from '../log-key/log-key-algorithm.ts';
+import { logKeyAlgorithm } from '../log-key-algorithm.ts';
 import {
   isVerifying,
   keySet,

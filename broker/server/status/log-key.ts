@@ -2,7 +2,7 @@
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
-import { OR_ES256 } from '../../keys/log-key/log-key-algorithm.ts';
+import { OR_ES256 } from '../../keys/log-key-algorithm.ts';
 import { isLost, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 

@@ -1,8 +1,8 @@
 /** The algorithms of the audit log's key: Ed25519, or ES256 for devices without EdDSA. */
 
-import { isP256Spki } from '../../audit/tlog/note.ts';
-import { Failure } from '../../common/errors/failure.ts';
-import type { KeyVersion } from '../key-catalog.ts';
+import { isP256Spki } from '../audit/tlog/note.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { KeyVersion } from './key-catalog.ts';
 
 /** Follows a suggested command that creates an Ed25519 log key. */
 export const OR_ES256 = '(ES256 on a token without EdDSA)';
