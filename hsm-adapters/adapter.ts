@@ -215,6 +215,30 @@ export interface ObjectQuery {
   readonly round?: number | undefined;
 }
 
+export const OBJECT_KINDS = ['private-key', 'secret-key', 'public-key', 'certificate'] as const;
+
+/** A key or certificate, as the token describes it. `TokenObject` in admin.proto explains the fields. */
+export interface ListedObject {
+  readonly kind: (typeof OBJECT_KINDS)[number];
+  readonly ckaId: string;
+  readonly label: string;
+  readonly keyType: string;
+  readonly parameters: string;
+  readonly bits: number;
+  readonly flags: readonly string[];
+  readonly unreadFlags: readonly string[];
+  readonly algorithms: readonly string[];
+  readonly certificate?:
+    | Readonly<Record<'subject' | 'issuer' | 'notBefore' | 'notAfter', string>>
+    | undefined;
+}
+
+export interface ObjectPage {
+  readonly objects: readonly ListedObject[];
+  /** Empty after the last page. */
+  readonly cursor: string;
+}
+
 export interface NewObject {
   /** CKA_ID in hex, 16 random bytes chosen by the broker. */
   readonly ckaId: string;
@@ -267,6 +291,8 @@ export interface TokenAdministration {
   receiveReplica(transport: number, object: NewObject, replica: WrappedReplica): Promise<ObjectAttributes>;
   closeReplicaTransport(transport: number): Promise<void>;
   importWrapped(request: WrappedImport): Promise<ObjectAttributes>;
+  /** Returns a few keys or certificates, possibly none. An empty cursor starts a listing. */
+  list(cursor: string): Promise<ObjectPage>;
   /** Destroys an object that a failed creation left behind. */
   destroy(query: ObjectQuery): Promise<void>;
   /**

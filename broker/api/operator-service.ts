@@ -16,6 +16,7 @@ import { type CertificateServices, serveCertificates } from './control/certifica
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
 import { type OperatorConfiguration, serveConfiguration } from './control/config-service.ts';
 import { type FreezeServices, serveFreezes } from './control/freeze-service.ts';
+import { serveInventory } from './control/inventory-service.ts';
 import { type DestructionServices, serveKeyDestruction } from './control/keys/key-destruction-service.ts';
 import { serveKeyLifecycle } from './control/keys/key-lifecycle-service.ts';
 import { serveKeyRotations } from './control/keys/key-rotation-service.ts';
@@ -85,6 +86,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveKeyDestruction(methods, services);
   serveCertificates(methods, services);
   serveTokens(methods, services);
+  serveInventory(methods, services);
   serveWorkers(methods, services);
   serveReadmission(methods, services);
   if (services.reconciler !== undefined) serveReconciliation(methods, services.reconciler);

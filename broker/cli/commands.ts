@@ -78,6 +78,10 @@ export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
     async () => (await import('./tokens/tokens.ts')).addTokens,
   ),
   operators(
+    { inventory: 'list everything on the tokens, and adopt existing keys' },
+    async () => (await import('./inventory/inventory.ts')).addInventory,
+  ),
+  operators(
     {
       freeze: 'block a workload, key or other subject immediately',
       unfreeze: 'lift a freeze',

@@ -94,6 +94,7 @@ const ADMIN = {
   ListCertificates: { effect: 'none', tenant: 'custom' },
   RevokeCertificates: { effect: 'restrictive', tenant: 'custom' },
   ListTokens: { effect: 'none' },
+  ListTokenObjects: { effect: 'none' },
   UnblockToken: { effect: 'permissive' },
   AcceptToken: { effect: 'permissive' },
   DrainToken: { effect: 'restrictive' },

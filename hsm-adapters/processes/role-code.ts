@@ -159,7 +159,7 @@ export const WORKER_CODE: RoleCode = {
     'hsm-adapters/profiles/',
     'hsm-adapters/protocol/worker-frames',
   ],
-  packages: [NATIVE_PACKAGE],
+  packages: [NATIVE_PACKAGE, 'graphene-pk11', 'tslib'],
 };
 
 export const DOCTOR_CODE: RoleCode = {

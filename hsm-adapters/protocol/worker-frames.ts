@@ -130,6 +130,7 @@ export type AdministrationRequest =
         readonly publicKey?: string | undefined;
       };
     }
+  | { readonly op: 'list'; readonly cursor: string }
   | { readonly op: 'destroy'; readonly query: ObjectQuery }
   | { readonly op: 'destroy-bound'; readonly ref: number; readonly publicKey: string }
   /** Calls C_SetPIN as configured by `WorkerStart.change`. */

@@ -8,6 +8,7 @@ import {
   readChanges,
   readNothing,
   readObjectAttributes,
+  readObjectPage,
   readReplicas,
   readTransport,
 } from './worker-messages.ts';
@@ -62,6 +63,7 @@ export function remoteAdministration(
         readObjectAttributes,
       );
     },
+    list: (cursor) => administer({ op: 'list', cursor }, readObjectPage),
     destroy: (query) => administer({ op: 'destroy', query }, readNothing),
     destroyBound: (ref, publicKey) =>
       administer({ op: 'destroy-bound', ref, publicKey: base64(publicKey) }, readNothing),

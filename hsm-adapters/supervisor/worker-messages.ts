@@ -4,12 +4,13 @@ import type {
   AdapterReason,
   EncryptResult,
   ObjectAttributes,
+  ObjectPage,
   Performed,
   PermittedAlgorithms,
   TokenInfo,
   WrappedReplica,
 } from '../adapter.ts';
-import { CUSTODIES, TOKEN_MODES } from '../adapter.ts';
+import { CUSTODIES, OBJECT_KINDS, TOKEN_MODES } from '../adapter.ts';
 import type { Algorithm, KeySpec } from '../algorithms.ts';
 import { ALGORITHMS } from '../algorithms.ts';
 import { FrameError } from '../processes/frame-channel.ts';
@@ -140,6 +141,33 @@ export function readNothing(payload: Buffer): void {
 
 export function readObjectAttributes(payload: Buffer): ObjectAttributes {
   return attributesOf(parse(payload));
+}
+
+export function readObjectPage(payload: Buffer): ObjectPage {
+  const page = parse(payload);
+  const objects = list(page, 'objects').map((item) => {
+    const json = object(item, 'objects');
+    const words = (name: string): string[] => list(json, name).map((word) => text({ word }, 'word'));
+    const certificate = json.certificate === undefined ? undefined : object(json.certificate, 'certificate');
+    return {
+      kind: oneOf(OBJECT_KINDS, json, 'kind'),
+      ckaId: text(json, 'ckaId'),
+      label: text(json, 'label').toWellFormed(),
+      keyType: text(json, 'keyType'),
+      parameters: text(json, 'parameters'),
+      bits: integer(json, 'bits', 0, 0xffffffff),
+      flags: words('flags'),
+      unreadFlags: words('unreadFlags'),
+      algorithms: ALGORITHMS.filter((known) => words('algorithms').includes(known)),
+      certificate: certificate && {
+        subject: text(certificate, 'subject').toWellFormed(),
+        issuer: text(certificate, 'issuer').toWellFormed(),
+        notBefore: text(certificate, 'notBefore'),
+        notAfter: text(certificate, 'notAfter'),
+      },
+    };
+  });
+  return { objects, cursor: text(page, 'cursor') };
 }
 
 export function readTransport(payload: Buffer): {

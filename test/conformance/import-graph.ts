@@ -110,7 +110,7 @@ const IMPORTERS: Record<string, string[]> = {
   '@peculiar/x509': ['broker/server/dev/'],
   '@simplewebauthn/server': ['broker/approvals/signatures/'],
   commander: ['broker/cli/'],
-  'graphene-pk11': ['hsm-adapters/pkcs11/doctor/'],
+  'graphene-pk11': ['hsm-adapters/pkcs11/doctor/', 'hsm-adapters/pkcs11/worker/object-walk.ts'],
   jose: ['broker/identity/verifier/', 'broker/identity/proof/', 'broker/approvals/signatures/'],
   pg: ['broker/state/cluster/postgres/'],
   pino: ['broker/common/telemetry/'],

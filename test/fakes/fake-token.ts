@@ -507,6 +507,7 @@ export class FakeToken implements TokenAdapter {
           throw new AdapterError('KEY_UNUSABLE', 'blob does not unwrap', { performed: 'unknown' });
         return this.#create(request.object, material, 'unwrapped');
       },
+      list: async () => ({ objects: [], cursor: '' }),
       destroyBound: async (ref) => {
         await this.#enter('destroy');
         const bound = this.#refs.get(ref);

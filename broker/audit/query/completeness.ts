@@ -11,7 +11,8 @@ export interface Period {
 }
 
 export interface Gap {
-  readonly cause: 'pruned' | 'restored';
+  /** `unread` comes from a command that could not read one of its sources. */
+  readonly cause: 'pruned' | 'restored' | 'unread';
   readonly message: string;
 }
 

@@ -95,6 +95,8 @@ import type { ListRotationsRequest as _lastmile_v1_ListRotationsRequest, ListRot
 import type { ListRotationsResponse as _lastmile_v1_ListRotationsResponse, ListRotationsResponse__Output as _lastmile_v1_ListRotationsResponse__Output } from './lastmile/v1/ListRotationsResponse.ts';
 import type { ListTokenChangesRequest as _lastmile_v1_ListTokenChangesRequest, ListTokenChangesRequest__Output as _lastmile_v1_ListTokenChangesRequest__Output } from './lastmile/v1/ListTokenChangesRequest.ts';
 import type { ListTokenChangesResponse as _lastmile_v1_ListTokenChangesResponse, ListTokenChangesResponse__Output as _lastmile_v1_ListTokenChangesResponse__Output } from './lastmile/v1/ListTokenChangesResponse.ts';
+import type { ListTokenObjectsRequest as _lastmile_v1_ListTokenObjectsRequest, ListTokenObjectsRequest__Output as _lastmile_v1_ListTokenObjectsRequest__Output } from './lastmile/v1/ListTokenObjectsRequest.ts';
+import type { ListTokenObjectsResponse as _lastmile_v1_ListTokenObjectsResponse, ListTokenObjectsResponse__Output as _lastmile_v1_ListTokenObjectsResponse__Output } from './lastmile/v1/ListTokenObjectsResponse.ts';
 import type { ListTokensRequest as _lastmile_v1_ListTokensRequest, ListTokensRequest__Output as _lastmile_v1_ListTokensRequest__Output } from './lastmile/v1/ListTokensRequest.ts';
 import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensResponse__Output as _lastmile_v1_ListTokensResponse__Output } from './lastmile/v1/ListTokensResponse.ts';
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
@@ -176,7 +178,9 @@ import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleR
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from './lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from './lastmile/v1/TakeOffReplicasResponse.ts';
 import type { TenantRecord as _lastmile_v1_TenantRecord, TenantRecord__Output as _lastmile_v1_TenantRecord__Output } from './lastmile/v1/TenantRecord.ts';
+import type { TokenCertificate as _lastmile_v1_TokenCertificate, TokenCertificate__Output as _lastmile_v1_TokenCertificate__Output } from './lastmile/v1/TokenCertificate.ts';
 import type { TokenChange as _lastmile_v1_TokenChange, TokenChange__Output as _lastmile_v1_TokenChange__Output } from './lastmile/v1/TokenChange.ts';
+import type { TokenObject as _lastmile_v1_TokenObject, TokenObject__Output as _lastmile_v1_TokenObject__Output } from './lastmile/v1/TokenObject.ts';
 import type { TokenOutage as _lastmile_v1_TokenOutage, TokenOutage__Output as _lastmile_v1_TokenOutage__Output } from './lastmile/v1/TokenOutage.ts';
 import type { TokenStatus as _lastmile_v1_TokenStatus, TokenStatus__Output as _lastmile_v1_TokenStatus__Output } from './lastmile/v1/TokenStatus.ts';
 import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainStatus__Output as _lastmile_v1_TrustDomainStatus__Output } from './lastmile/v1/TrustDomainStatus.ts';
@@ -293,6 +297,8 @@ export interface ProtoGrpcType {
       ListRotationsResponse: MessageTypeDefinition<_lastmile_v1_ListRotationsResponse, _lastmile_v1_ListRotationsResponse__Output>
       ListTokenChangesRequest: MessageTypeDefinition<_lastmile_v1_ListTokenChangesRequest, _lastmile_v1_ListTokenChangesRequest__Output>
       ListTokenChangesResponse: MessageTypeDefinition<_lastmile_v1_ListTokenChangesResponse, _lastmile_v1_ListTokenChangesResponse__Output>
+      ListTokenObjectsRequest: MessageTypeDefinition<_lastmile_v1_ListTokenObjectsRequest, _lastmile_v1_ListTokenObjectsRequest__Output>
+      ListTokenObjectsResponse: MessageTypeDefinition<_lastmile_v1_ListTokenObjectsResponse, _lastmile_v1_ListTokenObjectsResponse__Output>
       ListTokensRequest: MessageTypeDefinition<_lastmile_v1_ListTokensRequest, _lastmile_v1_ListTokensRequest__Output>
       ListTokensResponse: MessageTypeDefinition<_lastmile_v1_ListTokensResponse, _lastmile_v1_ListTokensResponse__Output>
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
@@ -374,7 +380,9 @@ export interface ProtoGrpcType {
       TakeOffReplicasRequest: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasRequest__Output>
       TakeOffReplicasResponse: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasResponse__Output>
       TenantRecord: MessageTypeDefinition<_lastmile_v1_TenantRecord, _lastmile_v1_TenantRecord__Output>
+      TokenCertificate: MessageTypeDefinition<_lastmile_v1_TokenCertificate, _lastmile_v1_TokenCertificate__Output>
       TokenChange: MessageTypeDefinition<_lastmile_v1_TokenChange, _lastmile_v1_TokenChange__Output>
+      TokenObject: MessageTypeDefinition<_lastmile_v1_TokenObject, _lastmile_v1_TokenObject__Output>
       TokenOutage: MessageTypeDefinition<_lastmile_v1_TokenOutage, _lastmile_v1_TokenOutage__Output>
       TokenStatus: MessageTypeDefinition<_lastmile_v1_TokenStatus, _lastmile_v1_TokenStatus__Output>
       TrustDomainStatus: MessageTypeDefinition<_lastmile_v1_TrustDomainStatus, _lastmile_v1_TrustDomainStatus__Output>

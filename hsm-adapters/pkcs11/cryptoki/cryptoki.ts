@@ -416,6 +416,32 @@ export class Cryptoki {
     }
   }
 
+  /** Returns every match. A module may return fewer objects than requested before it reaches the end. */
+  findEvery(session: SessionHandle, template: readonly Attribute[]): ObjectHandle[] {
+    this.#sync('C_FindObjectsInit', () => this.#native.C_FindObjectsInit(session, native(template)));
+    try {
+      const found: Buffer[] = [];
+      for (;;) {
+        const more = this.#sync('C_FindObjects', () => this.#native.C_FindObjects(session, 1024));
+        if (more.length === 0) return found as ObjectHandle[];
+        found.push(...more);
+      }
+    } finally {
+      this.#sync('C_FindObjectsFinal', () => this.#native.C_FindObjectsFinal(session));
+    }
+  }
+
+  /** Lends the module to graphene. Returns undefined if one of the attributes is absent or sensitive. */
+  tryAttributes<T>(read: (library: pkcs11js.PKCS11) => T): T | undefined {
+    try {
+      return this.#sync('C_GetAttributeValue', () => read(this.#native));
+    } catch (error) {
+      // graphene throws a TypeError or RangeError if the module returns success without a valid value.
+      if (error instanceof CkrError && error.ckr !== 0x11 && error.ckr !== 0x12) throw error;
+      return undefined;
+    }
+  }
+
   /** Returns undefined if the attribute is absent or sensitive. */
   attribute(session: SessionHandle, object: ObjectHandle, type: number): Buffer | undefined {
     try {

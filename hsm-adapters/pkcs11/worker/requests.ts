@@ -2,7 +2,9 @@
 
 import { FrameError } from '../../processes/frame-channel.ts';
 import type { AdministrationRequest, CounterQuery, WorkerStart } from '../../protocol/worker-frames.ts';
+import type { Cryptoki, SessionHandle } from '../cryptoki/cryptoki.ts';
 import type { Administration } from '../objects/administration.ts';
+import { walkObjects } from './object-walk.ts';
 import type { RequestDispatcher } from './request-dispatcher.ts';
 
 /** A frame that is too short throws, which terminates the worker. `protocol/worker-frames.ts` has the layouts. */
@@ -117,6 +119,8 @@ export function decodeStart(payload: Buffer): WorkerStart {
 export function administer(
   payload: Buffer,
   parts: {
+    readonly cryptoki: Cryptoki;
+    readonly anchor: SessionHandle;
     readonly administration: Administration;
     readonly admission: RequestDispatcher;
     readonly inspect: () => unknown;
@@ -164,6 +168,8 @@ export function administer(
         publicKey: publicKey === undefined ? undefined : bytes(publicKey),
       });
     }
+    case 'list':
+      return walkObjects(parts.cryptoki, parts.anchor, request.cursor);
     case 'destroy':
       administration.destroy(request.query);
       return null;

@@ -141,6 +141,7 @@ export class ReplaceableToken implements TokenAdapter {
         if (transports.has(id)) await closing(id, (of, own) => of.closeReplicaTransport(own));
       },
       importWrapped: (request) => ask((of) => of.importWrapped(request)),
+      list: (cursor) => ask((of) => of.list(cursor)),
       destroy: (query) => ask((of) => of.destroy(query)),
       destroyBound: (ref, publicKey) => ask((of) => of.destroyBound(ref, publicKey), this.#holderOf(ref)),
     };

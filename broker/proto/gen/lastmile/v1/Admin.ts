@@ -82,6 +82,8 @@ import type { ListRotationsRequest as _lastmile_v1_ListRotationsRequest, ListRot
 import type { ListRotationsResponse as _lastmile_v1_ListRotationsResponse, ListRotationsResponse__Output as _lastmile_v1_ListRotationsResponse__Output } from '../../lastmile/v1/ListRotationsResponse.ts';
 import type { ListTokenChangesRequest as _lastmile_v1_ListTokenChangesRequest, ListTokenChangesRequest__Output as _lastmile_v1_ListTokenChangesRequest__Output } from '../../lastmile/v1/ListTokenChangesRequest.ts';
 import type { ListTokenChangesResponse as _lastmile_v1_ListTokenChangesResponse, ListTokenChangesResponse__Output as _lastmile_v1_ListTokenChangesResponse__Output } from '../../lastmile/v1/ListTokenChangesResponse.ts';
+import type { ListTokenObjectsRequest as _lastmile_v1_ListTokenObjectsRequest, ListTokenObjectsRequest__Output as _lastmile_v1_ListTokenObjectsRequest__Output } from '../../lastmile/v1/ListTokenObjectsRequest.ts';
+import type { ListTokenObjectsResponse as _lastmile_v1_ListTokenObjectsResponse, ListTokenObjectsResponse__Output as _lastmile_v1_ListTokenObjectsResponse__Output } from '../../lastmile/v1/ListTokenObjectsResponse.ts';
 import type { ListTokensRequest as _lastmile_v1_ListTokensRequest, ListTokensRequest__Output as _lastmile_v1_ListTokensRequest__Output } from '../../lastmile/v1/ListTokensRequest.ts';
 import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensResponse__Output as _lastmile_v1_ListTokensResponse__Output } from '../../lastmile/v1/ListTokensResponse.ts';
 import type { LowerMinDecryptVersionRequest as _lastmile_v1_LowerMinDecryptVersionRequest, LowerMinDecryptVersionRequest__Output as _lastmile_v1_LowerMinDecryptVersionRequest__Output } from '../../lastmile/v1/LowerMinDecryptVersionRequest.ts';
@@ -510,6 +512,15 @@ export interface AdminClient extends grpc.Client {
   listTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
   listTokenChanges(argument: _lastmile_v1_ListTokenChangesRequest, callback: grpc.requestCallback<_lastmile_v1_ListTokenChangesResponse__Output>): grpc.ClientUnaryCall;
   
+  ListTokenObjects(argument: _lastmile_v1_ListTokenObjectsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenObjectsResponse__Output>): grpc.ClientUnaryCall;
+  ListTokenObjects(argument: _lastmile_v1_ListTokenObjectsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListTokenObjectsResponse__Output>): grpc.ClientUnaryCall;
+  ListTokenObjects(argument: _lastmile_v1_ListTokenObjectsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenObjectsResponse__Output>): grpc.ClientUnaryCall;
+  ListTokenObjects(argument: _lastmile_v1_ListTokenObjectsRequest, callback: grpc.requestCallback<_lastmile_v1_ListTokenObjectsResponse__Output>): grpc.ClientUnaryCall;
+  listTokenObjects(argument: _lastmile_v1_ListTokenObjectsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenObjectsResponse__Output>): grpc.ClientUnaryCall;
+  listTokenObjects(argument: _lastmile_v1_ListTokenObjectsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListTokenObjectsResponse__Output>): grpc.ClientUnaryCall;
+  listTokenObjects(argument: _lastmile_v1_ListTokenObjectsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokenObjectsResponse__Output>): grpc.ClientUnaryCall;
+  listTokenObjects(argument: _lastmile_v1_ListTokenObjectsRequest, callback: grpc.requestCallback<_lastmile_v1_ListTokenObjectsResponse__Output>): grpc.ClientUnaryCall;
+  
   ListTokens(argument: _lastmile_v1_ListTokensRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokensResponse__Output>): grpc.ClientUnaryCall;
   ListTokens(argument: _lastmile_v1_ListTokensRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListTokensResponse__Output>): grpc.ClientUnaryCall;
   ListTokens(argument: _lastmile_v1_ListTokensRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListTokensResponse__Output>): grpc.ClientUnaryCall;
@@ -890,6 +901,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ListTokenChanges: grpc.handleUnaryCall<_lastmile_v1_ListTokenChangesRequest__Output, _lastmile_v1_ListTokenChangesResponse>;
   
+  ListTokenObjects: grpc.handleUnaryCall<_lastmile_v1_ListTokenObjectsRequest__Output, _lastmile_v1_ListTokenObjectsResponse>;
+  
   ListTokens: grpc.handleUnaryCall<_lastmile_v1_ListTokensRequest__Output, _lastmile_v1_ListTokensResponse>;
   
   LowerMinDecryptVersion: grpc.handleUnaryCall<_lastmile_v1_LowerMinDecryptVersionRequest__Output, _lastmile_v1_LowerMinDecryptVersionResponse>;
@@ -999,6 +1012,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ListRotationPlans: MethodDefinition<_lastmile_v1_ListRotationPlansRequest, _lastmile_v1_ListRotationPlansResponse, _lastmile_v1_ListRotationPlansRequest__Output, _lastmile_v1_ListRotationPlansResponse__Output>
   ListRotations: MethodDefinition<_lastmile_v1_ListRotationsRequest, _lastmile_v1_ListRotationsResponse, _lastmile_v1_ListRotationsRequest__Output, _lastmile_v1_ListRotationsResponse__Output>
   ListTokenChanges: MethodDefinition<_lastmile_v1_ListTokenChangesRequest, _lastmile_v1_ListTokenChangesResponse, _lastmile_v1_ListTokenChangesRequest__Output, _lastmile_v1_ListTokenChangesResponse__Output>
+  ListTokenObjects: MethodDefinition<_lastmile_v1_ListTokenObjectsRequest, _lastmile_v1_ListTokenObjectsResponse, _lastmile_v1_ListTokenObjectsRequest__Output, _lastmile_v1_ListTokenObjectsResponse__Output>
   ListTokens: MethodDefinition<_lastmile_v1_ListTokensRequest, _lastmile_v1_ListTokensResponse, _lastmile_v1_ListTokensRequest__Output, _lastmile_v1_ListTokensResponse__Output>
   LowerMinDecryptVersion: MethodDefinition<_lastmile_v1_LowerMinDecryptVersionRequest, _lastmile_v1_LowerMinDecryptVersionResponse, _lastmile_v1_LowerMinDecryptVersionRequest__Output, _lastmile_v1_LowerMinDecryptVersionResponse__Output>
   PauseRotation: MethodDefinition<_lastmile_v1_PauseRotationRequest, _lastmile_v1_PauseRotationResponse, _lastmile_v1_PauseRotationRequest__Output, _lastmile_v1_PauseRotationResponse__Output>

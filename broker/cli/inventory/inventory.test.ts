@@ -1,0 +1,102 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
+import { isKeyName } from '../../../policy/names/key-name.ts';
+import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { planAdoption } from './adoption-plan.ts';
+import type { InventoryObject } from './token-inventory.ts';
+
+function rsa(more: Partial<InventoryObject> = {}): InventoryObject {
+  return {
+    ...{ token: 'a', kind: 'private-key', ckaId: '01', label: 'old', keyType: 'RSA', parameters: '' },
+    ...{ bits: 2048, flags: ['sign', 'decrypt', 'sensitive'], unreadFlags: [], certificate: null },
+    ...{ algorithms: ['RS256', 'PS256', 'RSA-OAEP-256'], algorithm: 'RSA-2048', postQuantum: false },
+    ...{ key: '', version: 0, state: '', users: null, lastUsedAt: '' },
+    ...more,
+  };
+}
+
+describe('the adoption plan', () => {
+  it.each(['../../lastmile/log', '..', '', 'a/b', '\x1b[2J\n', '鍵', 'x'.repeat(500)])(
+    'turns the label %j into distinct names of one segment',
+    (label) => {
+      const names = planAdoption([rsa({ label }), rsa({ label, ckaId: '02' })], 'p', []).adopt.map(
+        ({ key }) => key,
+      );
+      expect(new Set(names).size).toBe(2);
+      expect(names.filter((name) => !isKeyName(name) || !/^p\/[^/]+$/.test(name))).toEqual([]);
+    },
+  );
+
+  it('prefers signing, and decrypts with a key that cannot sign', () => {
+    const objects = [rsa(), rsa({ ckaId: '02', flags: ['decrypt', 'sensitive'] })];
+    expect(planAdoption(objects, 'p', []).adopt).toMatchObject([
+      { key: 'p/old', purpose: 'sign', algorithm: 'RS256' },
+      { key: 'p/old-02', purpose: 'encrypt', algorithm: 'RSA-OAEP-256' },
+    ]);
+  });
+
+  it.each<[string, InventoryObject[]]>([
+    ['extractable', [rsa({ flags: ['sign', 'sensitive', 'extractable'] })]],
+    ['not sensitive', [rsa({ flags: ['sign'] })]],
+    ['neither signing nor', [rsa({ flags: ['unwrap', 'sensitive'] })]],
+    ['no algorithm', [rsa({ algorithms: [] })]],
+    ['needs a CKA_ID', [rsa({ ckaId: '' })]],
+    ['same CKA_ID', [rsa(), rsa()]],
+    ['public key is not on', [rsa({ keyType: 'EC', algorithms: ['ES256'] })]],
+    ['a Lastmile broker created it', [rsa({ ckaId: 'ab'.repeat(16), label: 'lastmile/log#1' })]],
+    ['copy of first', [rsa(), rsa({ token: 'b', key: 'first' })]],
+  ])('skips a key and says why: %s', (why, objects) => {
+    const { adopt, skipped } = planAdoption(objects, 'p', []);
+    expect([adopt, skipped[0]?.why]).toEqual([[], expect.stringContaining(why)]);
+  });
+
+  it('adopts a cloned key once, and never reuses a name', () => {
+    expect(planAdoption([rsa(), rsa({ token: 'b' })], 'p', []).adopt).toMatchObject([{ token: 'a' }]);
+    expect(planAdoption([rsa()], 'p', ['p/old', 'p/old-01']).skipped[0]?.why).toContain('is taken');
+  });
+});
+
+describe('lastmile inventory', () => {
+  let shell: CommandLine;
+  beforeAll(async () => {
+    shell = await CommandLine.start();
+  });
+  afterAll(() => shell.stop());
+  beforeEach(() => {
+    shell.answers('ListTokens', { tokens: [{ name: 'a' }] });
+    shell.answers('Count', {});
+    shell.broker.answers.set('ListTokenObjects', ({ cursor }) =>
+      cursor === ''
+        ? { objects: [rsa(), rsa({ kind: 'public-key' })], cursor: 'more' }
+        : { objects: [rsa({ ckaId: '02', keyType: 'ML_DSA' }), rsa({ ckaId: '03', keyType: '0x80000001' })] },
+    );
+  });
+
+  it('reads every page, and counts a key pair once', async () => {
+    const { code, out } = await shell.run(['inventory']);
+    expect(out).toContain('not post-quantum: 1 of 3 keys, and 1 could not be classified');
+    expect(code).toBe(0);
+  });
+
+  it.each([
+    ['were pruned', { start: { prunedBefore: 9 } }],
+    ['created by a restore', { start: { restoredAt: '2026-01-01T00:00:00.000Z' } }],
+    ['only part of the audit log', { scoped: true }],
+    ['other brokers', { otherOrigins: ['example.org/b'] }],
+  ])('exits 5 and marks the CBOM if the history is partial: %s', async (why, answer) => {
+    shell.answers('Count', answer);
+    const { code, out, err } = await shell.run(['inventory', '--cbom', '-']);
+    expect([code, err]).toEqual([5, expect.stringContaining(why)]);
+    expect(JSON.parse(out).compositions).toEqual([{ aggregate: 'incomplete' }]);
+  });
+
+  it.each([
+    [['--token', 'z'], 1, 'choose from a'],
+    [['--yes'], 2, 'need --adopt'],
+    [['--adopt', '--prefix', 'lastmile/x'], 2, 'outside `lastmile`'],
+  ])('rejects %j', async (argv, code, message) => {
+    expect(await shell.run(['inventory', ...argv])).toMatchObject({
+      code,
+      err: expect.stringContaining(message),
+    });
+  });
+});
