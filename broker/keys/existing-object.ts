@@ -3,6 +3,7 @@
 import { createPublicKey } from 'node:crypto';
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { KeyPurpose } from '../../hsm-adapters/algorithms.ts';
+import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
 import { commandName } from '../common/command-hint.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
@@ -10,7 +11,6 @@ import { Failure } from '../common/errors/failure.ts';
 import { excessOf, kindOf, narrowingChanges } from './expected-attributes.ts';
 import { everyObject, type KeyCatalog } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
-import { profileOf } from './tokens/token-profile.ts';
 
 export interface ExistingOptions {
   /** Permanently removes the usages that the key's purpose does not need. The object must be modifiable. */

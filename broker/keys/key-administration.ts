@@ -38,10 +38,10 @@ import {
   specSatisfies,
   templateVersion,
 } from './new-key-request.ts';
-import { ableTokens, defaultTokens, tokensFor } from './regions/tokens-for-key.ts';
 import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
+import { ableTokens, defaultTokens, tokensFor } from './tokens-for-key.ts';
 import type { UnfinishedObjects } from './unfinished-objects.ts';
 
 type AdoptionRequest = NewKeyRequest & Pick<KeyVersion, 'extraUsages'>;

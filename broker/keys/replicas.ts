@@ -1,12 +1,12 @@
 /** Reports the health of each replica of a key version, distinguishing temporary outages from permanent loss. */
 
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import { mustBeNamed } from '../../hsm-adapters/profiles/token-profile.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
 import { isDestroyedOrDestroying } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';
-import { mustBeNamed } from './tokens/token-profile.ts';
 
 type ReplicaState =
   /** Verified on a serving token. */

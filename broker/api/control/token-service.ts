@@ -1,12 +1,12 @@
 /** Implements the Admin RPCs that list, unblock, accept and drain tokens. */
 
+import { describeOverrides } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { type LossSources, tokenLossImpact } from '../../keys/tokens/token-loss-impact.ts';
 import type { TokenLoad } from '../../keys/tokens/token-pool.ts';
-import { describeOverrides } from '../../keys/tokens/token-profile.ts';
 import type { AcceptTokenRequest__Output } from '../../proto/gen/lastmile/v1/AcceptTokenRequest.ts';
 import type { DrainTokenRequest__Output } from '../../proto/gen/lastmile/v1/DrainTokenRequest.ts';
 import type { UnblockTokenRequest__Output } from '../../proto/gen/lastmile/v1/UnblockTokenRequest.ts';

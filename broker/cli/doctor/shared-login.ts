@@ -3,9 +3,9 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import { hasSharedLogin } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { messageOf } from '../../common/unknown.ts';
-import { hasSharedLogin } from '../../keys/tokens/token-profile.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 
 /** A running broker locks its state. @throws CliError unless the state shows that no broker runs */

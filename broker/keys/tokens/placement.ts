@@ -1,10 +1,10 @@
 /** Derives a queue name from the tokens that hold a key version, and builds the failure for when none is usable. */
 
 import { isServing, MessageTooLong } from '../../../hsm-adapters/adapter.ts';
+import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { TokenKeys } from '../token-keys.ts';
-import { profileOf } from './token-profile.ts';
 
 const PLACEMENTS = new WeakMap<KeyVersion, string>();
 

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
+import { describeOverrides } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
-import { describeOverrides } from '../../keys/tokens/token-profile.ts';
 import { parseConfig } from './config.ts';
 
 function tokens(...settings: readonly string[]) {

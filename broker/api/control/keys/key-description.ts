@@ -1,12 +1,12 @@
 /** Converts key versions to the messages that operators see. */
 
+import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import { type KeyVersion, publishKey } from '../../../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
 import { distinctPublicKeys } from '../../../keys/public-keys.ts';
 import { replicasOf } from '../../../keys/replicas.ts';
 import type { TokenKeys } from '../../../keys/token-keys.ts';
-import { profileOf } from '../../../keys/tokens/token-profile.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 
 export interface KeyDescriptionServices {

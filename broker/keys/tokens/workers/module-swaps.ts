@@ -4,11 +4,11 @@ import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, realpathSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { isServing } from '../../../../hsm-adapters/adapter.ts';
+import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { isLoggedIn } from '../../token-keys.ts';
-import { hasSharedLogin } from '../token-profile.ts';
 import type { TokenWorker } from './replaceable-token.ts';
 import { type SwappingToken, waitUntilStarted } from './swapping-token.ts';
 

@@ -3,6 +3,7 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TokenConfig } from '../../../../hsm-adapters/adapter.ts';
+import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import { BLANK_RECEIPT, readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -12,7 +13,6 @@ import type { Log } from '../../../common/telemetry/log.ts';
 import { SerialWork } from '../../../state/restriction-writes.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { isLoggedIn } from '../../token-keys.ts';
-import { hasSharedLogin } from '../token-profile.ts';
 import { type ActivePins, hasChanged, releaseHint, writtenAt } from './active-pins.ts';
 import type { ModuleSwaps } from './module-swaps.ts';
 import { pinStatusFile } from './pin-status-file.ts';

@@ -2,13 +2,13 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TokenAdapter, TokenConfig, TokenInfo } from '../../../../hsm-adapters/adapter.ts';
+import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { SerialWork } from '../../../state/restriction-writes.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
-import { hasSharedLogin } from '../token-profile.ts';
 import { ReplaceableToken, TokenWorker } from './replaceable-token.ts';
 
 /** No step is durable: after a crash the broker loads the module that lastmile.yaml names. */

@@ -3,6 +3,7 @@
 import { resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { isServing, type PinReference, type TokenConfig } from '../../../../hsm-adapters/adapter.ts';
+import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledger.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
@@ -13,7 +14,6 @@ import type { ConfiguredPathKind } from '../../../common/config/paths.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
-import { hasSharedLogin } from '../token-profile.ts';
 import { type ActivePins, hasChanged, nextPinRewriteProblem } from './active-pins.ts';
 import { ModuleSwaps } from './module-swaps.ts';
 import { PinChanges } from './pin-changes.ts';

@@ -1,11 +1,11 @@
 /** Selects the tokens on which a new key version is created. */
 
-import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { needsKeyPerToken } from '../../../hsm-adapters/algorithms.ts';
-import { Failure } from '../../common/errors/failure.ts';
-import type { NewKeyRequest } from '../new-key-request.ts';
-import { mustBeNamed, profileOf } from '../tokens/token-profile.ts';
-import type { Regions } from './regions.ts';
+import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
+import { mustBeNamed, profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { NewKeyRequest } from './new-key-request.ts';
+import type { Regions } from './regions/regions.ts';
 
 interface Tokens {
   readonly tokens: readonly TokenAdapter[];

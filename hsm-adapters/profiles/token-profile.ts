@@ -1,8 +1,8 @@
 /** Reads a configured token's HSM profile and its overrides. */
 
-import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';
-import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
-import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
+import type { TokenAdapter, TokenConfig } from '../adapter.ts';
+import type { Profile } from './profile.ts';
+import { findProfile } from './profiles.ts';
 
 export function profileOf({ settings }: Pick<TokenAdapter, 'settings'>): Profile | undefined {
   return settings && findProfile(settings.profile, settings.overrides);

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { FakeToken } from '../../../test/fakes/fake-token.ts';
-import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
-import type { KeyVersion } from '../key-catalog.ts';
+import type { FakeToken } from '../../test/fakes/fake-token.ts';
+import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import type { KeyVersion } from './key-catalog.ts';
 
 let fixture: KeyUseFixture;
 let [soft, a, b] = [] as unknown as [FakeToken, FakeToken, FakeToken];
