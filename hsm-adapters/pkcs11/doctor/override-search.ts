@@ -10,6 +10,7 @@ import {
 import { findProfile, PROFILES } from '../../profiles/profiles.ts';
 import type { DoctorFinding } from '../../protocol/doctor-frames.ts';
 import { CKA } from '../cryptoki/constants.ts';
+import { mechanismType } from '../cryptoki/mechanisms.ts';
 import { isSecret } from '../objects/templates.ts';
 import type { KeyKind, ProbeKey, ProbeKeys, Refusal } from './probe-keys.ts';
 
@@ -179,8 +180,11 @@ export class OverrideSearch {
     const where = (holds: (result: AlgorithmResult) => boolean): Algorithm[] =>
       [...results].filter(([, result]) => holds(result)).map(([algorithm]) => algorithm);
     const gained = where(({ why }) => why === undefined).filter((one) => lacks.includes(one));
-    const lost = where(({ why, key }) => why !== undefined && key !== undefined).filter(
-      (one) => !lacks.includes(one),
+    // `generic` predicts nothing, and the broker never uses a mechanism that the token does not list.
+    const isDelisted = (one: Algorithm): boolean =>
+      this.profile.tested !== 'unknown module' && !this.#trials.listed.has(mechanismType(one, this.profile));
+    const lost = where(({ why }) => why !== undefined).filter(
+      (one) => !lacks.includes(one) && (results.get(one)?.key !== undefined || isDelisted(one)),
     );
     const types = where(isCreatable).map((one) => keyKindOf(one).spec.type);
     const made = [...new Set(types)].filter((type) => !makes.includes(type));

@@ -102,7 +102,8 @@ export class ProbeKeys {
       try {
         return { ...this.#sessionKey(this.#session, profile, object), notCreated: refusal.why };
       } catch (second) {
-        return code === undefined && second instanceof CkrError ? refusalOf(second) : refusal;
+        const isUnsupported = second instanceof CkrError && UNSUPPORTED_CODE.test(second.name);
+        return isUnsupported ? refusalOf(second) : refusal;
       }
     }
   }

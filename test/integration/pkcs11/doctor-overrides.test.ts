@@ -75,7 +75,6 @@ test('names refused attributes, and prints overrides that work when they are pas
     typed_hmac_keys: true,
     gcm_iv: 'parameter',
     omits: ['CKA_COPYABLE', 'CKA_MODIFIABLE', 'CKA_SIGN_RECOVER', 'CKA_VERIFY_RECOVER'],
-    lacks: ['RSA-OAEP-256'],
     key_wrap: { aes_kwp: 0x8000_216f },
   });
   expect(first.examined).toMatchObject({ logKey: 'ES256', end: 'failed', left: [] });
@@ -97,7 +96,11 @@ test('names refused attributes, and prints overrides that work when they are pas
 
 test('leaves no key on a device that stores session keys, and reads usage from its mechanisms', async () => {
   const report = await examine(VENDORS.nethsm);
-  expect(report.overrides).toMatchObject({ usage_from_mechanisms: true, key_wrap: { wraps: [] } });
+  expect(report.overrides).toMatchObject({
+    lacks: expect.arrayContaining(['A256GCM']),
+    usage_from_mechanisms: true,
+    key_wrap: { wraps: [] },
+  });
   expect(report.examined).toMatchObject({ end: 'done', logKey: 'Ed25519', left: [] });
   expect(storedObjects()).toEqual([]);
 });
@@ -111,6 +114,15 @@ test('finds an IV that follows the ciphertext, and reports the keys that it cann
   expect(report.examined?.left).toHaveLength(storedObjects().length);
   expect(report.findings.join()).toContain('may remain on the token');
   expect(report.examined?.logKey).toBe('none');
+});
+
+test('adds an algorithm that the token does not list to a vendor profile’s gaps', async () => {
+  const report = await examine(
+    { ...VENDORS.lunaFips, missingFunctions: ['C_GenerateKeyPair'] },
+    { profile: 'luna' },
+  );
+  expect(report.overrides).toMatchObject({ lacks: expect.arrayContaining(['Ed25519']) });
+  expect(report.overrides).toMatchObject({ lacks: expect.not.arrayContaining(['ES256']) });
 });
 
 test('says so if no override helps', async () => {
