@@ -153,7 +153,7 @@ export function findingsOf(
   const left = examined?.left ?? [];
   if (left.length > 0)
     findings.push(
-      `test keys labelled "lastmile doctor …" may remain on the token: delete those with CKA_ID ${left.join(', ')}`,
+      `test keys whose labels start with "lastmile doctor" may remain on the token: delete those with CKA_ID ${left.join(', ')}`,
     );
   const failed = examined?.loads.filter((load) => load.failed > 0) ?? [];
   if (failed.length > 0)

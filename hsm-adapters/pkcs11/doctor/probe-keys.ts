@@ -48,7 +48,7 @@ function refusalOf(error: unknown): Refusal {
   // The broker's message for a failed creation advises running doctor, so prefer the module's own error.
   const why = text(
     error instanceof AdapterError && error.cause instanceof CkrError ? error.cause : error,
-  ).replace(/ \(run `lastmile doctor`.*/, '');
+  ).replace(/ \(run .*/, '');
   if (!(error instanceof AdapterError)) return { why, cause: 'other' };
   if (error.ckr !== undefined) return { why, cause: TEMPLATE_CODE.test(error.ckr) ? 'template' : 'other' };
   return { why, cause: error.reason === 'KEY_UNUSABLE' ? 'read-back' : 'other' };
@@ -199,8 +199,9 @@ function withoutAttribute(cryptoki: Cryptoki, dropped: number): Cryptoki {
   });
 }
 
+const LABEL = 'lastmile doctor';
 /** The label is unique too, because a token may ignore CKA_ID. */
-const labelOf = (ckaId: string): string => `lastmile doctor ${ckaId.slice(0, 16)}`;
+const labelOf = (ckaId: string): string => `${LABEL} ${ckaId.slice(0, 16)}`;
 
 /** Checks every search result, so that a module that ignores a search attribute cannot cost the user a real key. */
 function objectsOf(cryptoki: Cryptoki, session: SessionHandle, ckaId: string) {
