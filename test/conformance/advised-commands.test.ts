@@ -14,7 +14,7 @@ const FOREIGN =
 const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/input/file-attributes.ts': /^--(attributes-only|(no-)?preserve)$/,
   'broker/cli/init/container.ts':
-    /^--(detach|restart|stop-timeout|read-only|tmpfs|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
+    /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
   'broker/cli/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
   'broker/cli/init/systemd.ts': /^--now$/,
   'broker/common/telemetry/version.ts': /^--(always|dirty|abbrev|exclude)$/,
