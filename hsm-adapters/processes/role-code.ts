@@ -149,6 +149,7 @@ export const WORKLOAD_API_CODE: RoleCode = {
 export const WORKER_CODE: RoleCode = {
   program: 'hsm-adapters/pkcs11/worker/worker',
   own: [
+    'broker/common/command-hint',
     'hsm-adapters/adapter',
     'hsm-adapters/algorithms',
     'hsm-adapters/pkcs11/cryptoki/',

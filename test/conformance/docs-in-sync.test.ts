@@ -166,15 +166,16 @@ describe('what starts a broker', () => {
 });
 
 describe('what npm runs', () => {
+  // These run during installation, on the user's own Node.
+  const INSTALL_HOOKS = ['preinstall', 'postinstall'];
   const { scripts } = JSON.parse(read('package.json')) as { scripts: Record<string, string> };
 
   // npm signals its shell alone: a shell that waits for a command ends, and leaves the command behind.
-  test.each(Object.entries(scripts).filter(([name, line]) => !line.includes('&&') && name !== 'preinstall'))(
-    'N2: %s is the process that npm signals',
-    (_name, line) => {
-      expect(line).toMatch(/^exec bash /);
-    },
-  );
+  test.each(
+    Object.entries(scripts).filter(([name, line]) => !line.includes('&&') && !INSTALL_HOOKS.includes(name)),
+  )('N2: %s is the process that npm signals', (_name, line) => {
+    expect(line).toMatch(/^exec bash /);
+  });
 
   test('N2: what takes longer than a look at the source is one command', () => {
     const several = Object.keys(scripts).filter((name) => scripts[name]!.includes('&&'));
@@ -184,7 +185,7 @@ describe('what npm runs', () => {
   // Distributions have an npm that links no `node` of ours, and a Node that is too old for what is run.
   test('N1: every script first sees to Node 26 and the packages', () => {
     for (const [name, line] of Object.entries(scripts))
-      if (name !== 'preinstall')
+      if (!INSTALL_HOOKS.includes(name))
         expect([name, line]).toEqual([name, expect.stringMatching(/^(exec )?bash deploy\/bootstrap\.sh /)]);
   });
 });

@@ -38,6 +38,7 @@ const CONFINED: Record<string, string[]> = {
   [PROCESSES]: ['node:'],
   'hsm-adapters/pkcs11/': [
     'node:',
+    'broker/common/command-hint.ts',
     ...ADAPTER,
     PROCESSES,
     'hsm-adapters/protocol/',

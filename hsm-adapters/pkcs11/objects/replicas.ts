@@ -1,5 +1,6 @@
 /** Replicates a key by generating it on one token and wrapping it for each of the others. */
 
+import { commandName } from '../../../broker/common/command-hint.ts';
 import { AdapterError, type NewObject, type ObjectAttributes, type WrappedReplica } from '../../adapter.ts';
 import type { KeySpec } from '../../algorithms.ts';
 import {
@@ -67,7 +68,7 @@ export class Replicas {
         if (!isTemplateRefusal(error)) throw error;
         throw new AdapterError(
           'OPERATION_UNSUPPORTED',
-          `the token refused the transport key (${error.message}), and replication needs session keys: run \`lastmile doctor\`, or create the key on one token with --token`,
+          `the token refused the transport key (${error.message}), and replication needs session keys: run ${commandName('doctor')}, or create the key on one token with --token`,
           { performed: 'no', ckr: error.name, cause: error },
         );
       }

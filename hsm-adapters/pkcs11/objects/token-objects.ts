@@ -1,5 +1,6 @@
 /** Reads and creates objects on one token, and rolls back failed creations. */
 
+import { commandName } from '../../../broker/common/command-hint.ts';
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { ckr, ckrName, ckrPerformed, ckrReason } from '../cryptoki/ckr.ts';
@@ -269,7 +270,7 @@ export class TokenObjects {
 }
 
 const CREATING_CALL = /^C_(GenerateKey|UnwrapKey|CreateObject)/;
-const DOCTOR_HINT = 'run `lastmile doctor`, which names the attribute and prints the overrides that fix it';
+const DOCTOR_HINT = `run ${commandName('doctor')}, which names the attribute and prints the overrides that fix it`;
 const REFUSED = {
   reason: 'OPERATION_UNSUPPORTED',
   cause: "the token refused the key's template",
@@ -278,7 +279,7 @@ const REFUSED = {
 const FULL = {
   reason: 'KEY_UNUSABLE',
   cause: 'the token is full',
-  hint: 'destroy unused keys, then confirm with `lastmile doctor`',
+  hint: `destroy unused keys, then confirm with ${commandName('doctor')}`,
 } as const;
 const CREATION_FAILURES: Readonly<Record<string, typeof REFUSED | typeof FULL>> = {
   CKR_ATTRIBUTE_READ_ONLY: REFUSED,
