@@ -72,10 +72,12 @@ export function isUnknownCode(error: unknown): error is AdapterError & { readonl
 export class MessageTooLong extends AdapterError {
   readonly bytes: number;
 
-  constructor({ algorithm, data }: SignOperation, limit: number) {
+  constructor({ algorithm, data }: { algorithm: string; data: Uint8Array }, limit: number) {
     const instead = algorithm.startsWith('HS')
       ? 'send a hash of the data'
-      : 'use a key that signs a digest, such as ES256';
+      : algorithm === 'A256GCM'
+        ? 'encrypt the data with a data key'
+        : 'use a key that signs a digest, such as ES256';
     super(
       'OPERATION_UNSUPPORTED',
       `the message has ${data.length} bytes, but the key's token accepts at most ${limit} for ${algorithm}: ${instead}, or move the key to a token without this limit`,

@@ -8,6 +8,7 @@ import {
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
+import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import {
@@ -162,6 +163,12 @@ export class KeyAdministration {
     checkLogKeySettings(next);
     const tokens = tokensFor(next.name, this.#keys, [token]);
     requireAlgorithmSupport(next, tokens);
+    // The next log key cannot be imported, so this rotation would stay blocked.
+    if (profileOf(tokens[0]!)?.makes.includes(next.spec.type) === false)
+      throw new Failure(
+        'OPERATION_UNSUPPORTED',
+        `token ${token} cannot generate the next log key: name another token with --token`,
+      );
     return [next, tokens];
   }
 

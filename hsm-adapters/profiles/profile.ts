@@ -109,7 +109,7 @@ export interface Profile {
   readonly gcmIvBytes?: number;
   /** A vendor's mechanism to use instead of CKM_AES_GCM. */
   readonly gcmMechanism?: number;
-  /** The longest message that the device accepts for algorithms that hash on the device: EdDSA, ML-DSA and HMAC. */
+  /** The longest message that the device accepts for EdDSA, ML-DSA, HMAC and AES-GCM, which process it on the device. */
   readonly maxMessageBytes?: number;
   /** HMAC keys need a type such as CKK_SHA256_HMAC instead of CKK_GENERIC_SECRET. */
   readonly typedHmacKeys?: boolean;

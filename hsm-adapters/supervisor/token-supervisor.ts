@@ -261,6 +261,10 @@ class TokenSupervisor implements PinChanger {
     associatedData: Uint8Array,
     context: OperationContext,
   ): Promise<EncryptResult> {
+    if (plaintext.length > this.#maxMessageBytes)
+      return Promise.reject(
+        new MessageTooLong({ algorithm: 'A256GCM', data: plaintext }, this.#maxMessageBytes),
+      );
     return this.#checked.encrypt(object, plaintext, associatedData, context);
   }
 

@@ -241,11 +241,22 @@ static word constant_attribute(const word *a, struct attribute *out) {
   }
 }
 
+/* SoftHSM2 reports 0 as the length of an unwrapped secret key. This process remembers the real one, by handle. */
+static word unwrapped_bytes[1024];
+
+static word unwrap(const word *a, word mechanism) {
+  word result = call(UNWRAP_KEY, a);
+  if (result == 0) unwrapped_bytes[*(word *)a[7] % 1024] = mechanism == CKM_RSA_OAEP ? 32 : a[4] - 8;
+  return result;
+}
+
 static word read_attribute(const word *a, struct attribute *out) {
   word value;
   if (lists("unknownAttributes", out->type) || lists("unreadableAttributes", out->type))
     return out->length = UNAVAILABLE, CKR_ATTRIBUTE_TYPE_INVALID;
   if (number("constantFlags") && (value = constant_attribute(a, out)) != UNAVAILABLE) return value;
+  if (number("unwrappedLength") && out->type == CKA_VALUE_LEN && read_word(a, CKA_VALUE_LEN) == 0)
+    return answer(out, &unwrapped_bytes[a[1] % 1024], sizeof(word));
   if (number("labelIsId") && out->type == CKA_LABEL) {
     byte id[128];
     word length = read_real(a, CKA_ID, id, sizeof id);
@@ -462,7 +473,7 @@ static word run(int n, word *a) {
     case GENERATE_KEY_PAIR:
       if ((result = adapt(&first, a + 2, CKO_PUBLIC_KEY, mechanism.type)) != 0) return result;
       return (result = adapt(&second, a + 4, CKO_PRIVATE_KEY, mechanism.type)) ? result : call(n, a);
-    case UNWRAP_KEY: return (result = adapt(&first, a + 5, UNAVAILABLE, UNAVAILABLE)) ? result : call(n, a);
+    case UNWRAP_KEY: return (result = adapt(&first, a + 5, UNAVAILABLE, UNAVAILABLE)) ? result : unwrap(a, mechanism.type);
     case ENCRYPT_INIT: case DECRYPT_INIT: return start_cipher(n, a, device_mechanism);
     case ENCRYPT:
       return text("maxMessageBytes") && a[2] > number("maxMessageBytes") ? fail(n, a, number("tooLongCode")) : encrypt_data(a);

@@ -116,6 +116,8 @@ interface AllSwitches {
   badTagCode: number;
   /** Adds RSA-OAEP decryption with SHA-256, which SoftHSM2 lacks. */
   oaepSha256: boolean;
+  /** Reports CKA_VALUE_LEN of keys that this process unwrapped, which SoftHSM2 does not. */
+  unwrappedLength: boolean;
   aesKwpMechanism: number;
   aesKwMechanism: number;
   /** Longer input to EdDSA, HMAC and encryption fails with `tooLongCode`. */
@@ -143,6 +145,7 @@ const luna = {
   missingMechanisms: AES_KEY_WRAP,
   aesKwpMechanism: 0x8000_0171,
   aesKwMechanism: 0x8000_0170,
+  unwrappedLength: true,
 } as const satisfies Switches;
 
 export const VENDORS = {
@@ -160,6 +163,7 @@ export const VENDORS = {
     prefixGcmMechanism: 0x8000_1087,
     aesKwpMechanism: 0x8000_216f,
     aesKwMechanism: 0x8000_2109,
+    unwrappedLength: true,
     maxMessageBytes: 16_224,
     tooLongCode: CKR_DATA_LEN_RANGE,
     readWriteSessionsOnly: true,
@@ -172,7 +176,8 @@ export const VENDORS = {
     model: '',
     oaepSha256: true,
     publicKeysPrivate: false,
-    typedHmacKeys: true,
+    // HMAC needs vendor-defined key types, which are not simulated.
+    missingMechanisms: HMAC,
     aesKwpMechanism: 0x210b,
   },
   yubihsm: {

@@ -1,7 +1,7 @@
 /** Implements `lastmile doctor`, which tests a PKCS#11 module and recommends a configuration for it. */
 
 import { isPlaceholderSerial, type PinReference } from '../../../hsm-adapters/adapter.ts';
-import { type Algorithm, purposeOf } from '../../../hsm-adapters/algorithms.ts';
+import { type Algorithm, purposeOf, specFor } from '../../../hsm-adapters/algorithms.ts';
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
@@ -220,6 +220,8 @@ function unsuitability({
 
 /** True if the result contradicts the HSM profile. The profile for unknown modules predicts no results. */
 function isUnexpected(profile: Profile, algorithm: Algorithm, works: boolean): boolean {
+  // The tests need a generated key, which says nothing about imported ones.
+  if (!works && !profile.makes.includes(specFor(algorithm, 2048).type)) return false;
   return profile.tested !== 'unknown module' && works === profile.lacks.includes(algorithm);
 }
 

@@ -84,6 +84,13 @@ function logKeyAlgorithm(name: string): 'Ed25519' | 'ES256' {
     : 'ES256';
 }
 
+/** If the device cannot generate keys through PKCS#11, the user imports one from the vendor's tools. */
+function newKeyCommand(name: string, algorithm: string, profile: string, directory: string): string {
+  return findProfile(profile)?.makes.length === 0
+    ? lastmileLine`keys import ${name} --purpose sign --algorithm ${algorithm} --token a --label EXISTING-KEY --instance ${directory}`
+    : lastmileLine`keys create ${name} --purpose sign --algorithm ${algorithm} --instance ${directory}`;
+}
+
 function nextSteps(directory: string, texts: ProductionSettings, platform: Platform): string {
   const { certificate, key } = administratorFiles(directory);
   const file = (name: string): string => join(directory, name);
@@ -116,11 +123,11 @@ function nextSteps(directory: string, texts: ProductionSettings, platform: Platf
 3. ${indented(platform.start)}
 
 4. Create the key that signs the audit log, and store its verifier key where this machine cannot modify it:
-     ${lastmileLine`keys create lastmile/log --purpose sign --algorithm ${logKeyAlgorithm(texts.token.profile)} --instance ${directory}`}
+     ${newKeyCommand('lastmile/log', logKeyAlgorithm(texts.token.profile), texts.token.profile, directory)}
      ${lastmileLine`audit verifier-key --out log.vkey --instance ${directory}`}
 
 5. Create your first key, and allow a workload to use it. The end of policy.yaml has an example rule.
-     ${lastmileLine`keys create first/key --purpose sign --algorithm ES256 --instance ${directory}`}
+     ${newKeyCommand('first/key', 'ES256', texts.token.profile, directory)}
      ${indented([lastmileLine`policy check ${file('policy.yaml')}`, ...(platform.afterEdit ?? [])])}
 
 6. Sign a file with that workload's X.509-SVID:

@@ -42,7 +42,7 @@ export const overridesSchema = z
     max_message_bytes: z
       .int()
       .min(256)
-      .describe('The longest message that the device accepts for EdDSA, ML-DSA and HMAC.'),
+      .describe('The longest message that the device accepts for EdDSA, ML-DSA, HMAC and AES-GCM.'),
     typed_hmac_keys: z.boolean().describe('Create HMAC keys with a type such as CKK_SHA256_HMAC.'),
     usage_from_mechanisms: z
       .boolean()

@@ -60,7 +60,7 @@ const rowOf = ({ examined }: DoctorReport, name: string) =>
   examined?.algorithms.find(({ algorithm }) => algorithm === name);
 
 test('names refused attributes, and prints overrides that work when they are pasted', async () => {
-  const quirky = { ...VENDORS.cloudhsm, typedHmacKeys: true, serial: '' };
+  const quirky = { ...VENDORS.cloudhsm, oaepSha256: false, typedHmacKeys: true, serial: '' };
   const first = await examine(quirky);
   expect(rowOf(first, 'ES256')).toMatchObject({ works: false, worksWithOverrides: true });
   expect(first.findings).toEqual(
