@@ -6,7 +6,6 @@ import fs from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
-import { softhsm2 } from '../../../hsm-adapters/profiles/softhsm2.ts';
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import { VendorModule } from '../../fakes/vendor-module.ts';
 import {
@@ -35,9 +34,7 @@ let earlier: { iv: Buffer; sealed: Buffer; associatedData: Buffer };
 let worker: TestWorker;
 
 async function start(options: WorkerOptions): Promise<void> {
-  // The fake modules pass on SoftHSM's code for a bad tag.
-  const overrides = { ambiguousRejections: softhsm2.ambiguousRejections, ...options.overrides };
-  worker = new TestWorker(token, { profile: 'generic', ...options, overrides });
+  worker = new TestWorker(token, { profile: 'generic', ...options });
   await worker.logIn();
   await worker.bind(AES, ids[AES]!, 'secret');
   await worker.bind(RSA, ids[RSA]!, 'private');
