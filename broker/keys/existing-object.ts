@@ -21,14 +21,17 @@ export interface ExistingOptions {
   readonly onFound?: ((detail: { readonly [name: string]: EntryValue }) => void) | undefined;
 }
 
-/** Returns the object's attributes, after narrowing it if requested. @throws Failure, AdapterError */
+/**
+ * Returns the object's attributes, after narrowing it if requested. Narrowing is irreversible, so `beforeNarrowing` must
+ * throw if the import would then be refused. @throws Failure, AdapterError
+ */
 export async function findExisting(
-  catalog: KeyCatalog,
   token: TokenAdapter,
   request: NewKeyRequest,
   { ckaId, label }: { readonly ckaId?: string | undefined; readonly label?: string | undefined },
   given: Uint8Array | undefined,
   { narrow = false, onFound }: ExistingOptions,
+  beforeNarrowing?: (found: ObjectAttributes) => void,
 ): Promise<ObjectAttributes> {
   const query = { ckaId, label, kind: kindOf(request) } as const;
   const read = async (): Promise<ObjectAttributes> => {
@@ -39,7 +42,8 @@ export async function findExisting(
   };
   let attributes = await read();
   if (narrow) {
-    requireNarrowable(catalog, token, attributes, request.purpose);
+    requireGivenKey(given, attributes);
+    beforeNarrowing?.(attributes);
     const changed = await token.administration.narrow(query, request.purpose).catch(rethrowWithHint);
     onFound?.({ narrowed: [...changed] });
     attributes = await read();
@@ -53,25 +57,16 @@ export async function findExisting(
       publicKeyFrom: attributes.publicKeyFrom,
     },
   });
+  requireGivenKey(given, attributes);
+  return attributes;
+}
+
+function requireGivenKey(given: Uint8Array | undefined, attributes: ObjectAttributes): void {
   if (given !== undefined && !sameBytes(given, attributes.publicKey))
     throw new Failure(
       'KEY_UNUSABLE',
       `the given public key does not match the object: ${PUBLIC_KEY_SOURCES[attributes.publicKeyFrom]} has a different one`,
     );
-  return attributes;
-}
-
-/** Narrowing is irreversible, so this first rejects an object that another key owns or that has a different purpose. */
-function requireNarrowable(
-  catalog: KeyCatalog,
-  token: TokenAdapter,
-  attributes: ObjectAttributes,
-  purpose: KeyPurpose,
-): void {
-  refuseOwned(catalog, token, attributes);
-  const needed = purpose === 'encrypt' ? 'decrypt' : 'sign';
-  if (!attributes.usages.includes(needed))
-    throw new Failure('KEY_UNUSABLE', `the object cannot ${needed}: narrowing would leave it with no usages`);
 }
 
 /** Returns the attributes that the object would have after narrowing. Never calls the token. @throws Failure */
@@ -81,7 +76,21 @@ export function afterNarrowing(
   attributes: ObjectAttributes,
   purpose: KeyPurpose,
 ): ObjectAttributes {
-  requireNarrowable(catalog, token, attributes, purpose);
+  refuseOwned(catalog, token, attributes);
+  const needed = purpose === 'encrypt' ? 'decrypt' : 'sign';
+  if (!attributes.usages.includes(needed))
+    throw new Failure('KEY_UNUSABLE', `the object cannot ${needed}: narrowing would leave it with no usages`);
+  const changes = narrowingChanges(attributes, purpose);
+  const usages = attributes.usages.filter((usage) => !changes.includes(usage));
+  return { ...attributes, usages, sensitive: true, extractable: false };
+}
+
+/** Returns what narrowing would change. @throws Failure if the token is likely to refuse that */
+export function predictNarrowing(
+  token: TokenAdapter,
+  attributes: ObjectAttributes,
+  purpose: KeyPurpose,
+): readonly string[] {
   const changes = narrowingChanges(attributes, purpose);
   const profile = profileOf(token);
   if (profile?.crossedUsages === true)
@@ -92,8 +101,7 @@ export function afterNarrowing(
       'KEY_UNUSABLE',
       `it needs changes to ${changes.join(', ')}${narrowingHint('bound', attributes, purpose)}`,
     );
-  const usages = attributes.usages.filter((usage) => !changes.includes(usage));
-  return { ...attributes, usages, sensitive: true, extractable: false };
+  return changes;
 }
 
 /**

@@ -1,3 +1,4 @@
+import { generateKeyPairSync } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
@@ -120,5 +121,24 @@ describe('a dry run of narrowing', () => {
     place(attributes);
     const failure = await failureOf(fixture.administration.previewNarrowing({ ...REQUEST, ...options }));
     expect(failure.message).toContain(why);
+  });
+});
+
+describe('an import that would be refused after narrowing', () => {
+  const publicKeyPem = generateKeyPairSync('ec', { namedCurve: 'P-256' })
+    .publicKey.export({ type: 'spki', format: 'pem' })
+    .toString();
+
+  it.each<[string, Partial<ObjectAttributes>, Partial<ImportKeyOptions>]>([
+    ['does not fit it', {}, { algorithms: ['ES384'] }],
+    ['CKA_ALWAYS_AUTHENTICATE', { alwaysAuthenticate: true }, {}],
+    ['CKA_MODIFIABLE is true', {}, { key: 'lastmile/log' }],
+    ['public key does not match', {}, { source: { ckaId: CKA_ID, publicKeyPem } }],
+  ])('leaves the object unchanged: %s', async (why, attributes, options) => {
+    place(attributes);
+    const failure = await failureOf(
+      fixture.administration.importKey({ ...REQUEST, narrow: true, ...options }),
+    );
+    expect([failure.message, fixture.token.count('narrow')]).toEqual([expect.stringContaining(why), 0]);
   });
 });

@@ -1,5 +1,5 @@
 import { createHash, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import { makeMaterial } from '../../test/fakes/fake-token-crypto.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
@@ -269,14 +269,14 @@ describe('F10: an object that may do too much', () => {
   );
 
   it('F10: is narrowed where that is asked, and told what was taken away, also when it is refused then', async () => {
-    place({ type: 'ec', curve: 'P-256' }, 'sign', { ...WIDE, alwaysAuthenticate: true });
+    place({ type: 'ec', curve: 'P-256' }, 'sign', WIDE);
+    vi.spyOn(fixture.token, 'sign').mockResolvedValueOnce(Buffer.alloc(64, 1));
     const told: object[] = [];
     const asked = bound({ narrow: true, onFound: (detail) => told.push(detail) });
-    expect((await failureOf(fixture.administration.importKey(asked))).message).toContain(
-      'ALWAYS_AUTHENTICATE',
-    );
+    expect(await failureOf(fixture.administration.importKey(asked))).toMatchObject({
+      reason: 'KEY_UNUSABLE',
+    });
     expect(told[0]).toEqual({ narrowed: ['decrypt', 'wrap'] });
-    fixture.token.alter(CKA_ID, { alwaysAuthenticate: false });
     await fixture.administration.importKey(bound());
   });
 

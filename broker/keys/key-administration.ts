@@ -16,11 +16,12 @@ import {
   exposesWrappedKeys,
   findExisting,
   narrowingHint,
+  predictNarrowing,
   publicKeyOf,
   refuseAsUnwrappingKey,
   refuseOwned,
 } from './existing-object.ts';
-import { attributeProblem, excessOf, kindOf, narrowingChanges, specText } from './expected-attributes.ts';
+import { attributeProblem, excessOf, kindOf, specText } from './expected-attributes.ts';
 import type { EncryptionCounter } from './gcm-limits.ts';
 import type { KeyCatalog, KeyVersion, ReplicaRemoval, TokenObject } from './key-catalog.ts';
 import { createSelfTestValue } from './key-self-test.ts';
@@ -124,12 +125,11 @@ export class KeyAdministration {
       const { token, request, given } = this.#checkImport({ ...options, narrow: true });
       const { source } = options;
       if ('blob' in source) throw new Error('#checkImport rejects narrowing a wrapped key');
-      const found = await findExisting(this.#catalog, token, request, source, given, {}).catch((error) => {
+      const found = await findExisting(token, request, source, given, {}).catch((error) => {
         throw toOperatorFailure(error);
       });
-      const attributes = afterNarrowing(this.#catalog, token, found, request.purpose);
-      this.#checkAttributes(this.#requestFor(options, attributes), { token, attributes }, 'bound');
-      return narrowingChanges(found, request.purpose);
+      this.#checkNarrowing(options, request, { token, attributes: found });
+      return predictNarrowing(token, found, request.purpose);
     });
   }
 
@@ -328,7 +328,7 @@ export class KeyAdministration {
     if (exact.name === this.#place.logKey)
       throw new Failure(
         'KEY_UNUSABLE',
-        `the object may also ${extraUsages.join(', ')}, and ${exact.name} must only sign: use --narrow, or create a new key`,
+        `the object may also ${extraUsages.join(', ')}, and ${exact.name} must only sign: create a new key, or import one without those usages`,
       );
     if (exposesWrappedKeys(attributes, exact.purpose))
       throw new Failure(
@@ -336,6 +336,12 @@ export class KeyAdministration {
         `the object may also wrap or unwrap, so workloads could decrypt the keys that were wrapped for it${narrowingHint('bound', attributes, exact.purpose)}`,
       );
     return { ...exact, extraUsages };
+  }
+
+  /** Runs the import's checks on the attributes that the object would have after narrowing. */
+  #checkNarrowing(options: ImportKeyOptions, { purpose }: NewKeyRequest, found: ObjectOnToken): void {
+    const attributes = afterNarrowing(this.#catalog, found.token, found.attributes, purpose);
+    this.#checkAttributes(this.#requestFor(options, attributes), { ...found, attributes }, 'bound');
   }
 
   async #importKey(options: ImportKeyOptions): Promise<KeyVersion> {
@@ -365,7 +371,9 @@ export class KeyAdministration {
         });
         unwrapped = object;
       } else {
-        attributes = await findExisting(this.#catalog, token, request, source, given, options);
+        attributes = await findExisting(token, request, source, given, options, (found) =>
+          this.#checkNarrowing(options, request, { token, attributes: found }),
+        );
       }
       refuseOwned(this.#catalog, token, attributes);
       const exact = this.#requestFor(options, attributes);
