@@ -35,7 +35,7 @@ export interface Profile {
   readonly lacks: readonly Algorithm[];
   /** Key types that the module can generate. Existing keys of other types can be bound if their algorithms work. */
   readonly makes: readonly KeySpec['type'][];
-  /** Overrides the reasons in `cryptoki/ckr.ts`, by CKR_ name or, for vendor codes, by hex number. */
+  /** Overrides the reasons in `return-codes.ts`, by CKR_ name or, for vendor codes, by hex number. */
   readonly refinements: Readonly<Record<string, AdapterReason>>;
   /**
    * Generic codes that the module also returns for a bad ciphertext. They become CIPHERTEXT_REJECTED if the key still

@@ -11,6 +11,7 @@ import { checkReconciliation } from '../../incident/reconciliation/config.ts';
 import { checkAttestation } from './attestation.ts';
 import { checkCluster } from './cluster.ts';
 import { checkCourier } from './pages-and-courier.ts';
+import { refinementFinding } from './profile-overrides.ts';
 import type { ConfigDocument } from './schema.ts';
 import { checkOtlp, checkSinks } from './sinks.ts';
 import { checkTrustDomains } from './trust-domains.ts';
@@ -134,6 +135,8 @@ function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void
       );
     }
     findings.add([...path, 'identity'], identityFinding(token, tokens));
+    for (const code of Object.keys(token.overrides?.refinements ?? {}))
+      findings.add([...path, 'overrides', 'refinements', code], refinementFinding(code));
     const match = JSON.stringify([token.module, token.serial ?? null, token.label ?? null]);
     const same = matches.get(match);
     if (same !== undefined) findings.add(path, `is the same token as ${quoteSource(same)}`);

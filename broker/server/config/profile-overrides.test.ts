@@ -39,6 +39,8 @@ it.each([
   ['maxMessageBytes: 2048', /unknown field `maxMessageBytes`.*`max_message_bytes`/],
   ['key_wrap: { wrap: [] }', /unknown field `wrap`.*`wraps`/],
   ['omits: [CKA_COPYABEL]', /CKA_COPYABEL.*`CKA_COPYABLE`/],
+  ['refinements: { CKR_DEVICE_EROR: SESSION_LOST }', /CKR_DEVICE_EROR.*`CKR_DEVICE_ERROR`/],
+  ['refinements: { "0x00000030": SESSION_LOST }', /0x00000030.*`CKR_DEVICE_ERROR`/],
 ])('suggests the nearest name for %s', (written, message) => {
   expect(() => overridden(written)).toThrow(message);
 });

@@ -3,7 +3,8 @@
 import { z } from 'zod';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
 import { OMITTABLE_ATTRIBUTES, type ProfileOverrides } from '../../../hsm-adapters/profiles/profile.ts';
-import type { SourceIssue } from '../../../policy/source/source-issue.ts';
+import { RETURN_CODES } from '../../../hsm-adapters/profiles/return-codes.ts';
+import { nearestName, quoteSource, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { isRecord } from '../../common/unknown.ts';
 
 const keyTypes = z.array(z.enum(['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac']));
@@ -76,6 +77,18 @@ export function explainFixedField(issue: SourceIssue): SourceIssue {
   const { file, line, column, path } = issue;
   const message = `\`${field}\` cannot be overridden, because it determines which keys the token may hold: remove it, or select the \`profile\` that matches the device`;
   return { file, line, column, path, message };
+}
+
+/** Workers look up a standard code by its name and any other by its number. Other spellings would never match. */
+export function refinementFinding(code: string): string | undefined {
+  if (code.startsWith('0x')) {
+    const name = RETURN_CODES.find(([number]) => number === Number(code))?.[1];
+    return name && `${code} is a standard return code: write \`${name}\``;
+  }
+  const names = RETURN_CODES.map(([, name]) => name);
+  if (names.includes(code)) return undefined;
+  const nearest = nearestName(code, names);
+  return `${quoteSource(code)} is not a standard return code: write ${nearest === undefined ? '' : `\`${nearest}\`, or `}a vendor's code as a quoted number, such as "0x80000004"`;
 }
 
 export function toOverrides(written: z.output<typeof overridesSchema>): ProfileOverrides {
