@@ -112,9 +112,11 @@ function ensurePkcs11js(node, project) {
 /** @param {string} node @param {string} [project] */
 function ensureAddon(node, project = __dirname) {
   ensurePkcs11js(node, project);
-  // A clone or a build has its programs at the top. The npm package has them in dist/.
+  // A clone or a build has its programs at the top. The npm package has them in dist/. The image's build has neither
+  // yet, and must not get a dist/ here, because deploy/build/main.ts refuses one that it did not create.
   const top = join(__dirname, '../..');
-  ensureShim(node, existsSync(join(top, 'hsm-adapters/pkcs11/worker')) ? top : join(top, 'dist'));
+  const root = [top, join(top, 'dist')].find((one) => existsSync(join(one, 'hsm-adapters/pkcs11/worker')));
+  ensureShim(node, root ?? top);
 }
 
 module.exports = { ensureAddon, ensureShim };

@@ -93,6 +93,18 @@ describe('the add-on', () => {
     expect(run(['serve'])).toMatchObject({ status: 0, stdout: 'ran\n', stderr: '' });
   });
 
+  test.each([
+    ['the npm package', 'dist/hsm-adapters/pkcs11/worker', 'dist/native/shim.node'],
+    ['the image’s build before it has the sources', 'deploy', 'native/shim.node'],
+  ])('puts the shim in the right place in %s', (_, directory, shim) => {
+    rmSync(at('lastmile/dist'), { recursive: true });
+    mkdirSync(at(`lastmile/${directory}`), { recursive: true });
+    execFileSync(process.execPath, [at('lastmile/deploy/launcher/addon.cjs')]);
+    expect(existsSync(at(`lastmile/${shim}`))).toBe(true);
+    // The build refuses a dist/ that it did not create.
+    expect(existsSync(at('lastmile/dist'))).toBe(directory.startsWith('dist'));
+  });
+
   test('needs a compiler only for commands that load it, and the error names the install command', () => {
     rmSync(dirname(addon()), { recursive: true });
     const env = { CXX: 'no-such-compiler' };
