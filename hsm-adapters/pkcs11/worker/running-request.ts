@@ -283,14 +283,15 @@ export class DecryptRequest extends RunningRequest {
     }
     const name = ckrName(error.ckr);
     // The caller chooses the IV's length, so a token that refuses an unusual one has not failed.
-    const isBadIv = this.#message.iv.length > GCM_IV_BYTES && BAD_PARAMETER.includes(name);
-    if (isBadIv || (phase === 'run' && BAD_DATA.includes(name))) {
+    const isLongIv = this.#message.iv.length > GCM_IV_BYTES;
+    if ((isLongIv && BAD_PARAMETER.includes(name)) || (phase === 'run' && BAD_DATA.includes(name))) {
       this.admission.pool.discard(session);
       this.#reject(name);
       return;
     }
-    const isAmbiguous = this.admission.profile.ambiguousRejections[this.#algorithm].includes(name);
-    if (phase === 'before' || !isAmbiguous || knownGood === undefined) {
+    const isListed = this.admission.profile.ambiguousRejections[this.#algorithm].includes(name);
+    const isAmbiguous = (isListed && phase === 'run') || (isLongIv && (isListed || GENERIC.includes(name)));
+    if (!isAmbiguous || knownGood === undefined) {
       this.failed(session, error, phase);
       return;
     }
@@ -323,6 +324,7 @@ export class DecryptRequest extends RunningRequest {
 
 /** Codes for invalid input. In a decryption they can only refer to the ciphertext. */
 const BAD_DATA: readonly string[] = ['CKR_DATA_INVALID', 'CKR_DATA_LEN_RANGE'];
+const GENERIC: readonly string[] = ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'];
 const BAD_PARAMETER: readonly string[] = [
   'CKR_MECHANISM_PARAM_INVALID',
   'CKR_MECHANISM_INVALID',

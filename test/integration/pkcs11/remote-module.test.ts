@@ -104,6 +104,16 @@ describe('a worker with a remote module', () => {
     expect(await failure(REQUESTS.C_SignInit())).toMatchObject({ performed: 'unknown' });
   });
 
+  it('is not blamed for refusing a caller’s long IV with a generic code', async () => {
+    await startFaulty();
+    await worker.decrypt(AES, earlier);
+    faulty.fail('C_DecryptInit', 'CKR_FUNCTION_FAILED');
+    const forged = { ...earlier, iv: Buffer.alloc(13, 1) };
+    expect(await failure(worker.decrypt(AES, forged))).toMatchObject({ reason: 'CIPHERTEXT_REJECTED' });
+    faulty.fail('C_DecryptInit', 'CKR_FUNCTION_FAILED');
+    expect(await failure(worker.decrypt(AES, earlier))).toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
+  });
+
   it('passes each request its own mechanism parameters', async () => {
     await startFaulty();
     const requests = Array.from({ length: 24 }, async (_, at) => {
