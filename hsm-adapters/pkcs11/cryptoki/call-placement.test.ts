@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { MeasuredPlacement, ON_THREADS, type Placement } from './call-placement.ts';
+import { MeasuredPlacement, type Placement } from './call-placement.ts';
 
 const QUICK = 0.04;
 const COLD = 0.2;
@@ -97,9 +97,5 @@ describe('calls', () => {
       }),
     ).toThrow('not begun');
     placement.place((where) => expect(where).toBe('inline'));
-  });
-
-  it('of a module with a device behind it are always on threads', () => {
-    ON_THREADS.place((where) => expect(where).toBe('thread'));
   });
 });

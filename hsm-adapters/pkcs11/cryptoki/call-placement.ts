@@ -2,7 +2,7 @@
  * Decides whether a call into the module runs on a pool thread or inline on the worker's main thread.
  *
  * The hand-off to a thread costs as much CPU as an ECDSA signature, so an in-process module's shorter calls run inline.
- * A module with a device always uses threads, because a hung inline call would block all other replies.
+ * A module with a device bypasses this and always uses the shim's threads: a hung inline call would block all replies.
  *
  * Each object is measured, because RSA takes twenty times as long and a slow disk slows the module. An isolated call
  * takes twice as long on cold caches, but delays no other request, so it does not count as slow.
@@ -20,13 +20,7 @@ const SLOW_IN_A_ROW = 4;
 const FIRST_PAUSE = 1024;
 const LONGEST_PAUSE = 1 << 16;
 
-export interface CallPlacement {
-  place(call: (placement: Placement) => void): void;
-}
-
-export const ON_THREADS: CallPlacement = { place: (call) => call('thread') };
-
-export class MeasuredPlacement implements CallPlacement {
+export class MeasuredPlacement {
   readonly #now: () => number;
   readonly #slept: () => number;
   #sleptBefore = 0;

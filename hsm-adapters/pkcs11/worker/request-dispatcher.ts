@@ -4,7 +4,7 @@ import type { AdapterReason, Performed, PermittedAlgorithms } from '../../adapte
 import { ALGORITHMS, type Algorithm, type KeySpec } from '../../algorithms.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import type { WorkerFailure } from '../../protocol/worker-frames.ts';
-import { type CallPlacement, MeasuredPlacement, ON_THREADS } from '../cryptoki/call-placement.ts';
+import { MeasuredPlacement } from '../cryptoki/call-placement.ts';
 import { type CallPhase, ckrName, ckrPerformed, ckrReason, isFatal } from '../cryptoki/ckr.ts';
 import { CkrError, type Cryptoki, type ObjectHandle } from '../cryptoki/cryptoki.ts';
 import {
@@ -40,7 +40,8 @@ export interface BoundObject {
   readonly permitted: PermittedAlgorithms | undefined;
   /** A small ciphertext that this key produced or decrypted. It distinguishes a bad ciphertext from a failing token. */
   knownGood: Sealed | undefined;
-  readonly placement: CallPlacement;
+  /** Used only if the module is in process. */
+  readonly placement: MeasuredPlacement;
   readonly counter: CallCounter;
 }
 
@@ -105,13 +106,10 @@ export class RequestDispatcher {
 
   /** Maps `ref` to an object. Its calls are counted under `ckaId`. */
   bind(ref: number, object: Omit<BoundObject, 'knownGood' | 'placement' | 'counter'>, ckaId = ''): void {
-    const computesHere = this.profile.transport.kind === 'in process';
-    const placement = computesHere
-      ? new MeasuredPlacement(
-          () => performance.now(),
-          () => performance.nodeTiming.idleTime,
-        )
-      : ON_THREADS;
+    const placement = new MeasuredPlacement(
+      () => performance.now(),
+      () => performance.nodeTiming.idleTime,
+    );
     const counter = this.counters.of(ckaId, object.handle);
     this.#objects.set(ref, { ...object, knownGood: undefined, placement, counter });
   }
