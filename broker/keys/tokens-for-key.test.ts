@@ -80,4 +80,9 @@ describe('by default a key', () => {
     override(b, { keyWrap: { wraps: ['aes'] } });
     expect(await create(algorithm)).toEqual(expected);
   });
+
+  it('is not on a token that cannot unwrap it', async () => {
+    override(b, { keyWrap: { unwraps: ['aes'] } });
+    expect(await create('ES256')).toEqual(['a']);
+  });
 });

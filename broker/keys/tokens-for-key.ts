@@ -44,7 +44,10 @@ export function defaultTokens(request: NewKeyRequest, keys: Tokens): readonly st
   if (needsKeyPerToken(spec)) return able.map((token) => token.name);
   const wrapping = able.filter((token) => {
     const wrap = profileOf(token)?.keyWrap;
-    return wrap === undefined || (wrap.aesKwp !== undefined && wrap.wraps.includes(spec.type));
+    return (
+      wrap === undefined ||
+      (wrap.aesKwp !== undefined && [wrap.wraps, wrap.unwraps].every((types) => types.includes(spec.type)))
+    );
   });
   return (wrapping.length > 1 ? wrapping : able.slice(0, 1)).map((token) => token.name);
 }

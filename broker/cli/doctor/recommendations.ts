@@ -107,7 +107,10 @@ function yamlLines(fields: object, indent: string): readonly string[] {
 
 /** Quotes a YAML scalar if necessary. A JSON string is a valid double-quoted YAML string. */
 function quoted(text: string): string {
-  return /^[A-Za-z0-9/][A-Za-z0-9/._-]*$/.test(text) && /[^0-9.]/.test(text) ? text : JSON.stringify(text);
+  return /^[A-Za-z0-9/][A-Za-z0-9/._-]*$/.test(text) &&
+    !/^([\d.]+(e-?\d+)?|0x[\da-f]+|0o\d+|true|false|null)$/i.test(text)
+    ? text
+    : JSON.stringify(text);
 }
 
 export const FILE_ACCESS_HINT =

@@ -21,6 +21,7 @@ export function planAdoption(
   objects: readonly InventoryObject[],
   prefix: string,
   taken: readonly string[],
+  hasAllManagedKeys = true,
 ): AdoptionPlan {
   const plan: AdoptionPlan = { adopt: [], skipped: [] };
   const names = new Set(taken);
@@ -46,6 +47,9 @@ export function planAdoption(
     // A second name for the same key would bypass the rules of the first.
     else if (original !== undefined)
       skip(`it looks like a copy of ${original}: see ${commandName('keys bind')}`);
+    // The broker recognises a copy of a private key by its public key, but cannot recognise a secret one.
+    else if (object.kind === 'secret-key' && !hasAllManagedKeys)
+      skip('it may be a copy of a managed key on a token that could not be listed');
     else if (key === undefined) skip(`the name ${name} is taken: choose another --prefix`);
     else {
       plan.adopt.push({ token, ckaId, label, key, purpose: purposeOf(algorithm), algorithm });
@@ -70,8 +74,8 @@ function objectProblem(object: InventoryObject, sameId: readonly InventoryObject
   if (flags.includes('extractable')) return 'it is extractable';
   if (![...flags, ...unreadFlags].includes('sensitive')) return 'it is not sensitive';
   if (flags.includes('always-auth')) return 'it needs the PIN for every use';
-  if (ckaId === '' || ckaId.length > 128)
-    return "it needs a CKA_ID of 1 to 64 bytes: set one with the vendor's tools";
+  if (ckaId === '' || ckaId.length > 512)
+    return "it needs a CKA_ID of 1 to 256 bytes: set one with the vendor's tools";
   if (sameId.filter((other) => other.kind === kind).length > 1) return 'another key has the same CKA_ID';
   const hasPublicKey = sameId.some((other) => other.kind === 'public-key' || other.kind === 'certificate');
   if (kind === 'private-key' && object.keyType !== 'RSA' && !hasPublicKey)

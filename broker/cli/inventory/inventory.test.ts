@@ -49,6 +49,16 @@ describe('the adoption plan', () => {
     expect([adopt, skipped[0]?.why]).toEqual([[], expect.stringContaining(why)]);
   });
 
+  it('adopts no secret key while a token could not be listed', () => {
+    const aes = rsa({ kind: 'secret-key', ckaId: '02', keyType: 'AES', algorithms: ['A256GCM'] });
+    expect(planAdoption([rsa(), aes], 'p', []).adopt).toHaveLength(2);
+    expect(planAdoption([rsa(), aes], 'p', [], false).adopt).toMatchObject([{ ckaId: '01' }]);
+  });
+
+  it('adopts a key with a long CKA_ID, as Cloud KMS has', () => {
+    expect(planAdoption([rsa({ ckaId: 'ab'.repeat(200) })], 'p', []).adopt).toHaveLength(1);
+  });
+
   it('adopts a cloned key once, and never reuses a name', () => {
     expect(planAdoption([rsa(), rsa({ token: 'b' })], 'p', []).adopt).toMatchObject([{ token: 'a' }]);
     expect(planAdoption([rsa()], 'p', ['p/old', 'p/old-01']).skipped[0]?.why).toContain('is taken');

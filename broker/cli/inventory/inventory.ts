@@ -106,10 +106,16 @@ async function adopt(
   context: CliContext,
   flags: InventoryFlags,
   client: ControlClient,
-  { objects }: Inventory,
+  inventory: Inventory,
 ): Promise<void> {
   const taken = (await client.admin('ListKeyVersions', {})).keys.map(({ key }) => key);
-  const plan = planAdoption(objects, flags.prefix ?? 'adopted', taken);
+  // A secret key may be a copy of a managed key on any token, not only on those selected.
+  const hasSecrets = inventory.objects.some(({ kind, key }) => kind === 'secret-key' && key === '');
+  const all = hasSecrets && flags.token.length > 0 ? await readInventory(client, []) : inventory;
+  const objects = all.objects.filter(
+    ({ key, token }) => key !== '' || inventory.tokens.some(({ name }) => name === token),
+  );
+  const plan = planAdoption(objects, flags.prefix ?? 'adopted', taken, all.omissions.length === 0);
   const isJson = flags.json === true;
   const pending = flags.dryRun === true ? [] : plan.adopt;
   if (!isJson) await write(context.stdout, planText(plan));
