@@ -141,6 +141,7 @@ describe('help', async () => {
       'tokens hold',
       'tokens release',
       'tokens swap-module',
+      'inventory',
       'freeze',
       'unfreeze',
       'freezes',
@@ -266,6 +267,7 @@ describe('help', async () => {
         rotate            rotate all keys that an incident or advisory affects
         certificates      list and revoke issued certificates
         tokens            list, drain, unblock and readmit tokens
+        inventory         list everything on the tokens, and adopt existing keys
         freeze            block a workload, key or other subject immediately
         unfreeze          lift a freeze
         freezes           list active freezes

@@ -59,6 +59,7 @@ const NO_PATHS = [
   'tokens[].name',
   'tokens[].serial',
   'tokens[].label',
+  'tokens[].identity',
   'tokens[].require.firmware',
   'tokens[].region',
   'tokens[].groups[]',
