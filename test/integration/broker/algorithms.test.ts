@@ -245,7 +245,7 @@ describe('a published key', () => {
   it('does not exist for a symmetric key', async () => {
     expect(await refusal(client.getPublicKey({ key: 'payments/data' }))).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: 'the key is symmetric and has no public key',
+      message: 'this key has no public key',
     });
   });
 });
