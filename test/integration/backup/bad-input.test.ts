@@ -117,7 +117,7 @@ it('refuses to overwrite a backup or take a running broker’s lock, and removes
   );
   expect(await lastmile('backup create state/inside')).toMatchObject(refused(2, 'would be lost with it'));
   expect(await lastmile('backup create no/parent')).toMatchObject(refused(1, 'ENOENT'));
-  await expect(lastmile('backup create failed --stopped')).rejects.toThrow('another broker writes');
+  expect(await lastmile('backup create failed --stopped')).toMatchObject(refused(1, 'another broker writes'));
   expect(await lastmile(`backup create failed ${await machine('elsewhere')}`)).toMatchObject(
     refused(1, 'the broker uses a different state directory'),
   );
@@ -415,7 +415,7 @@ describe('with the state lost, the log pruned and its archive deleted', () => {
     expect(await lastmile(RESTORE)).toMatchObject(refused(2, 'the new log needs its own'));
     expect(await lastmile(`${RESTORE} --keep-log`)).toMatchObject(refused(2, 'contains no log'));
     cpSync(at('late/log'), at('audit'), { recursive: true });
-    await expect(lastmile(`${RESTORE} --keep-log`)).rejects.toThrow('is from a backup');
+    expect(await lastmile(`${RESTORE} --keep-log`)).toMatchObject(refused(1, 'is from a backup'));
     cpSync(at('survivor'), at('state'), { recursive: true });
     await expect(acceptLog(at('lastmile.yaml'), 'why not')).rejects.toThrow('would sign a second history');
     for (const name of ['audit', 'state']) rmSync(at(name), { recursive: true });
