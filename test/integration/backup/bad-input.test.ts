@@ -122,7 +122,7 @@ it('refuses to overwrite a backup or take a running broker’s lock, and removes
     refused(1, 'the broker uses a different state directory'),
   );
   expect(existsSync(at('failed'))).toBe(false);
-  await expect(lastmile(RESTORE)).rejects.toThrow('another broker writes');
+  expect(await lastmile(RESTORE)).toMatchObject(refused(1, 'another broker writes'));
 });
 
 describe('a damaged or forged backup fails verification and restore', () => {
