@@ -201,8 +201,9 @@ export class FrameChannel {
   }
 
   #fail(error: FrameError): void {
-    this.#stream.destroy();
+    // Report first, so that a supervisor kills the child before the child can see the pipe close.
     this.#close(error);
+    this.#stream.destroy();
   }
 
   #close(error: FrameError | undefined): void {
