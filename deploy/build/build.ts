@@ -2,7 +2,7 @@
 
 import { cpSync, globSync, mkdirSync, readFileSync, realpathSync, statSync, writeFileSync } from 'node:fs';
 import { basename, join, relative } from 'node:path';
-import { ensureShim } from '../launcher/addon.cjs';
+import { ensureShim, isInstalled } from '../launcher/addon.cjs';
 import { isNodeAtLeast, REQUIRED_NODE } from '../launcher/node.cjs';
 import { bundle, COMMAND_DIRECTORY } from './bundle.ts';
 
@@ -45,8 +45,10 @@ export async function buildTree(
     ...new Set(modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? [])),
   ];
   writeFileSync(join(out, 'broker/main.js'), MAIN, { mode: 0o755 });
-  ensureShim(process.execPath, out, compiler);
-  // The npm package serves every platform, so the launcher compiles the shim where it is installed.
+  // The npm package serves every platform, so it omits the shim, and `npm pack` needs no compiler.
+  if (process.env['npm_lifecycle_event'] !== 'prepare' || isInstalled(compiler))
+    ensureShim(process.execPath, out, compiler);
+  mkdirSync(join(out, 'native'), { recursive: true });
   writeFileSync(join(out, 'native/.npmignore'), '*\n');
   writeFileSync(join(out, 'THIRD-PARTY-LICENSES'), licences(packages));
 

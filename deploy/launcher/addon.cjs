@@ -27,9 +27,12 @@ const FLAGS = [
 ];
 const SOURCES = ['src/dl.cpp', 'src/common.cpp', 'src/main.cpp'];
 
+/** @param {string} [tool] defaults to the C++ compiler */
+const isInstalled = (tool = COMPILER) => spawnSync('sh', ['-c', 'command -v $1', 'sh', tool]).status === 0;
+
 /** @param {readonly string[]} tools */
 function requireTools(tools) {
-  const missing = tools.filter((tool) => spawnSync('sh', ['-c', 'command -v $1', 'sh', tool]).status !== 0);
+  const missing = tools.filter((tool) => !isInstalled(tool));
   if (missing.length === 0) return;
   const install =
     process.platform === 'darwin'
@@ -119,7 +122,7 @@ function ensureAddon(node, project = __dirname) {
   ensureShim(node, root ?? top);
 }
 
-module.exports = { ensureAddon, ensureShim };
+module.exports = { ensureAddon, ensureShim, isInstalled };
 
 if (require.main === module) {
   try {
