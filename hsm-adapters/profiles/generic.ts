@@ -14,7 +14,10 @@ export const generic: Profile = {
   makes: ['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac'],
   refinements: {},
   // Some modules return these generic codes for a bad ciphertext, which must not count against the token.
-  ambiguousRejections: { A256GCM: ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
+  ambiguousRejections: {
+    A256GCM: ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'],
+    'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'],
+  },
   login: { pin: 'the user PIN', lockout: 'unknown: assume one attempt' },
   pinFlagsReliable: false,
   keyWrap: {

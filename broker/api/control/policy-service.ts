@@ -27,11 +27,7 @@ export interface PolicyVersions {
   /** Newest first. */
   activations(limit: number): Promise<readonly object[]>;
   /** `content` defaults to the policy file. @throws Failure if the policy is invalid or needs no approval */
-  propose(
-    content: Uint8Array | undefined,
-    by: string,
-    why: string,
-  ): Promise<Proposal>;
+  propose(content: Uint8Array | undefined, by: string, why: string): Promise<Proposal>;
   /** Edits the active policy and activates the result. @throws PolicyError if it is invalid; Failure */
   amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<{ readonly hash: string }>;
   /** @throws Failure if the policy is not stored or can no longer be activated */

@@ -2,12 +2,8 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 
-type ChangeStage =
-  /** The change is about to be applied. */
-  | 'begun'
-  | 'made'
-  | 'unknown'
-  | 'not-made';
+/** `begun` means that the change is about to be applied. */
+type ChangeStage = 'begun' | 'made' | 'unknown' | 'not-made';
 
 /** Returns undefined if the change was denied and so never began. */
 export function stageOf({ decision, performed, detail }: Entry): ChangeStage | undefined {
