@@ -1,5 +1,6 @@
 /** Reads a configured token's HSM profile and its overrides. */
 
+import { isRecord } from '../../broker/common/unknown.ts';
 import type { TokenAdapter, TokenConfig } from '../adapter.ts';
 import type { Profile } from './profile.ts';
 import { findProfile } from './profiles.ts';
@@ -19,12 +20,21 @@ export function hasSharedLogin(settings: TokenConfig): boolean {
   return profileOf({ settings })?.sharedLogin === true;
 }
 
+/** Converts `ProfileOverrides` to the key names of lastmile.yaml. */
+export function toWritten(overrides: object): object {
+  return Object.fromEntries(
+    Object.entries(overrides).map(([name, value]) => [
+      name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
+      name === 'keyWrap' && isRecord(value) ? toWritten(value) : value,
+    ]),
+  );
+}
+
 /** Returns one `name: value` for each override, named as in lastmile.yaml. */
 export function describeOverrides({ settings }: Pick<TokenAdapter, 'settings'>): readonly string[] {
-  const describe = (fields: object, prefix: string): string[] =>
-    Object.entries(fields).flatMap(([field, value]) => {
-      const name = prefix + field.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
-      return field === 'keyWrap' ? describe(value, `${name}.`) : `${name}: ${JSON.stringify(value)}`;
-    });
-  return describe(settings?.overrides ?? {}, '');
+  return Object.entries(toWritten(settings?.overrides ?? {})).flatMap(([name, value]) =>
+    name === 'key_wrap'
+      ? Object.entries(value).map(([inner, one]) => `${name}.${inner}: ${JSON.stringify(one)}`)
+      : `${name}: ${JSON.stringify(value)}`,
+  );
 }

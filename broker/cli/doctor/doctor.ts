@@ -5,6 +5,7 @@ import { type Algorithm, purposeOf, specFor } from '../../../hsm-adapters/algori
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
+import { toWritten } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type {
   DoctorFinding,
   Inventory,
@@ -18,13 +19,7 @@ import { attributeProblem } from '../../keys/expected-attributes.ts';
 import type { DoctorExamination, DoctorOptions, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
 import { accessProblems, hostFindings } from './host.ts';
 import { examineAndCleanUp, runDoctorPhase } from './phases.ts';
-import {
-  FILE_ACCESS_HINT,
-  findingsOf,
-  INITIALISE_HINT,
-  recommendedConfig,
-  toWritten,
-} from './recommendations.ts';
+import { FILE_ACCESS_HINT, findingsOf, INITIALISE_HINT, recommendedConfig } from './recommendations.ts';
 import {
   type DoctorTarget,
   describeModuleUser,

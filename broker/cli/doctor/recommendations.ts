@@ -3,6 +3,7 @@
 import { isPlaceholderSerial, type PinReference } from '../../../hsm-adapters/adapter.ts';
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { productionRejectionReason } from '../../../hsm-adapters/profiles/profiles.ts';
+import { toWritten } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type { Inventory, InventoryToken, LoadFinding } from '../../../hsm-adapters/protocol/doctor-frames.ts';
 import { isRecord } from '../../common/unknown.ts';
 import type { DoctorExamination } from '../shared/doctor-report.ts';
@@ -82,16 +83,6 @@ export function recommendedConfig(
       : yamlLines({ overrides: toWritten(settings.overrides) }, '    ')),
   ];
   return `${lines.join('\n')}\n`;
-}
-
-/** Converts `ProfileOverrides` to the key names of lastmile.yaml. */
-export function toWritten(overrides: object): object {
-  return Object.fromEntries(
-    Object.entries(overrides).map(([name, value]) => [
-      name.replaceAll(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
-      name === 'keyWrap' && isRecord(value) ? toWritten(value) : value,
-    ]),
-  );
 }
 
 const MECHANISM_KEY = /^(gcm_mechanism|aes_kwp?)$/;

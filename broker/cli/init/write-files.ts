@@ -77,7 +77,7 @@ function dialAddress(address: string): string {
 }
 
 /** Prefers Ed25519, which every witness accepts. */
-function logKeyAlgorithm(name: string): 'Ed25519' | 'ES256' {
+function suggestedLogKeyAlgorithm(name: string): 'Ed25519' | 'ES256' {
   const profile = findProfile(name);
   return profile?.lacks.includes('Ed25519') === false && profile.makes.includes('ed25519')
     ? 'Ed25519'
@@ -123,7 +123,7 @@ function nextSteps(directory: string, texts: ProductionSettings, platform: Platf
 3. ${indented(platform.start)}
 
 4. Create the key that signs the audit log, and store its verifier key where this machine cannot modify it:
-     ${newKeyCommand('lastmile/log', logKeyAlgorithm(texts.token.profile), texts.token.profile, directory)}
+     ${newKeyCommand('lastmile/log', suggestedLogKeyAlgorithm(texts.token.profile), texts.token.profile, directory)}
      ${lastmileLine`audit verifier-key --out log.vkey --instance ${directory}`}
 
 5. Create your first key, and allow a workload to use it. The end of policy.yaml has an example rule.
