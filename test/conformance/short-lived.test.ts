@@ -14,10 +14,14 @@ const ASSIGNED_FUNCTION =
   /(?<!: \w*)(?:\.#?\w+|\w\[[^\]]+\]) (?:\?\?|\|\||&&)?=\s+(?:async )?(?:function\b|(?:<.*>)?\([^()]*\)(?:: [^=;]+)? =>)/;
 
 /** Which no request passes through. */
-const ASIDE = ['broker/cli/', 'broker/api/console/', 'broker/server/'];
+const ASIDE = ['broker/cli/', 'broker/api/console/', 'broker/server/wiring/'];
 
 /** What they assign is made once for a process, a token, a policy or a stream, or a few times a second. */
 const SELDOM = [
+  'broker/server/cluster/replica-wiring.ts',
+  'broker/server/metrics-listener.ts',
+  'broker/server/policy/cluster/cluster-policy.ts',
+  'broker/server/serve.ts',
   'broker/audit/retention/retention.ts',
   'broker/client/transport/write-ahead.ts',
   'broker/client/workload-api/until-closed.ts',
