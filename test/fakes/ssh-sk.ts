@@ -1,5 +1,5 @@
 import { createHash, type KeyObject, sign } from 'node:crypto';
-import { sshString } from '../../broker/approvals/signatures/ssh-wire.ts';
+import { sshString } from '../../broker/proto/ssh-format.ts';
 
 /** FIDO keys of OpenSSH without an authenticator (PROTOCOL.u2f). */
 export interface SkPair {

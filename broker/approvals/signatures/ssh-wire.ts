@@ -1,15 +1,8 @@
-/** Encodes SSH strings, and turns an approver's SSH public key into a key that can verify signatures. */
+/** Turns an approver's SSH public key into a key that can verify signatures. */
 
 import { createHash, createPublicKey, type KeyObject } from 'node:crypto';
 import { parseSshKey, SshFormatError, type SshKey } from '../../../policy/load/ssh-key.ts';
 import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
-
-export function sshString(value: Uint8Array | string): Buffer {
-  const bytes = Buffer.from(value as Uint8Array);
-  const length = Buffer.alloc(4);
-  length.writeUInt32BE(bytes.length);
-  return Buffer.concat([length, bytes]);
-}
 
 export interface SshPublicKey extends SshKey {
   readonly blob: Buffer;

@@ -2,7 +2,8 @@
 
 import { constants, createHash, verify } from 'node:crypto';
 import { SSH_CURVES, type SshCurveType, SshFormatError, SshReader } from '../../../policy/load/ssh-key.ts';
-import { parseSshPublicKey, type SshPublicKey, sshString } from './ssh-wire.ts';
+import { sshString } from '../../proto/ssh-format.ts';
+import { parseSshPublicKey, type SshPublicKey } from './ssh-wire.ts';
 
 export interface Presence {
   readonly userPresent: boolean;

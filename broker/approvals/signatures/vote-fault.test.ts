@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { ApprovalFixture, failureOf, SshPerson } from '../../../test/fakes/approval-fixture.ts';
 import { makePasskey, passkeyAssertion } from '../../../test/fakes/passkey.ts';
+import { sshString } from '../../proto/ssh-format.ts';
 import { approvalDigest, type VoteSignature } from '../request/approval-request.ts';
-import { sshString } from './ssh-wire.ts';
 import { voteFault } from './vote-fault.ts';
 
 let directory: string;
