@@ -3,10 +3,12 @@
 # It is idempotent, and silent if nothing is missing. It changes only node_modules/ and, through apt-get, Debian or
 # Ubuntu packages. Without the rights to install those, it prints the commands and stops.
 #
-# Usage: bash deploy/bootstrap.sh [--all] [--opensc] [--pyjwt] [--postgresql] [--fresh] [--build] [-- COMMAND ...]
+# Usage: bash deploy/bootstrap.sh [--all] [--tools] [--opensc] [--pyjwt] [--postgresql] [--fresh] [--build] [-- COMMAND ...]
 #   --all         for `npm run test:all`, add OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose,
 #                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
 #                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
+#   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
+#                 engine, a JDK, apksigner, osslsigncode) and their verifiers; unpack nginx and sshd without installing them
 #   --opensc      for `npm run test:integration`, add pkcs11-tool
 #   --pyjwt       for `npm run rotate-all`, add Python's JWT library
 #   --postgresql  for `npm run demo:cluster`, add PostgreSQL
@@ -19,6 +21,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 all=false
+tools=false
 opensc=false
 pyjwt=false
 postgresql=false
@@ -28,13 +31,14 @@ command=()
 while [ "$#" -gt 0 ]; do
   case "$1" in
     --all) all=true ;;
+    --tools) tools=true ;;
     --opensc) opensc=true ;;
     --pyjwt) pyjwt=true ;;
     --postgresql) postgresql=true ;;
     --fresh) fresh=true ;;
     --build) build=true ;;
     --) shift; command=("$@"); break ;;
-    -h | --help) sed -n '2,17p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
+    -h | --help) sed -n '2,19p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
     *) echo "bootstrap: unknown argument $1 (try --help)" >&2; exit 2 ;;
   esac
   shift
@@ -118,6 +122,27 @@ dbus-daemon /usr/bin/dbus-daemon
 END
 }
 
+# The same, for the programs that use lastmile-agent and those that verify their output.
+tool_packages() {
+  cat <<END
+p11-kit-modules $libraries/pkcs11/p11-kit-client.so
+gnutls-bin /usr/bin/p11tool
+libengine-pkcs11-openssl $libraries/engines-3/pkcs11.so
+default-jdk-headless /usr/bin/jarsigner
+apksigner /usr/bin/apksigner
+osslsigncode /usr/bin/osslsigncode
+unzip /usr/bin/unzip
+END
+}
+
+# Reads such lines, and prints the packages that are not installed.
+not_installed() {
+  local package file
+  while read -r package file; do
+    if [ ! -e "$file" ]; then echo "$package"; fi
+  done
+}
+
 missing_packages() {
   if $build; then
     # Node 26 links against libatomic. In the other modes g++ pulls it in.
@@ -145,6 +170,7 @@ missing_packages() {
     if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then echo postgresql; fi
   fi
   if { $all || $opensc; } && ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
+  if $tools; then tool_packages | not_installed; fi
   if $all; then
     if ! command -v curl >/dev/null; then echo curl; fi
     if ! debian_python_has grpc; then echo python3-grpcio; fi
@@ -152,10 +178,7 @@ missing_packages() {
     if ! command -v protoc >/dev/null; then echo protobuf-compiler; fi
     # The well-known types that protoc imports. Its package only recommends them.
     if [ ! -e /usr/include/google/protobuf/any.proto ]; then echo libprotobuf-dev; fi
-    local package file
-    while read -r package file; do
-      if [ ! -e "$file" ]; then echo "$package"; fi
-    done < <(module_packages)
+    module_packages | not_installed
     if ! command -v grpc_python_plugin >/dev/null; then echo protobuf-compiler-grpc; fi
     # The passkey tests use Chromium's virtual authenticator. test/with-tools/console searches the same paths.
     if ! has_chromium; then echo chromium; fi
@@ -309,20 +332,21 @@ download_and_unpack() {
   rm -rf "$scratch"
 }
 
+# Saves packages in the caller's $scratch, with those of their dependencies that are not installed.
+download_with_dependencies() {
+  # shellcheck disable=SC2046 # word splitting is intended
+  (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download "$@" \
+    $(apt-get --simulate --no-install-recommends install "$@" | awk '$1 == "Inst" { print $2 }')) >&2
+}
+
 # rsyslog and syslog-ng conflict, and either would replace the system's syslog daemon. Unpack them with any missing
 # libraries instead of installing them.
 unpack_syslog_daemons() {
-  local root="$PWD/node_modules/.syslog-daemons" scratch wanted
+  local root="$PWD/node_modules/.syslog-daemons" scratch
   if [ -d "$root" ] || ! command -v apt-get >/dev/null; then return; fi
   say 'unpacking rsyslog and syslog-ng'
   scratch="$(mktemp -d "$root.XXXXXX")"
-  download() {
-    for wanted in 'rsyslog rsyslog-openssl' syslog-ng-core; do
-      # shellcheck disable=SC2046,SC2086 # word splitting is intended
-      (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download $wanted \
-        $(apt-get --simulate --no-install-recommends install $wanted | awk '$1 == "Inst" { print $2 }')) >&2 || return
-    done
-  }
+  download() { download_with_dependencies rsyslog rsyslog-openssl && download_with_dependencies syslog-ng-core; }
   download_and_unpack "$root" "$scratch"
 }
 
@@ -338,6 +362,16 @@ unpack_prometheus() {
     (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download prometheus \
       $(apt-cache depends prometheus | awk '$2 == "promtool" { print $2; exit }')) >&2
   }
+  download_and_unpack "$root" "$scratch"
+}
+
+# Installing nginx or openssh-server would start a service. test/counterparts/debian-tools.ts finds them here.
+unpack_servers() {
+  local root="$PWD/node_modules/.servers" scratch
+  if [ -d "$root" ] || ! command -v apt-get >/dev/null; then return; fi
+  say 'unpacking nginx and sshd'
+  scratch="$(mktemp -d "$root.XXXXXX")"
+  download() { download_with_dependencies nginx openssh-server; }
   download_and_unpack "$root" "$scratch"
 }
 
@@ -368,6 +402,7 @@ if ! $fresh; then
   if $all; then unpack_syslog_daemons; fi
   if $all; then unpack_prometheus; fi
   if $all; then unpack_docker_engine; fi
+  if $tools; then unpack_servers; fi
   export PATH="$node_directory:$PWD/node_modules/.bin:$PATH"
 fi
 

@@ -1,0 +1,18 @@
+/** Paths of the servers that `deploy/bootstrap.sh --tools` unpacks, or else of the machine's own. */
+
+import { existsSync } from 'node:fs';
+import { machine } from 'node:os';
+import { join } from 'node:path';
+
+const UNPACKED = join(import.meta.dirname, '../../node_modules/.servers');
+
+const server = (name: string): string => {
+  const unpacked = join(UNPACKED, 'usr/sbin', name);
+  return existsSync(unpacked) ? unpacked : join('/usr/sbin', name);
+};
+
+export const NGINX = server('nginx');
+/** Under root, sshd needs the `sshd` account and /run/sshd, which only an installation creates. */
+export const SSHD = server('sshd');
+/** Add this to a server's environment: it finds the libraries that were unpacked with it. */
+export const SERVER_ENV = { LD_LIBRARY_PATH: join(UNPACKED, `usr/lib/${machine()}-linux-gnu`) };
