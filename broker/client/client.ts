@@ -45,7 +45,7 @@ export type {
 } from './transport/identity-options.ts';
 export type { SvidFiles } from './transport/svid.ts';
 export type { OpenTelemetryApi } from './transport/tracing.ts';
-export type { CallOptions, ConnectOptions } from './transport/transport.ts';
+export type { CallOptions, ConnectOptions, RequestContext } from './transport/transport.ts';
 export type {
   CertificateApplicant,
   SignCertificateInput,

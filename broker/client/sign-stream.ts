@@ -64,7 +64,12 @@ export class SignStream {
   sign(request: SignRequest, options: CallOptions = {}): Promise<SignResponse__Output> {
     // Validate before queueing, because an encoding failure would end the stream for every request.
     const requestId = requestIdFor(checkedOptions(options));
-    const named = checkedMessage(SIGN_REQUEST, { ...request, ...approvalFields(options), requestId });
+    const named = checkedMessage(SIGN_REQUEST, {
+      ...request,
+      ...approvalFields(options),
+      ...this.#transport.contextField(options),
+      requestId,
+    });
     return this.#transport.traced(PATH, (traceparent) => {
       const context = this.#transport.callContext(options, traceparent);
       return withRetries(() => this.#attempt(named, context), this.#transport.retryPolicy, context, true);

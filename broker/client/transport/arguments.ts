@@ -119,6 +119,12 @@ const OPTION_RULES = Object.entries<OptionRule>({
   maxInFlight: ['at least 1', (value) => NUMBER[1](value) && Number(value) >= 1],
   waitForApproval: BOOLEAN,
   emergency: BOOLEAN,
+  context: [
+    'an object with only tool, artefact, reason and ticket',
+    (value) =>
+      typeof value === 'object' &&
+      Object.keys(value!).every((name) => ['tool', 'artefact', 'reason', 'ticket'].includes(name)),
+  ],
   onRetry: FUNCTION,
   onEvidence: FUNCTION,
   svid: OBJECT,

@@ -13,6 +13,18 @@ import { CLOCKS, type SvidClocks } from './svid.ts';
 import { createTracer, type OpenTelemetryApi, type Traced } from './tracing.ts';
 import { writeAheadOn } from './write-ahead.ts';
 
+/** Your own description of a key use. It is audited, approvers see and sign it, and rules can require it. */
+export interface RequestContext {
+  /** The program that uses the key, such as `jarsigner`. At most 128 bytes. */
+  readonly tool?: string | undefined;
+  /** The object of the operation, such as a file name or an image reference. At most 512 bytes. */
+  readonly artefact?: string | undefined;
+  /** Why the key is used. At most 512 bytes. */
+  readonly reason?: string | undefined;
+  /** A reference to a change or an incident. At most 128 bytes. */
+  readonly ticket?: string | undefined;
+}
+
 /** The options of `connect`: the broker's address and the workload's identity. */
 export interface ConnectOptions extends IdentityOptions {
   /** The gateway's `host:port`, or a comma-separated list of brokers in one cluster. The client uses one at a time. */
@@ -25,6 +37,8 @@ export interface ConnectOptions extends IdentityOptions {
   readonly maxAttempts?: number;
   /** The `@opentelemetry/api` module. Each call then gets a span, and the broker's spans join its trace. */
   readonly openTelemetry?: OpenTelemetryApi;
+  /** The default context of every key use. */
+  readonly context?: RequestContext | undefined;
 }
 
 /** Options for a single call. */
@@ -40,6 +54,8 @@ export interface CallOptions {
   readonly waitForApproval?: boolean;
   /** Uses a break-glass rule. The use is flagged in the audit log and triggers notifications. */
   readonly emergency?: boolean;
+  /** Describes a key use. Each field replaces that of the client's default context; an empty string removes it. */
+  readonly context?: RequestContext | undefined;
   /**
    * An idempotency key of 16 to 64 bytes, unique for each request. A string is encoded as UTF-8. Defaults to a random
    * value. A retry with the same id gets the same result and is not charged twice against limits, guards or approvals.
@@ -169,6 +185,16 @@ export class Transport {
     };
   }
 
+  /** Returns the request's `context` field, or nothing if neither the call nor the client sets any part of it. */
+  contextField({ context }: CallOptions): { context?: RequestContext } {
+    const defaults = this.#options.context;
+    if (!context && !defaults) return {};
+    const given = Object.entries(context ?? {}).filter(([, value]) => value !== undefined && value !== null);
+    const fields = Object.entries({ ...defaults, ...Object.fromEntries(given) });
+    const set = fields.filter(([, value]) => (value ?? '') !== '');
+    return set.length === 0 ? {} : { context: Object.fromEntries(set) };
+  }
+
   /** Makes one call, with retries. Rejects only with `LastmileError`. */
   async unary<In extends object, Out extends object>(
     method: UnaryMethod<In, Out>,
@@ -180,6 +206,7 @@ export class Transport {
     const complete = {
       ...checkedObject(request, 'input'),
       ...approvalFields(options),
+      ...(method.hasRequestId ? this.contextField(options) : {}),
       ...(method.hasRequestId ? { requestId: requestIdFor(options) } : {}),
     };
     const bytes = encoded(method.request, method.check?.(complete) ?? complete);

@@ -20,6 +20,7 @@ import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _l
 import type { ReconciliationFinding as _lastmile_v1_ReconciliationFinding, ReconciliationFinding__Output as _lastmile_v1_ReconciliationFinding__Output } from './lastmile/v1/ReconciliationFinding.ts';
 import type { RejectRequest as _lastmile_v1_RejectRequest, RejectRequest__Output as _lastmile_v1_RejectRequest__Output } from './lastmile/v1/RejectRequest.ts';
 import type { RejectResponse as _lastmile_v1_RejectResponse, RejectResponse__Output as _lastmile_v1_RejectResponse__Output } from './lastmile/v1/RejectResponse.ts';
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from './lastmile/v1/RequestContext.ts';
 import type { UnconfirmedBroker as _lastmile_v1_UnconfirmedBroker, UnconfirmedBroker__Output as _lastmile_v1_UnconfirmedBroker__Output } from './lastmile/v1/UnconfirmedBroker.ts';
 import type { WatchRequest as _lastmile_v1_WatchRequest, WatchRequest__Output as _lastmile_v1_WatchRequest__Output } from './lastmile/v1/WatchRequest.ts';
 import type { WatchResponse as _lastmile_v1_WatchResponse, WatchResponse__Output as _lastmile_v1_WatchResponse__Output } from './lastmile/v1/WatchResponse.ts';
@@ -53,6 +54,7 @@ export interface ProtoGrpcType {
       ReconciliationFinding: MessageTypeDefinition<_lastmile_v1_ReconciliationFinding, _lastmile_v1_ReconciliationFinding__Output>
       RejectRequest: MessageTypeDefinition<_lastmile_v1_RejectRequest, _lastmile_v1_RejectRequest__Output>
       RejectResponse: MessageTypeDefinition<_lastmile_v1_RejectResponse, _lastmile_v1_RejectResponse__Output>
+      RequestContext: MessageTypeDefinition<_lastmile_v1_RequestContext, _lastmile_v1_RequestContext__Output>
       UnconfirmedBroker: MessageTypeDefinition<_lastmile_v1_UnconfirmedBroker, _lastmile_v1_UnconfirmedBroker__Output>
       WatchRequest: MessageTypeDefinition<_lastmile_v1_WatchRequest, _lastmile_v1_WatchRequest__Output>
       WatchResponse: MessageTypeDefinition<_lastmile_v1_WatchResponse, _lastmile_v1_WatchResponse__Output>

@@ -29,6 +29,7 @@ import type { PublicKeyApplicant as _lastmile_v1_PublicKeyApplicant, PublicKeyAp
 import type { ReEncryptRequest as _lastmile_v1_ReEncryptRequest, ReEncryptRequest__Output as _lastmile_v1_ReEncryptRequest__Output } from './lastmile/v1/ReEncryptRequest.ts';
 import type { ReEncryptResponse as _lastmile_v1_ReEncryptResponse, ReEncryptResponse__Output as _lastmile_v1_ReEncryptResponse__Output } from './lastmile/v1/ReEncryptResponse.ts';
 import type { ReconciliationFinding as _lastmile_v1_ReconciliationFinding, ReconciliationFinding__Output as _lastmile_v1_ReconciliationFinding__Output } from './lastmile/v1/ReconciliationFinding.ts';
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from './lastmile/v1/RequestContext.ts';
 import type { SignCertificateRequest as _lastmile_v1_SignCertificateRequest, SignCertificateRequest__Output as _lastmile_v1_SignCertificateRequest__Output } from './lastmile/v1/SignCertificateRequest.ts';
 import type { SignCertificateResponse as _lastmile_v1_SignCertificateResponse, SignCertificateResponse__Output as _lastmile_v1_SignCertificateResponse__Output } from './lastmile/v1/SignCertificateResponse.ts';
 import type { SignDsseRequest as _lastmile_v1_SignDsseRequest, SignDsseRequest__Output as _lastmile_v1_SignDsseRequest__Output } from './lastmile/v1/SignDsseRequest.ts';
@@ -92,6 +93,7 @@ export interface ProtoGrpcType {
       ReEncryptRequest: MessageTypeDefinition<_lastmile_v1_ReEncryptRequest, _lastmile_v1_ReEncryptRequest__Output>
       ReEncryptResponse: MessageTypeDefinition<_lastmile_v1_ReEncryptResponse, _lastmile_v1_ReEncryptResponse__Output>
       ReconciliationFinding: MessageTypeDefinition<_lastmile_v1_ReconciliationFinding, _lastmile_v1_ReconciliationFinding__Output>
+      RequestContext: MessageTypeDefinition<_lastmile_v1_RequestContext, _lastmile_v1_RequestContext__Output>
       SignCertificateRequest: MessageTypeDefinition<_lastmile_v1_SignCertificateRequest, _lastmile_v1_SignCertificateRequest__Output>
       SignCertificateResponse: MessageTypeDefinition<_lastmile_v1_SignCertificateResponse, _lastmile_v1_SignCertificateResponse__Output>
       SignDsseRequest: MessageTypeDefinition<_lastmile_v1_SignDsseRequest, _lastmile_v1_SignDsseRequest__Output>

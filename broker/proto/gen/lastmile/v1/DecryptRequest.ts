@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/key_use.proto
 
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from '../../lastmile/v1/RequestContext.ts';
 
 export interface DecryptRequest {
   'key'?: (string);
@@ -8,6 +9,7 @@ export interface DecryptRequest {
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
+  'context'?: (_lastmile_v1_RequestContext | null);
 }
 
 export interface DecryptRequest__Output {
@@ -17,4 +19,5 @@ export interface DecryptRequest__Output {
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);
+  'context': (_lastmile_v1_RequestContext__Output | null);
 }

@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/admin.proto
 
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from '../../lastmile/v1/RequestContext.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface ExplainPolicyRequest {
@@ -16,6 +17,7 @@ export interface ExplainPolicyRequest {
   'peerAddress'?: (string);
   'facts'?: (string);
   'identity'?: (string);
+  'context'?: (_lastmile_v1_RequestContext | null);
 }
 
 export interface ExplainPolicyRequest__Output {
@@ -32,4 +34,5 @@ export interface ExplainPolicyRequest__Output {
   'peerAddress': (string);
   'facts': (string);
   'identity': (string);
+  'context': (_lastmile_v1_RequestContext__Output | null);
 }

@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/key_use.proto
 
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from '../../lastmile/v1/RequestContext.ts';
 
 export interface MacRequest {
   'key'?: (string);
@@ -9,6 +10,7 @@ export interface MacRequest {
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
+  'context'?: (_lastmile_v1_RequestContext | null);
 }
 
 export interface MacRequest__Output {
@@ -19,4 +21,5 @@ export interface MacRequest__Output {
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);
+  'context': (_lastmile_v1_RequestContext__Output | null);
 }

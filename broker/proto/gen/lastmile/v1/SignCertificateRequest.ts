@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/key_use.proto
 
 import type { PublicKeyApplicant as _lastmile_v1_PublicKeyApplicant, PublicKeyApplicant__Output as _lastmile_v1_PublicKeyApplicant__Output } from '../../lastmile/v1/PublicKeyApplicant.ts';
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from '../../lastmile/v1/RequestContext.ts';
 
 export interface SignCertificateRequest {
   'key'?: (string);
@@ -13,6 +14,7 @@ export interface SignCertificateRequest {
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
+  'context'?: (_lastmile_v1_RequestContext | null);
   'applicant'?: "csr"|"publicKey";
 }
 
@@ -27,5 +29,6 @@ export interface SignCertificateRequest__Output {
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);
+  'context': (_lastmile_v1_RequestContext__Output | null);
   'applicant'?: "csr"|"publicKey";
 }

@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/key_use.proto
 
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from '../../lastmile/v1/RequestContext.ts';
 
 export interface SignDsseRequest {
   'key'?: (string);
@@ -10,6 +11,7 @@ export interface SignDsseRequest {
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
+  'context'?: (_lastmile_v1_RequestContext | null);
 }
 
 export interface SignDsseRequest__Output {
@@ -21,4 +23,5 @@ export interface SignDsseRequest__Output {
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);
+  'context': (_lastmile_v1_RequestContext__Output | null);
 }

@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/key_use.proto
 
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from '../../lastmile/v1/RequestContext.ts';
 
 export interface SignJwtRequest {
   'key'?: (string);
@@ -12,6 +13,7 @@ export interface SignJwtRequest {
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
+  'context'?: (_lastmile_v1_RequestContext | null);
 }
 
 export interface SignJwtRequest__Output {
@@ -25,4 +27,5 @@ export interface SignJwtRequest__Output {
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);
+  'context': (_lastmile_v1_RequestContext__Output | null);
 }

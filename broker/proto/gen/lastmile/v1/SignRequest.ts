@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/key_use.proto
 
 import type { SignatureFormat as _lastmile_v1_SignatureFormat, SignatureFormat__Output as _lastmile_v1_SignatureFormat__Output } from '../../lastmile/v1/SignatureFormat.ts';
+import type { RequestContext as _lastmile_v1_RequestContext, RequestContext__Output as _lastmile_v1_RequestContext__Output } from '../../lastmile/v1/RequestContext.ts';
 
 export interface SignRequest {
   'key'?: (string);
@@ -12,6 +13,7 @@ export interface SignRequest {
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
+  'context'?: (_lastmile_v1_RequestContext | null);
   'content'?: "message"|"digest";
 }
 
@@ -25,5 +27,6 @@ export interface SignRequest__Output {
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);
+  'context': (_lastmile_v1_RequestContext__Output | null);
   'content'?: "message"|"digest";
 }

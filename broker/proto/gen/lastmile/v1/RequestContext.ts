@@ -1,0 +1,16 @@
+// Original file: broker/proto/lastmile/v1/common.proto
+
+
+export interface RequestContext {
+  'tool'?: (string);
+  'artefact'?: (string);
+  'reason'?: (string);
+  'ticket'?: (string);
+}
+
+export interface RequestContext__Output {
+  'tool': (string);
+  'artefact': (string);
+  'reason': (string);
+  'ticket': (string);
+}
