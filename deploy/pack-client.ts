@@ -1,6 +1,6 @@
 // `npm run pack:client` writes lastmile-client-VERSION.tgz to the given directory, by default the root of this clone.
-// The package has JavaScript for Node 20 and later, types and the .proto files. It has no native add-on or install
-// script.
+// The package has JavaScript for Node 20 and later, types, the .proto files and `lastmile-agent`. It has no native
+// add-on or install script.
 import { execFileSync } from 'node:child_process';
 import {
   cpSync,
@@ -17,7 +17,7 @@ import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = fileURLToPath(new URL('../', import.meta.url));
-const ENTRY = { code: 'client/client.js', types: 'client/client.d.ts' };
+const ENTRY = { code: 'client/client.js', types: 'client/client.d.ts', agent: 'client/agent/main.js' };
 
 const destination = resolve(process.argv[2] ?? ROOT);
 const stage = mkdtempSync(join(tmpdir(), 'lastmile-client-'));
@@ -30,7 +30,7 @@ try {
     ['--declaration', 'false', '--removeComments', '--noCheck'],
   ])
     execFileSync(process.execPath, [compiler, ...project, ...options], { stdio: ['ignore', 2, 2] });
-  keepOnly(reachable([ENTRY.code, ENTRY.types]));
+  keepOnly(reachable(Object.values(ENTRY)));
   for (const folder of ['lastmile', 'third-party']) {
     cpSync(join(ROOT, 'broker/proto', folder), join(stage, 'proto', folder), { recursive: true });
   }
@@ -42,6 +42,7 @@ try {
   const manifest = JSON.parse(readFileSync(join(stage, 'package.json'), 'utf8')) as Record<string, unknown>;
   // The source manifest exports TypeScript, which Node does not run inside node_modules.
   manifest['exports'] = { '.': { types: `./${ENTRY.types}`, default: `./${ENTRY.code}` } };
+  manifest['bin'] = { 'lastmile-agent': ENTRY.agent };
   writeFileSync(join(stage, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   mkdirSync(destination, { recursive: true });
   const packed = execFileSync('npm', ['pack', '--silent', `--pack-destination=${destination}`], {

@@ -119,13 +119,14 @@ const IMPORTERS: Record<string, string[]> = {
   protobufjs: [
     'broker/proto/',
     'broker/client/workload-api/',
+    'broker/client/agent/',
     'broker/common/telemetry/',
     'broker/api/gateway/child/',
   ],
   'rate-limiter-flexible': ['broker/keyuse/enforcement/'],
   re2js: ['policy/condition/'],
   'reflect-metadata': ['broker/server/dev/'],
-  yaml: ['policy/source/'],
+  yaml: ['policy/source/', 'broker/client/agent/core/'],
   zod: ['broker/', 'policy/source/', 'policy/schema/', 'policy/replay/'],
 };
 

@@ -70,7 +70,7 @@ export function counterpart(name: string, needs: readonly Need[], tests: () => v
 }
 
 /** What was built before is kept here: LASTMILE_CACHE, or a folder that goes away with node_modules. */
-const CACHE = process.env['LASTMILE_CACHE'] ?? join(ROOT, 'node_modules/.cache/lastmile');
+export const CACHE: string = process.env['LASTMILE_CACHE'] ?? join(ROOT, 'node_modules/.cache/lastmile');
 
 /**
  * The directory of what `build` makes of `sources` (files and folders), made once for the same content of theirs. `build`

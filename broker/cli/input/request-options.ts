@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { Command } from 'commander';
+import { awaitApproval } from '../../client/approval-wait.ts';
 import type { CallOptions } from '../../client/client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -23,11 +24,6 @@ export function withRequestId(command: Command): Command {
   );
 }
 
-/** The broker needs about this long to respond, so a shorter wait is pointless. */
-const MIN_WAIT_MS = 500;
-/** Added to the deadline, so that the response to the last wait can arrive. */
-const RESPONSE_MARGIN_MS = 1000;
-
 export function withKeyUseRequestOptions(command: Command): Command {
   return withRequestId(command)
     .option(
@@ -38,11 +34,7 @@ export function withKeyUseRequestOptions(command: Command): Command {
     .option('--emergency', 'break-glass: use an emergency rule, which triggers notifications');
 }
 
-/**
- * With `waitForApproval`, repeats `call` while the approval stays open, because a broker caps each wait. A rejected
- * or expired approval is not requested again. All calls share one idempotency key. If the outcome is unknown, the
- * error's `request_id` metadata holds it for a retry.
- */
+/** If the outcome is unknown, the error's `request_id` metadata holds the idempotency key for a retry. */
 export async function callWithApproval<T>(
   context: Pick<CliContext, 'stderr'>,
   { emergency, waitForApproval, requestId: given }: KeyUseRequestFlags,
@@ -53,27 +45,16 @@ export async function callWithApproval<T>(
     requestId: Buffer.from(id, 'utf8'),
     ...(emergency === true ? { emergency } : {}),
   };
-  const until = performance.now() + (waitForApproval ?? 0) * 1000;
-  let open: unknown;
   try {
-    return await call(options);
+    return await awaitApproval(call, options, (waitForApproval ?? 0) * 1000, ({ approval = '', link }) =>
+      write(
+        context.stderr,
+        `waiting for the approval ${printable(link ? `${approval} at ${link}` : approval)}\n`,
+      ),
+    );
   } catch (error) {
-    open = error;
-    const approval = error instanceof LastmileError ? error.metadata['approval'] : undefined;
-    if (waitForApproval === undefined || approval === undefined) throw withId(error, id);
-    await write(context.stderr, `waiting for the approval ${printable(approval)}\n`);
+    throw withId(error, id);
   }
-  // Let the last call finish. If a local deadline cancelled it, its outcome would be unknown.
-  while (until - performance.now() >= MIN_WAIT_MS) {
-    const deadlineMs = until - performance.now() + RESPONSE_MARGIN_MS;
-    try {
-      return await call({ ...options, waitForApproval: true, deadlineMs });
-    } catch (error) {
-      if (!(error instanceof LastmileError) || error.metadata['state'] !== 'open') throw withId(error, id);
-      open = error;
-    }
-  }
-  throw withId(open, id);
 }
 
 function withId(error: unknown, id: string): unknown {

@@ -1,0 +1,142 @@
+/** Gives the agent's services one SDK client with the workload's identity, and one log. */
+
+import { awaitApproval } from '../../approval-wait.ts';
+import {
+  type CallOptions,
+  type ConnectOptions,
+  connect,
+  type LastmileClient,
+  LastmileError,
+} from '../../client.ts';
+import { requestIdFor } from '../../transport/transport.ts';
+import { type OptionSpec, type Settings, UsageError } from './settings.ts';
+
+const CONTEXT_FIELDS = ['tool', 'artefact', 'reason', 'ticket'] as const;
+
+export const AGENT_OPTIONS: readonly OptionSpec[] = [
+  { name: 'config', value: 'FILE', help: 'YAML file with any of these options, such as `broker_id: …`' },
+  { name: 'as', value: 'NAME', help: 'client profile to use: client/NAME.json in the instance directory' },
+  { name: 'instance', value: 'DIR', help: 'instance directory (default: .lastmile)' },
+  { name: 'target', value: 'HOST:PORT', help: "the broker's workload listener, or several with commas" },
+  { name: 'broker-id', value: 'SPIFFE-ID', help: "the broker's SPIFFE ID" },
+  { name: 'certificate', value: 'FILE', help: "the workload's X.509-SVID (PEM, leaf first)" },
+  { name: 'private-key', value: 'FILE', help: "the SVID's private key (PEM)" },
+  { name: 'trust-bundle', value: 'FILE', help: 'CA certificates of the trust domain (PEM)' },
+  {
+    name: 'workload-api',
+    value: 'ADDRESS',
+    help: 'SPIFFE Workload API, or `true` for SPIFFE_ENDPOINT_SOCKET',
+  },
+  { name: 'spiffe-id', value: 'SPIFFE-ID', help: 'selects one of several SVIDs from the Workload API' },
+  { name: 'evidence', value: 'JSON', multiple: true, help: 'evidence source, as in a client profile' },
+  { name: 'on-behalf-of', value: 'JSON', help: "source of a subject's token, as in a client profile" },
+  { name: 'proof', value: 'MODE', help: 'when to sign requests: when-required (default), always or never' },
+  { name: 'timeout', value: 'DURATION', default: '5s', help: 'deadline of a call, including retries' },
+  {
+    name: 'wait-for-approval',
+    value: 'DURATION',
+    default: '5m',
+    help: 'how long a call waits for approvers',
+  },
+  { name: 'tool', value: 'TEXT', help: 'request context: the program that uses the key' },
+  { name: 'artefact', value: 'TEXT', help: 'request context: the file or image that is signed' },
+  { name: 'reason', value: 'TEXT', help: 'request context: why the key is used' },
+  { name: 'ticket', value: 'TEXT', help: 'request context: a change or ticket number' },
+];
+
+/** Writes one line to standard error. Control characters are escaped, because messages quote the clients' input. */
+export function log(message: string): void {
+  const line = message.replace(/[\p{Cc}\p{Cf}]/gu, (char) => `\\u{${char.codePointAt(0)!.toString(16)}}`);
+  process.stderr.write(`lastmile-agent: ${line.slice(0, 2000)}\n`);
+}
+
+export function describeError(error: unknown): string {
+  if (error instanceof LastmileError) return `${error.reason}: ${error.message}`;
+  return error instanceof Error ? error.message : String(error);
+}
+
+export class Agent {
+  /** For calls that use no key, such as `watchKeys`. Use keys through `call`. */
+  readonly client: LastmileClient;
+  readonly settings: Settings;
+  readonly log: (message: string) => void;
+  readonly #waitMs: number;
+  readonly #context: Readonly<Record<string, string>>;
+  readonly #tool: string;
+
+  /** @param tool the context's tool, unless the settings or a call name one */
+  constructor(client: LastmileClient, settings: Settings, tool: string, write: Agent['log'] = log) {
+    this.client = client;
+    this.settings = settings;
+    this.log = write;
+    this.#tool = tool;
+    this.#waitMs = settings.durationMs('wait-for-approval');
+    this.#context = Object.fromEntries(
+      CONTEXT_FIELDS.flatMap((name) => settings.list(name).map((value) => [name, value])),
+    );
+  }
+
+  /**
+   * Makes one call with an idempotency key and the request context, waits for approval if the call needs it, and logs
+   * a failure. Pass a `signal` that aborts when the client disconnects, so that no approval is spent on it.
+   *
+   * @param label names the call in the log, such as `pkcs11: sign with release/jar`
+   * @param options its `context` fills the fields that the settings leave open
+   * @throws LastmileError
+   */
+  async call<T>(
+    label: string,
+    use: (client: LastmileClient, options: CallOptions) => Promise<T>,
+    options: CallOptions = {},
+  ): Promise<T> {
+    try {
+      const context = { tool: this.#tool, ...options.context, ...this.#context };
+      return await awaitApproval(
+        (attempt) => use(this.client, attempt),
+        { ...options, context, requestId: requestIdFor(options) },
+        Math.min(this.#waitMs, options.deadlineMs ?? this.#waitMs),
+        ({ approval, link }) =>
+          this.log(`${label}: waiting for approval ${approval}${link ? ` at ${link}` : ''}`),
+      );
+    } catch (error) {
+      this.log(`${label}: ${describeError(error)}`);
+      throw error;
+    }
+  }
+}
+
+/** Loads the workload's identity. The first call connects. @throws UsageError, LastmileError */
+export async function openAgent(settings: Settings, tool: string): Promise<Agent> {
+  const target = settings.text('target');
+  if (target === undefined)
+    throw new UsageError(
+      'no broker is configured: give --as PROFILE, --config FILE, or --target and an identity',
+    );
+  const [evidence, onBehalfOf] = ['evidence', 'on-behalf-of'].map((name) =>
+    settings.list(name).map((source) => JSON.parse(source)),
+  );
+  const client = await connect({
+    target,
+    brokerId: settings.required('broker-id'),
+    ...certificateOptions(settings),
+    evidence: evidence?.length ? evidence : undefined,
+    onBehalfOf: onBehalfOf?.[0],
+    proof: settings.text('proof') as ConnectOptions['proof'],
+    deadlineMs: settings.durationMs('timeout'),
+  });
+  return new Agent(client, settings, tool);
+}
+
+function certificateOptions(settings: Settings): Pick<ConnectOptions, 'svid' | 'selfSigned'> {
+  const [address, certificateFile] = [settings.text('workload-api'), settings.text('certificate')];
+  if (address !== undefined) {
+    if (certificateFile !== undefined) throw new UsageError('give either --workload-api or --certificate');
+    return { svid: { workloadApi: address === 'true' || address, spiffeId: settings.text('spiffe-id') } };
+  }
+  if (certificateFile === undefined && settings.text('evidence') === undefined)
+    throw new UsageError('the workload has no identity: give --certificate, --workload-api or --evidence');
+  const trustBundleFile = settings.required('trust-bundle');
+  return certificateFile === undefined
+    ? { selfSigned: { trustBundleFile, keyFile: settings.text('private-key') } }
+    : { svid: { certificateFile, keyFile: settings.required('private-key'), trustBundleFile } };
+}

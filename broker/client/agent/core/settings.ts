@@ -1,0 +1,166 @@
+/** Merges the agent's flags, YAML file and client profile into one set of settings. */
+
+import { dirname, join, resolve } from 'node:path';
+import { parseArgs } from 'node:util';
+import { readTextSync } from '../../../common/text/read-file.ts';
+
+/** An option, which is both the flag `--some-name` and the YAML key `some_name`. */
+export interface OptionSpec {
+  readonly name: string;
+  /** The placeholder in the help. `FILE`, `DIR` and `PATH` are resolved to absolute paths. A switch has none. */
+  readonly value?: string;
+  readonly help: string;
+  /** The flag may be repeated, and the YAML value may be a list. */
+  readonly multiple?: boolean;
+  readonly default?: string;
+}
+
+/** A wrong flag or setting. The agent prints the message and exits 2. */
+export class UsageError extends Error {}
+
+type Values = Record<string, readonly string[]>;
+
+const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+/** The client profile's fields that have another name here. */
+const PROFILE_NAMES: Readonly<Record<string, string>> = { key: 'private-key' };
+
+export class Settings {
+  readonly #values: Values;
+
+  constructor(values: Values) {
+    this.#values = values;
+  }
+
+  list(name: string): readonly string[] {
+    return this.#values[name] ?? [];
+  }
+
+  text(name: string): string | undefined {
+    return this.list(name).at(-1);
+  }
+
+  required(name: string): string {
+    return this.text(name) ?? fail(`--${name} is missing`);
+  }
+
+  flag(name: string): boolean {
+    const text = this.text(name) ?? 'false';
+    return text === 'true' || (text !== 'false' && fail(`--${name}: write true or false`));
+  }
+
+  count(name: string): number {
+    const text = this.required(name);
+    return /^[1-9]\d{0,14}$/.test(text) ? Number(text) : fail(`--${name}: give a whole number, 1 or greater`);
+  }
+
+  durationMs(name: string): number {
+    const text = this.required(name);
+    const [, amount, unit = 's'] = /^(\d{1,6})([smhd])?$/.exec(text) ?? [];
+    return amount ? Number(amount) * UNIT_MS[unit]! : fail(`--${name}: write it as 90s, 15m or 8h`);
+  }
+}
+
+function fail(message: string): never {
+  throw new UsageError(message);
+}
+
+/**
+ * Flags override the YAML file, which overrides the client profile.
+ *
+ * @param accepted the options of this command
+ * @param known the options of all commands, so that one file can serve several
+ */
+export async function readSettings(
+  args: readonly string[],
+  accepted: readonly OptionSpec[],
+  known: readonly OptionSpec[],
+  env: NodeJS.ProcessEnv,
+): Promise<{ settings: Settings; positionals: readonly string[] }> {
+  const { values, positionals } = parseFlags(args, accepted);
+  const flags = normalized(values, accepted, '.', 'the command line');
+  const config = flags['config']?.at(-1) ?? env['LASTMILE_AGENT_CONFIG'];
+  const given = { ...(config ? await readConfig(config, [...accepted, ...known]) : {}), ...flags };
+  const name = given['as']?.at(-1) ?? env['LASTMILE_AS'];
+  const instance = given['instance']?.at(-1) ?? env['LASTMILE_INSTANCE'] ?? '.lastmile';
+  const defaults = accepted.flatMap((spec) => (spec.default ? [[spec.name, [spec.default]]] : []));
+  const profile = name ? readProfile(instance, name, accepted) : {};
+  return { settings: new Settings({ ...Object.fromEntries(defaults), ...profile, ...given }), positionals };
+}
+
+function parseFlags(args: readonly string[], specs: readonly OptionSpec[]): ReturnType<typeof parseArgs> {
+  const options = specs.map(({ name, value, multiple = false }) => [
+    name,
+    { type: value === undefined ? 'boolean' : 'string', multiple },
+  ]);
+  try {
+    return parseArgs({ args: [...args], options: Object.fromEntries(options), allowPositionals: true });
+  } catch (error) {
+    return fail((error as Error).message.split(/\.\s/)[0]!);
+  }
+}
+
+async function readConfig(file: string, specs: readonly OptionSpec[]): Promise<Values> {
+  const { parse } = await import('yaml');
+  // Every scalar stays text, as on the command line: an ID such as 0123 is not a number.
+  const entries = readMapping(file, (text) => parse(text, { schema: 'failsafe', logLevel: 'error' }));
+  const named = entries.map(([key, value]) => {
+    const name = key.replaceAll('_', '-');
+    return specs.some((spec) => spec.name === name && name !== 'config')
+      ? [name, value]
+      : fail(`${file}: unknown setting \`${key}\``);
+  });
+  return normalized(Object.fromEntries(named), specs, dirname(file), file);
+}
+
+function readProfile(instance: string, name: string, specs: readonly OptionSpec[]): Values {
+  if (!/^[\w-]+$/.test(name)) fail(`\`${name}\` is not a valid profile name`);
+  const file = join(instance, 'client', `${name}.json`);
+  const named = readMapping(file, JSON.parse).map(([key, value]) => [
+    PROFILE_NAMES[key] ?? key.replace(/_|(?=[A-Z])/g, '-').toLowerCase(),
+    value,
+  ]);
+  return normalized(Object.fromEntries(named), specs, instance, file);
+}
+
+function readMapping(file: string, parse: (text: string) => unknown): [string, unknown][] {
+  let content: unknown;
+  try {
+    content = parse(readTextSync(file)) ?? {};
+  } catch (error) {
+    const { code, syscall, message } = error as NodeJS.ErrnoException;
+    fail(`cannot read ${file}: ${syscall ? code : message.split('\n')[0]}`);
+  }
+  if (typeof content !== 'object' || Array.isArray(content)) fail(`${file} must be a mapping of settings`);
+  return Object.entries(content as object);
+}
+
+/** Turns every value into a list of strings, and resolves relative paths against `base`. */
+function normalized(
+  raw: Record<string, unknown>,
+  specs: readonly OptionSpec[],
+  base: string,
+  from: string,
+): Values {
+  const values: Values = {};
+  for (const { name, value: kind = '', multiple } of specs) {
+    if (raw[name] === undefined || name in values) continue;
+    const wrong = (problem: string): never => fail(`${from}: ${name} ${problem}`);
+    if (Array.isArray(raw[name]) && !multiple) wrong('takes one value, not a list');
+    values[name] = [raw[name]].flat().map((item) => {
+      if (item === '' || item === null) wrong('is empty');
+      if (kind === 'JSON') return jsonWithPaths(item, base) ?? wrong('must be a JSON object');
+      if (typeof item === 'object') wrong('must be text, not a mapping');
+      return /^(FILE|DIR|PATH)$/.test(kind) ? resolve(base, String(item)) : String(item);
+    });
+  }
+  return values;
+}
+
+function jsonWithPaths(item: unknown, base: string): string | undefined {
+  try {
+    const object = typeof item === 'string' ? JSON.parse(item) : item;
+    return JSON.stringify(object, (key, value) => (key === 'path' ? resolve(base, value) : value));
+  } catch {
+    return undefined;
+  }
+}

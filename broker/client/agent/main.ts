@@ -1,0 +1,105 @@
+#!/usr/bin/env node
+/** The `lastmile-agent` command, which serves the protocols of existing software with one workload's keys. */
+
+import { readFileSync } from 'node:fs';
+import { AGENT_OPTIONS, type Agent, describeError, log, openAgent } from './core/agent.ts';
+import type { Service } from './core/service.ts';
+import { type OptionSpec, readSettings, UsageError } from './core/settings.ts';
+import { SOCKET_OPTIONS } from './core/sockets.ts';
+import { DAEMON_OPTIONS, runCommand, runDaemon } from './run-services.ts';
+import { COMMANDS, SERVICES } from './services.ts';
+
+const ONLY: OptionSpec = {
+  name: 'only',
+  value: 'SERVICE',
+  multiple: true,
+  help: 'start only these services',
+};
+const SERVICE_OPTIONS = SERVICES.flatMap(({ options }) => options);
+const EXEC = {
+  name: 'exec',
+  summary: 'Start the services, run a command with their variables, and clean up',
+  usage: '-- COMMAND…',
+  options: [ONLY, ...SERVICE_OPTIONS, ...SOCKET_OPTIONS],
+};
+const DAEMONS = SERVICES.map((service) => ({
+  ...service,
+  usage: '[SERVICE…]',
+  options: [...service.options, ...DAEMON_OPTIONS, ...SOCKET_OPTIONS],
+}));
+const ALL = [EXEC, ...DAEMONS, ...COMMANDS];
+
+function table(rows: readonly (readonly [string, string])[]): string {
+  const width = Math.max(...rows.map(([name]) => name.length));
+  return [...new Map(rows)].map(([name, text]) => `  ${name.padEnd(width)}  ${text}\n`).join('');
+}
+
+function help(command: (typeof ALL)[number] | undefined): string {
+  if (command === undefined) {
+    const commands = table(ALL.map(({ name, summary }) => [name, summary]));
+    return `Usage: lastmile-agent COMMAND [OPTIONS]\n\nLet existing software use the keys of one Lastmile workload.\n\nCommands:\n${commands}\nFor a command's options, run lastmile-agent COMMAND --help.\n`;
+  }
+  const [own, common] = [command.options, AGENT_OPTIONS].map((options) =>
+    table(
+      options.map((spec) => [
+        `--${spec.name} ${spec.value ?? ''}`,
+        `${spec.help}${spec.default ? ` (default: ${spec.default})` : ''}`,
+      ]),
+    ),
+  );
+  return `Usage: lastmile-agent ${command.name} [OPTIONS] ${command.usage}\n\n${command.summary}.\n\nOptions:\n${own}\nCommon options:\n${common}`;
+}
+
+function servicesNamed(names: readonly string[]): Service[] {
+  return [...new Set(names.flatMap((name) => name.split(',')))].map((name) => {
+    const service = SERVICES.find((known) => known.name === name);
+    if (service !== undefined) return service;
+    throw new UsageError(
+      `unknown service \`${name}\`: choose from ${SERVICES.map((known) => known.name).join(', ')}`,
+    );
+  });
+}
+
+async function main([name = '--help', ...args]: readonly string[]): Promise<number> {
+  const command = ALL.find((known) => known.name === name);
+  const own = args.includes('--') ? args.slice(0, args.indexOf('--')) : args;
+  if (name === '--version') {
+    // The manifest is one folder higher in the package than in a clone.
+    const manifest = new URL(
+      import.meta.url.endsWith('.ts') ? '../package.json' : '../../package.json',
+      import.meta.url,
+    );
+    process.stdout.write(`${JSON.parse(readFileSync(manifest, 'utf8')).version}\n`);
+    return 0;
+  }
+  if (name === 'help' || [name, ...own].some((arg) => arg === '--help' || arg === '-h')) {
+    process.stdout.write(help(command));
+    return 0;
+  }
+  if (command === undefined) throw new UsageError(`unknown command \`${name}\``);
+  const accepted = [...AGENT_OPTIONS, ...command.options, ...('start' in command ? SERVICE_OPTIONS : [])];
+  const known = ALL.flatMap(({ options }) => options);
+  const { settings, positionals } = await readSettings(args, accepted, known, process.env);
+  if ('start' in command) return await runDaemon(servicesNamed([name, ...positionals]), settings);
+  if ('run' in command) {
+    let agent: Agent | undefined;
+    const open = async (): Promise<Agent> => (agent = await openAgent(settings, `lastmile-agent ${name}`));
+    await command.run(positionals, settings, open).finally(() => agent?.client.close());
+    return 0;
+  }
+  const only = servicesNamed(settings.list('only'));
+  const services =
+    only.length > 0 ? only : SERVICES.filter((service) => service.isConfigured?.(settings) ?? true);
+  return await runCommand(services, settings, positionals);
+}
+
+// Without a listener, SIGUSR1 opens the inspector, which would expose the workload's private key.
+process.on('SIGUSR1', () => undefined);
+// A closed log must not stop the agent.
+process.stderr.on('error', () => undefined);
+process.exitCode = await main(process.argv.slice(2)).catch((error: unknown) => {
+  log(`${describeError(error)}${error instanceof UsageError ? ' (see --help)' : ''}`);
+  return error instanceof UsageError ? 2 : 1;
+});
+// Exit once the output is written, even if a call is still retrying.
+process.stdout.write('', () => process.stderr.write('', () => process.exit()));

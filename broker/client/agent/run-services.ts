@@ -1,0 +1,87 @@
+/** Runs services until the agent is stopped, or for the duration of one command. */
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
+import { constants, tmpdir } from 'node:os';
+import { basename, join } from 'node:path';
+import { type Agent, log, openAgent } from './core/agent.ts';
+import type { Service } from './core/service.ts';
+import { type OptionSpec, type Settings, UsageError } from './core/settings.ts';
+import { serve } from './core/sockets.ts';
+
+export const DAEMON_OPTIONS: readonly OptionSpec[] = [
+  { name: 'socket', value: 'PATH', help: 'the socket of a single service' },
+  { name: 'socket-dir', value: 'DIR', help: 'folder for SERVICE.sock (default: $XDG_RUNTIME_DIR/lastmile)' },
+];
+
+const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
+
+async function withServices<T>(
+  services: readonly Service[],
+  agent: Agent,
+  socketOf: (service: Service) => string,
+  use: (variables: Record<string, string>) => Promise<T>,
+): Promise<T> {
+  const stops: (() => void)[] = [];
+  try {
+    for (const service of services) stops.push(await serve(service, agent, socketOf(service)));
+    return await use(Object.assign({}, ...services.map((service) => service.variables(socketOf(service)))));
+  } finally {
+    for (const stop of stops) stop();
+    agent.client.close();
+  }
+}
+
+/** Prints the clients' variables as shell commands once the sockets listen, and serves until a signal arrives. */
+export async function runDaemon(services: readonly Service[], settings: Settings): Promise<number> {
+  const socket = settings.text('socket');
+  const runtime = process.env['XDG_RUNTIME_DIR'];
+  const folder = settings.text('socket-dir') ?? (runtime && join(runtime, 'lastmile'));
+  if (socket !== undefined && services.length > 1)
+    throw new UsageError('--socket is for a single service: give --socket-dir');
+  if (!socket && !folder)
+    throw new UsageError('give --socket or --socket-dir, because XDG_RUNTIME_DIR is not set');
+  const agent = await openAgent(settings, 'lastmile-agent');
+  const socketOf = ({ name }: Service): string => socket ?? join(folder!, `${name}.sock`);
+  return await withServices(services, agent, socketOf, async (variables) => {
+    const stopped = Promise.race(STOP_SIGNALS.map((signal) => once(process, signal)));
+    const lines = Object.entries(variables).map(
+      ([name, value]) => `export ${name}='${value.replaceAll("'", "'\\''")}'\n`,
+    );
+    process.stdout.write(lines.join(''));
+    log(`listening on ${services.map(socketOf).join(', ')}`);
+    await stopped;
+    return 0;
+  });
+}
+
+/** Runs the command with the services' variables. @returns its exit code, by the shell's conventions */
+export async function runCommand(
+  services: readonly Service[],
+  settings: Settings,
+  [program, ...args]: readonly string[],
+): Promise<number> {
+  if (program === undefined) throw new UsageError('give a command: lastmile-agent exec -- COMMAND…');
+  const agent = await openAgent(settings, basename(program));
+  const folder = mkdtempSync(join(tmpdir(), 'lastmile-agent-'));
+  // The sockets' own mode then decides who may connect.
+  if (settings.text('socket-group') !== undefined) chmodSync(folder, 0o711);
+  const socketOf = ({ name }: Service): string => join(folder, `${name}.sock`);
+  try {
+    return await withServices(services, agent, socketOf, async (variables) => {
+      const child = spawn(program, args, { stdio: 'inherit', env: { ...process.env, ...variables } });
+      for (const signal of STOP_SIGNALS) process.on(signal, () => child.kill(signal));
+      try {
+        const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
+        return code ?? 128 + constants.signals[signal];
+      } catch (error) {
+        const { code } = error as NodeJS.ErrnoException;
+        log(`cannot run ${program}: ${code === 'ENOENT' ? 'command not found' : code}`);
+        return code === 'ENOENT' ? 127 : 126;
+      }
+    });
+  } finally {
+    rmSync(folder, { recursive: true, force: true });
+  }
+}
