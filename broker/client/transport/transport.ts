@@ -186,7 +186,7 @@ export class Transport {
   }
 
   /** Returns the request's `context` field, or nothing if neither the call nor the client sets any part of it. */
-  contextField({ context }: CallOptions): { context?: RequestContext } {
+  contextField({ context }: CallOptions): object {
     const defaults = this.#options.context;
     if (!context && !defaults) return {};
     const given = Object.entries(context ?? {}).filter(([, value]) => value !== undefined && value !== null);
