@@ -4,23 +4,17 @@
 import { readFileSync } from 'node:fs';
 import { AGENT_OPTIONS, type Agent, describeError, log, openAgent } from './core/agent.ts';
 import type { Service } from './core/service.ts';
-import { type OptionSpec, readSettings, UsageError } from './core/settings.ts';
+import { readSettings, UsageError } from './core/settings.ts';
 import { SOCKET_OPTIONS } from './core/sockets.ts';
-import { DAEMON_OPTIONS, runCommand, runDaemon } from './run-services.ts';
+import { DAEMON_OPTIONS, EXEC_OPTIONS, runCommand, runDaemon } from './run-services.ts';
 import { COMMANDS, SERVICES } from './services.ts';
 
-const ONLY: OptionSpec = {
-  name: 'only',
-  value: 'SERVICE',
-  multiple: true,
-  help: 'start only these services',
-};
 const SERVICE_OPTIONS = SERVICES.flatMap(({ options }) => options);
 const EXEC = {
   name: 'exec',
   summary: 'Start the services, run a command with their variables, and clean up',
   usage: '-- COMMAND…',
-  options: [ONLY, ...SERVICE_OPTIONS, ...SOCKET_OPTIONS],
+  options: [...EXEC_OPTIONS, ...SERVICE_OPTIONS, ...SOCKET_OPTIONS],
 };
 const DAEMONS = SERVICES.map((service) => ({
   ...service,

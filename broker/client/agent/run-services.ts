@@ -15,6 +15,10 @@ export const DAEMON_OPTIONS: readonly OptionSpec[] = [
   { name: 'socket-dir', value: 'DIR', help: 'folder for SERVICE.sock (default: $XDG_RUNTIME_DIR/lastmile)' },
 ];
 
+export const EXEC_OPTIONS: readonly OptionSpec[] = [
+  { name: 'only', value: 'SERVICE', multiple: true, help: 'start only these services' },
+];
+
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
 async function withServices<T>(

@@ -1,6 +1,7 @@
 /** Generates the reference pages and the JSON schemas: `npm run docs`. With `--check`, exits 1 if any is out of date. */
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { agentPage } from './agent.ts';
 import { cliPage } from './cli.ts';
 import { CONFIG_SCHEMA, configurationPage, keyIndex, POLICY_SCHEMA } from './configuration.ts';
 import { errorsPage } from './errors.ts';
@@ -13,6 +14,7 @@ export const GENERATED: Record<string, string> = {
   'deploy/lastmile.schema.json': `${JSON.stringify(CONFIG_SCHEMA, null, 2)}\n`,
   'deploy/policy.schema.json': `${JSON.stringify(POLICY_SCHEMA, null, 2)}\n`,
   'deploy/configuration.md': page(keyIndex()),
+  'docs/reference/agent.md': page(agentPage()),
   'docs/reference/cli.md': page(cliPage()),
   'docs/reference/configuration.md': page(configurationPage()),
   'docs/reference/errors.md': page(errorsPage()),
