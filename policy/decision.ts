@@ -194,6 +194,8 @@ export interface KeyPolicy {
   readonly residency?: string | undefined;
   /** The delay between a request to destroy a version and its destruction. Undefined if the policy sets none. */
   readonly destroyAfterMs?: number | undefined;
+  /** True if ECDSA accepts a digest from another hash than the algorithm's. */
+  readonly anyDigest?: boolean | undefined;
   readonly owner?: string | undefined;
 }
 

@@ -2,7 +2,7 @@
 
 import { ALGORITHMS, type KeyPurpose, purposeOf } from '../hsm-adapters/algorithms.ts';
 
-export const CONTENTS = ['message', 'digest', 'ciphertext', 'plaintext', 'typed', 'none'] as const;
+export const CONTENTS = ['message', 'digest', 'ciphertext', 'plaintext', 'typed', 'payload', 'none'] as const;
 export type Content = (typeof CONTENTS)[number];
 
 /** The name under which conditions see the facts of a typed operation, as in `request.jwt`. */
@@ -22,7 +22,7 @@ interface OperationTraits {
 const TABLE = {
   sign: { purpose: 'sign', contents: ['message', 'digest'], result: 'signature' },
   verify: { purpose: 'sign', contents: ['message', 'digest'], result: 'verdict' },
-  'sign-jwt': { purpose: 'sign', contents: ['typed'], result: 'signature', facts: 'jwt' },
+  'sign-jwt': { purpose: 'sign', contents: ['typed', 'payload'], result: 'signature', facts: 'jwt' },
   'sign-certificate': { purpose: 'sign', contents: ['typed'], result: 'signature', facts: 'x509' },
   'sign-dsse': { purpose: 'sign', contents: ['typed'], result: 'signature', facts: 'dsse' },
   encrypt: { purpose: 'encrypt', contents: ['plaintext'], result: 'ciphertext' },

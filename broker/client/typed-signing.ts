@@ -15,17 +15,31 @@ interface TypedKey {
   readonly algorithm?: string;
 }
 
+/** Claims that the broker completes, or a finished payload if the rule sets `jwt.finishedPayload`. */
+type JwtContent =
+  | {
+      /** An object or UTF-8 JSON, at most 16 KiB. Omit `iat`, `exp`, `jti` and `nbf`, which the broker controls. */
+      readonly claims: Readonly<Record<string, unknown>> | Uint8Array;
+      /** The time from `iat` to `exp`: 1 second to 366 days. */
+      readonly lifetimeSeconds: number;
+      /** `now` sets `nbf` to the signing time, and `none` omits it. Defaults to the rule's setting, or else `none`. */
+      readonly notBefore?: 'now' | 'none';
+      readonly payload?: never;
+    }
+  | {
+      /** A UTF-8 JSON object with `exp`, at most 16 KiB, signed unchanged. The broker checks `iat`, `nbf` and `exp`. */
+      readonly payload: Uint8Array | string;
+      readonly claims?: never;
+      readonly lifetimeSeconds?: never;
+      readonly notBefore?: never;
+    };
+
 /** The input of `signJwt`. */
-export type SignJwtInput = TypedKey & {
-  /** An object or UTF-8 JSON, at most 16 KiB. Omit `iat`, `exp`, `jti` and `nbf`, which the broker controls. */
-  readonly claims: Readonly<Record<string, unknown>> | Uint8Array;
-  /** The time from `iat` to `exp`: 1 second to 366 days. */
-  readonly lifetimeSeconds: number;
-  /** The `typ` header parameter, such as `at+jwt`. Defaults to `JWT`. */
-  readonly type?: string;
-  /** `now` sets `nbf` to the signing time, and `none` omits it. Defaults to the rule's setting, or else `none`. */
-  readonly notBefore?: 'now' | 'none';
-};
+export type SignJwtInput = TypedKey &
+  JwtContent & {
+    /** The `typ` header parameter, such as `at+jwt`. Defaults to `JWT`. */
+    readonly type?: string;
+  };
 
 /** What to certify: a CSR, which proves possession, or a bare public key if the certificate profile allows one. */
 export type CertificateApplicant =
@@ -66,7 +80,15 @@ export type SignDsseInput = TypedKey & {
 };
 
 export function jwtMessage(input: SignJwtInput): SignJwtRequest {
-  const { claims, lifetimeSeconds, type = '', notBefore = '' } = checkedObject(input, 'input');
+  const { claims, payload, lifetimeSeconds, type = '', notBefore = '' } = checkedObject(input, 'input');
+  if (payload !== undefined) {
+    // An older broker ignores `payload`, and would sign the claims instead. Without claims it refuses the request.
+    if ((claims ?? lifetimeSeconds ?? input.notBefore) !== undefined)
+      throw invalidRequest(
+        '`payload` has its own claims and times: omit `claims`, `lifetimeSeconds` and `notBefore`',
+      );
+    return { ...keyOf(input), payload: checkedPayload(payload, 'payload'), type };
+  }
   return { ...keyOf(input), claims: checkedPayload(claims, 'claims'), lifetimeSeconds, type, notBefore };
 }
 

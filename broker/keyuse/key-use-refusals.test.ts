@@ -323,7 +323,7 @@ describe('a malformed request', () => {
     [
       'a digest too long',
       { content: { kind: 'digest', bytes: bytes(64) } },
-      'digest must be 32 bytes for ES256',
+      "digest must be 32 bytes for ES256, unless the key has `anyDigest: true` in the policy's `keys` section",
     ],
     [
       'a digest for Ed25519',

@@ -1,6 +1,7 @@
 /** Validates request fields without keys, policy or tokens. A `*Problem` function returns a message or undefined. */
 
-import { parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
+import { hash as digestNow } from 'node:crypto';
+import { type Algorithm, HASH_BYTES, parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { DigestedContent } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { FACTS, sha256Text } from '../keys/algorithms.ts';
@@ -38,10 +39,35 @@ export function signingProblem(kind: string, algorithm: string): string | undefi
     : undefined;
 }
 
+/** True for a SHA-256, SHA-384 or SHA-512 digest that an ECDSA algorithm accepts only with `anyDigest`. */
+export function needsAnyDigest(content: Content | undefined, algorithm: string): boolean {
+  if (content?.kind !== 'digest') return false;
+  const jose = parseAlgorithm(algorithm);
+  const { length } = content.bytes;
+  if (jose === undefined || FACTS[jose].curve === undefined || length === FACTS[jose].digestBytes)
+    return false;
+  return Object.values<number>(HASH_BYTES).includes(length);
+}
+
+/**
+ * Returns the input for the token and the verifier. ECDSA reads a digest's leftmost bits as an integer (FIPS 186-5,
+ * section 6.4.1), so cutting its end or prepending zeros keeps the signature valid for the original. Tokens differ in
+ * how they treat other lengths, so they never see one.
+ */
+export function signingInput({ kind, bytes }: Content, jose: Algorithm): Uint8Array {
+  const { hash, digestBytes } = FACTS[jose];
+  if (hash === undefined) return bytes;
+  if (kind === 'message') return digestNow(hash, bytes, 'buffer');
+  if (bytes.length === digestBytes) return bytes;
+  return Buffer.concat([Buffer.alloc(Math.max(0, digestBytes - bytes.length)), bytes], digestBytes);
+}
+
+/** @param anyDigest given if `needsAnyDigest`; returns true if the key has opted in */
 export function contentProblem(
   content: Content | undefined,
   algorithm: string,
   der: boolean,
+  anyDigest?: () => boolean,
 ): string | undefined {
   if (content === undefined) return 'neither message nor digest is given';
   const problem = signingProblem(content.kind, algorithm);
@@ -50,9 +76,9 @@ export function contentProblem(
   const facts = FACTS[jose];
   if (der && facts.curve === undefined) return 'only ECDSA signatures have a DER form';
   if (content.kind === 'digest') {
-    if (content.bytes.length !== facts.digestBytes)
-      return `digest must be ${facts.digestBytes} bytes for ${jose}`;
-    return undefined;
+    if (content.bytes.length === facts.digestBytes || anyDigest?.() === true) return undefined;
+    const advice = anyDigest ? ", unless the key has `anyDigest: true` in the policy's `keys` section" : '';
+    return `digest must be ${facts.digestBytes} bytes for ${jose}${advice}`;
   }
   return messageProblem(
     content.bytes,
@@ -85,9 +111,10 @@ export function describeContent(
   data: Uint8Array,
 ): DigestedContent {
   const { kind, bytes } = content;
-  if (hash === 'sha256')
-    return { kind, bytes: bytes.length, sha256: Buffer.from(data).toString('base64url') };
-  return { kind, bytes: bytes.length, sha256: sha256Text(bytes) };
+  const isSha256 = kind === 'digest' ? bytes.length === HASH_BYTES.sha256 : hash === 'sha256';
+  const digest = kind === 'digest' ? bytes : data;
+  const sha256 = isSha256 ? Buffer.from(digest).toString('base64url') : sha256Text(bytes);
+  return { kind, bytes: bytes.length, sha256 };
 }
 
 /** Validates the list of algorithms that a verifier says it accepts. */

@@ -71,6 +71,7 @@ import {
   noActiveVersion,
   resolveKeyAlgorithm,
 } from './key-checks.ts';
+import { type Content, needsAnyDigest } from './request-validation.ts';
 import { SuccessorWait } from './successor-wait.ts';
 import { TokenRegionFilter } from './token-region-filter.ts';
 import {
@@ -308,6 +309,21 @@ export class KeyUseSteps {
     if (policy().usableOperations(identity.spiffeId.id, use.key, actsFor(identity)).length === 0) return use;
     const algorithms = catalog.find(use.key, wanted)?.algorithms;
     return algorithms?.length === 1 ? { ...use, algorithm: algorithms[0]! } : use;
+  }
+
+  /**
+   * Returns a check of the key's `anyDigest` under the current policy, if the request needs that setting. The check
+   * fails for a caller without a rule for the key, which must learn nothing about it.
+   */
+  anyDigestCheck(
+    { identity }: Caller,
+    { key, algorithm, content }: { key: string; algorithm: string; content: Content | undefined },
+  ): (() => boolean) | undefined {
+    if (!needsAnyDigest(content, algorithm)) return undefined;
+    const { policy } = this.#options;
+    return () =>
+      policy().usableOperations(identity.spiffeId.id, key, actsFor(identity)).length > 0 &&
+      policy().keyTerms(key)?.anyDigest === true;
   }
 
   /** A key named in a typed-signing rule may not sign raw bytes, unless its catalog entry allows it. */

@@ -33,6 +33,8 @@ export interface TypedRequest {
   readonly version: number;
   readonly algorithm: string;
   readonly type: 'jwt' | 'x509' | 'dsse';
+  /** The policy's `request.content`: `payload` for a finished JWT payload. Defaults to `typed`. */
+  readonly content?: 'payload' | undefined;
   /** The size of the caller's input, as counted by `request.bytes` and by byte limits. */
   readonly bytes: number;
   /** The policy's `request.jwt`, `request.x509` or `request.dsse`. Covers all signed content except random values. */

@@ -29,10 +29,12 @@ import { PolicyError } from '../source/source-issue.ts';
 import { authorityOf } from './authority.ts';
 import {
   appliesToOperation,
+  appliesToPayload,
   byRank,
   type CompiledRule,
   isRuleDisabled,
   KNOWN_ALGORITHMS,
+  NO_PAYLOAD,
   verdictOf,
 } from './compiled-rule.ts';
 import { combineDecisions, subjectQuery } from './delegation.ts';
@@ -173,12 +175,21 @@ class CompiledPolicy implements PolicySet {
     const pair = this.#pair(question.spiffeId, question.key);
     if (pair === undefined) return this.#defaultDeny;
     const plan =
-      (frozenRules.size > 0 || viewAgeMs > MIN_FRESHNESS_MS) &&
-      pair.rules.some((rule) => isRuleDisabled(rule, question))
-        ? makePlan(this.#applicableRules(question), this.#defaultDeny)
-        : this.#plan(pair, operation, canonicalAlgorithmName(question.algorithm));
+      question.circumstances?.content === 'payload'
+        ? this.#payloadPlan(question)
+        : (frozenRules.size > 0 || viewAgeMs > MIN_FRESHNESS_MS) &&
+            pair.rules.some((rule) => isRuleDisabled(rule, question))
+          ? makePlan(this.#applicableRules(question), this.#defaultDeny)
+          : this.#plan(pair, operation, canonicalAlgorithmName(question.algorithm));
     if (plan.decision !== undefined) return plan.decision;
     return evaluatePlan(plan, new EvaluationContext(question, this.maxClockDoubtMs), this.#defaultDeny);
+  }
+
+  #payloadPlan(question: KeyUseQuery): Plan {
+    const all = this.#applicableRules(question);
+    const rules = all.filter(appliesToPayload);
+    if (rules.length > 0 || all[0] === undefined) return makePlan(rules, this.#defaultDeny);
+    return { decision: { ...this.#defaultDeny, missing: [`rule ${all[0].id}: ${NO_PAYLOAD}`] } };
   }
 
   applicableRuleIds(question: KeyUseQuery): string[] {

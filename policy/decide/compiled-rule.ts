@@ -53,6 +53,13 @@ export function isRuleDisabled(rule: CompiledRule, question: KeyUseQuery): boole
   return isFrozen(rule, question) || isStale(rule, question);
 }
 
+export const NO_PAYLOAD = 'a finished payload needs `jwt.finishedPayload: true`';
+
+/** Deny rules always apply to a finished JWT payload. An allow rule must opt in, even during a dry run. */
+export function appliesToPayload({ effect, dynamic }: CompiledRule): boolean {
+  return effect === 'deny' || dynamic?.allowsPayload === true;
+}
+
 /** True if the deny rule matches. The rule must already apply to the request. */
 export function denyRuleMatches({ dynamic }: CompiledRule, view: EvaluationContext): boolean {
   return dynamic === undefined || dynamic.matches(view);
@@ -89,6 +96,7 @@ export function verdictOf(rule: CompiledRule, view: EvaluationContext): RuleVerd
         : `algorithm ${question.algorithm} is not among`;
     missing.push(`${asked} ${rule.algorithms?.join(', ')}`);
   }
+  if (question.circumstances?.content === 'payload' && !appliesToPayload(rule)) missing.push(NO_PAYLOAD);
   if (isFrozen(rule, question)) missing.push('the rule is frozen');
   if (isStale(rule, question))
     missing.push(`the broker's local replica is older than freshness: ${formatDuration(rule.freshnessMs!)}`);

@@ -111,6 +111,7 @@ export class DynamicTermsEvaluator {
   readonly observeUntil: number | undefined;
   readonly quorum: Quorum | undefined;
   readonly jwtNotBefore: JwtNotBefore | undefined;
+  readonly allowsPayload: boolean;
   readonly #schedule: Schedule;
   readonly #isAlwaysOpen: boolean;
   readonly #parts: DynamicParts;
@@ -123,6 +124,7 @@ export class DynamicTermsEvaluator {
     this.observeUntil = parts.observeUntil;
     this.quorum = parts.quorum;
     this.jwtNotBefore = parts.typed.jwt?.notBefore;
+    this.allowsPayload = parts.typed.jwt?.finishedPayload === true;
     this.#parts = parts;
     this.#schedule = parts.schedule;
     this.#isAlwaysOpen = isAlwaysOpen(parts.schedule);

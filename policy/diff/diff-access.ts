@@ -290,8 +290,11 @@ function termsOf(access: Access, what: string): string | undefined {
   if (access.denied.has(what) || entry === undefined || entry.rules.length === 0) return undefined;
   // An unconditional allow rule overrides the conditions of other allow rules, but not those of deny rules.
   const isFree = entry.terms.includes('allow ');
+  // Nor does it override a rule for finished payloads, because it allows none itself.
+  const isForPayloads = (term: string): boolean =>
+    what.startsWith('sign-jwt ') && term.includes('"finishedPayload":true');
   return entry.terms
-    .filter((term) => term !== 'allow ' && !(isFree && term.startsWith('allow ')))
+    .filter((term) => term !== 'allow ' && !(isFree && term.startsWith('allow ') && !isForPayloads(term)))
     .sort()
     .join('\n');
 }

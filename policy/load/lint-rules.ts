@@ -71,9 +71,11 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
       );
       continue;
     }
-    const wider = comparesAllows
-      ? unconditional.find((allow) => allow !== rule && covers(allow, rule))
-      : undefined;
+    // An unconditional rule allows no finished payload, so it never replaces a rule that does.
+    const wider =
+      comparesAllows && rule.dynamic?.typed.jwt?.finishedPayload !== true
+        ? unconditional.find((allow) => allow !== rule && covers(allow, rule))
+        : undefined;
     // For two equivalent rules, warn only about the later one.
     if (
       wider !== undefined &&

@@ -29,11 +29,11 @@ const MAX_LOOKBACK_MS = 90 * DAY_MS;
 export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: RuleContext): LoadedKeyTerms[] {
   const { report } = context;
   const all = documents.map(
-    ({ id, keys, publish, rotation, residency, destroyAfter, owner }, i): LoadedKeyTerms => {
-      if ((publish ?? rotation ?? residency ?? destroyAfter ?? owner) === undefined)
+    ({ id, keys, publish, rotation, residency, destroyAfter, anyDigest, owner }, i): LoadedKeyTerms => {
+      if ((publish ?? rotation ?? residency ?? destroyAfter ?? anyDigest ?? owner) === undefined)
         report.refuse(
           ['keys', i],
-          `\`${id}\` has no settings: add \`publish\`, \`rotation\`, \`residency\`, \`destroyAfter\` or \`owner\``,
+          `\`${id}\` has no settings: add \`publish\`, \`rotation\`, \`residency\`, \`destroyAfter\`, \`anyDigest\` or \`owner\``,
         );
       const destroyAfterMs = milliseconds(destroyAfter);
       if (destroyAfterMs !== undefined && destroyAfterMs > LONGEST_WAIT_MS)
@@ -49,6 +49,7 @@ export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: Ru
         ),
         residency,
         destroyAfterMs,
+        ...(anyDigest === true ? { anyDigest } : {}),
         ...(owner === undefined ? {} : { owner }),
       };
     },

@@ -72,6 +72,8 @@ export class SuggestionBuilder {
   #delegated = 0;
   /** The number of allowed requests with a credential or a proof, which the original rule may have required. */
   #proven = 0;
+  /** Counts allowed finished JWT payloads. Only an operator should opt a rule in to them. */
+  #payloads = 0;
   readonly #rawKeys = new RawKeys();
 
   constructor(options: SuggestionOptions = {}) {
@@ -91,6 +93,10 @@ export class SuggestionBuilder {
       return;
     }
     if (effect === 'allow' && (identity.attested !== undefined || identity.isProven === true)) this.#proven++;
+    if (question.circumstances?.content === 'payload') {
+      this.#payloads += Number(effect === 'allow');
+      return;
+    }
     const use = this.#use(question);
     if (use === undefined) {
       this.#skipped += Number(effect === 'allow');
@@ -147,6 +153,10 @@ export class SuggestionBuilder {
       notes.add(
         `${this.#proven} requests had a credential or a proof, but these rules require neither: add \`evidence\`, claims in \`when\`, and \`proof\``,
       );
+    if (this.#payloads > 0)
+      notes.add(
+        `${this.#payloads} finished JWT payloads are not covered: add a \`sign-jwt\` rule with \`jwt.finishedPayload: true\``,
+      );
     const uses = [...this.#uses.values()];
     const rules = mergedRules(uses, notes);
     const body =
@@ -155,7 +165,10 @@ export class SuggestionBuilder {
         : `version: 1\nrules:\n${rules.map(ruleYaml).join('\n')}`;
     const denied = deniedBy(body, uses);
     const uncovered =
-      this.#skipped + this.#delegated + denied.reduce((sum, { requests }) => sum + requests, 0);
+      this.#skipped +
+      this.#delegated +
+      this.#payloads +
+      denied.reduce((sum, { requests }) => sum + requests, 0);
     const rawSignings = new Map<string, number>();
     for (const { question, requests } of denied) {
       const { operation, key } = question;

@@ -15,6 +15,7 @@ export interface TypedConstraints {
     readonly claims?: readonly string[] | undefined;
     readonly maxLifetimeMs?: number | undefined;
     readonly notBefore?: JwtNotBefore | undefined;
+    readonly finishedPayload?: boolean | undefined;
   };
   readonly certificate?: {
     readonly profiles: readonly string[];

@@ -1,4 +1,4 @@
-/** Defines the schema of the `keys` section: publication, rotation, residency and destruction. */
+/** Defines the schema of the `keys` section: publication, rotation, residency, destruction and digests. */
 
 import { z } from 'zod';
 import { SIGNATURE_ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
@@ -112,6 +112,12 @@ export const keyTerms = z
       .optional()
       .describe(
         'The delay before a version is destroyed. During it the version is unusable and the destruction can be cancelled. Defaults to `7d`.',
+      ),
+    anyDigest: z
+      .boolean()
+      .optional()
+      .describe(
+        "Lets ECDSA keys sign and verify SHA-256, SHA-384 and SHA-512 digests on any curve. By default a digest must come from the algorithm's own hash.",
       ),
     owner,
     description: z.string().max(1024).optional().describe('A free-text description.'),

@@ -120,6 +120,12 @@ const jwt = z
       .describe(
         '`now` requires `nbf`, set to the signing time, and `none` forbids it. Also the default for requests that do not specify it.',
       ),
+    finishedPayload: z
+      .boolean()
+      .optional()
+      .describe(
+        'Also allows finished payloads, in which the caller sets `iat`, `nbf`, `exp` and `jti`. The broker checks the times against its clock.',
+      ),
   })
   .describe('Constraints on the JWT. Only for `sign-jwt`.');
 

@@ -37,7 +37,8 @@ export function factsInText(type: string, text: string): Readonly<Record<string,
   switch (type) {
     case 'jwt': {
       // Approvers see the claims as signed. Policy conditions see a flat object in which `aud` is always a list.
-      const { claims, ...rest } = content;
+      // `notBefore` stands for `nbf`, which is a timestamp and is not compared.
+      const { claims, notBefore: _notBefore, ...rest } = content;
       return isRecord(claims) ? { ...claims, aud: listOf(claims['aud']), ...rest } : undefined;
     }
     case 'dsse': {

@@ -26,7 +26,9 @@ export async function signedContent(
     const digest = await source.read(MAX_MESSAGE_BYTES);
     const expected = hash === undefined ? undefined : DIGEST_BYTES[hash];
     if (expected === undefined) throw new CliError(EXIT.usage, `${algorithm} signs messages, not digests`);
-    if (digest.length !== expected) {
+    // The broker decides whether an ECDSA key accepts the other hashes.
+    const isOtherHash = algorithm.startsWith('ES') && Object.values(DIGEST_BYTES).includes(digest.length);
+    if (digest.length !== expected && !isOtherHash) {
       throw new CliError(
         EXIT.usage,
         `a digest for ${algorithm} has ${expected} bytes, this input has ${digest.length}`,

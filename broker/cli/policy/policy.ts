@@ -163,6 +163,7 @@ function addExplain(policy: Command, context: CliContext): void {
         'plaintext',
         'ciphertext',
         'typed',
+        'payload',
         'none',
       ]),
     )

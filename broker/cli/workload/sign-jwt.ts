@@ -15,7 +15,8 @@ import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags, KeyUseRequestFlags {
-  readonly lifetime: number;
+  readonly lifetime?: number;
+  readonly payload?: boolean;
   readonly type?: string;
   readonly notBefore?: 'now' | 'none';
   readonly algorithm?: string;
@@ -25,14 +26,24 @@ interface Flags extends ConnectionFlags, KeyUseRequestFlags {
 
 const MAX_CLAIMS_BYTES = 16 * 1024;
 
-/** Converting the claims to UTF-8 is safe, because the broker reserialises them before signing. */
-async function readClaims(context: CliContext, file: string | undefined): Promise<Buffer> {
+async function readContent(
+  context: CliContext,
+  file: string | undefined,
+  { payload, lifetime, notBefore }: Flags,
+) {
   const tooLarge = 'claims are over 16 KiB';
+  if (payload === true)
+    return { payload: await readAtMost(openInput(context, file), MAX_CLAIMS_BYTES, tooLarge) };
+  if (lifetime === undefined)
+    throw new CliError(EXIT.usage, "required option '--lifetime <duration>' not specified", {
+      advice: 'if the input has its own `exp`, give --payload',
+    });
+  // Converting the claims to UTF-8 is safe, because the broker reserialises them before signing.
   // UTF-16 with CRLF takes up to four times the bytes of the same text in UTF-8.
   const bytes = await readAtMost(openInput(context, file), 4 * MAX_CLAIMS_BYTES, tooLarge);
   const claims = Buffer.from(decodeText(bytes, inputName(file), 'refuse'));
   if (claims.length > MAX_CLAIMS_BYTES) throw new CliError(EXIT.usage, tooLarge);
-  return claims;
+  return { claims, lifetimeSeconds: lifetime, ...(notBefore && { notBefore }) };
 }
 
 export function addSignJwt(program: Command, context: CliContext): void {
@@ -43,7 +54,17 @@ export function addSignJwt(program: Command, context: CliContext): void {
     )
     .argument('<key>', 'key name, such as payments/jwt')
     .argument('[file]', 'JSON file of claims (default or -: standard input)')
-    .requiredOption('--lifetime <duration>', 'time from `iat` to `exp`, such as 15m', seconds)
+    .option(
+      '--lifetime <duration>',
+      'time from `iat` to `exp`, such as 15m; required without --payload',
+      seconds,
+    )
+    .addOption(
+      new Option(
+        '--payload',
+        'sign the input unchanged, with its own `iat`, `nbf` and `exp`; the rule must set `jwt.finishedPayload`',
+      ).conflicts(['lifetime', 'notBefore']),
+    )
     .option('--type <typ>', '`typ` header parameter, such as at+jwt (default: JWT)')
     .addOption(
       new Option(
@@ -56,18 +77,16 @@ export function addSignJwt(program: Command, context: CliContext): void {
     .option('--out <file>', 'output file (default: standard output)')
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments\n  echo \'{"aud":"https://bank.example"}\' | lastmile sign-jwt payments/statements --lifetime 15m --as payments\n\nIf a rule limits uses, set --request-id to make retries idempotent:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments --request-id 7d444840-9dc0-11d1-b245-5ffdce74fad2\n',
+      '\nExamples:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments\n  echo \'{"aud":"https://bank.example"}\' | lastmile sign-jwt payments/statements --lifetime 15m --as payments\n  lastmile sign-jwt payments/statements payload.json --payload --as payments\n\nIf a rule limits uses, set --request-id to make retries idempotent:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments --request-id 7d444840-9dc0-11d1-b245-5ffdce74fad2\n',
     )
     .action(async (key: string, file: string | undefined, flags: Flags) => {
-      const claims = await readClaims(context, file);
+      const content = await readContent(context, file, flags);
       const input = {
         key,
         ...optionalVersion(flags.keyVersion),
         ...(flags.algorithm === undefined ? {} : { algorithm: flags.algorithm }),
         ...(flags.type === undefined ? {} : { type: flags.type }),
-        ...(flags.notBefore === undefined ? {} : { notBefore: flags.notBefore }),
-        claims,
-        lifetimeSeconds: flags.lifetime,
+        ...content,
       };
       const signed = await withWorkloadClient(context, flags, (client) =>
         callWithApproval(context, flags, (options) => client.signJwt(input, options)),

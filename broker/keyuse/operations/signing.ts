@@ -1,11 +1,16 @@
 /** Implements raw signing of a message or digest that the caller supplies. */
 
-import { hash as digestNow } from 'node:crypto';
 import type { Caller } from '../../identity/caller.ts';
 import { ecdsaToDer, FACTS } from '../../keys/algorithms.ts';
 import { contentForApprovers } from '../content-for-approvers.ts';
 import type { Call } from '../idempotency/call.ts';
-import { type Content, contentProblem, describeContent, requireMessage } from '../request-validation.ts';
+import {
+  type Content,
+  contentProblem,
+  describeContent,
+  requireMessage,
+  signingInput,
+} from '../request-validation.ts';
 import type { KeyUseSteps } from '../steps.ts';
 import type { CompletedUse } from '../use.ts';
 import { contentDigestOf } from '../use-entry.ts';
@@ -35,23 +40,23 @@ export class Signing {
 
   sign(caller: Caller, call: Call, request: SignRequest): Promise<Signed> {
     return this.#steps.audited(async () => {
+      const anyDigest = this.#steps.anyDigestCheck(caller, request);
       const use = this.#steps.use(caller, call, {
         operation: 'sign',
         request,
         content: request.content?.kind ?? 'none',
         bytes: request.content?.bytes.length ?? 0,
+        stands: anyDigest,
       });
-      this.#steps.validateRequest(use, () => contentProblem(request.content, request.algorithm, request.der));
+      this.#steps.validateRequest(use, () =>
+        contentProblem(request.content, request.algorithm, request.der, anyDigest),
+      );
       const content = request.content!;
       const admitted = this.#steps.admit(use, request.version);
       const permitted = admitted instanceof Promise ? await admitted : admitted;
       const { jose, version } = permitted;
-      const { hash } = FACTS[jose];
-      const data =
-        content.kind === 'digest' || hash === undefined
-          ? content.bytes
-          : digestNow(hash, content.bytes, 'buffer');
-      const input = describeContent(content, hash, data);
+      const data = signingInput(content, jose);
+      const input = describeContent(content, FACTS[jose].hash, data);
       const performed = await this.#steps.perform(
         permitted,
         input,

@@ -142,7 +142,7 @@ export class TypedSigning {
     const use = this.#steps.use(caller, call, {
       operation: request.operation,
       request,
-      content: 'typed',
+      content: request.content ?? 'typed',
       bytes: request.bytes,
       typed: { type, facts },
       expiresAt: request.expiresAt,

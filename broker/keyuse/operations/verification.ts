@@ -1,6 +1,5 @@
 /** Verifies signatures in the broker with the public key. No token is used, and only refusals are audited. */
 
-import { hash as digestNow } from 'node:crypto';
 import type { SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
 import { VerifierError } from '../../common/crypto/verifier-error.ts';
@@ -11,7 +10,7 @@ import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import { nothingToShow } from '../content-for-approvers.ts';
 import type { Enforcer } from '../enforcement/enforcer.ts';
 import type { Call } from '../idempotency/call.ts';
-import { contentProblem } from '../request-validation.ts';
+import { contentProblem, signingInput } from '../request-validation.ts';
 import type { KeyUseSteps } from '../steps.ts';
 import { Refused } from '../use.ts';
 import { verifierFailure, verifierInput } from './signature-check.ts';
@@ -43,16 +42,18 @@ export class Verification {
     request: VerifyRequest,
   ): Promise<{ readonly valid: boolean; readonly version: number }> {
     return this.#steps.audited(async () => {
+      const anyDigest = this.#steps.anyDigestCheck(caller, request);
       const use = this.#steps.use(caller, call, {
         operation: 'verify',
         request,
         content: request.content?.kind ?? 'none',
         bytes: request.content?.bytes.length ?? 0,
+        stands: anyDigest,
       });
       this.#steps.validateRequest(use, () =>
         request.signature.length === 0 || request.signature.length > MAX_SIGNATURE_BYTES
           ? `signature must be 1 to ${MAX_SIGNATURE_BYTES} bytes`
-          : contentProblem(request.content, request.algorithm, request.der),
+          : contentProblem(request.content, request.algorithm, request.der, anyDigest),
       );
       const content = request.content!;
       const permitted = this.#steps.permit(use, request.version);
@@ -67,13 +68,11 @@ export class Verification {
       this.#steps.recordConsumer(permitted);
       this.#consumption.counted(consumed, { identity: caller.identity, key: request.key });
       if (call.request !== undefined) call.request.released = this.#steps.released(permitted, undefined);
-      const { curve, hash } = FACTS[jose];
+      const { curve } = FACTS[jose];
       const signature =
         request.der && curve !== undefined ? ecdsaFromDer(request.signature, curve.bytes) : request.signature;
       if (signature === undefined) return { valid: false, version: version.version };
-      const { kind, bytes } = content;
-      const digest = kind === 'digest' || hash === undefined ? bytes : digestNow(hash, bytes, 'buffer');
-      const question = verifierInput(jose, content, digest);
+      const question = verifierInput(jose, content, signingInput(content, jose));
       const leave = this.#quota.admit(use, question.data.length);
       try {
         for (const publicKey of distinctPublicKeys(version)) {

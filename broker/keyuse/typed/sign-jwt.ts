@@ -15,7 +15,10 @@ const MAX_CLAIMS_BYTES = 16 * 1024;
 /** 366 days. A longer-lived JWT is effectively a password. */
 const MAX_JWT_LIFETIME_SECONDS = 366 * 24 * 60 * 60;
 const MAX_DEPTH = 16;
-/** Only the broker sets these, so that a caller cannot choose the validity period. Each value names the source. */
+/** How far `iat` and `nbf` in a finished payload may be from the broker's clock. Issuers often backdate by a minute. */
+const MAX_AHEAD_SECONDS = 60;
+const MAX_BEHIND_SECONDS = 300;
+/** The broker adds these to `claims`, so that a caller cannot choose the validity period. Each value names the source. */
 const BROKER_CLAIMS = {
   iat: 'the broker sets it to the signing time',
   exp: 'the broker sets it from lifetime_seconds',
@@ -37,51 +40,51 @@ export interface JwtInput {
   readonly type: string;
   /** `now` adds `nbf` and `none` omits it. If empty or absent, the policy decides. */
   readonly notBefore?: string | undefined;
+  /** If not empty, a finished payload that replaces `claims`, `lifetimeSeconds` and `notBefore`. */
+  readonly payload?: Uint8Array | undefined;
+}
+
+/** A JWT's payload, which the broker either completes or takes as it is. */
+interface Payload {
+  /** The claims other than `times`. */
+  readonly claims: JsonObject;
+  readonly times: { readonly iat?: number; readonly nbf?: number; readonly exp: number };
+  readonly lifetime: number;
+  /** Set if the broker adds `nbf`. */
+  readonly notBefore?: 'now' | undefined;
+  encoded(key: SigningKey): Promise<string>;
 }
 
 /**
  * Returns a request for a JWT (RFC 7519), valid from `now` (Unix milliseconds). Conditions see `request.jwt`, with
- * every claim as it will be signed, except that `aud` is always a list. It also has `iat`, `exp` and, if requested,
- * `nbf` (equal to `iat`) in Unix seconds, `lifetime` in seconds, and `header.typ`. @throws Failure REQUEST_INVALID
+ * every claim as it will be signed, except that `aud` is always a list. It also has `iat`, `exp` and `nbf` in Unix
+ * seconds, if the JWT has them, `lifetime` in seconds, and `header.typ`. @throws Failure REQUEST_INVALID
  */
 export function jwtRequest(
   input: JwtInput,
   now: number,
   defaultNotBefore: JwtNotBefore = 'none',
 ): TypedRequest {
-  const claims = parseClaims(input.claims);
-  const { lifetimeSeconds } = input;
-  if (lifetimeSeconds < 1 || lifetimeSeconds > MAX_JWT_LIFETIME_SECONDS) {
-    throw invalid('lifetime_seconds must be 1 to 31622400 (366 days)');
-  }
+  const finished = input.payload?.length ? input.payload : undefined;
+  const seconds = Math.floor(now / 1000);
+  const { claims, times, lifetime, notBefore, encoded } = finished
+    ? finishedPayload(finished, input, seconds)
+    : completedPayload(input, seconds, defaultNotBefore);
   const typ = input.type === '' ? 'JWT' : input.type;
   if (!TYPE.test(typ)) throw invalid('type is not a media type without `application/`, such as `at+jwt`');
-  const { notBefore: asked = '' } = input;
-  const notBefore = asked === '' ? defaultNotBefore : asked;
-  if (notBefore !== 'now' && notBefore !== 'none') throw invalid('not_before must be now or none');
-  const iat = Math.floor(now / 1000);
-  const exp = iat + lifetimeSeconds;
-  const hasNotBefore = notBefore === 'now';
-  const times = { iat, exp, ...(hasNotBefore ? { nbf: iat } : {}) };
   const facts: Facts = frozen({
     ...factsOf(claims),
     aud: audienceOf(claims.aud),
     ...factsOf(times),
-    lifetime: BigInt(lifetimeSeconds),
+    lifetime: BigInt(lifetime),
     header: { typ },
   });
   // Approvers see the claims exactly as signed: numbers stay numbers, and a single audience is not turned into a list.
-  const forApprovers = {
-    claims,
-    lifetime: lifetimeSeconds,
-    header: { typ },
-    ...(hasNotBefore ? { notBefore } : {}),
-  };
+  const forApprovers = { claims, lifetime, header: { typ }, ...(notBefore && { notBefore }) };
   const build = async (key: SigningKey): Promise<BuiltContent> => {
-    const jti = Buffer.from(await key.random(16)).toString('base64url');
     // Keep the older name if the caller used it: its verifiers may not know the newer one (RFC 9864, section 2.2).
     const alg = input.algorithm === 'EdDSA' ? 'EdDSA' : key.algorithm;
-    const signed = `${encode({ alg, typ, kid: key.kid })}.${encode({ ...claims, ...times, jti })}`;
+    const signed = `${encode({ alg, typ, kid: key.kid })}.${await encoded(key)}`;
     return {
       content: { kind: 'message', bytes: Buffer.from(signed, 'ascii') },
       finish: (signature) =>
@@ -95,13 +98,63 @@ export function jwtRequest(
     version,
     algorithm,
     type: 'jwt',
-    bytes: input.claims.length,
+    content: finished && 'payload',
+    bytes: (finished ?? input.claims).length,
     facts,
-    expiresAt: exp * 1000,
+    expiresAt: times.exp * 1000,
     forApprovers,
     rebuildAt: (at) => jwtRequest(input, at, defaultNotBefore),
     build,
   };
+}
+
+function completedPayload(input: JwtInput, iat: number, defaultNotBefore: JwtNotBefore): Payload {
+  const claims = parseClaims(input.claims);
+  for (const [name, origin] of Object.entries(BROKER_CLAIMS)) {
+    if (Object.hasOwn(claims, name)) throw invalid(`claims must not have \`${name}\`: ${origin}`);
+  }
+  const { lifetimeSeconds: lifetime } = input;
+  if (lifetime < 1 || lifetime > MAX_JWT_LIFETIME_SECONDS) {
+    throw invalid('lifetime_seconds must be 1 to 31622400 (366 days)');
+  }
+  const notBefore = input.notBefore || defaultNotBefore;
+  if (notBefore !== 'now' && notBefore !== 'none') throw invalid('not_before must be now or none');
+  const times = { iat, exp: iat + lifetime, ...(notBefore === 'now' ? { nbf: iat } : {}) };
+  const encoded = async (key: SigningKey): Promise<string> =>
+    encode({ ...claims, ...times, jti: Buffer.from(await key.random(16)).toString('base64url') });
+  return { claims, times, lifetime, notBefore: notBefore === 'now' ? notBefore : undefined, encoded };
+}
+
+/** @param now Unix seconds */
+function finishedPayload(bytes: Uint8Array, input: JwtInput, now: number): Payload {
+  if (input.claims.length > 0 || input.lifetimeSeconds !== 0 || input.notBefore)
+    throw invalid('a payload has its own claims and times: omit claims, lifetime_seconds and not_before');
+  const { iat, nbf, exp, ...claims } = parseClaims(bytes);
+  if (typeof exp !== 'number') throw invalid('the payload must have `exp`, in Unix seconds');
+  if (exp <= now) throw invalid(`the payload expired ${now - exp} s ago by the broker's clock`);
+  if (claims.jti !== undefined && typeof claims.jti !== 'string')
+    throw invalid('claim `jti` is not a string');
+  const starts: { iat?: number; nbf?: number } = {};
+  for (const [name, time] of [
+    ['iat', iat],
+    ['nbf', nbf],
+  ] as const) {
+    if (time === undefined) continue;
+    if (typeof time !== 'number') throw invalid(`claim \`${name}\` is not a time in Unix seconds`);
+    if (time > now + MAX_AHEAD_SECONDS || time < now - MAX_BEHIND_SECONDS) {
+      const [side, limit] = time > now ? ['ahead of', MAX_AHEAD_SECONDS] : ['behind', MAX_BEHIND_SECONDS];
+      throw invalid(
+        `claim \`${name}\` is ${Math.abs(time - now)} s ${side} the broker's clock, and the limit is ${limit} s: check both clocks and send a new payload`,
+      );
+    }
+    if (time >= exp) throw invalid(`claim \`exp\` must be later than \`${name}\``);
+    starts[name] = time;
+  }
+  const lifetime = exp - (starts.iat ?? starts.nbf ?? now);
+  if (lifetime > MAX_JWT_LIFETIME_SECONDS)
+    throw invalid("the payload's lifetime is over 366 days: `exp` must be in Unix seconds");
+  const encoded = async (): Promise<string> => Buffer.from(bytes).toString('base64url');
+  return { claims, times: { ...starts, exp }, lifetime, encoded };
 }
 
 function parseClaims(bytes: Uint8Array): JsonObject {
@@ -109,9 +162,6 @@ function parseClaims(bytes: Uint8Array): JsonObject {
   if (bytes.length > MAX_CLAIMS_BYTES) throw invalid('claims are over 16 KiB');
   const claims = parseStrictJson(bytes, { what: 'claims', maxDepth: MAX_DEPTH, integers: true });
   if (!isJsonObject(claims)) throw invalid('claims are not a JSON object');
-  for (const [name, origin] of Object.entries(BROKER_CLAIMS)) {
-    if (Object.hasOwn(claims, name)) throw invalid(`claims must not have \`${name}\`: ${origin}`);
-  }
   for (const name of FACT_NAMES) {
     if (Object.hasOwn(claims, name)) {
       throw invalid(`no claim can be called \`${name}\`: the name is reserved for policy conditions`);

@@ -10,6 +10,7 @@ export interface SignJwtRequest {
   'lifetimeSeconds'?: (number);
   'type'?: (string);
   'notBefore'?: (string);
+  'payload'?: (Buffer | Uint8Array | string);
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
@@ -24,6 +25,7 @@ export interface SignJwtRequest__Output {
   'lifetimeSeconds': (number);
   'type': (string);
   'notBefore': (string);
+  'payload': (Buffer);
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);

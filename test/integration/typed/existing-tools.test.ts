@@ -1,0 +1,165 @@
+/** Tests `anyDigest` and finished JWT payloads against a real broker, with OpenSSL and jose as verifiers. */
+
+import { createPublicKey, hash, randomUUID, verify } from 'node:crypto';
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { decodeProtectedHeader, jwtVerify } from 'jose';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const POLICY = `
+  - id: signs
+    workloads: ["${PAYMENTS}"]
+    keys: ["any/*", strict/ES256]
+    operations: [sign, verify]
+  - id: service-accounts
+    workloads: ["${PAYMENTS}"]
+    keys: [jwt/kube]
+    operations: [sign-jwt, verify]
+    jwt:
+      finishedPayload: true
+      subjects: ["system:serviceaccount:*"]
+      audiences: ["https://kubernetes.default.svc"]
+      claims: [kubernetes.io]
+      maxLifetime: 1h
+    when: 'request.jwt["kubernetes.io"].namespace == "shop"'
+keys:
+  - { id: any, keys: ["any/*"], anyDigest: true }
+`;
+const CURVES = ['ES256', 'ES384', 'ES512'];
+
+let instance: RunningInstance;
+let client: LastmileClient;
+let cwd: string;
+
+const lastmile = (line: string) => typeIn(cwd, line.split(' '));
+async function publicKeyOf(key: string) {
+  return createPublicKey((await lastmile(`public-key ${key} --as payments`)).out);
+}
+
+beforeAll(async () => {
+  instance = await startInstance({ prepare: (directory) => endPolicyWith(directory, POLICY) });
+  cwd = dirname(instance.directory);
+  symlinkSync(instance.directory, join(cwd, '.lastmile'));
+  client = await workload(instance, 'payments');
+  const admin = await operator(instance);
+  for (const key of [...CURVES.map((name) => `any/${name}`), 'strict/ES256', 'jwt/kube']) {
+    const algorithms = [/ES\d+/.exec(key)?.[0] ?? 'ES256'];
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms });
+  }
+  admin.close();
+});
+
+afterAll(async () => {
+  client?.close();
+  await instance?.stop();
+});
+
+describe('anyDigest', () => {
+  const pairs = CURVES.flatMap((algorithm) =>
+    ['sha256', 'sha384', 'sha512'].map((name) => [algorithm, name]),
+  );
+
+  it.each(pairs)('%s signs, verifies and finds a %s digest', async (algorithm, name) => {
+    const message = Buffer.from(randomUUID());
+    const digest = hash(name, message, 'buffer');
+    const input = { key: `any/${algorithm}`, algorithm, digest };
+    const { signature } = await client.sign(input);
+    await using stream = client.signStream();
+    const key = { key: await publicKeyOf(input.key), dsaEncoding: 'ieee-p1363' } as const;
+    for (const one of [signature, (await stream.sign(input)).signature])
+      expect(verify(name, message, key, one)).toBe(true);
+    expect(await client.verify({ ...input, signature })).toMatchObject({ valid: true });
+    const other = hash(name, 'another message', 'buffer');
+    expect(await client.verify({ ...input, digest: other, signature })).toMatchObject({ valid: false });
+    writeFileSync(join(cwd, 'file'), message);
+    writeFileSync(join(cwd, 'sig'), signature);
+    const found = await lastmile(
+      `audit find --file file --signature sig --digest ${digest.toString('hex')} --json --as auditor`,
+    );
+    expect(JSON.parse(found.out).findings.map(({ verdict }) => verdict)).toEqual(['made', 'made', 'made']);
+  });
+
+  it('works from the CLI, and names the setting for a key without it', async () => {
+    writeFileSync(join(cwd, 'digest'), hash('sha384', 'a', 'buffer'));
+    const signed = await lastmile('sign any/ES256 digest --digest --out cli.sig --as payments');
+    expect(signed.code, signed.err).toBe(0);
+    const refused = await lastmile('sign strict/ES256 digest --digest --as payments');
+    expect(refused.code).not.toBe(0);
+    expect(refused.err).toContain('`anyDigest: true`');
+  });
+
+  it('refuses other lengths, such as SHA-1', async () => {
+    const request = client.sign({ key: 'any/ES256', algorithm: 'ES256', digest: Buffer.alloc(20) });
+    expect((await refusal(request)).message).toBe('digest must be 32 bytes for ES256');
+  });
+
+  it('is not revealed to a caller without a rule', async () => {
+    const billing = await workload(instance, 'billing');
+    const ask = async (key: string) => {
+      const { reason, message } = await refusal(
+        billing.sign({ key, algorithm: 'ES256', digest: Buffer.alloc(48) }),
+      );
+      return { reason, message };
+    };
+    expect(await ask('any/ES256')).toEqual(await ask('no/such-key'));
+    billing.close();
+  });
+});
+
+describe('a finished JWT payload', () => {
+  const aud = ['https://kubernetes.default.svc'];
+  function payloadOf(change: object = {}, lifetime = 3600): string {
+    const iat = Math.floor(Date.now() / 1000);
+    const times = { exp: iat + lifetime, iat, nbf: iat, jti: randomUUID() };
+    const own = { 'kubernetes.io': { namespace: 'shop' }, sub: 'system:serviceaccount:shop:web' };
+    return JSON.stringify({ aud, ...times, ...own, ...change }, null, 1);
+  }
+
+  it('is signed byte for byte under the header that Kubernetes requires', async () => {
+    const payload = payloadOf();
+    const { jwt } = await client.signJwt({ key: 'jwt/kube', payload });
+    expect(Buffer.from(jwt.split('.')[1]!, 'base64url').toString()).toBe(payload);
+    expect(decodeProtectedHeader(jwt)).toEqual({ alg: 'ES256', typ: 'JWT', kid: expect.any(String) });
+    await jwtVerify(jwt, await publicKeyOf('jwt/kube'), { audience: aud });
+  });
+
+  it.each([
+    ['audience', { aud: [...aud, 'vault'] }, 3600],
+    ['subject', { sub: 'admin' }, 3600],
+    ['namespace', { 'kubernetes.io': { namespace: 'kube-system' } }, 3600],
+    ['claim', { groups: ['system:masters'] }, 3600],
+    ['lifetime', {}, 3601],
+  ])('is denied with another %s', async (_what, change, lifetime) => {
+    const request = client.signJwt({ key: 'jwt/kube', payload: payloadOf(change, lifetime) });
+    expect(await refusal(request)).toMatchObject({ reason: 'POLICY_DENIED' });
+  });
+
+  it('is denied by a rule that has not opted in, with the name of the setting', async () => {
+    expect(await refusal(client.signJwt({ key: 'payments/statements', payload: payloadOf() }))).toMatchObject(
+      {
+        reason: 'POLICY_DENIED',
+        message: expect.stringContaining('`jwt.finishedPayload: true`'),
+      },
+    );
+  });
+
+  it('is signed by the CLI, found in the log, and reported by policy suggest', async () => {
+    const payload = `${payloadOf()}\n`;
+    writeFileSync(join(cwd, 'payload.json'), payload);
+    const signed = await lastmile('sign-jwt jwt/kube payload.json --payload --out token.jwt --as payments');
+    expect(signed.code, signed.err).toBe(0);
+    const [, encoded] = readFileSync(join(cwd, 'token.jwt'), 'utf8').split('.');
+    expect(Buffer.from(encoded!, 'base64url').toString()).toBe(payload);
+    expect((await lastmile('audit find --signature token.jwt --as auditor')).code).toBe(0);
+    expect((await lastmile('policy suggest --since 1d')).out).toContain(
+      'finished JWT payloads are not covered',
+    );
+    for (const flags of ['', ' --payload --lifetime 5m'])
+      expect((await lastmile(`sign-jwt jwt/kube payload.json --as payments${flags}`)).code).toBe(2);
+  });
+});
