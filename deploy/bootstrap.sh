@@ -131,7 +131,7 @@ libengine-pkcs11-openssl $libraries/engines-3/pkcs11.so
 default-jdk-headless /usr/bin/jarsigner
 apksigner /usr/bin/apksigner
 osslsigncode /usr/bin/osslsigncode
-unzip /usr/bin/unzip
+sbsigntool /usr/bin/sbverify
 END
 }
 
