@@ -1,6 +1,7 @@
 /** Defines the types of policy queries and decisions, and the interface of a compiled policy. */
 
 import type { IdentityFacts } from './names/identity-facts.ts';
+import type { RequestContext } from './names/request-context.ts';
 import type { Content, FactsType, Operation } from './operations.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
 import type { Ownership, Tenant } from './tenant.ts';
@@ -55,6 +56,8 @@ export interface DecisionInputs extends IdentityFacts {
   readonly typed?: { readonly type: FactsType; readonly facts: Facts } | undefined;
   /** Without the port. Empty when unknown. */
   readonly peerAddress: string;
+  /** The caller's own claim. It is audited in the entry's `callerContext`, not in `inputs`. */
+  readonly context?: RequestContext | undefined;
 }
 
 export type LimitScope = 'workload' | 'key' | 'workload-and-key' | 'trust-domain' | 'rule' | 'subject';
@@ -137,7 +140,7 @@ export interface Decision {
    */
   readonly alternatives?: readonly Allowance[] | undefined;
   readonly observed?: readonly DryRunOutcome[] | undefined;
-  /** For a default deny, the identity terms that the caller did not meet. Safe to return to the caller. */
+  /** For a default deny, the identity and context terms that the caller did not meet. Safe to return to the caller. */
   readonly missing?: readonly string[] | undefined;
   /** For a default deny, true if an allow rule has `proof: required` and the request has no proof. */
   readonly lacksProof?: boolean | undefined;

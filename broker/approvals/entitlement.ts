@@ -67,6 +67,7 @@ export class Entitlement {
       origin,
       requester,
       onBehalfOf: petition.onBehalfOf,
+      context: petition.context,
       operation,
       key,
       version,

@@ -1,5 +1,6 @@
 /** Revalidates the caller on every request. A connection can outlive its certificate, trust bundle or a freeze. */
 
+import type { RequestContext } from '../../policy/names/request-context.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -18,6 +19,7 @@ export interface CallerValidatorOptions {
       readonly subject: string;
       readonly credential: string;
       readonly peer: string;
+      readonly callerContext?: RequestContext;
       readonly operation: string;
       readonly decision: 'deny';
       readonly reason: string;
@@ -29,9 +31,10 @@ export interface CallerValidatorOptions {
   readonly administrators?: Pick<ReadonlySet<string>, 'has'> | undefined;
 }
 
-/** Time elapsed since the request arrived. */
+/** The time elapsed since the request arrived, and its context. */
 interface Timed {
   readonly elapsedMicros: number;
+  readonly context?: RequestContext | undefined;
 }
 
 export class CallerValidator {
@@ -115,6 +118,7 @@ export class CallerValidator {
       await this.#options.audit.appendRefusal({
         kind: 'key-use',
         ...callerFields(caller),
+        ...(call.context && { callerContext: call.context }),
         operation,
         decision: 'deny',
         reason: failure.reason,

@@ -4,6 +4,7 @@
  */
 
 import type { DecisionInputs } from '../../policy/decision.ts';
+import { contextEntries, isSameContext } from '../../policy/names/request-context.ts';
 import type { Caller } from '../identity/caller.ts';
 import type { Call } from './idempotency/call.ts';
 import type { RepeatableResult } from './idempotency/retry-state.ts';
@@ -47,7 +48,10 @@ export class CachedUse implements RepeatableResult {
   }
 
   get bytes(): number {
-    return this.#snapshot.circumstances.typed === undefined ? 0 : TYPED_FACTS_BYTES;
+    const { typed, context } = this.#snapshot.circumstances;
+    const factsBytes = typed === undefined ? 0 : TYPED_FACTS_BYTES;
+    if (context === undefined) return factsBytes;
+    return contextEntries(context).reduce((sum, [, text]) => sum + 2 * text.length, factsBytes);
   }
 
   get before(): UseSnapshot {
@@ -90,8 +94,9 @@ function isAlike(grounds: UseSnapshot, permitted: Permitted): boolean {
     isSame(
       grounds.circumstances,
       permitted.circumstances,
-      (name) => name === 'now' || name === 'clockDoubtMs' || name === 'bytes',
-    )
+      (name) => name === 'now' || name === 'clockDoubtMs' || name === 'bytes' || name === 'context',
+    ) &&
+    isSameContext(grounds.circumstances.context, permitted.circumstances.context)
   );
 }
 

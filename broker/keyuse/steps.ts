@@ -117,6 +117,8 @@ export interface KeyUseStepsOptions {
   readonly clock: { now(): number; doubtMs(): number };
   /** Returns the leaf index of the current runtime manifest. */
   readonly generation: () => number;
+  /** Returns the address of an approval's page, or undefined if the broker serves no pages. */
+  readonly approvalLink?: ((id: string) => string | undefined) | undefined;
   readonly log: Log;
 }
 
@@ -190,6 +192,7 @@ export class KeyUseSteps {
         svidIssuedAt,
         isProven,
         peerAddress: hostOfPeer(peer),
+        context: call.context,
       },
     };
   }
@@ -208,7 +211,7 @@ export class KeyUseSteps {
         ? 'key name is missing'
         : use.key !== '' && !isKeyName(use.key)
           ? 'key name is malformed'
-          : problem();
+          : (use.call.contextProblem ?? problem());
     if (text !== undefined) onRefusal(new Refused(use, new Failure('REQUEST_INVALID', text)));
     const identity = this.#options.standing.objection(use.caller);
     if (identity !== undefined) onRefusal(new Refused(use, identity));
@@ -407,6 +410,7 @@ export class KeyUseSteps {
       petition: () => ({
         requester: caller.identity.spiffeId.id,
         onBehalfOf: circumstances.attested?.onBehalfOf,
+        context: circumstances.context,
         operation,
         key,
         version: circumstances.version,
@@ -427,8 +431,14 @@ export class KeyUseSteps {
         }
       }
     } catch (error) {
-      throw error instanceof Failure ? new Refused(permitted, error, decision) : error;
+      throw error instanceof Failure ? new Refused(permitted, this.#withLink(error), decision) : error;
     }
+  }
+
+  #withLink(failure: Failure): Failure {
+    const { reason, message, performed, metadata } = failure;
+    const link = metadata['approval'] && this.#options.approvalLink?.(metadata['approval']);
+    return link ? new Failure(reason, message, { performed, metadata: { ...metadata, link } }) : failure;
   }
 
   /**

@@ -42,6 +42,7 @@ export function baseUseEntry(use: Use, generation: number, decision: EntryDraft[
     authorities,
     attested,
     proof,
+    callerContext: use.circumstances.context,
     operation: use.recordedAs ?? use.operation,
     key: key === '' ? undefined : key,
     algorithm: algorithm === '' ? undefined : algorithm,

@@ -119,8 +119,19 @@ function ruleJson(rule: LoadedRule): Json {
 
 /** Destructures every field, so that the type checker flags a new term that is not handled here. */
 function termsJson(dynamic: NonNullable<LoadedRule['dynamic']>): Json {
-  const { schedule, when, evidence, identity, typed, limits, guards, quorum, observeUntil, ...rest } =
-    dynamic;
+  const {
+    schedule,
+    when,
+    evidence,
+    identity,
+    context,
+    typed,
+    limits,
+    guards,
+    quorum,
+    observeUntil,
+    ...rest
+  } = dynamic;
   rest satisfies Record<string, never>;
   return {
     schedule: json({ ...schedule, windows: sorted(schedule.windows) }),
@@ -130,6 +141,7 @@ function termsJson(dynamic: NonNullable<LoadedRule['dynamic']>): Json {
     ...(identity === undefined
       ? {}
       : { identity: json({ ...identity, subjects: identity.subjects && texts(identity.subjects) }) }),
+    ...(context === undefined ? {} : { context: json(context) }),
     typed: json(typed),
     limits: sorted(limits),
     guards: sorted(guards),

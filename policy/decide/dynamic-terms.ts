@@ -11,6 +11,7 @@ import { FactsError } from '../condition/facts.ts';
 import type { DecisionInputs, Guard, IdentityInputs, JwtNotBefore, KeyUseQuery, Limit } from '../decision.ts';
 import { type DynamicParts, MAX_DRY_RUN_MS } from '../load/load-rule.ts';
 import type { Quorum } from '../quorum.ts';
+import { contextGaps } from '../rule/context-terms.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
 import { identityGaps } from '../rule/identity-terms.ts';
 import { typedGaps } from '../rule/typed-rule.ts';
@@ -142,7 +143,7 @@ export class DynamicTermsEvaluator {
     const isDone = (): boolean => !all && gaps.length > 0;
     gaps.push(...this.#timeGaps(view));
     if (isDone()) return gaps;
-    gaps.push(...this.identityGaps(view.question, view.circumstances));
+    gaps.push(...this.callerGaps(view));
     if (isDone()) return gaps;
     gaps.push(...typedGaps(this.#parts.typed, view.question.operation, view.circumstances));
     if (isDone()) return gaps;
@@ -157,6 +158,11 @@ export class DynamicTermsEvaluator {
         guards.push({ id: guard.id, kind: guard.kind, value: result.value });
     }
     return gaps;
+  }
+
+  /** Returns the unmet terms that the caller may see and can fix: those on its identity and its context. */
+  callerGaps({ question, circumstances }: EvaluationContext): string[] {
+    return this.identityGaps(question, circumstances).concat(contextGaps(this.#parts.context, circumstances));
   }
 
   /** Returns the `evidence`, `proof` and `subjects` terms of an allow rule that the identity does not meet. */

@@ -4,6 +4,7 @@ import { parseSimulatedFacts } from '../condition/simulated-facts.ts';
 import type { DecisionInputs, Facts, KeyUseQuery } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { parseInstant } from '../names/instant.ts';
+import { contextOf, contextProblem, type RequestContext } from '../names/request-context.ts';
 import { CONTENTS, FACTS_TYPE, type FactsType, OPERATION_CONTENTS, OPERATIONS } from '../operations.ts';
 import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
 import { parseYamlSource } from '../source/source.ts';
@@ -33,6 +34,7 @@ export interface DescribedRequest {
   readonly peerAddress: string;
   /** For typed signing: the content as conditions see it, in JSON or YAML. May be empty. */
   readonly facts: string;
+  readonly context?: RequestContext | null | undefined;
 }
 
 export class AskedRequestError extends Error {
@@ -55,6 +57,9 @@ export function buildExplainQuery(
   const type = FACTS_TYPE[operation];
   if (asked.facts !== '' && type === undefined)
     throw new AskedRequestError('facts apply only to typed signing operations');
+  const context = contextOf(asked.context);
+  const problem = contextProblem(context);
+  if (problem !== undefined) throw new AskedRequestError(problem);
   const circumstances: DecisionInputs = {
     now,
     clockDoubtMs: asked.clockDoubtMs + (asked.at === '' ? clock.doubtMs : 0),
@@ -65,6 +70,7 @@ export function buildExplainQuery(
       type === undefined || asked.facts === '' ? undefined : { type, facts: factsOf(asked.facts, type, now) },
     ...identityOf(asked, now),
     peerAddress: asked.peerAddress,
+    ...(context && { context }),
   };
   return {
     spiffeId: asked.workload,

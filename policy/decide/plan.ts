@@ -63,8 +63,7 @@ export function evaluatePlan(
   const [first] = alternatives;
   if (first === undefined) {
     const gaps = allows.flatMap(
-      ({ id, dynamic }) =>
-        dynamic?.identityGaps(view.question, view.circumstances).map((gap) => ({ id, gap })) ?? [],
+      ({ id, dynamic }) => dynamic?.callerGaps(view).map((gap) => ({ id, gap })) ?? [],
     );
     if (gaps.length === 0) return defaultDeny;
     // Put a missing proof first, so that truncation never drops it.

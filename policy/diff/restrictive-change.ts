@@ -5,6 +5,7 @@ import type { LoadedPolicy } from '../load/load.ts';
 import type { LoadedRule } from '../load/load-rule.ts';
 import type { PolicyDocument, PolicyText } from '../load/policy-text.ts';
 import { TYPED_OPERATIONS } from '../operations.ts';
+import { isContextWithin } from '../rule/context-terms.ts';
 import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
 import { canonical, listOf } from './diff-parts.ts';
@@ -77,7 +78,11 @@ function gainByRules(before: PolicyText, after: PolicyText): string | undefined 
     }
     if (now?.rule.effect === 'allow') {
       if (!isWithin(now.rule, was.rule)) return `the rule \`${id}\` matches more requests`;
-      const loose = terms.find((field) => !isStricter(field, was.source[field], now.source[field]));
+      const loose = terms.find((field) =>
+        field === 'context'
+          ? !isContextWithin(now.rule.dynamic?.context, was.rule.dynamic?.context)
+          : !isStricter(field, was.source[field], now.source[field]),
+      );
       if (loose !== undefined) return `\`${loose}\` of the rule \`${id}\` changes`;
     }
     const shadowed = findShadowedRule(was.rule, allows);

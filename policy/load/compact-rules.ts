@@ -34,14 +34,26 @@ export class RuleCompactor {
   }
 
   #dynamic(dynamic: DynamicParts): DynamicParts {
-    const { schedule, when, evidence, identity, typed, limits, guards, quorum, observeUntil, ...rest } =
-      dynamic;
+    const {
+      schedule,
+      when,
+      evidence,
+      identity,
+      context,
+      typed,
+      limits,
+      guards,
+      quorum,
+      observeUntil,
+      ...rest
+    } = dynamic;
     rest satisfies Record<string, never>;
     return {
       schedule: this.#internObject(schedule),
       when: when && this.#internString(when),
       evidence: this.#internObject(evidence),
       identity,
+      context: context && this.#internObject(context),
       typed: this.#internObject(typed),
       limits: limits.map((limit) => this.#limit(limit)),
       guards: this.#internObject(guards),

@@ -9,6 +9,7 @@ import type { RecentCache } from '../names/recent-cache.ts';
 import { OPERATIONS, type Operation, operationsReturning, TYPED_OPERATIONS } from '../operations.ts';
 import type { Quorum } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
+import { type ContextTerms, contextTermsOf } from '../rule/context-terms.ts';
 import type { IdentityTerms } from '../rule/identity-terms.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
@@ -49,6 +50,7 @@ export interface DynamicParts {
   /** The kinds in `evidence.has`. */
   readonly evidence: readonly string[];
   readonly identity: IdentityTerms | undefined;
+  readonly context?: ContextTerms | undefined;
   readonly typed: TypedConstraints;
   readonly limits: readonly Limit[];
   readonly guards: readonly LoadedGuard[];
@@ -129,12 +131,20 @@ const ALLOW_ONLY = [
   'evidence',
   'proof',
   'subjects',
+  'context',
   'jwt',
   'certificate',
   'dsse',
   'until',
 ] as const;
-const NOT_CONDITIONS: ReadonlySet<string> = new Set(['until', 'limits', 'guards', 'quorum', 'proof']);
+const NOT_CONDITIONS: ReadonlySet<string> = new Set([
+  'until',
+  'limits',
+  'guards',
+  'quorum',
+  'proof',
+  'context',
+]);
 const DYNAMIC = ['windows', 'not-before', 'not-after', 'when', ...ALLOW_ONLY] as const;
 
 function loadDynamicParts(
@@ -164,12 +174,23 @@ function loadDynamicParts(
     when: rule.when,
     evidence: rule.evidence?.has ?? [],
     identity: loadIdentityTerms(rule, subjects, path, context),
+    context: loadContext(rule, path, report),
     typed: loadTyped(rule, path, context),
     limits: loadLimits(rule, path, report),
     guards: loadGuards(rule, path, context),
     quorum: loadQuorum(rule, path, loaded, context),
     observeUntil: loadDryRunEnd(rule, path, loaded, context),
   };
+}
+
+function loadContext(rule: RuleDocument, path: YamlPath, report: Report): ContextTerms | undefined {
+  if (rule.context === undefined) return undefined;
+  const at = [...path, 'context'];
+  if (rule.operations.includes('random'))
+    report.refuseAtKey(at, '`random` requests have no context: remove `context`');
+  if (Object.keys(rule.context).length === 0)
+    report.refuse(at, '`context` is empty; remove it to allow any context');
+  return contextTermsOf(rule.context);
 }
 
 function checkExpression(

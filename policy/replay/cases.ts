@@ -6,6 +6,7 @@ import { parseSimulatedFacts } from '../condition/simulated-facts.ts';
 import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import { parseInstant } from '../names/instant.ts';
 import { isKeyName } from '../names/key-name.ts';
+import { CONTEXT_FIELDS, contextOf, contextProblem } from '../names/request-context.ts';
 import { CONTENTS, FACTS_TYPE, OPERATION_CONTENTS, OPERATIONS, type Operation } from '../operations.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
@@ -72,6 +73,10 @@ const requestFields = {
   identity: describedIdentity
     .optional()
     .describe('Detailed evidence, a proof and a subject. Use it instead of `evidence`.'),
+  context: z
+    .partialRecord(z.enum(CONTEXT_FIELDS), z.string())
+    .optional()
+    .describe("The request's context: `tool`, `artefact`, `reason` and `ticket`."),
   peer: z.string().max(64).optional().describe("The peer's IP address, without the port."),
   request: z
     .strictObject({
@@ -273,6 +278,9 @@ function circumstancesOf(
       [...path, 'identity'],
       '`identity` includes its own `evidence`: set `identity` or `evidence`, not both',
     );
+  const context = contextOf(step.context);
+  const problem = contextProblem(context);
+  if (problem !== undefined) report([...path, 'context'], problem);
   return Object.freeze({
     now,
     clockDoubtMs: step.doubt === undefined ? 0 : milliseconds(step.doubt),
@@ -283,6 +291,7 @@ function circumstancesOf(
     evidence: Object.freeze(step.evidence ?? ['x509-svid']),
     ...(step.identity && describedFacts(step.identity, step.workload ?? '', now)),
     peerAddress: step.peer ?? '127.0.0.1',
+    ...(context && { context }),
   });
 }
 

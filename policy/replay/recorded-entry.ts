@@ -4,6 +4,7 @@ import { isRecord } from '../../broker/common/unknown.ts';
 import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { hostOfPeer } from '../names/peer-address.ts';
+import { contextOf } from '../names/request-context.ts';
 import { OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { recordedAttested } from '../schema/identity-schema.ts';
 import { decodeInputs } from './replay-inputs.ts';
@@ -77,7 +78,8 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
   const rebuilt = recorded === undefined ? rebuild(entry, operation, time) : undefined;
   const seen = recorded?.isTruncated === false ? recorded.circumstances : rebuilt;
   const identity = identityIn(entry);
-  const circumstances = seen && identity && { ...seen, ...identity };
+  const context = contextOf(entry.callerContext);
+  const circumstances = seen && identity && { ...seen, ...identity, ...(context && { context }) };
   return {
     kind: 'request',
     request: {

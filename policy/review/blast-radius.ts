@@ -102,7 +102,7 @@ const CONSTRAINED: { readonly [operation in Operation]?: keyof DynamicParts['typ
 };
 
 function termsOf(
-  { evidence, identity, typed, when, guards, limits }: DynamicParts,
+  { evidence, identity, context, typed, when, guards, limits }: DynamicParts,
   operation: Operation,
   spanMs: number,
 ): string[] {
@@ -119,6 +119,7 @@ function termsOf(
     ...Object.entries((type && typed[type]) ?? {}).map(([name, value]) =>
       typeof value === 'number' ? `valid for ${formatDuration(value)} at most` : value && `${name} ${value}`,
     ),
+    context && `context ${Object.keys(context).join(' and ')}, which the caller chooses`,
     when && `when ${when}`,
     ...guards.map(({ kind, expression }) => `${kind} ${expression}`),
     ...limits.map(

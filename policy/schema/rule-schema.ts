@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { JWT_NOT_BEFORE } from '../decision.ts';
 import { ANY_REGION, REGION, REGION_RULE } from '../names/region.ts';
+import { CONTEXT_FIELDS } from '../names/request-context.ts';
 import { OPERATIONS } from '../operations.ts';
 import { quorum } from './quorum-schema.ts';
 import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';
@@ -179,6 +180,21 @@ const evidence = z
     "Requirements on the caller's evidence. One piece must meet all of them; with `has`, one piece of each kind must.",
   );
 
+const context = z
+  .strictObject({
+    require: z
+      .array(z.enum(CONTEXT_FIELDS))
+      .min(1)
+      .max(CONTEXT_FIELDS.length)
+      .optional()
+      .describe('The fields that the request must set.'),
+    tool: texts('Requires `tool` to have one of these values. `*` matches any characters.'),
+    artefact: texts('Requires `artefact` to have one of these values. `*` matches any characters.'),
+    reason: texts('Requires `reason` to have one of these values. `*` matches any characters.'),
+    ticket: texts('Requires `ticket` to have one of these values. `*` matches any characters.'),
+  })
+  .describe("Requirements on the request's context, which is the caller's own, unverified claim.");
+
 export const rule = z.strictObject({
   id,
   effect: z
@@ -252,6 +268,7 @@ export const rule = z.strictObject({
     .describe(
       "SPIFFE ID patterns. The rule matches only requests on behalf of one of these subjects, and the subject's own rules must also allow the request.",
     ),
+  context: context.optional(),
   jwt: jwt.optional(),
   certificate: certificate.optional(),
   dsse: dsse.optional(),

@@ -1,5 +1,6 @@
 /** Builds the handler of a key operation: decode the request, run it idempotently, and encode the response. */
 
+import { contextOf, contextProblem, type RequestContext } from '../../../policy/names/request-context.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { Handler } from '../wire/handler.ts';
@@ -10,11 +11,12 @@ interface OperationRequest {
   readonly requestId: Uint8Array;
   readonly waitForApproval?: boolean;
   readonly emergency?: boolean;
+  readonly context?: RequestContext | null;
 }
 
 type Run<Request, Result> = (caller: Caller, call: Call, request: Request) => Promise<Result>;
 
-/** Wraps `run` so that it honours the request's `request_id` and approval options. */
+/** Wraps `run` so that it honours the request's `request_id`, context and approval options. */
 export function idempotentOperation<Request extends OperationRequest, Result extends object>(
   keyUse: Pick<KeyUse, 'once'>,
   method: string,
@@ -24,6 +26,10 @@ export function idempotentOperation<Request extends OperationRequest, Result ext
   return (caller, call, request) => {
     call.waitsForApproval = request.waitForApproval === true;
     call.isEmergency = request.emergency === true;
+    const context = contextOf(request.context);
+    call.contextProblem = contextProblem(context);
+    // Invalid text must not reach the audit log.
+    if (call.contextProblem === undefined) call.context = context;
     return once(caller, call, request, () => run(caller, call, request));
   };
 }

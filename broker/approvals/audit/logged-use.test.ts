@@ -102,6 +102,19 @@ describe('A8: an entry that used an approval', () => {
     expect(await check(await pay())).toEqual([]);
   });
 
+  it('has exactly the approved context', async () => {
+    const context = { artefact: 'app-1.apk', ticket: 'REL-1' };
+    const leaf = await used(petition('pay 100', { context }), {
+      input: inputOf('pay 100'),
+      callerContext: context,
+    });
+    expect(await check(leaf)).toEqual([]);
+    for (const callerContext of [undefined, { ...context, ticket: 'REL-2' }, { ...context, tool: 'other' }])
+      expect(await check(leaf, { change: ({ use }) => Object.assign(use, { callerContext }) })).toEqual([
+        'the approval request differs in: context',
+      ]);
+  });
+
   const ALTERED: readonly (readonly [string, Change, string])[] = [
     ['requester', ({ use }) => (use['subject'] = `${SETTLE}2`), 'differs in: requester'],
     ['key', ({ use }) => (use['key'] = 'treasury/other'), 'differs in: key'],

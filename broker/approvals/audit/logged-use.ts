@@ -7,6 +7,7 @@
  * written to its original log.
  */
 
+import { contextOf } from '../../../policy/names/request-context.ts';
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../../policy/quorum.ts';
 import { decodeInputs } from '../../../policy/replay/replay-inputs.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
@@ -236,6 +237,7 @@ function reportOf(
     origin: copiedFrom(opened?.entry, OPERATIONS.copyRequest)?.origin ?? origin,
     requester: asString(entry['subject']),
     onBehalfOf: asObject(asObject(entry['attested'])['onBehalfOf']),
+    context: contextOf(entry['callerContext']),
     operation: asString(entry['operation']),
     key: asString(entry['key']) ?? '',
     version: 0,

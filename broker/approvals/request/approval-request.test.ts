@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
+import { petition } from '../../../test/fakes/approval-fixture.ts';
 import {
   ActError,
   APPROVAL_DOMAIN,
@@ -13,6 +14,7 @@ import {
   renderApprovalRequest,
   renderContent,
 } from './approval-request.ts';
+import { termsOf } from './terms.ts';
 
 const sha256 = (text: string | Uint8Array): string => createHash('sha256').update(text).digest('base64url');
 
@@ -193,4 +195,22 @@ describe('what can be approved', () => {
     expect(of(16 * 1024 - overhead)).toBeUndefined();
     expect(of(16 * 1024 - overhead + 1)).toMatch(/too long/);
   });
+});
+
+it.each([{}, 'why', null, ['a'], { reason: '' }, { reason: 1 }, { reason: 'a', hidden: 'b' }])(
+  'rejects a document with the context %j',
+  (context) => {
+    expect(() => parseApprovalRequest(approvalDocument({ ...ACT, context: context as never }))).toThrow(
+      ActError,
+    );
+  },
+);
+
+it('refuses to open a request that its context would make too long to parse', () => {
+  const context = { artefact: '"'.repeat(512), reason: '"'.repeat(512) };
+  const onBehalfOf = { subject: 's'.repeat(2000), priorActors: ['a'.repeat(3500)] };
+  expect(termsOf(petition('x'.repeat(16_000), { onBehalfOf }), () => '')).not.toHaveProperty('context');
+  expect(() => termsOf(petition('x'.repeat(16_000), { onBehalfOf, context }), () => '')).toThrow(
+    'shorten its context',
+  );
 });

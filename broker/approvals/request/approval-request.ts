@@ -4,6 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { createHash, hash } from 'node:crypto';
 import { quoteLines, wrapForTerminal } from '../../../policy/names/display-text.ts';
 import { parseInstant } from '../../../policy/names/instant.ts';
+import { contextEntries, contextOf, type RequestContext } from '../../../policy/names/request-context.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { isRecord } from '../../common/unknown.ts';
 
@@ -20,6 +21,8 @@ export interface ApprovalRequest {
   readonly requester: string;
   /** With delegation, the subject's SPIFFE ID and the prior actors, latest first. */
   readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
+  /** The requester's own, unverified description of the use. Absent if it gave none. */
+  readonly context?: RequestContext;
   /** For example `sign`, `Admin.CreateKey` or `policy.activate`. */
   readonly operation: string;
   /** The key name, or empty if the operation has no key. */
@@ -86,7 +89,7 @@ export type ApprovalState = 'open' | 'approved' | 'rejected' | 'withdrawn' | 'ex
 /** Maximum JSON size of inline content. Larger content is `attached`. */
 export const MAX_SHOWN_BYTES = 16 * 1024;
 export const MAX_ATTACHMENT_BYTES = 1024 * 1024;
-const MAX_DOCUMENT_BYTES = 24 * 1024;
+export const MAX_DOCUMENT_BYTES = 24 * 1024;
 
 export class ActError extends Error {
   override readonly name = 'ActError';
@@ -173,9 +176,10 @@ export function asApprovalRequest(value: unknown): ApprovalRequest {
 
 function isAct(value: unknown): value is ApprovalRequest {
   if (!isRecord(value)) return false;
-  const { onBehalfOf, ...always } = value;
+  const { onBehalfOf, context, ...always } = value;
   if (Object.keys(always).sort().join() !== MEMBERS.join()) return false;
   if (onBehalfOf !== undefined && !isDelegation(onBehalfOf)) return false;
+  if (context !== undefined && !isContext(context)) return false;
   const texts = ['origin', 'requester', 'operation', 'key', 'algorithm', 'rule', 'authority', 'nonce'];
   return (
     value['v'] === 1 &&
@@ -187,6 +191,12 @@ function isAct(value: unknown): value is ApprovalRequest {
     value['uses'] >= 1 &&
     isContent(value['content'])
   );
+}
+
+/** Accepts only known, non-empty fields, because approvers would not see any other. */
+function isContext(value: unknown): boolean {
+  const fields = contextEntries(contextOf(value)).length;
+  return fields > 0 && fields === Object.keys(value as object).length;
 }
 
 function isDelegation(value: unknown): boolean {
@@ -275,6 +285,9 @@ export function renderApprovalRequest(act: ApprovalRequest): string {
     ['until', act.notAfter],
     ['at broker', act.origin],
   ];
+  if (act.context !== undefined)
+    rows.push(['context', "the requester's own claim, NOT VERIFIED by the broker"]);
+  for (const [field, text] of contextEntries(act.context)) rows.push([`  ${field}`, text]);
   const lines: string[] = [];
   switch (content.kind) {
     case 'any':

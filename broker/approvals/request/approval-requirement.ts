@@ -10,6 +10,7 @@ import type { ApprovalContent, ApprovalRequest } from './approval-request.ts';
 export interface ApprovalRequirement {
   readonly requester: string;
   readonly onBehalfOf?: ApprovalRequest['onBehalfOf'] | undefined;
+  readonly context?: ApprovalRequest['context'] | undefined;
   readonly operation: string;
   readonly key: string;
   readonly version: number;

@@ -69,6 +69,7 @@ const OTHER: { readonly [Part in keyof ApprovalRequest]-?: Required<ApprovalRequ
   origin: 'log.example.org/other',
   requester: 'spiffe://example.org/ns/treasury/sa/settle2',
   onBehalfOf: { subject: 'spiffe://example.org/people/anna', priorActors: [] },
+  context: { ticket: 'REL-1' },
   operation: 'sign-jwt',
   key: 'treasury/other',
   version: 3,
@@ -85,7 +86,7 @@ const parts = Object.keys(OTHER) as (keyof ApprovalRequest)[];
 
 /** What a use can fail to tell; of the act itself nothing has to be told. */
 const UNTOLD: {
-  readonly [Part in Exclude<keyof ApprovalRequest, 'v' | 'onBehalfOf'>]-?: Partial<UseReport>;
+  readonly [Part in Exclude<keyof ApprovalRequest, 'v' | 'onBehalfOf' | 'context'>]-?: Partial<UseReport>;
 } = {
   origin: { origin: undefined },
   requester: { requester: undefined },

@@ -5,6 +5,7 @@
  */
 
 import { hash } from 'node:crypto';
+import { isSameContext, type RequestContext } from '../../../policy/names/request-context.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import {
@@ -22,6 +23,8 @@ export interface UseReport {
   readonly requester: string | undefined;
   /** Unlike the other members, undefined means that there was no delegation. */
   readonly onBehalfOf?: { readonly subject?: unknown; readonly priorActors?: unknown } | undefined;
+  /** Undefined means that the request had no context. */
+  readonly context?: RequestContext | undefined;
   readonly operation: string | undefined;
   /** Empty if the operation has no key. */
   readonly key: string | undefined;
@@ -94,6 +97,7 @@ const PARTS: {
   origin: ({ origin }, use) => same(origin, use.origin),
   requester: ({ requester }, use) => same(requester, use.requester),
   onBehalfOf: (act, use) => same(chainOf(act), chainOf(use)),
+  context: (act, use) => (isSameContext(act.context, use.context) ? undefined : 'other'),
   // For a standing grant, the rule restricts the operation, version and algorithm.
   operation: (act, use) => (isGrant(act) ? undefined : same(act.operation, use.operation)),
   key: ({ key }, use) => same(key, use.key),

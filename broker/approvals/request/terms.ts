@@ -6,14 +6,24 @@
 import { hash } from 'node:crypto';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { ANY, type ApprovalRequest, contentProblem, type RequesterChain } from './approval-request.ts';
+import {
+  ANY,
+  type ApprovalRequest,
+  contentProblem,
+  MAX_DOCUMENT_BYTES,
+  type RequesterChain,
+} from './approval-request.ts';
 import type { ApprovalRequirement } from './approval-requirement.ts';
+
+/** Space in the document for all members except the requester, the context and the content. */
+const OTHER_MEMBERS_BYTES = 1536;
 
 /** An approval request without its origin, validity period and nonce. */
 export type ApprovalTerms = Pick<
   ApprovalRequest,
   | 'requester'
   | 'onBehalfOf'
+  | 'context'
   | 'operation'
   | 'key'
   | 'version'
@@ -39,10 +49,13 @@ export function termsOf(
     onBehalfOf === undefined
       ? { requester }
       : { requester, onBehalfOf: { subject: onBehalfOf.subject, priorActors: onBehalfOf.priorActors } };
+  // A standing grant is bound to the context too, so its uses cannot move to another artefact or ticket.
+  const context = petition.context && { context: petition.context };
   const meaning = authority(rule, who, key, petition.catalogEntry);
   if (quorum.covers === 'rule') {
     return {
       ...who,
+      ...context,
       operation: ANY,
       key,
       version: 0,
@@ -57,8 +70,17 @@ export function termsOf(
   if (problem !== undefined) throw new Failure('REQUEST_INVALID', `cannot request approval: ${problem}`);
   if (content.kind === 'not-shown' && !quorum.blind)
     throw new Failure('POLICY_DENIED', 'approvers cannot review a bare digest: send the message instead');
+  if (
+    context &&
+    Buffer.byteLength(canonicalize({ who, context, content })) > MAX_DOCUMENT_BYTES - OTHER_MEMBERS_BYTES
+  )
+    throw new Failure(
+      'REQUEST_INVALID',
+      'cannot request approval: the request is too long; shorten its context',
+    );
   return {
     ...who,
+    ...context,
     operation,
     key,
     version,

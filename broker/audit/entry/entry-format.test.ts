@@ -183,6 +183,7 @@ describe('formatEntry', () => {
         generation: Number.MAX_SAFE_INTEGER,
         latencyMicros: Number.MAX_SAFE_INTEGER,
         traceId: huge,
+        callerContext: { reason: 'x'.repeat(BOUNDS.callerContext - 13) },
         inputs: { a: 'x'.repeat(BOUNDS.inputs - 8) },
         detail: { a: 'x'.repeat(BOUNDS.detail - 8) },
       },
@@ -197,6 +198,14 @@ describe('formatEntry', () => {
     );
     expect(Buffer.byteLength(entry)).toBeLessThan(65_535);
     expect(entry).not.toContain('omittedBytes');
+  });
+
+  it('keeps the largest valid context whole and in canonical order', () => {
+    const [short, long] = ['"'.repeat(128), '"'.repeat(512)];
+    const callerContext = { tool: short, artefact: long, reason: long, ticket: short };
+    const entry = formatEntry({ ...draft, authorities: ['a'], credential: 'c', callerContext }, place);
+    expect(parseEntry(Buffer.from(entry)).callerContext).toEqual(callerContext);
+    expect(entry).toBe(canonicalize(JSON.parse(entry)));
   });
 
   it('replaces inputs over 4 KiB by their size', () => {

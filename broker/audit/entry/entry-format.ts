@@ -63,6 +63,8 @@ export const BOUNDS = {
   attested: 10_240,
   /** Measured as JSON. Fits five digests, for the longest accepted chain. */
   authorities: 336,
+  /** Measured as JSON. Fits a valid context in which every character is escaped. */
+  callerContext: 2624,
   detail: 24_576,
   attempts: 8,
 } as const;
@@ -170,6 +172,8 @@ export function writeEntry(out: JsonBytes, draft: EntryDraft, place: SequencerFi
   if (draft.attested !== undefined) out.ascii(',"attested":').json(callerText(draft.attested, 'attested'));
   if (draft.authorities !== undefined)
     out.ascii(',"authorities":').json(callerText(draft.authorities, 'authorities'));
+  if (draft.callerContext !== undefined)
+    freeForm(out, ',"callerContext":', draft.callerContext, BOUNDS.callerContext);
   if (draft.credential !== undefined) text(out, ',"credential":', draft.credential, BOUNDS.short);
   text(out, ',"decision":', draft.decision, BOUNDS.short);
   if (draft.detail !== undefined) freeForm(out, ',"detail":', draft.detail, BOUNDS.detail);

@@ -79,6 +79,8 @@ export interface EntryDraft {
     | undefined;
   /** Set if the broker verified the workload's proof of possession for this request. */
   readonly proof?: true | undefined;
+  /** The caller's own, unverified description of a key use. See policy/names/request-context.ts. */
+  readonly callerContext?: { readonly [field: string]: string | undefined } | undefined;
   readonly peer?: string | undefined;
   /** For example `sign` or `Admin.CreateKey`. */
   readonly operation: string;

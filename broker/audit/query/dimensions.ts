@@ -45,7 +45,11 @@ export type Field =
   | 'approver'
   | 'approval'
   | 'vote'
-  | 'artifact';
+  | 'artifact'
+  | 'contextTool'
+  | 'contextArtefact'
+  | 'contextReason'
+  | 'contextTicket';
 
 /** docs/reference/audit-formats.md describes each dimension. */
 export const FIELDS: Readonly<Record<Field, Source>> = {
@@ -74,7 +78,15 @@ export const FIELDS: Readonly<Record<Field, Source>> = {
   approval: source((entry) => approvalOf(entry)?.id ?? approvalOf(entry)),
   vote: source((entry) => approvalOf(entry)?.votes),
   artifact: source(artifactsOf),
+  contextTool: source((entry) => entry.callerContext?.['tool']),
+  contextArtefact: source((entry) => entry.callerContext?.['artefact']),
+  contextReason: source((entry) => entry.callerContext?.['reason']),
+  contextTicket: source((entry) => entry.callerContext?.['ticket']),
 };
+
+export function isContextDimension(name: string): boolean {
+  return name.startsWith('context');
+}
 
 /** `input.sha256` and `output.sha256`, base64url. */
 export type DigestDimension = 'input' | 'output';

@@ -2,9 +2,10 @@
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { peerAddress } from '../../../policy/names/peer-address.ts';
+import { matchesText } from '../../../policy/names/text-pattern.ts';
 import { compileScope, spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import { ENTRY_KINDS } from '../entry/entry-format.ts';
-import type { Dimension } from './dimensions.ts';
+import { type Dimension, isContextDimension } from './dimensions.ts';
 
 type Form = readonly [holds: (value: string) => boolean, description: string];
 
@@ -46,8 +47,10 @@ export function checkDimensionValue(dimension: Dimension, value: string): string
   return patternTest(dimension, value) === undefined ? `${dimension} must be ${form[1]}` : undefined;
 }
 
-/** Compiles a key or workload pattern in the syntax of policies. Undefined if `text` is not such a pattern. */
+/** Compiles a key, workload or context pattern in the syntax of policies. Undefined if `text` is not such a pattern. */
 export function patternTest(dimension: Dimension, text: string): ((value: string) => boolean) | undefined {
+  if (text.includes('*') && isContextDimension(dimension))
+    return (value) => value !== '' && matchesText(text, value);
   if (!text.includes('*') || !['key', 'workload', 'onBehalfOf'].includes(dimension)) return undefined;
   try {
     const matches = compileScope(dimension === 'key' ? { keys: [text] } : { workloads: [text] });

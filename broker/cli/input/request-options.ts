@@ -1,15 +1,18 @@
-/** Handles the options that key-use commands share: the idempotency key, waiting for approval, and emergency access. */
+/** Handles the options that key-use commands share: the idempotency key, context, waiting for approval, and emergency access. */
 
 import { randomBytes } from 'node:crypto';
 import type { Command } from 'commander';
+import { contextOf, type RequestContext } from '../../../policy/names/request-context.ts';
 import { awaitApproval } from '../../client/approval-wait.ts';
 import type { CallOptions } from '../../client/client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { CliContext } from '../shared/context.ts';
+import { noteDenial } from '../shared/denied-request.ts';
 import { printable, write } from '../shared/output.ts';
 import { requestId, seconds } from './arguments.ts';
+import { withContextOptions } from './context-options.ts';
 
-export interface KeyUseRequestFlags {
+export interface KeyUseRequestFlags extends RequestContext {
   readonly emergency?: boolean;
   /** Seconds. */
   readonly waitForApproval?: number;
@@ -25,7 +28,7 @@ export function withRequestId(command: Command): Command {
 }
 
 export function withKeyUseRequestOptions(command: Command): Command {
-  return withRequestId(command)
+  return withContextOptions(withRequestId(command))
     .option(
       '--wait-for-approval <duration>',
       'if the request needs approval, wait up to this long, such as 15m',
@@ -37,13 +40,15 @@ export function withKeyUseRequestOptions(command: Command): Command {
 /** If the outcome is unknown, the error's `request_id` metadata holds the idempotency key for a retry. */
 export async function callWithApproval<T>(
   context: Pick<CliContext, 'stderr'>,
-  { emergency, waitForApproval, requestId: given }: KeyUseRequestFlags,
+  flags: KeyUseRequestFlags,
   call: (options: CallOptions) => Promise<T>,
 ): Promise<T> {
+  const { emergency, waitForApproval, requestId: given } = flags;
   const id = given ?? randomBytes(16).toString('base64url');
   const options: CallOptions = {
     requestId: Buffer.from(id, 'utf8'),
     ...(emergency === true ? { emergency } : {}),
+    context: contextOf(flags),
   };
   try {
     return await awaitApproval(call, options, (waitForApproval ?? 0) * 1000, ({ approval = '', link }) =>
@@ -53,6 +58,7 @@ export async function callWithApproval<T>(
       ),
     );
   } catch (error) {
+    noteDenial(error, options.context ?? {});
     throw withId(error, id);
   }
 }

@@ -8,6 +8,7 @@ import {
 } from '../../../policy/decide/explain-query.ts';
 import { checkPolicy, type PolicyCheck } from '../../../policy/load/check.ts';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import { contextEntries, contextOf } from '../../../policy/names/request-context.ts';
 import { OPERATIONS, type Operation } from '../../../policy/operations.ts';
 import { type ExplainedRequest, explainRequest, explainText } from '../../../policy/replay/explain.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
@@ -15,6 +16,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { PolicyFinding__Output } from '../../proto/gen/lastmile/v1/PolicyFinding.ts';
 import { addBlastRadius } from '../audit/review/blast-radius.ts';
 import { collect, count } from '../input/arguments.ts';
+import { withContextOptions } from '../input/context-options.ts';
 import { readFileBytes, readTextFile } from '../input/files.ts';
 import { policyOf } from '../input/policy-file.ts';
 import { absoluteTime } from '../input/time.ts';
@@ -200,7 +202,7 @@ function addExplain(policy: Command, context: CliContext): void {
         flags.json === true ? json(decision) : printable(explainText(decision), '\n'),
       );
     });
-  withConnection(command, context);
+  withConnection(withContextOptions(command), context);
 }
 
 async function explainFile(
@@ -232,6 +234,7 @@ async function requestFrom(context: CliContext, flags: ExplainFlags): Promise<De
     evidence: flags.evidence,
     identity: flags.identity ?? '',
     peerAddress: flags.peer ?? '',
+    context: contextOf(flags),
     facts: flags.facts === undefined ? '' : await readTextFile(context, flags.facts, MAX_FACTS_BYTES),
   };
 }
@@ -241,7 +244,12 @@ async function explainOnline(context: CliContext, flags: ExplainFlags): Promise<
   const { decision, rule, considered, policyHash, refusals } = await withControlClient(
     context,
     flags,
-    (client) => client.admin('ExplainPolicy', { ...request, evidence: [...request.evidence] }),
+    (client) =>
+      client.admin('ExplainPolicy', {
+        ...request,
+        evidence: [...request.evidence],
+        context: Object.fromEntries(contextEntries(contextOf(flags))),
+      }),
   );
   return {
     effect: decision === 'allow' || decision === 'pending' ? decision : 'deny',

@@ -1,9 +1,10 @@
 /** Collects the details of a denied request as its error propagates, and builds the `policy explain` command for it. */
 
+import type { RequestContext } from '../../../policy/names/request-context.ts';
 import { lastmileLine, shellWord } from '../../common/command-hint.ts';
 
 /** The options of `policy explain`. */
-interface DeniedRequest {
+interface DeniedRequest extends RequestContext {
   readonly workload?: string | undefined;
   readonly operation?: string | undefined;
   readonly key?: string | undefined;

@@ -137,7 +137,7 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
   if (!(error instanceof LastmileError)) return undefined;
   const { reason, performed, message } = error;
   const asker = callerTypeOf(error);
-  const { retry_after: retryAfter, approval, profile, request_id: requestId, key_of: keyOf } = error.metadata;
+  const { approval, request_id: requestId, key_of: keyOf } = error.metadata;
   const ofSignature = SIGNATURE_ADVICE[error.metadata['signature_fault'] ?? ''];
   return {
     exitCode: exitCodeOf(reason),
@@ -152,7 +152,7 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
       keyOf === 'log'
         ? `keys still work, and no audit entry is missing: ${lastmile`status`} shows the problem with the log key and how to fix it`
         : requestId === undefined
-          ? (ofSignature ?? advise(reason, asker, retryAfter, approval, profile))
+          ? (ofSignature ?? advise(reason, asker, error.metadata))
           : `repeat the command with \`--request-id ${requestId}\` to get its result without being charged twice`,
   };
 }
@@ -160,13 +160,11 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
 function advise(
   reason: LastmileReason,
   asker: CliCallerType,
-  retryAfter: string | undefined,
-  approval: string | undefined,
-  profile: string | undefined,
+  { retry_after: retryAfter, approval, link, profile }: LastmileError['metadata'],
 ): string {
   if (retryAfter !== undefined) return `try again in ${retryAfter}`;
   if (reason === 'APPROVAL_REQUIRED' && approval !== undefined)
-    return `approvers can review it with ${lastmile`approvals show ${approval}`}; once it is approved, repeat the identical request`;
+    return `approvers can review it with ${lastmile`approvals show ${approval}`}${link === undefined ? '' : ` or at ${link}`}; once it is approved, repeat the identical request`;
   if (reason === 'KEY_UNUSABLE' && profile !== undefined)
     return `the problem is in the certificate profile: an operator must add a valid issuer certificate for this key to the policy; ${lastmile`status`} shows when each one expires`;
   if (reason === 'POLICY_DENIED' && asker === 'operator-as-workload')

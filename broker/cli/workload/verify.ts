@@ -1,12 +1,15 @@
 /** Defines `lastmile verify`, which verifies a file's signature. */
 
 import type { Command } from 'commander';
+import { contextOf } from '../../../policy/names/request-context.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
+import { withContextOptions } from '../input/context-options.ts';
 import { openInput, readFileBytes } from '../input/files.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { deniedAs } from '../shared/denied-request.ts';
 import { json, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags {
@@ -42,14 +45,19 @@ export function addVerify(program: Command, context: CliContext): void {
       const verified = await withWorkloadClient(context, flags, async (client) => {
         const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
         const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
-        return await client.verify({
-          key,
-          ...optionalVersion(flags.keyVersion),
-          algorithm,
-          ...content,
-          signature,
-          signatureFormat: flags.der === true ? 'der' : 'raw',
-        });
+        return await client
+          .verify(
+            {
+              key,
+              ...optionalVersion(flags.keyVersion),
+              algorithm,
+              ...content,
+              signature,
+              signatureFormat: flags.der === true ? 'der' : 'raw',
+            },
+            { context: contextOf(flags) },
+          )
+          .catch(deniedAs({ ...contextOf(flags) }));
       });
       if (flags.json === true) await write(context.stdout, json({ key, ...verified }));
       if (!verified.valid) {
@@ -64,5 +72,5 @@ export function addVerify(program: Command, context: CliContext): void {
       }
       if (flags.json !== true) await write(context.stdout, `valid, by ${key} version ${verified.version}\n`);
     });
-  withConnection(command, context);
+  withConnection(withContextOptions(command), context);
 }

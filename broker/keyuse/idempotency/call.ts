@@ -1,6 +1,7 @@
 /** The per-request context, which carries the deadline, cancellation and trace. */
 
 import type { CancelSignal, OperationContext } from '../../../hsm-adapters/adapter.ts';
+import type { RequestContext } from '../../../policy/names/request-context.ts';
 import type { RequestTrace } from '../../common/telemetry/traces/request-trace.ts';
 import type { RetryState } from './retry-state.ts';
 
@@ -21,6 +22,9 @@ export class Call implements CancelSignal, OperationContext {
   waitsForApproval = false;
   /** True if the caller requests emergency access, which has its own quorum and is flagged in the audit log. */
   isEmergency = false;
+  /** The request's context, if it has a valid one. Otherwise `contextProblem` may say why it must be refused. */
+  context: RequestContext | undefined;
+  contextProblem: string | undefined;
   /** The state of earlier tries, if the request has a `request_id`. */
   request: RetryState | undefined;
   #isCancelled = false;

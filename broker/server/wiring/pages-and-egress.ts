@@ -32,6 +32,8 @@ interface PagesDependencies {
 export interface PagesAndEgress {
   /** The WebAuthn relying party. Undefined if the pages are disabled, in which case passkeys are not accepted. */
   readonly party: RelyingParty | undefined;
+  /** Returns the address of an approval's page, or undefined if the pages are disabled. */
+  readonly approvalLink: (id: string) => string | undefined;
   /** Undefined while no notification destination is configured. */
   readonly notify: ((notice: ApprovalNotice) => Promise<void>) | undefined;
   /** Sends a notification on a best-effort basis. It never throws, since `status` reports the same condition. */
@@ -63,6 +65,7 @@ export function openPagesAndEgress(
   });
   return {
     party,
+    approvalLink: (id) => origins[0] && approvalUrl(origins[0], id),
     inForce,
     get courier() {
       return inForce.courier;
@@ -128,6 +131,10 @@ const TYPES: Readonly<Record<ApprovalNotice['kind'], NotificationType>> = {
   'emergency-used': 'emergency.used',
 };
 
+function approvalUrl(pagesOrigin: string, id: string): string {
+  return `${pagesOrigin}/#${id}`;
+}
+
 /** Builds the external notification, which omits the request's content and any free-text reason. */
 export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined): Notification {
   return {
@@ -147,7 +154,7 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
       needed: notice.approvalsNeeded,
       groups: notice.groups.join(' '),
       emergency: notice.isEmergency,
-      ...(pagesOrigin === undefined ? {} : { url: `${pagesOrigin}/#${notice.approval}` }),
+      ...(pagesOrigin === undefined ? {} : { url: approvalUrl(pagesOrigin, notice.approval) }),
     },
   };
 }

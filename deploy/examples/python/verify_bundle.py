@@ -476,6 +476,7 @@ def check_act(act, use, approval, origin):
         need(act[name] == value, f"the act says otherwise: {name}")
     acted_for = [members(members(one).get("onBehalfOf")).get("subject") for one in (act, use.get("attested"))]
     need(acted_for[0] == acted_for[1], "the act says otherwise: onBehalfOf")
+    need(act.get("context") == use.get("callerContext"), "the act says otherwise: context")
     need(1 <= approval["use"] <= act["uses"], "the act says otherwise: uses")
     at, doubt = approval["at"] / 1000, approval.get("doubt", 0) / 1000
     need(seconds_of(act["notBefore"]) <= at + doubt < seconds_of(act["notAfter"]), "the act is of another time")

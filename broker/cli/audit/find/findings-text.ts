@@ -4,6 +4,7 @@ import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf, valuesOf } from '../../../audit/query/dimensions.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { csvRecord, fields, printable, table } from '../../shared/output.ts';
+import { describeContext } from '../query/entry-table.ts';
 import type { Finding, Verdict } from './lookup.ts';
 
 /** `detail` of `software-generation` entries, by leaf index. */
@@ -68,6 +69,7 @@ function entryText(entry: Entry, generations: Generations): string {
     ['when', entry.time],
     ['by', entry.subject],
     ['on behalf of', valuesOf(entry, 'onBehalfOf')],
+    ["caller's claim", describeContext(entry.callerContext)],
     ['from', entry.peer],
     ['operation', [entry.operation, entry.algorithm].filter(Boolean).join(', ')],
     ['failed', entry.reason && `${entry.reason}; key used: ${entry.performed}`],

@@ -1,15 +1,24 @@
 /** Formats audit entries as JSON Lines or CSV. */
 
 import { Option } from 'commander';
-import { FIELDS, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
+import { FIELDS, type Field, isContextDimension, valuesOf } from '../../../audit/query/dimensions.ts';
 import type { LoggedEntry } from '../../../audit/query/queries.ts';
 import { csvRecord, json } from '../../shared/output.ts';
 
 export type Format = 'table' | 'jsonl' | 'csv';
 
-const COLUMNS = Object.keys(FIELDS) as Field[];
+const COLUMNS = (Object.keys(FIELDS) as Field[]).filter((name) => !isContextDimension(name));
+/** These follow the digests, because scripts may read the other columns by position. */
+const CONTEXT_COLUMNS = (Object.keys(FIELDS) as Field[]).filter(isContextDimension);
 
-export const CSV_HEADER: string = csvRecord(['leaf', 'time', ...COLUMNS, 'input', 'output']);
+export const CSV_HEADER: string = csvRecord([
+  'leaf',
+  'time',
+  ...COLUMNS,
+  'input',
+  'output',
+  ...CONTEXT_COLUMNS,
+]);
 
 export function formatOption(): Option {
   return new Option('--format <name>', 'output format')
@@ -32,5 +41,6 @@ function entryRecord({ leafIndex, entry }: LoggedEntry): string {
     entry.time,
     ...COLUMNS.map((field) => valuesOf(entry, field).join(' ')),
     ...digests,
+    ...CONTEXT_COLUMNS.map((field) => valuesOf(entry, field).join(' ')),
   ]);
 }

@@ -1,5 +1,6 @@
 /** Formats audit entries as a summary table. */
 
+import { contextEntries, contextOf } from '../../../../policy/names/request-context.ts';
 import { recordedAttested } from '../../../../policy/schema/identity-schema.ts';
 import { table } from '../../shared/output.ts';
 
@@ -21,6 +22,7 @@ export function entryTable(listed: readonly ListedEntry[]): string {
   );
   const isOfSeveral = rows.some(({ origin }) => origin !== undefined);
   const isAttested = rows.some(({ entry }) => entry['attested'] !== undefined || entry['proof'] === true);
+  const hasContext = rows.some(({ entry }) => entry['callerContext'] !== undefined);
   return table(
     [
       ...(isOfSeveral ? ['LOG'] : []),
@@ -32,6 +34,7 @@ export function entryTable(listed: readonly ListedEntry[]): string {
       'KEY',
       'WHY',
       ...(isAttested ? ['IDENTITY'] : []),
+      ...(hasContext ? ["CALLER'S CLAIM"] : []),
     ],
     rows.map(({ origin, leafIndex, entry }) => [
       ...(isOfSeveral ? [cell(origin)] : []),
@@ -43,8 +46,16 @@ export function entryTable(listed: readonly ListedEntry[]): string {
       cell(entry['key']),
       whyOf(entry),
       ...(isAttested ? [identityOf(entry)] : []),
+      ...(hasContext ? [cell(describeContext(entry['callerContext']))] : []),
     ]),
   );
+}
+
+/** Quotes each value, so that one field cannot pose as another. */
+export function describeContext(callerContext: unknown): string {
+  return contextEntries(contextOf(callerContext))
+    .map(([field, text]) => `${field}=${JSON.stringify(text)}`)
+    .join(' ');
 }
 
 function cell(value: unknown): string {

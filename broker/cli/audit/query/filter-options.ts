@@ -30,7 +30,10 @@ const OPTIONS: Readonly<Record<Field | DigestDimension, Row>> = {
   algorithm: ['--algorithm <name>', 'algorithm, such as ES256'],
   decision: ['--decision <name>', 'allow or deny'],
   performed: ['--performed <answer>', 'whether the key was used: yes, no or unknown'],
-  reason: ['--reason <name>', 'reason for a denial or failure, such as RATE_LIMITED'],
+  reason: [
+    '--reason <name>',
+    'reason for a denial or failure, such as RATE_LIMITED; see also --context-reason',
+  ],
   rule: ['--rule <id>', 'rule or role that decided the request'],
   policy: ['--policy <hash>', 'hash of the active policy: sha256:…'],
   token: ['--token <serial>', 'token on which the operation was attempted'],
@@ -47,6 +50,16 @@ const OPTIONS: Readonly<Record<Field | DigestDimension, Row>> = {
     '--artifact <digest>',
     "digest of a DSSE envelope's payload, or of a subject in its statement",
     asHex,
+  ],
+  contextTool: ['--tool, --context-tool <text>', 'tool that the caller named; * matches any characters'],
+  contextArtefact: [
+    '--artefact, --context-artefact <text>',
+    'artefact that the caller named; * matches any characters',
+  ],
+  contextReason: ['--context-reason <text>', 'reason that the caller gave; * matches any characters'],
+  contextTicket: [
+    '--ticket, --context-ticket <text>',
+    'ticket that the caller named; * matches any characters',
   ],
   input: ['--input-digest <sha256>', 'digest of the input message or ciphertext, in hex or base64', asLogged],
   output: ['--output-digest <sha256>', 'digest of the resulting signature or ciphertext', asLogged],

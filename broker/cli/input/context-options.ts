@@ -1,0 +1,22 @@
+/** Defines the options that set a request's context. */
+
+import { type Command, InvalidArgumentError } from 'commander';
+import { CONTEXT_FIELDS, type ContextField, contextProblem } from '../../../policy/names/request-context.ts';
+
+const HELP: Readonly<Record<ContextField, string>> = {
+  tool: 'the program that uses the key',
+  artefact: 'the object of the operation, such as a file name',
+  reason: 'why the key is used',
+  ticket: 'a reference to a change or an incident',
+};
+
+/** Read the result with `contextOf(flags)`. */
+export function withContextOptions(command: Command): Command {
+  for (const field of CONTEXT_FIELDS)
+    command.option(`--${field} <text>`, `request context: ${HELP[field]}`, (text: string) => {
+      const problem = contextProblem({ [field]: text });
+      if (problem !== undefined) throw new InvalidArgumentError(`The ${problem}.`);
+      return text;
+    });
+  return command;
+}

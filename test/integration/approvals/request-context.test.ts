@@ -1,0 +1,229 @@
+import { createHash, randomBytes } from 'node:crypto';
+import { appendFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import type { LastmileClient, RequestContext } from '../../../broker/client/client.ts';
+import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { runLastmile } from '../../fakes/instance.ts';
+import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { approver, KEY, PAGES, startTreasury, type Treasury } from './treasury.ts';
+
+const [CODE, APK, BATCH] = ['release/code', 'release/apk', 'treasury/batch'];
+const RULES = `
+  - id: release-code
+    workloads: ["${PAYMENTS}"]
+    keys: ["${CODE}"]
+    operations: [sign, verify]
+    proof: required
+    context: { require: [reason], ticket: ["REL-*"] }
+  - id: release-apk
+    workloads: ["${PAYMENTS}"]
+    keys: ["${APK}"]
+    operations: [sign]
+    quorum: { approvals: 1, of: treasury, within: 1h, uses: 4, covers: rule, blind: true }
+`;
+const RELEASE = { tool: 'apksigner', artefact: 'app-1.apk', reason: 'release "1.0"', ticket: 'REL-1' };
+
+let treasury: Treasury;
+let client: LastmileClient;
+let admin: ControlClient;
+let auditor: ControlClient;
+
+beforeAll(async () => {
+  treasury = await startTreasury((directory) => appendFile(join(directory, 'policy.yaml'), RULES));
+  client = await workload(treasury.instance, 'payments');
+  admin = await operator(treasury.instance);
+  auditor = await operator(treasury.instance, 'auditor');
+  for (const key of [KEY, CODE, APK, BATCH])
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+  await writeFile(file('message'), 'hello');
+});
+afterAll(async () => {
+  for (const one of [client, admin, auditor]) one?.close();
+  await treasury?.instance.stop();
+});
+
+const file = (name: string) => join(treasury.instance.directory, name);
+const lastmile = (as: string, ...args: string[]) =>
+  runLastmile([...args, '--as', as, '--instance', treasury.instance.directory]);
+const hello = (key: string) => ({ key, algorithm: 'ES256', message: 'hello' });
+const signDigest = (key: string, context?: RequestContext) =>
+  client.sign(
+    { key, algorithm: 'ES256', digest: createHash('sha256').update(randomBytes(8)).digest() },
+    { context },
+  );
+const entryAt = async (leaf: number) => (await entries(auditor)).find((entry) => entry.leaf === leaf);
+const approvalOf = async (call: Promise<unknown>) => {
+  const { reason, metadata } = await refusal(call);
+  expect(reason).toBe('APPROVAL_REQUIRED');
+  return metadata['approval']!;
+};
+const approve = (id: string) =>
+  lastmile('bob', 'approvals', 'approve', id, '--yes', '--jws-key', file('approvers/bob.pem'));
+
+describe('request context', () => {
+  it("is audited as the caller's claim, with the client's default filled in, in a call and in a stream", async () => {
+    await using own = await workload(treasury.instance, 'payments', {
+      context: { ...RELEASE, reason: 'default' },
+    });
+    await using stream = own.signStream();
+    const context = { reason: 'this call', artefact: '', tool: undefined };
+    for (const { log } of [
+      await own.sign(hello(CODE), { context }),
+      await stream.sign(hello(CODE), { context }),
+    ]) {
+      const entry = await entryAt(log.leafIndex);
+      expect(entry).toHaveProperty('callerContext', {
+        tool: 'apksigner',
+        reason: 'this call',
+        ticket: 'REL-1',
+      });
+      expect(entry).toHaveProperty('proof', true);
+    }
+    expect(await entryAt((await client.sign(hello('payments/jwt'))).log.leafIndex)).not.toHaveProperty(
+      'callerContext',
+    );
+  });
+
+  it('is refused, and left out of the audit entry, if it is oversized or has control characters', async () => {
+    for (const reason of ['x'.repeat(513), 'a\nb', 'a\u202eb'])
+      expect(await refusal(client.sign(hello('payments/jwt'), { context: { reason } }))).toMatchObject({
+        reason: 'REQUEST_INVALID',
+        message: expect.stringContaining('context `reason`'),
+      });
+    const [entry] = await entries(auditor, { key: 'payments/jwt', decision: 'deny' });
+    expect(entry).toHaveProperty('reason', 'REQUEST_INVALID');
+    expect(entry).not.toHaveProperty('callerContext');
+    for (const context of [{ artifact: 'a' }, { reason: 1 }, 'why'])
+      expect((await refusal(client.sign(hello(CODE), { context: context as never }))).reason).toBe(
+        'REQUEST_INVALID',
+      );
+  });
+
+  it('is recorded in a denial', async () => {
+    await refusal(client.sign(hello('billing/none'), { context: RELEASE }));
+    expect(await entries(auditor, { key: 'billing/none' })).toMatchObject([
+      { decision: 'deny', callerContext: RELEASE },
+    ]);
+  });
+
+  it('must be the same in a retry', async () => {
+    const sign = (ticket: string) =>
+      client.sign(hello(CODE), { requestId: 'one-request-id-0001', context: { reason: 'retry', ticket } });
+    expect(await sign('REL-2')).toEqual(await sign('REL-2'));
+    expect((await refusal(sign('REL-3'))).message).toContain('request_id');
+    expect((await entries(auditor, { key: CODE }))[0]).toMatchObject({
+      repeats: expect.any(Number),
+      callerContext: { ticket: 'REL-2' },
+    });
+    expect((await entries(auditor, { decision: 'deny' }))[0]).toMatchObject({
+      callerContext: { ticket: 'REL-3' },
+    });
+  });
+
+  it('never stands in for `blind: true`', async () => {
+    for (const key of [KEY, BATCH])
+      expect((await refusal(signDigest(key, RELEASE))).reason).toBe('POLICY_DENIED');
+  });
+
+  it('is required by a rule, set by the CLI, and found by `audit query`', async () => {
+    const flags = ['--tool', 'cli', '--artefact', 'hello.txt', '--reason', 'by "hand"', '--ticket', 'REL-7'];
+    const sign = ['sign', CODE, file('message'), '--out', file('signature')];
+    await expect(lastmile('payments', ...sign, '--ticket', 'X-1')).rejects.toThrow(
+      /`reason` is missing.*`ticket` must match REL-\*.*policy explain .*--ticket X-1/s,
+    );
+    await lastmile('payments', ...sign, ...flags);
+    expect(
+      await lastmile('payments', 'verify', CODE, file('message'), '--signature', file('signature'), ...flags),
+    ).toContain('valid');
+    const table = await lastmile(
+      'auditor',
+      'audit',
+      'query',
+      '--ticket',
+      'REL-7',
+      '--artefact',
+      '*.txt',
+      '--tool',
+      'cli',
+      '--context-reason',
+      'by*',
+      '--decision',
+      'allow',
+    );
+    expect(table).toContain("CALLER'S CLAIM");
+    expect(table.split('\n').filter((line) => line.includes(PAYMENTS))).toEqual([
+      expect.stringContaining('tool="cli" artefact="hello.txt" reason="by \\"hand\\"" ticket="REL-7"'),
+    ]);
+    const explain = [
+      'policy',
+      'explain',
+      '--workload',
+      PAYMENTS,
+      '--key',
+      CODE,
+      '--operation',
+      'sign',
+      '--identity',
+      '{evidence: [{kind: x509-svid}], proof: true}',
+    ];
+    expect(await lastmile('operator', ...explain, ...flags)).toContain('allow, by the rule release-code');
+  });
+
+  it('is signed by approvers, so a grant serves the four signatures of one artefact and no other', async () => {
+    const id = await approvalOf(signDigest(APK, RELEASE));
+    const shown = await approve(id);
+    expect(shown).toMatch(
+      /NOT VERIFIED.*\n {2}tool: +apksigner\n {2}artefact: app-1.apk\n {2}reason: +release "1.0"\n {2}ticket: +REL-1\n/,
+    );
+    const others = [
+      await approvalOf(signDigest(APK, { ...RELEASE, artefact: 'app-2.apk' })),
+      await approvalOf(signDigest(APK)),
+    ];
+    expect(new Set([id, ...others]).size).toBe(3);
+    await using bob = await approver(treasury.instance, 'bob');
+    expect((await bob.approvals('Get', { id: others[1]! })).approval!.act).not.toContain('context');
+    const leaves = [];
+    for (let i = 0; i < 4; i++) leaves.push((await signDigest(APK, RELEASE)).log.leafIndex);
+    expect(await approvalOf(signDigest(APK, RELEASE))).not.toBe(id);
+    expect(
+      await lastmile('auditor', 'audit', 'show', String(leaves[3]), '--policy', file('policy.yaml')),
+    ).toContain('the signature verifies');
+    await lastmile(
+      'auditor',
+      'audit',
+      'bundle',
+      '--workload',
+      PAYMENTS,
+      '--from',
+      '1h',
+      '--out',
+      file('bundle'),
+    );
+    await writeFile(file('log.vkey'), (await auditor.audit('GetCheckpoint', {})).verifierKey);
+    await runLastmile(['audit', 'verify', file('bundle'), '--verifier-key', `@${file('log.vkey')}`]);
+  });
+
+  it("binds an approval of one message too, and the refusal links to the approval's page", async () => {
+    const { metadata } = await refusal(client.sign(hello(KEY), { context: { reason: 'one' } }));
+    const link = `${PAGES.origin}/#${metadata['approval']}`;
+    expect(metadata['link']).toBe(link);
+    expect(await approvalOf(client.sign(hello(KEY), { context: { reason: 'two' } }))).not.toBe(
+      metadata['approval'],
+    );
+    const waiting = lastmile(
+      'payments',
+      'sign',
+      KEY,
+      file('message'),
+      '--out',
+      file('unsigned'),
+      '--reason',
+      'one',
+      '--wait-for-approval',
+      '1s',
+    );
+    await expect(waiting).rejects.toThrow(`waiting for the approval ${metadata['approval']} at ${link}\n`);
+    await expect(waiting).rejects.toThrow(`or at ${link};`);
+  });
+});
