@@ -1,0 +1,55 @@
+/** Tests what the token, the audit entry and a changed policy see of a digest from another hash. */
+
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import {
+  API,
+  callerOf,
+  callFor,
+  failureOf,
+  KeyUseFixture,
+  policyOf,
+} from '../../test/fakes/key-use-fixture.ts';
+import { sha256Text } from '../keys/algorithms.ts';
+
+const RULES = `version: 1\nrules: [{ id: a, workloads: ["${API}"], keys: [app/k], operations: [sign] }]\n`;
+const DIGEST = Buffer.from(Array.from({ length: 64 }, (_, i) => i + 1));
+let fixture: KeyUseFixture;
+
+beforeEach(async () => {
+  fixture = new KeyUseFixture(['one']);
+  fixture.policy = policyOf(`${RULES}keys: [{ id: e, keys: [app/k], anyDigest: true }]`);
+  await fixture.create('app/k', 'ES384');
+});
+afterEach(() => fixture.close());
+
+function sign(bytes: Buffer) {
+  const request = { key: 'app/k', version: 0, algorithm: 'ES384', der: false };
+  return fixture.keyUse.signing.sign(callerOf(), callFor(), {
+    ...request,
+    content: { kind: 'digest', bytes },
+  });
+}
+
+it.each([
+  [32, Buffer.concat([Buffer.alloc(16), DIGEST.subarray(0, 32)]), DIGEST.toString('base64url', 0, 32)],
+  [64, DIGEST.subarray(0, 48), sha256Text(DIGEST)],
+])('audits a digest of %i bytes as it came, and gives the token 48', async (bytes, data, sha256) => {
+  const spy = vi.spyOn(fixture.token, 'sign');
+  await sign(DIGEST.subarray(0, bytes));
+  expect(spy.mock.calls[0][0].data).toEqual(data);
+  expect(fixture.log.entries.at(-1).input).toEqual({ kind: 'digest', bytes, sha256 });
+});
+
+it('withholds a signature that does not verify', async () => {
+  vi.spyOn(fixture.token, 'sign').mockResolvedValue(Buffer.alloc(96, 1));
+  expect(await failureOf(sign(DIGEST))).toMatchObject({ performed: 'yes' });
+});
+
+it('denies a request in flight once the policy drops the setting', async () => {
+  const decide = fixture.policy.decide.bind(fixture.policy);
+  vi.spyOn(fixture.policy, 'decide').mockImplementation((question) => {
+    fixture.policy = policyOf(RULES, 'sha256:second');
+    return decide(question);
+  });
+  expect(await failureOf(sign(DIGEST))).toMatchObject({ reason: 'POLICY_DENIED', performed: 'no' });
+});
