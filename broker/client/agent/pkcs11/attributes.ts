@@ -1,0 +1,140 @@
+/** Defines PKCS#11 attributes and their p11-kit encoding, and reads them from objects. */
+
+import { CKR, Pkcs11Error } from './errors.ts';
+import { type Reader, sized, uint32, ulong } from './wire.ts';
+
+export const CKA = {
+  CLASS: 0x0,
+  TOKEN: 0x1,
+  PRIVATE: 0x2,
+  LABEL: 0x3,
+  VALUE: 0x11,
+  CERTIFICATE_TYPE: 0x80,
+  ISSUER: 0x81,
+  SERIAL_NUMBER: 0x82,
+  TRUSTED: 0x86,
+  CERTIFICATE_CATEGORY: 0x87,
+  KEY_TYPE: 0x100,
+  SUBJECT: 0x101,
+  ID: 0x102,
+  SENSITIVE: 0x103,
+  ENCRYPT: 0x104,
+  DECRYPT: 0x105,
+  WRAP: 0x106,
+  UNWRAP: 0x107,
+  SIGN: 0x108,
+  SIGN_RECOVER: 0x109,
+  VERIFY: 0x10a,
+  VERIFY_RECOVER: 0x10b,
+  DERIVE: 0x10c,
+  START_DATE: 0x110,
+  END_DATE: 0x111,
+  MODULUS: 0x120,
+  MODULUS_BITS: 0x121,
+  PUBLIC_EXPONENT: 0x122,
+  PRIVATE_EXPONENT: 0x123,
+  PRIME_1: 0x124,
+  PRIME_2: 0x125,
+  EXPONENT_1: 0x126,
+  EXPONENT_2: 0x127,
+  COEFFICIENT: 0x128,
+  PUBLIC_KEY_INFO: 0x129,
+  EXTRACTABLE: 0x162,
+  LOCAL: 0x163,
+  NEVER_EXTRACTABLE: 0x164,
+  ALWAYS_SENSITIVE: 0x165,
+  MODIFIABLE: 0x170,
+  COPYABLE: 0x171,
+  EC_PARAMS: 0x180,
+  EC_POINT: 0x181,
+  ALWAYS_AUTHENTICATE: 0x202,
+  ALLOWED_MECHANISMS: 0x40000600,
+} as const;
+
+/** The types that p11-kit encodes as CK_BBOOL or CK_ULONG, including those that no object here has. */
+const BOOLEANS = new Set([
+  0x1, 0x2, 0x86, 0x103, 0x104, 0x105, 0x106, 0x107, 0x108, 0x109, 0x10a, 0x10b, 0x10c, 0x162, 0x163, 0x164,
+  0x165, 0x170, 0x171, 0x200, 0x202, 0x210, 0x301, 0x302, 0x405,
+]);
+const ULONGS = new Set([
+  0x0, 0x80, 0x87, 0x88, 0x100, 0x121, 0x133, 0x134, 0x160, 0x161, 0x166, 0x201, 0x300, 0x400, 0x401, 0x402,
+  0x403, 0x404, 0x406, 0x500,
+]);
+const CKF_ARRAY_ATTRIBUTE = 0x40000000;
+const MAX_ATTRIBUTES = 128;
+const MAX_TEMPLATE_BYTES = 16 * 1024;
+
+/** `null` marks a sensitive attribute, which exists but cannot be read. */
+export type AttributeValues = {
+  readonly [name in keyof typeof CKA]?: boolean | number | Buffer | readonly number[] | null;
+};
+
+/** `length` is the value's size in the memory of a 64-bit application. */
+type Encoded = { readonly length: number; readonly wire: Buffer };
+export type Attributes = ReadonlyMap<number, Encoded | null>;
+
+export function encodeAttributes(values: AttributeValues): Attributes {
+  const encode = (value: NonNullable<AttributeValues['ID']>): Encoded => {
+    if (typeof value === 'boolean') return { length: 1, wire: Buffer.of(Number(value)) };
+    if (typeof value === 'number') return { length: 8, wire: ulong(value) };
+    if (Buffer.isBuffer(value)) return { length: value.length, wire: sized(value) };
+    return { length: 8 * value.length, wire: Buffer.concat([uint32(value.length), ...value.map(ulong)]) };
+  };
+  return new Map(
+    Object.entries(values).map(([name, value]) => [
+      CKA[name as keyof typeof CKA],
+      value === null ? null : encode(value),
+    ]),
+  );
+}
+
+function readList<T>(request: Reader, readItem: (type: number) => T): T[] {
+  const length = request.uint32();
+  if (length > MAX_ATTRIBUTES || request.remaining > MAX_TEMPLATE_BYTES)
+    throw new Pkcs11Error(
+      'ARGUMENTS_BAD',
+      `a template is limited to ${MAX_ATTRIBUTES} attributes and 16 KiB`,
+    );
+  const items = Array.from({ length }, () => readItem(request.uint32()));
+  request.end();
+  return items;
+}
+
+/** Reads a search template (`aA`), and returns its predicate. */
+export function readTemplate(request: Reader): (attributes: Attributes) => boolean {
+  const readValue = (type: number): Buffer => {
+    if (request.byte() === 0) throw new Pkcs11Error('ARGUMENTS_BAD', 'a template attribute has no value');
+    request.uint32();
+    if (BOOLEANS.has(type)) return Buffer.of(Number(request.byte() !== 0));
+    if (ULONGS.has(type)) return Buffer.from(request.take(8));
+    if (type === CKA.ALLOWED_MECHANISMS) {
+      const count = request.uint32();
+      return Buffer.concat([uint32(count), request.take(8 * count)]);
+    }
+    // Vendor attributes have the top bit, and are byte arrays whatever their other bits.
+    if (type >>> 30 === CKF_ARRAY_ATTRIBUTE >>> 30)
+      throw new Pkcs11Error('ATTRIBUTE_TYPE_INVALID', 'nested templates are not supported');
+    return sized(request.sized());
+  };
+  return matcher(readList(request, (type) => [type, readValue(type)] as const));
+}
+
+/** A separate function, so that the predicate does not keep the request in memory. */
+function matcher(template: readonly (readonly [number, Buffer])[]): (attributes: Attributes) => boolean {
+  return (attributes) => template.every(([type, wire]) => attributes.get(type)?.wire.equals(wire));
+}
+
+/** Answers C_GetAttributeValue: reads `fA`, and returns `aAu`. A missing attribute does not hide the others. */
+export function getAttributes(request: Reader, attributes: Attributes): Buffer[] {
+  let result: number = CKR.OK;
+  const values = readList(request, (type) => {
+    const capacity = request.uint32();
+    const value = attributes.get(type);
+    if (value === undefined) result = CKR.ATTRIBUTE_TYPE_INVALID;
+    else if (value === null) result = CKR.ATTRIBUTE_SENSITIVE;
+    else if (capacity > 0 && capacity < value.length) result = CKR.BUFFER_TOO_SMALL;
+    else return [uint32(type), Buffer.of(1), uint32(value.length), value.wire];
+    return [uint32(type), Buffer.of(0)];
+  });
+  return [uint32(values.length), ...values.flat(), ulong(result)];
+}

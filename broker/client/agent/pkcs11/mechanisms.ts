@@ -1,0 +1,179 @@
+/** Translates PKCS#11 mechanisms and their input into the broker's algorithms and digests. */
+
+import { createHash, type Hash } from 'node:crypto';
+import { Pkcs11Error } from './errors.ts';
+import { EMPTY, Reader } from './wire.ts';
+
+/** The CKM_ and CKG_ numbers that belong to each hash, and its DigestInfo prefix (RFC 8017, section 9.2). */
+const HASHES = [
+  {
+    bits: 256,
+    digest: 0x250,
+    mgf: 2,
+    RS: 0x40,
+    PS: 0x43,
+    ES: 0x1044,
+    prefix: '3031300d060960864801650304020105000420',
+  },
+  {
+    bits: 384,
+    digest: 0x260,
+    mgf: 3,
+    RS: 0x41,
+    PS: 0x44,
+    ES: 0x1045,
+    prefix: '3041300d060960864801650304020205000430',
+  },
+  {
+    bits: 512,
+    digest: 0x270,
+    mgf: 4,
+    RS: 0x42,
+    PS: 0x45,
+    ES: 0x1046,
+    prefix: '3051300d060960864801650304020305000440',
+  },
+] as const;
+/** CKM_RSA_PKCS, CKM_RSA_PKCS_PSS and CKM_ECDSA, by the prefix of their JOSE algorithms. The application hashes. */
+const RAW = { RS: 0x1, PS: 0xd, ES: 0x1041 } as const;
+const DIGEST_INFO_PREFIX_BYTES = 19;
+const MAX_RAW_BYTES = DIGEST_INFO_PREFIX_BYTES + 64;
+
+type Family = keyof typeof RAW;
+type HashInfo = (typeof HASHES)[number];
+
+const MECHANISMS = new Map<number, { readonly family: Family | 'digest'; readonly hash?: HashInfo }>([
+  ...(['RS', 'PS', 'ES'] as const).flatMap((family) => [
+    [RAW[family], { family }] as const,
+    ...HASHES.map((hash) => [hash[family], { family, hash }] as const),
+  ]),
+  ...HASHES.map((hash) => [hash.digest, { family: 'digest', hash }] as const),
+]);
+
+export const MECHANISM_TYPES: readonly number[] = [...MECHANISMS.keys()];
+
+/** The version of a broker key that a key object stands for. */
+export interface SigningKey {
+  readonly key: string;
+  readonly version: number;
+  readonly algorithms: readonly string[];
+  readonly signatureBytes: number;
+}
+
+/** Collects the data of one operation, in constant memory. */
+export interface Input {
+  /** The size of the signature or digest. */
+  readonly outputBytes: number;
+  update(data: Buffer): void;
+  finish(): { readonly algorithm: string; readonly digest: Buffer };
+}
+
+function mechanismOf(type: number) {
+  const mechanism = MECHANISMS.get(type);
+  if (mechanism !== undefined) return mechanism;
+  throw new Pkcs11Error(
+    'MECHANISM_INVALID',
+    `mechanism 0x${type.toString(16)} is not supported; use ECDSA, RSA PKCS#1 v1.5 or RSA-PSS with SHA-256, SHA-384 or SHA-512`,
+  );
+}
+
+/** Returns the fields of CK_MECHANISM_INFO: the smallest and largest key size, and the flags. */
+export function mechanismInfo(type: number): readonly number[] {
+  const [digest, signAndVerify, primeNamedUncompressed] = [0x400, 0x2800, 0x1900000];
+  const { family } = mechanismOf(type);
+  if (family === 'digest') return [0, 0, digest];
+  return family === 'ES' ? [256, 521, signAndVerify | primeNamedUncompressed] : [2048, 8192, signAndVerify];
+}
+
+export function allowedMechanisms(algorithms: readonly string[]): number[] {
+  return MECHANISM_TYPES.filter((type) => {
+    const { family, hash } = mechanismOf(type);
+    const prefix = family === 'ES' ? family : `${family}${hash?.bits ?? ''}`;
+    return algorithms.some((algorithm) => algorithm.startsWith(prefix));
+  });
+}
+
+export function digestInput(type: number): Input {
+  const { family, hash } = mechanismOf(type);
+  if (family !== 'digest' || hash === undefined)
+    throw new Pkcs11Error('MECHANISM_INVALID', 'a signature mechanism cannot compute a digest');
+  return hashed(createHash(`sha${hash.bits}`), '', hash.bits / 8);
+}
+
+export function signatureInput(type: number, parameter: Buffer, key: SigningKey): Input {
+  const { family, hash } = mechanismOf(type);
+  if (family === 'digest') throw new Pkcs11Error('MECHANISM_INVALID', 'a digest mechanism cannot sign');
+  const curveAlgorithm = key.algorithms.find((algorithm) => algorithm.startsWith('ES'));
+  if ((family === 'ES') !== (curveAlgorithm !== undefined))
+    throw new Pkcs11Error(
+      'KEY_TYPE_INCONSISTENT',
+      `${key.key} is not an ${family === 'ES' ? 'EC' : 'RSA'} key`,
+    );
+  const algorithmFor = ({ bits }: HashInfo): string => {
+    const algorithm = curveAlgorithm ?? `${family}${bits}`;
+    if (key.algorithms.includes(algorithm)) return algorithm;
+    throw new Pkcs11Error(
+      'MECHANISM_INVALID',
+      `${key.key} does not allow ${algorithm}; choose the hash and padding of ${key.algorithms.join(' or ')}`,
+    );
+  };
+  const pssHash = family === 'PS' ? checkedPssHash(parameter, hash) : undefined;
+  if (hash !== undefined)
+    return hashed(createHash(`sha${hash.bits}`), algorithmFor(hash), key.signatureBytes);
+  if (pssHash !== undefined) algorithmFor(pssHash);
+
+  let data = EMPTY;
+  return {
+    outputBytes: key.signatureBytes,
+    update(part) {
+      if (data.length + part.length > MAX_RAW_BYTES)
+        throw new Pkcs11Error('DATA_LEN_RANGE', 'this mechanism signs a digest; hash the data first');
+      data = Buffer.concat([data, part]);
+    },
+    // The digest is never padded or truncated, so that the audit log holds the application's own bytes.
+    finish() {
+      const digest = family === 'RS' ? data.subarray(DIGEST_INFO_PREFIX_BYTES) : data;
+      const used = (pssHash ? [pssHash] : HASHES).find(({ bits }) => bits === 8 * digest.length);
+      if (family === 'RS' && used?.prefix !== data.toString('hex', 0, DIGEST_INFO_PREFIX_BYTES))
+        throw new Pkcs11Error(
+          'DATA_INVALID',
+          'CKM_RSA_PKCS signs only a DigestInfo of SHA-256, SHA-384 or SHA-512',
+        );
+      if (used === undefined)
+        throw new Pkcs11Error(
+          'DATA_LEN_RANGE',
+          `${digest.length} bytes are not a digest of SHA-${pssHash?.bits ?? '256, SHA-384 or SHA-512'}`,
+        );
+      return { algorithm: algorithmFor(used), digest };
+    },
+  };
+}
+
+function hashed(hash: Hash, algorithm: string, outputBytes: number): Input {
+  return {
+    outputBytes,
+    update: (data) => hash.update(data),
+    finish: () => ({ algorithm, digest: hash.digest() }),
+  };
+}
+
+/** The broker's PS algorithms use one hash for the message and MGF1, and a salt of that hash's length. */
+function checkedPssHash(parameter: Buffer, mechanismHash: HashInfo | undefined): HashInfo {
+  // Newer clients put a presence byte before the three values, without a change of protocol version.
+  if (parameter.length !== 24 && parameter.length !== 25)
+    throw new Pkcs11Error('MECHANISM_PARAM_INVALID', 'RSA-PSS needs CK_RSA_PKCS_PSS_PARAMS');
+  const values = new Reader(parameter.subarray(-24));
+  const [digest, mgf, salt] = [values.ulong(), values.ulong(), values.ulong()];
+  const hash = HASHES.find((one) => one.digest === digest && one.mgf === mgf);
+  if (hash === undefined || hash !== (mechanismHash ?? hash))
+    throw new Pkcs11Error(
+      'MECHANISM_PARAM_INVALID',
+      'RSA-PSS needs the same hash for the message and MGF1: SHA-256, SHA-384 or SHA-512',
+    );
+  if (salt !== hash.bits / 8)
+    throw new Pkcs11Error(
+      'MECHANISM_PARAM_INVALID',
+      `the RSA-PSS salt must have ${hash.bits / 8} bytes, not ${salt}; with OpenSSL, add -sigopt rsa_pss_saltlen:digest`,
+    );
+  return hash;
+}

@@ -1,0 +1,156 @@
+/** Builds the PKCS#11 objects of a key version and of its certificates. */
+
+import { createHash, type KeyObject, type X509Certificate } from 'node:crypto';
+import { derElement } from '../../../common/text/pem.ts';
+import { type Attributes, type AttributeValues, encodeAttributes } from './attributes.ts';
+import { allowedMechanisms, type SigningKey } from './mechanisms.ts';
+import { EMPTY } from './wire.ts';
+
+const CKO = { CERTIFICATE: 1, PUBLIC_KEY: 2, PRIVATE_KEY: 3 };
+const CKK = { RSA: 0, EC: 3 };
+const CKC_X_509 = 0;
+const CATEGORY = { TOKEN_USER: 1, AUTHORITY: 2 };
+
+export interface TokenObject {
+  /** Equal for the same object in every listing, so that it keeps its handle. */
+  readonly identity: string;
+  readonly attributes: Attributes;
+  /** Only key objects have these. */
+  readonly key?: SigningKey;
+  readonly operation?: 'sign' | 'verify';
+}
+
+export interface KeyVersion {
+  readonly version: number;
+  readonly algorithms: readonly string[];
+  readonly publicKey: KeyObject;
+}
+
+/** Returns the private key if the workload may sign, then the public key, then the certificate chain. */
+export function objectsOf(
+  name: string,
+  operations: readonly string[],
+  { version, algorithms, publicKey }: KeyVersion,
+  chain: readonly X509Certificate[],
+): TokenObject[] {
+  const { values, secrets, signatureBytes } = keyMaterial(publicKey);
+  const key = { key: name, version, algorithms, signatureBytes };
+  const common = {
+    ...storage(name, name),
+    ...values,
+    SUBJECT: chain[0] ? namesOf(chain[0]).SUBJECT : EMPTY,
+    ALLOWED_MECHANISMS: allowedMechanisms(algorithms),
+    START_DATE: EMPTY,
+    END_DATE: EMPTY,
+    DERIVE: false,
+    LOCAL: false,
+  };
+  const keyObject = (operation: 'sign' | 'verify', own: AttributeValues): TokenObject => ({
+    identity: `${operation} ${name}@${version}`,
+    attributes: encodeAttributes({ ...common, ...own }),
+    key,
+    operation,
+  });
+  // The broker does not tell workloads a key's history, so LOCAL, ALWAYS_SENSITIVE and NEVER_EXTRACTABLE claim nothing.
+  const privateKey = keyObject('sign', {
+    ...secrets,
+    CLASS: CKO.PRIVATE_KEY,
+    SIGN: true,
+    SENSITIVE: true,
+    SIGN_RECOVER: false,
+    DECRYPT: false,
+    UNWRAP: false,
+    EXTRACTABLE: false,
+    ALWAYS_SENSITIVE: false,
+    NEVER_EXTRACTABLE: false,
+    ALWAYS_AUTHENTICATE: false,
+  });
+  return [
+    ...(operations.includes('sign') ? [privateKey] : []),
+    keyObject('verify', {
+      CLASS: CKO.PUBLIC_KEY,
+      VERIFY: operations.includes('verify'),
+      VERIFY_RECOVER: false,
+      ENCRYPT: false,
+      WRAP: false,
+      TRUSTED: false,
+    }),
+    ...chain.map((certificate, at) => certificateObject(certificate, at === 0 ? name : undefined)),
+  ];
+}
+
+/** Applications pair a certificate with its key by CKA_ID, so an issuer's certificate has an id of its own. */
+function certificateObject(certificate: X509Certificate, keyName: string | undefined): TokenObject {
+  const { fingerprint256, subject = '', raw } = certificate;
+  return {
+    identity: `certificate ${keyName ?? ''} ${fingerprint256}`,
+    attributes: encodeAttributes({
+      ...storage(keyName ?? subject.replaceAll('\n', ', '), keyName ?? raw),
+      ...namesOf(certificate),
+      CLASS: CKO.CERTIFICATE,
+      CERTIFICATE_TYPE: CKC_X_509,
+      CERTIFICATE_CATEGORY: keyName === undefined ? CATEGORY.AUTHORITY : CATEGORY.TOKEN_USER,
+      TRUSTED: false,
+      VALUE: raw,
+    }),
+  };
+}
+
+/** No object is CKA_PRIVATE, because the socket's permissions control access and login is optional. */
+function storage(label: string, idSource: string | Buffer): AttributeValues {
+  const ID = createHash('sha256').update(idSource).digest().subarray(0, 20);
+  return { LABEL: Buffer.from(label), ID, TOKEN: true, PRIVATE: false, MODIFIABLE: false, COPYABLE: false };
+}
+
+function keyMaterial(publicKey: KeyObject): {
+  values: AttributeValues;
+  secrets: AttributeValues;
+  signatureBytes: number;
+} {
+  const PUBLIC_KEY_INFO = publicKey.export({ type: 'spki', format: 'der' });
+  const jwk = publicKey.export({ format: 'jwk' });
+  const decoded = (field = ''): Buffer => Buffer.from(field, 'base64url');
+  if (jwk.kty === 'RSA') {
+    const [MODULUS, PUBLIC_EXPONENT] = [decoded(jwk.n), decoded(jwk.e)];
+    const MODULUS_BITS = publicKey.asymmetricKeyDetails!.modulusLength!;
+    return {
+      values: { KEY_TYPE: CKK.RSA, PUBLIC_KEY_INFO, MODULUS, PUBLIC_EXPONENT, MODULUS_BITS },
+      secrets: {
+        PRIVATE_EXPONENT: null,
+        PRIME_1: null,
+        PRIME_2: null,
+        EXPONENT_1: null,
+        EXPONENT_2: null,
+        COEFFICIENT: null,
+      },
+      signatureBytes: MODULUS.length,
+    };
+  }
+  const point = Buffer.concat([Buffer.of(4), decoded(jwk.x), decoded(jwk.y)]);
+  const EC_POINT = Buffer.from([4, ...(point.length < 0x80 ? [] : [0x81]), point.length, ...point]);
+  const EC_PARAMS = children(children(PUBLIC_KEY_INFO)[0]!)[1]!;
+  return {
+    values: { KEY_TYPE: CKK.EC, PUBLIC_KEY_INFO, EC_PARAMS, EC_POINT },
+    secrets: { VALUE: null },
+    signatureBytes: point.length - 1,
+  };
+}
+
+/** Returns fields of the TBSCertificate in DER (RFC 5280, section 4.1). */
+function namesOf({ raw }: X509Certificate): Record<'SERIAL_NUMBER' | 'ISSUER' | 'SUBJECT', Buffer> {
+  const fields = children(children(raw)[0] ?? EMPTY);
+  const hasVersion = fields[0]?.[0] === 0xa0;
+  const [SERIAL_NUMBER = EMPTY, , ISSUER = EMPTY, , SUBJECT = EMPTY] = fields.slice(Number(hasVersion));
+  return { SERIAL_NUMBER, ISSUER, SUBJECT };
+}
+
+/** Splits a DER SEQUENCE into its encoded elements. */
+function children(der: Buffer): Buffer[] {
+  const elements: Buffer[] = [];
+  let at = derElement(der, 0)?.start ?? der.length;
+  for (let next = derElement(der, at); next !== undefined; next = derElement(der, at)) {
+    elements.push(der.subarray(at, next.end));
+    at = next.end;
+  }
+  return elements;
+}
