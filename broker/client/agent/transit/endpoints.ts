@@ -1,0 +1,169 @@
+/** Translates each Transit endpoint into SDK calls. */
+
+import { createHash } from 'node:crypto';
+import type { CallOptions, LastmileClient, LogPosition, SignInput } from '../../client.ts';
+import { type Encoding, type Parameters, Refusal } from './parameters.ts';
+import { readKey } from './read-key.ts';
+
+interface TransitCall {
+  readonly client: LastmileClient;
+  readonly options: CallOptions;
+  readonly key: string;
+  readonly parameters: Parameters;
+  /** The hash algorithm at the end of the path. */
+  readonly hash: string | undefined;
+}
+
+export interface Endpoint {
+  readonly parameters: readonly string[];
+  /** @returns the response's `data` */
+  run(call: TransitCall): Promise<object>;
+}
+
+const HASHING = ['input', 'hash_algorithm', 'algorithm'];
+const SIGNING = [...HASHING, 'prehashed', 'signature_algorithm', 'marshaling_algorithm', 'salt_length'];
+const DATA_KEY = ['bits', 'associated_data', 'key_version'];
+const DECRYPTING = ['ciphertext', 'associated_data'];
+
+/** By path, below `/v1/transit/` and above the key's name. */
+export const ENDPOINTS: ReadonlyMap<string, Endpoint> = new Map<string, Endpoint>([
+  ['keys', { parameters: [], run: ({ client, key, options }) => readKey(client, key, options.signal) }],
+  ['sign', { parameters: [...SIGNING, 'key_version'], run: sign }],
+  ['verify', { parameters: [...SIGNING, 'signature', 'hmac'], run: verify }],
+  ['hmac', { parameters: [...HASHING, 'key_version'], run: hmac }],
+  ['encrypt', { parameters: ['plaintext', 'associated_data', 'key_version'], run: encrypt }],
+  ['decrypt', { parameters: DECRYPTING, run: decrypt }],
+  ['rewrap', { parameters: DECRYPTING, run: rewrap }],
+  ['datakey/plaintext', { parameters: DATA_KEY, run: (call) => dataKey(call, true) }],
+  ['datakey/wrapped', { parameters: DATA_KEY, run: (call) => dataKey(call, false) }],
+]);
+
+const base64 = (bytes: Uint8Array, encoding: Encoding = 'base64'): string =>
+  Buffer.from(bytes).toString(encoding);
+
+function result(
+  name: string,
+  bytes: Uint8Array,
+  { version, log }: { version: number; log: LogPosition },
+  encoding?: Encoding,
+): object {
+  return { [name]: `vault:v${version}:${base64(bytes, encoding)}`, key_version: version, log: position(log) };
+}
+
+const position = ({ origin, leafIndex }: LogPosition): object => ({ origin, leaf_index: leafIndex });
+
+/** As in Vault, the path overrides the body, and the default is SHA-256 for every key. */
+function hashBits({ hash, parameters }: TransitCall): number {
+  const name = hash ?? parameters.text('hash_algorithm') ?? parameters.text('algorithm') ?? 'sha2-256';
+  if (/^sha2-(256|384|512)$/.test(name)) return Number(name.slice(-3));
+  throw new Refusal('the hash algorithm must be sha2-256, sha2-384 or sha2-512');
+}
+
+function signatureEncoding({ parameters }: TransitCall): Encoding {
+  return parameters.choice('marshaling_algorithm', ['asn1', 'jws']) === 'jws' ? 'base64url' : 'base64';
+}
+
+/** Not cached, because a rotation can change the algorithm. `listKeys` does not make a rotation wait for this workload. */
+async function algorithmsOf(call: TransitCall, version: number): Promise<readonly string[]> {
+  const { client, key } = call;
+  const options = call.options.signal ? { signal: call.options.signal } : {};
+  const listed =
+    version === 0 ? (await client.listKeys(options)).find((each) => each.key === key) : undefined;
+  return (listed ?? (await client.getPublicKey({ key, version, all: true }, options))).algorithms;
+}
+
+async function signInput(call: TransitCall, version: number, isVerifying: boolean): Promise<SignInput> {
+  const { key, parameters } = call;
+  const input = parameters.bytes('input');
+  const bits = hashBits(call);
+  const signatureFormat = signatureEncoding(call) === 'base64' ? 'der' : 'raw';
+  const padding = parameters.choice('signature_algorithm', ['pss', 'pkcs1v15']);
+  const isDigest = parameters.choice('prehashed', ['true', 'false']) === 'true';
+  if (isDigest && input.length !== bits / 8)
+    throw new Refusal(`a prehashed \`input\` must have ${bits / 8} bytes for sha2-${bits}`);
+  const content = isDigest ? { digest: input } : { message: input };
+  const algorithms = await algorithmsOf(call, version);
+  const algorithm = algorithms[0]!;
+  if (algorithm.startsWith('ES')) {
+    // The broker hashes a message with the curve's own hash function.
+    const other = !isDigest && algorithm !== `ES${bits}`;
+    const signed = other ? { digest: createHash(`sha${bits}`).update(input).digest() } : content;
+    return { key, version, algorithm, signatureFormat, ...signed };
+  }
+  if (!/^[RP]S/.test(algorithm)) return { key, version, algorithm, ...content };
+  // cosign signs with pkcs1v15, and names no padding when it verifies.
+  const isPss = padding ? padding === 'pss' : !isVerifying || algorithms.includes(`PS${bits}`);
+  if (isPss) parameters.choice('salt_length', ['hash', `${bits / 8}`, ...(isVerifying ? ['auto'] : [])]);
+  return { key, version, algorithm: `${isPss ? 'PS' : 'RS'}${bits}`, ...content };
+}
+
+async function sign(call: TransitCall): Promise<object> {
+  const input = await signInput(call, call.parameters.version(), false);
+  const signed = await call.client.sign(input, call.options);
+  return result('signature', signed.signature, signed, signatureEncoding(call));
+}
+
+async function verify(call: TransitCall): Promise<object> {
+  const { client, options, parameters } = call;
+  const isMac = parameters.text('hmac') !== undefined;
+  if (isMac === (parameters.text('signature') !== undefined))
+    throw new Refusal('give either `signature` or `hmac`');
+  if (isMac) {
+    if (parameters.choice('prehashed', ['true', 'false']) === 'true')
+      throw new Refusal('an HMAC covers the whole `input`: omit `prehashed`');
+    const { version, bytes: mac } = parameters.versioned('hmac');
+    return { valid: (await client.verifyMac({ ...macInput(call), version, mac }, options)).valid };
+  }
+  const { version, bytes: signature } = parameters.versioned('signature', signatureEncoding(call));
+  const input = await signInput(call, version, true);
+  return { valid: (await client.verify({ ...input, signature }, options)).valid };
+}
+
+function macInput(call: TransitCall): { key: string; algorithm: string; message: Buffer } {
+  return { key: call.key, algorithm: `HS${hashBits(call)}`, message: call.parameters.bytes('input') };
+}
+
+async function hmac(call: TransitCall): Promise<object> {
+  const made = await call.client.mac({ ...macInput(call), version: call.parameters.version() }, call.options);
+  return result('hmac', made.mac, made);
+}
+
+function keyAndData({ key, parameters }: TransitCall): { key: string; associatedData: Buffer } {
+  return { key, associatedData: parameters.optionalBytes('associated_data') ?? Buffer.alloc(0) };
+}
+
+async function encrypt(call: TransitCall): Promise<object> {
+  const { client, options, parameters } = call;
+  const input = {
+    ...keyAndData(call),
+    version: parameters.version(),
+    plaintext: parameters.bytes('plaintext'),
+  };
+  const encrypted = await client.encrypt(input, options);
+  return result('ciphertext', encrypted.ciphertext, encrypted);
+}
+
+/** The ciphertext names its own version, so the prefix's is not used. */
+async function decrypt(call: TransitCall): Promise<object> {
+  const ciphertext = call.parameters.versioned('ciphertext').bytes;
+  const { plaintext, log } = await call.client.decrypt({ ...keyAndData(call), ciphertext }, call.options);
+  return { plaintext: base64(plaintext), log: position(log) };
+}
+
+async function rewrap(call: TransitCall): Promise<object> {
+  const ciphertext = call.parameters.versioned('ciphertext').bytes;
+  const encrypted = await call.client.reEncrypt({ ...keyAndData(call), ciphertext }, call.options);
+  return result('ciphertext', encrypted.ciphertext, encrypted);
+}
+
+async function dataKey(call: TransitCall, withPlaintext: boolean): Promise<object> {
+  const { client, options, parameters } = call;
+  const length = Number(parameters.choice('bits', ['128', '256', '512']) ?? 256) / 8;
+  const made = await client.generateDataKey(
+    { ...keyAndData(call), version: parameters.version(), length },
+    options,
+  );
+  const plaintext = withPlaintext ? base64(made.plaintext) : undefined;
+  made.plaintext.fill(0);
+  return { ...result('ciphertext', made.wrapped, made), plaintext };
+}

@@ -1,0 +1,88 @@
+/** Parses the JSON body of a Transit request, and refuses the parameters that an endpoint does not implement. */
+
+/** A request that the agent refuses without asking the broker to use a key. */
+export class Refusal extends Error {
+  readonly status: number;
+
+  constructor(message: string, status = 400) {
+    super(message);
+    this.status = status;
+  }
+}
+
+/** Values that ask for nothing. Client libraries send them for the features that their caller does not use. */
+const NEUTRAL: readonly unknown[] = [false, 'false', 0, '0'];
+
+/** Accepts numbers and booleans as strings too, because the Vault CLI sends every value as a string. */
+export class Parameters {
+  readonly #values: ReadonlyMap<string, unknown>;
+
+  /** @throws Refusal, as every method does */
+  constructor(body: Buffer, implemented: readonly string[]) {
+    const given = Object.entries(parseObject(body)).filter(([, value]) => value !== null && value !== '');
+    const unknown = given.find(([name, value]) => !implemented.includes(name) && !NEUTRAL.includes(value));
+    if (unknown !== undefined)
+      throw new Refusal(
+        `the parameter \`${unknown[0].slice(0, 64)}\` is not supported: use only ${implemented.join(', ')}`,
+      );
+    this.#values = new Map(given);
+  }
+
+  text(name: string): string | undefined {
+    const value = this.#values.get(name);
+    if (typeof value === 'object') throw new Refusal(`\`${name}\` must not be a list or an object`);
+    return value?.toString();
+  }
+
+  choice<T extends string>(name: string, choices: readonly T[]): T | undefined {
+    const text = this.text(name) as T | undefined;
+    if (text === undefined || choices.includes(text)) return text;
+    throw new Refusal(`\`${name}\` must be one of ${choices.join(', ')}`);
+  }
+
+  /** Returns `key_version`. 0 selects the active version. */
+  version(): number {
+    const text = this.text('key_version') ?? '0';
+    if (/^\d{1,9}$/.test(text)) return Number(text);
+    throw new Refusal('`key_version` must be a version number, or 0 for the active version');
+  }
+
+  bytes(name: string): Buffer {
+    const bytes = this.optionalBytes(name);
+    if (bytes === undefined) throw new Refusal(`\`${name}\` is missing or empty: give it in base64`);
+    return bytes;
+  }
+
+  optionalBytes(name: string): Buffer | undefined {
+    const value = this.#values.get(name);
+    if (typeof value === 'string') return decode(name, value, 'base64');
+    if (value !== undefined) throw new Refusal(`\`${name}\` must be a base64 string`);
+    return undefined;
+  }
+
+  /** Parses `vault:vVERSION:DATA`, the form of signatures, HMACs and ciphertexts. */
+  versioned(name: string, encoding: Encoding = 'base64'): { version: number; bytes: Buffer } {
+    const [, version, data] = /^vault:v([1-9]\d{0,8}):(.+)$/s.exec(this.text(name) ?? '') ?? [];
+    if (data === undefined) throw new Refusal(`\`${name}\` must have the form vault:vVERSION:BASE64`);
+    return { version: Number(version), bytes: decode(name, data, encoding) };
+  }
+}
+
+export type Encoding = 'base64' | 'base64url';
+
+function parseObject(body: Buffer): object {
+  try {
+    const parsed: unknown = JSON.parse(body.length === 0 ? '{}' : body.toString());
+    if (typeof parsed === 'object' && parsed !== null && !Array.isArray(parsed)) return parsed;
+  } catch {
+    // The parser's message quotes the body, which may hold a plaintext.
+  }
+  throw new Refusal('the body must be a JSON object');
+}
+
+/** Node skips invalid characters, so compare the round trip. Line breaks are allowed, because base64(1) writes them. */
+function decode(name: string, text: string, encoding: Encoding): Buffer {
+  const bytes = Buffer.from(text, encoding);
+  if (bytes.toString(encoding) === text.replace(/[\r\n]/g, '')) return bytes;
+  throw new Refusal(`\`${name}\` is not valid ${encoding}`);
+}

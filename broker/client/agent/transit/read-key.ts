@@ -1,0 +1,63 @@
+/** Describes a key and its versions in the form of Transit's "read key". */
+
+import { createPublicKey } from 'node:crypto';
+import type { LastmileClient, WatchedKey, WatchedVersion } from '../../client.ts';
+import { LastmileError } from '../../transport/errors.ts';
+
+const TYPES: Readonly<Record<string, string>> = {
+  ES256: 'ecdsa-p256',
+  ES384: 'ecdsa-p384',
+  ES512: 'ecdsa-p521',
+  A256GCM: 'aes256-gcm96',
+};
+/** The states in which a version's public key is still, or already, trusted. */
+const LISTED_STATES = ['pre-activation', 'active', 'suspended', 'deactivated'];
+
+/** @throws LastmileError */
+export async function readKey(client: LastmileClient, key: string, signal?: AbortSignal): Promise<object> {
+  for await (const { keys } of client.watchKeys({ keys: [key], ...(signal && { signal }) })) {
+    if (keys[0] !== undefined) return describeKey(keys[0]);
+    throw new LastmileError('POLICY_DENIED', 'the key does not exist, or no rule lets this workload use it', {
+      code: 'PERMISSION_DENIED',
+      performed: 'no',
+    });
+  }
+  throw new LastmileError('CANCELLED', 'the call was cancelled', { code: 'CANCELLED', performed: 'no' });
+}
+
+function describeKey({ key, purpose, versions }: WatchedKey): object {
+  const listed = versions.filter(({ state }) => LISTED_STATES.includes(state));
+  // Clients expect `latest_version` to be the version that signs, which a prepared version is not yet.
+  const latest = ['active', 'deactivated']
+    .map((wanted) => listed.filter(({ state }) => state === wanted).at(-1))
+    .find((version) => version !== undefined);
+  return {
+    name: key,
+    type: typeOf(latest ?? versions.at(-1)!),
+    latest_version: latest?.version ?? 0,
+    supports_signing: purpose === 'sign',
+    supports_encryption: purpose === 'encrypt',
+    supports_decryption: purpose === 'encrypt',
+    keys: Object.fromEntries(listed.map((version) => [version.version, describeVersion(version)])),
+  };
+}
+
+function describeVersion(version: WatchedVersion): object {
+  const { state, algorithms, jwks } = version;
+  // If each token has its own key pair, one public key would reject the other tokens' signatures.
+  const publicKey = jwks.length === 1 ? encodePublicKey(jwks[0]!) : undefined;
+  return { name: typeOf(version), state, algorithms, public_key: publicKey, jwks };
+}
+
+function typeOf({ algorithms: [algorithm = ''], jwks: [jwk] }: WatchedVersion): string {
+  if (jwk?.['kty'] === 'RSA') return `rsa-${Buffer.from(String(jwk['n']), 'base64url').length * 8}`;
+  if (jwk?.['kty'] === 'OKP') return 'ed25519';
+  return TYPES[algorithm] ?? (algorithm.startsWith('HS') ? 'hmac' : algorithm.toLowerCase());
+}
+
+/** Transit gives Ed25519 keys as raw base64, and others as PEM. Node 20 cannot encode ML-DSA keys. */
+function encodePublicKey(jwk: WatchedVersion['jwks'][number]): string | undefined {
+  if (jwk['kty'] === 'OKP') return Buffer.from(String(jwk['x']), 'base64url').toString('base64');
+  if (jwk['kty'] !== 'EC' && jwk['kty'] !== 'RSA') return undefined;
+  return createPublicKey({ key: jwk, format: 'jwk' }).export({ type: 'spki', format: 'pem' }).toString();
+}

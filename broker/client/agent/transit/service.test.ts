@@ -1,0 +1,298 @@
+import { createHash, generateKeyPairSync } from 'node:crypto';
+import { once } from 'node:events';
+import { request } from 'node:http';
+import { connect } from 'node:net';
+import { json, text } from 'node:stream/consumers';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
+import { serveHere } from '../../../../test/fakes/agent.ts';
+import {
+  type CallOptions,
+  type GrpcCode,
+  type KeyRef,
+  LastmileError,
+  type LastmileReason,
+} from '../../client.ts';
+import { transit } from './service.ts';
+
+const KEYS = {
+  'a/ec': ['ES256'],
+  p521: ['ES512'],
+  rsa: ['RS256', 'PS256'],
+  pkcs1: ['RS256'],
+  ed: ['Ed25519'],
+};
+type Data = { plaintext: string; keys: Record<number, { public_key?: string }> };
+const OUT = Buffer.from([0xfb, 0xff]);
+const HI = Buffer.from('hi');
+
+async function start(args: string[] = [], overrides = {}) {
+  const used = vi.fn(async (_input: object, _options: CallOptions): Promise<object> => {
+    const log = { origin: 'log', leafIndex: 7 };
+    const plaintext = Buffer.from(HI);
+    return {
+      signature: OUT,
+      mac: OUT,
+      ciphertext: OUT,
+      wrapped: OUT,
+      plaintext,
+      valid: true,
+      version: 2,
+      log,
+    };
+  });
+  const methods = [
+    'sign',
+    'verify',
+    'mac',
+    'verifyMac',
+    'encrypt',
+    'decrypt',
+    'reEncrypt',
+    'generateDataKey',
+  ];
+  const client = {
+    ...Object.fromEntries(methods.map((name) => [name, used])),
+    listKeys: async () => Object.entries(KEYS).map(([key, algorithms]) => ({ key, algorithms })),
+    getPublicKey: async ({ key, version }: KeyRef) => ({
+      algorithms: version === 9 ? ['ES384'] : KEYS[key as 'rsa'],
+    }),
+    ...overrides,
+  };
+  const { socket, log, stop } = await serveHere(transit, client as object, args);
+  onTestFinished(stop);
+  const send = async (path: string, body: unknown, method = 'POST', headers = {}) => {
+    const sent = request({ socketPath: socket, path: `/v1/transit/${path}`, method, headers });
+    sent.end(typeof body === 'string' ? body : JSON.stringify(body));
+    const [response] = await once(sent, 'response');
+    return { status: response.statusCode, ...((await json(response)) as { data: Data }) };
+  };
+  const raw = (bytes: string) => {
+    const connection = connect(socket);
+    connection.write(bytes);
+    return connection;
+  };
+  return { send, raw, log, used };
+}
+
+const input = 'aGk=';
+const SIGN = 'POST /v1/transit/sign/a/ec HTTP/1.1\r\nContent-Length: 16\r\n\r\n{"input":"aGk="}';
+const sha256 = createHash('sha256').update(HI).digest();
+
+describe('translation', () => {
+  it.each<[string, object, object]>([
+    ['sign/short', { input }, { key: 'a/ec', algorithm: 'ES256', message: HI, signatureFormat: 'der' }],
+    [
+      'sign/a%2Fec',
+      { input: 'aG\nk=\n', context: '', nonce: null, derived: false },
+      { key: 'a/ec', message: HI },
+    ],
+    ['sign/a/ec/sha2-256', { input: sha256.toString('base64'), prehashed: 'true' }, { digest: sha256 }],
+    ['sign/p521', { input }, { algorithm: 'ES512', digest: sha256 }],
+    ['sign/p521/sha2-512', { input, hash_algorithm: 'sha2-256' }, { message: HI }],
+    [
+      'sign/a/ec',
+      { input, key_version: '9', hash_algorithm: 'sha2-384' },
+      { algorithm: 'ES384', version: 9 },
+    ],
+    ['sign/pkcs1', { input }, { algorithm: 'PS256' }],
+    ['sign/rsa', { input, signature_algorithm: 'pkcs1v15', salt_length: 'auto' }, { algorithm: 'RS256' }],
+    ['sign/ed', { input, signature_algorithm: 'pkcs1v15' }, { algorithm: 'Ed25519', message: HI }],
+    [
+      'verify/rsa//sha2-256',
+      { input, signature: 'vault:v3:+/8=' },
+      { algorithm: 'PS256', version: 3, signature: OUT },
+    ],
+    ['verify/pkcs1', { input, signature: 'vault:v3:+/8=' }, { algorithm: 'RS256' }],
+    [
+      'verify/short',
+      { input, signature: 'vault:v1:-_8', marshaling_algorithm: 'jws' },
+      { signatureFormat: 'raw', signature: OUT },
+    ],
+    ['verify/k/sha2-512', { input, hmac: 'vault:v3:+/8=' }, { algorithm: 'HS512', version: 3, mac: OUT }],
+    ['hmac/k', { input, algorithm: 'sha2-384', key_version: 1 }, { algorithm: 'HS384', version: 1 }],
+    ['encrypt/k/none', { plaintext: input, associated_data: input }, { key: 'k/none', associatedData: HI }],
+    [
+      'decrypt/k',
+      { ciphertext: 'vault:v1:+/8=', associated_data: input },
+      { ciphertext: OUT, associatedData: HI },
+    ],
+    [
+      'rewrap/k',
+      { ciphertext: 'vault:v1:+/8=', associated_data: input, key_version: 0 },
+      { associatedData: HI },
+    ],
+    ['datakey/plaintext/k', { bits: 512, associated_data: input }, { length: 64, associatedData: HI }],
+  ])('%s %j', async (path, body, expected) => {
+    const { send, used } = await start(['--alias', 'short=a/ec']);
+    expect(await send(path, body, 'PUT')).toMatchObject({ status: 200 });
+    expect(used.mock.calls[0]![0]).toMatchObject(expected);
+  });
+
+  it('encodes results with their version and audit entry, and withholds a wrapped data key', async () => {
+    const { send } = await start();
+    const common = { key_version: 2, log: { origin: 'log', leaf_index: 7 } };
+    const jws = await send('sign/a/ec', { input, marshaling_algorithm: 'jws' });
+    expect(jws.data).toEqual({ signature: 'vault:v2:-_8', ...common });
+    expect((await send('datakey/wrapped/k', '')).data).toEqual({ ciphertext: 'vault:v2:+/8=', ...common });
+    expect((await send('datakey/plaintext/k', '')).data.plaintext).toBe(input);
+  });
+
+  it('passes on the context and the idempotency key from headers', async () => {
+    const { send, used } = await start(['--tool', 'ci']);
+    const id = '0123456789abcdef';
+    await send('hmac/k', { input }, 'POST', {
+      'Lastmile-Reason': 'v2',
+      'Lastmile-Tool': 'x',
+      'Idempotency-Key': id,
+    });
+    expect(used.mock.calls[0]![1]).toMatchObject({
+      context: { tool: 'ci', reason: 'v2' },
+      requestId: Buffer.from(id),
+    });
+  });
+
+  it('reads a key without withdrawn versions, and names the version that signs as the latest', async () => {
+    const { publicKey } = generateKeyPairSync('ed25519');
+    const jwk = publicKey.export({ format: 'jwk' });
+    const versions = ['compromised', 'active', 'active', 'suspended', 'pre-activation'].map(
+      (state, index) => ({
+        version: index + 1,
+        state,
+        algorithms: ['Ed25519'],
+        jwks: index === 1 ? [jwk, jwk] : [jwk],
+      }),
+    );
+    const { send } = await start([], {
+      watchKeys: ({ keys }: { keys: string[] }) => [
+        { keys: keys[0] === 'ed' ? [{ key: 'ed', purpose: 'sign', versions }] : [] },
+      ],
+    });
+    const { data } = await send('keys/ed', '', 'GET');
+    expect(data).toMatchObject({ type: 'ed25519', latest_version: 3, supports_signing: true });
+    expect(Object.keys(data.keys)).toEqual(['2', '3', '4', '5']);
+    expect(data.keys[3]!.public_key).toBe(
+      publicKey.export({ type: 'spki', format: 'der' }).subarray(-32).toString('base64'),
+    );
+    expect(data.keys[2]!.public_key).toBeUndefined();
+    expect(await send('keys/other', '', 'GET')).toMatchObject({ status: 403, reason: 'POLICY_DENIED' });
+  });
+});
+
+describe('bad input', () => {
+  const signature = 'vault:v1:+/8=';
+  it.each<[string, unknown, number, string, string?, object?]>([
+    ['encrypt/k', '{"plaintext":"secret', 400, 'must be a JSON object'],
+    ['encrypt/k', '[]', 400, 'must be a JSON object'],
+    ['encrypt/k', 'null', 400, 'must be a JSON object'],
+    ['encrypt/k', {}, 400, '`plaintext` is missing'],
+    ['encrypt/k', { plaintext: 'secret!' }, 400, 'not valid base64'],
+    ['encrypt/k', { plaintext: 1234 }, 400, 'must be a base64 string'],
+    ['encrypt/k', { plaintext: input, context: input }, 400, '`context` is not supported'],
+    ['encrypt/k', { plaintext: input, nonce: input }, 400, '`nonce` is not supported'],
+    ['encrypt/k', { plaintext: input, convergent_encryption: true }, 400, 'is not supported'],
+    ['encrypt/k', { batch_input: [{ plaintext: input }] }, 400, '`batch_input` is not supported'],
+    ['encrypt/k', { plaintext: input, key_version: -1 }, 400, 'must be a version number'],
+    ['encrypt/k', { plaintext: input, key_version: [1] }, 400, 'must not be a list'],
+    ['decrypt/k', { ciphertext: input }, 400, 'must have the form'],
+    ['rewrap/k', { ciphertext: signature, key_version: 1 }, 400, '`key_version` is not supported'],
+    ['datakey/plaintext/k', { bits: 100 }, 400, 'must be one of 128'],
+    ['sign/a/ec/sha1', { input }, 400, 'must be sha2-256'],
+    ['sign/rsa', { input, hash_algorithm: 'none' }, 400, 'must be sha2-256'],
+    ['sign/a/ec', { input, prehashed: true }, 400, 'must have 32 bytes'],
+    ['sign/a/ec', { input, prehashed: 'yes' }, 400, 'must be one of true'],
+    ['sign/a/ec', { input, marshaling_algorithm: 'p1363' }, 400, 'must be one of asn1'],
+    ['sign/rsa', { input, signature_algorithm: 'raw' }, 400, 'must be one of pss'],
+    ['sign/rsa', { input, salt_length: 'auto' }, 400, 'must be one of hash, 32'],
+    ['verify/a/ec', { input }, 400, 'give either'],
+    ['verify/a/ec', { input, signature, hmac: signature }, 400, 'give either'],
+    ['verify/a/ec', { input, signature: 'vault:v0:+/8=' }, 400, 'must have the form'],
+    ['verify/k', { input, hmac: signature, prehashed: true }, 400, 'omit `prehashed`'],
+    ['hmac/k?key_version=1', { input }, 400, 'query parameters'],
+    ['decrypt/k', { ciphertext: signature }, 400, 'x-vault-wrap-ttl', 'POST', { 'X-Vault-Wrap-TTL': '5m' }],
+    ['decrypt/k', { ciphertext: signature }, 400, 'x-vault-namespace', 'POST', { 'X-Vault-Namespace': 'b' }],
+    ['hmac/k', { input }, 400, '16 to 64 bytes', 'POST', { 'Idempotency-Key': 'short' }],
+    ['export/signing-key/k', '', 404, 'unsupported path', 'GET'],
+    ['constructor/k', '', 404, 'unsupported path'],
+    ['keys/k/rotate', '', 405, 'read-only'],
+    ['datakey/plaintext/k', '', 405, 'use POST or PUT', 'GET'],
+    ['hmac/k', { input }, 431, 'HPE_HEADER_OVERFLOW', 'POST', { Long: 'x'.repeat(20_000) }],
+  ])('%s %j is refused with %i', async (path, body, status, message, method, headers) => {
+    const { send, used, log } = await start();
+    expect(await send(path, body, method, headers)).toMatchObject({
+      status,
+      errors: [expect.stringContaining(message)],
+    });
+    expect(log).toEqual([expect.stringContaining(message)]);
+    expect(log[0]).not.toContain('secret');
+    expect(used).not.toHaveBeenCalled();
+  });
+
+  it('accepts a message of 1 MiB and refuses a body over 1.5 MiB', async () => {
+    const { send } = await start();
+    const sized = (bytes: number) => send('hmac/k', { input: Buffer.alloc(bytes).toString('base64') });
+    expect((await sized(1200 << 10)).status).toBe(413);
+    expect((await sized(1 << 20)).status).toBe(200);
+  });
+
+  it('answers malformed, truncated and pipelined requests with 400, and uses no key', async () => {
+    const { raw, used, log } = await start();
+    for (const connection of [raw('\0\x01junk\r\n'), raw(SIGN.slice(0, -3)).end(), raw(SIGN + SIGN)])
+      expect(await text(connection)).toMatch(/^HTTP\/1.1 400 .*\{"errors":\[".+"\]\}\n$/s);
+    expect(log).toHaveLength(3);
+    expect(used).not.toHaveBeenCalled();
+  });
+
+  it('times out slow requests, but not a call that waits for the broker', async () => {
+    const { raw, used } = await start(['--read-timeout', '1s']);
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+    onTestFinished(() => void vi.useRealTimers());
+    const slow = ['', 'POST /v1/tr', SIGN.slice(0, -3)].map(raw);
+    const arrived = Promise.withResolvers<void>();
+    const release = Promise.withResolvers<void>();
+    const sign = used.getMockImplementation()!;
+    used.mockImplementationOnce((...args) => {
+      arrived.resolve();
+      return release.promise.then(() => sign(...args));
+    });
+    const waiting = raw(SIGN);
+    await arrived.promise;
+    vi.advanceTimersByTime(1000);
+    slow[2]!.write(SIGN.slice(-3));
+    for (const connection of slow) expect(await text(connection)).toMatch(/^HTTP\/1.1 408 /);
+    release.resolve();
+    expect(await text(waiting)).toMatch(/^HTTP\/1.1 200 /);
+    expect(used).toHaveBeenCalledTimes(1);
+  });
+
+  it('cancels the call when the client disconnects', async () => {
+    const { raw, used } = await start();
+    used.mockReturnValue(new Promise(() => undefined));
+    const connection = raw(SIGN);
+    await expect.poll(() => used.mock.calls.length).toBe(1);
+    const signal = used.mock.calls[0]![1].signal!;
+    expect(signal.aborted).toBe(false);
+    connection.destroy();
+    await once(signal, 'abort');
+  });
+
+  it.each<[LastmileReason, GrpcCode, number]>([
+    ['POLICY_DENIED', 'PERMISSION_DENIED', 403],
+    ['SVID_EXPIRED', 'UNAUTHENTICATED', 403],
+    ['APPROVAL_REQUIRED', 'FAILED_PRECONDITION', 403],
+    ['CIPHERTEXT_REJECTED', 'INVALID_ARGUMENT', 400],
+    ['RATE_LIMITED', 'RESOURCE_EXHAUSTED', 429],
+    ['BROKER_UNREACHABLE', 'UNAVAILABLE', 503],
+    ['DEADLINE_EXCEEDED', 'DEADLINE_EXCEEDED', 504],
+    ['INTERNAL', 'INTERNAL', 500],
+  ])('reports %s, logs it and serves the next request', async (reason, code, status) => {
+    const { send, used, log } = await start();
+    used.mockRejectedValueOnce(new LastmileError(reason, 'why', { code, performed: 'no' }));
+    expect(await send('hmac/k', { input })).toMatchObject({ status, reason, errors: [`${reason}: why`] });
+    expect(log).toEqual([`transit: POST /v1/transit/hmac/k: ${reason}: why`]);
+    expect((await send('hmac/k', { input })).status).toBe(200);
+  });
+
+  it.each([['a/b=c'], ['name'], ['a=b', 'a=c']])('refuses to start with the alias %s', async (...aliases) => {
+    await expect(start(aliases.flatMap((alias) => ['--alias', alias]))).rejects.toThrow('--alias');
+  });
+});
