@@ -2,7 +2,8 @@
 
 import type { Command, Service } from './core/service.ts';
 import { PKCS11 } from './pkcs11/service.ts';
+import { TRANSIT } from './transit/service.ts';
 
-export const SERVICES: readonly Service[] = [PKCS11];
+export const SERVICES: readonly Service[] = [PKCS11, TRANSIT];
 
 export const COMMANDS: readonly Command[] = [];

@@ -12,7 +12,7 @@ import {
   LastmileError,
   type LastmileReason,
 } from '../../client.ts';
-import { transit } from './service.ts';
+import { TRANSIT } from './service.ts';
 
 const KEYS = {
   'a/ec': ['ES256'],
@@ -58,7 +58,7 @@ async function start(args: string[] = [], overrides = {}) {
     }),
     ...overrides,
   };
-  const { socket, log, stop } = await serveHere(transit, client as object, args);
+  const { socket, log, stop } = await serveHere(TRANSIT, client as object, args);
   onTestFinished(stop);
   const send = async (path: string, body: unknown, method = 'POST', headers = {}) => {
     const sent = request({ socketPath: socket, path: `/v1/transit/${path}`, method, headers });

@@ -24,7 +24,7 @@ const STATUS_OF: Readonly<Record<string, number>> = {
   DEADLINE_EXCEEDED: 504,
 };
 
-export const transit: Service = {
+export const TRANSIT: Service = {
   name: 'transit',
   summary: 'Serve the Vault Transit API, for cosign, sops, the Vault CLI and JSON clients',
   options: [
