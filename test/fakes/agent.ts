@@ -6,7 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { AGENT_OPTIONS, Agent } from '../../broker/client/agent/core/agent.ts';
+import { AGENT_OPTIONS, Agent, type AgentClient } from '../../broker/client/agent/core/agent.ts';
 import type { Service } from '../../broker/client/agent/core/service.ts';
 import { readSettings } from '../../broker/client/agent/core/settings.ts';
 import { SOCKET_OPTIONS, serve } from '../../broker/client/agent/core/sockets.ts';
@@ -63,7 +63,7 @@ export async function serveHere(
   const log: string[] = [];
   const folder = mkdtempSync(join(tmpdir(), 'lastmile-agent-'));
   const socket = join(folder, `${service.name}.sock`);
-  const agent = new Agent(client as LastmileClient, settings, 'test', (line) => log.push(line));
+  const agent = new Agent(client as AgentClient, settings, 'test', (line) => log.push(line));
   const close = await serve(service, agent, socket);
   const stop = (): void => {
     close();

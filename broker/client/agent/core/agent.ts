@@ -1,17 +1,13 @@
 /** Gives the agent's services one SDK client with the workload's identity, and one log. */
 
 import { awaitApproval } from '../../approval-wait.ts';
-import {
-  type CallOptions,
-  type ConnectOptions,
-  connect,
-  type LastmileClient,
-  LastmileError,
-} from '../../client.ts';
-import { requestIdFor } from '../../transport/transport.ts';
+import { type CallOptions, type ConnectOptions, LastmileClient, LastmileError } from '../../client.ts';
+import { openTransport } from '../../identity/open.ts';
+import { requestIdFor, type Transport } from '../../transport/transport.ts';
 import { type OptionSpec, type Settings, UsageError } from './settings.ts';
 
 const CONTEXT_FIELDS = ['tool', 'artefact', 'reason', 'ticket'] as const;
+const MAX_RESPONSE_BYTES = 4 << 20;
 
 export const AGENT_OPTIONS: readonly OptionSpec[] = [
   { name: 'config', value: 'FILE', help: 'YAML file with any of these options, such as `broker_id: …`' },
@@ -55,9 +51,19 @@ export function describeError(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
+/** The SDK client with its transport, which can forward any KeyUse message. */
+export class AgentClient extends LastmileClient {
+  readonly transport: Transport;
+
+  constructor(transport: Transport) {
+    super(transport);
+    this.transport = transport;
+  }
+}
+
 export class Agent {
   /** For calls that use no key, such as `watchKeys`. Use keys through `call`. */
-  readonly client: LastmileClient;
+  readonly client: AgentClient;
   readonly settings: Settings;
   readonly log: (message: string) => void;
   readonly #waitMs: number;
@@ -65,7 +71,7 @@ export class Agent {
   readonly #tool: string;
 
   /** @param tool the context's tool, unless the settings or a call name one */
-  constructor(client: LastmileClient, settings: Settings, tool: string, write: Agent['log'] = log) {
+  constructor(client: AgentClient, settings: Settings, tool: string, write: Agent['log'] = log) {
     this.client = client;
     this.settings = settings;
     this.log = write;
@@ -81,20 +87,22 @@ export class Agent {
    * a failure. Pass a `signal` that aborts when the client disconnects, so that no approval is spent on it.
    *
    * @param label names the call in the log, such as `pkcs11: sign with release/jar`
-   * @param options its `context` fills the fields that the settings leave open
+   * @param options its `context` fills the fields that the settings leave open. With `waitForApproval`, its
+   *   deadline replaces the configured wait.
    * @throws LastmileError
    */
   async call<T>(
     label: string,
     use: (client: LastmileClient, options: CallOptions) => Promise<T>,
-    options: CallOptions = {},
+    { waitForApproval, ...options }: CallOptions = {},
   ): Promise<T> {
     try {
       const context = { tool: this.#tool, ...options.context, ...this.#context };
+      const limitMs = options.deadlineMs ?? this.#waitMs;
       return await awaitApproval(
         (attempt) => use(this.client, attempt),
         { ...options, context, requestId: requestIdFor(options) },
-        Math.min(this.#waitMs, options.deadlineMs ?? this.#waitMs),
+        waitForApproval ? limitMs : Math.min(this.#waitMs, limitMs),
         ({ approval, link }) =>
           this.log(`${label}: waiting for approval ${approval}${link ? ` at ${link}` : ''}`),
       );
@@ -115,7 +123,7 @@ export async function openAgent(settings: Settings, tool: string): Promise<Agent
   const [evidence, onBehalfOf] = ['evidence', 'on-behalf-of'].map((name) =>
     settings.list(name).map((source) => JSON.parse(source)),
   );
-  const client = await connect({
+  const options: ConnectOptions = {
     target,
     brokerId: settings.required('broker-id'),
     ...certificateOptions(settings),
@@ -123,8 +131,8 @@ export async function openAgent(settings: Settings, tool: string): Promise<Agent
     onBehalfOf: onBehalfOf?.[0],
     proof: settings.text('proof') as ConnectOptions['proof'],
     deadlineMs: settings.durationMs('timeout'),
-  });
-  return new Agent(client, settings, tool);
+  };
+  return new Agent(new AgentClient(await openTransport(options, MAX_RESPONSE_BYTES)), settings, tool);
 }
 
 function certificateOptions(settings: Settings): Pick<ConnectOptions, 'svid' | 'selfSigned'> {

@@ -1,0 +1,71 @@
+/** Implements ExternalJWTSigner, which signs service account tokens and supplies the keys that verify them. */
+
+import { createPublicKey, generateKeyPairSync } from 'node:crypto';
+import { LastmileError, type WatchedVersion } from '../../client.ts';
+import { invalidRequest } from '../../transport/errors.ts';
+import type { Agent } from '../core/agent.ts';
+import { UsageError } from '../core/settings.ts';
+import { type GrpcServer, within } from '../grpc/server.ts';
+import type { Methods } from './methods.ts';
+import { ALGORITHMS, SigningKey } from './signing-key.ts';
+
+const SPKI = { type: 'spki', format: 'der' } as const;
+
+function algorithmOf(version: WatchedVersion | undefined): string | undefined {
+  return ALGORITHMS.find((algorithm) => version?.algorithms.includes(algorithm));
+}
+
+/** @throws UsageError */
+export function jwtMethods(agent: Agent, server: GrpcServer, key: string, stopped: AbortSignal): Methods {
+  const maxTokenExpirationSeconds = agent.settings.durationMs('jwt-max-lifetime') / 1000;
+  const refreshHintSeconds = agent.settings.durationMs('jwt-refresh') / 1000;
+  if (maxTokenExpirationSeconds < 600)
+    throw new UsageError('--jwt-max-lifetime: Kubernetes needs 10m or more');
+  if (refreshHintSeconds < 1) throw new UsageError('--jwt-refresh: give 1s or more');
+  const watched = new SigningKey(agent, key, stopped);
+  // Given no keys, kube-apiserver keeps its previous ones, even a compromised one. This key, whose private key is
+  // discarded, replaces them.
+  const { publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+  const placeholder = { keyId: 'no-trusted-version', key: publicKey.export(SPKI) };
+
+  return {
+    Metadata: async () => ({ maxTokenExpirationSeconds }),
+
+    async FetchKeys(_request: object, caller) {
+      const { versions, receivedAt } = await watched.snapshot(caller);
+      // Includes the next version and earlier ones. The broker sends no JWK of a compromised or destroyed version.
+      const keys = versions
+        .filter((version) => algorithmOf(version) !== undefined)
+        .flatMap(({ jwks }) => jwks)
+        .map((jwk) => ({
+          keyId: jwk['kid'],
+          key: createPublicKey({ key: jwk, format: 'jwk' }).export(SPKI),
+        }));
+      const dataTimestamp = { seconds: Math.floor(receivedAt / 1000) };
+      return { keys: keys.length > 0 ? keys : [placeholder], dataTimestamp, refreshHintSeconds };
+    },
+
+    async Sign({ claims }: { claims: string }, caller) {
+      const payload = Buffer.from(claims, 'base64url');
+      if (claims === '' || payload.toString('base64url') !== claims)
+        throw invalidRequest('claims must be base64url without padding');
+      const { versions } = await watched.snapshot(caller);
+      const algorithm = algorithmOf(versions.findLast(({ state }) => state === 'active'));
+      if (algorithm === undefined) {
+        const message = `${key} has no active version for ${ALGORITHMS.join(', ')}: activate or create one`;
+        throw new LastmileError('KEY_UNUSABLE', message, { code: 'FAILED_PRECONDITION', performed: 'no' });
+      }
+      const { jwt, version } = await agent
+        .call(
+          `kubernetes: sign a token with ${key}`,
+          (client, options) => client.signJwt({ key, algorithm, payload }, within(caller, options)),
+          within(caller, { context: { tool: 'kube-apiserver' } }),
+        )
+        .catch(server.rethrowLogged);
+      // kube-apiserver fetches the keys when it sees a new `kid`. After a rotation without overlap, the watch may lag.
+      await watched.snapshot(caller, version);
+      const [header, , signature] = jwt.split('.');
+      return { header, signature };
+    },
+  };
+}

@@ -1,0 +1,62 @@
+/** Implements KMS v2, with which kube-apiserver wraps the seeds of the keys that encrypt its data in etcd. */
+
+import type { CallOptions } from '../../client.ts';
+import { invalidRequest } from '../../transport/errors.ts';
+import { type Agent, describeError } from '../core/agent.ts';
+import { type Caller, type GrpcServer, within } from '../grpc/server.ts';
+import type { Methods } from './methods.ts';
+
+/** Keeps the socket from decrypting the key's other ciphertexts. Changing it makes stored data unreadable. */
+const associatedData = 'kubernetes-kms-v2';
+
+export function kmsMethods(agent: Agent, server: GrpcServer, key: string): Methods {
+  const keyId = (version: number): string => `${key}@${version}`;
+  const call = <T>(
+    name: string,
+    uid: string,
+    caller: Caller,
+    use: (options: CallOptions) => Promise<T>,
+  ): Promise<T> =>
+    agent
+      .call(
+        `kubernetes: ${name} with ${key}`,
+        (_client, options) => use(within(caller, options)),
+        within(caller, { context: { tool: 'kube-apiserver', artefact: uid } }),
+      )
+      .catch(server.rethrowLogged);
+
+  return {
+    // Asks the broker each time, so that kube-apiserver's health check shows an outage or a freeze.
+    async Status(_request: object, caller) {
+      try {
+        const usable = (await agent.client.listKeys(within(caller))).find((each) => each.key === key);
+        if (!usable?.activeVersion || !['encrypt', 'decrypt'].every((op) => usable.operations.includes(op)))
+          throw new Error(
+            `${key} has no active version, or no rule lets this workload encrypt and decrypt with it`,
+          );
+        return { version: 'v2', healthz: 'ok', keyId: keyId(usable.activeVersion) };
+      } catch (error) {
+        agent.log(`kubernetes: KMS is unhealthy: ${describeError(error)}`);
+        return { version: 'v2', healthz: describeError(error) };
+      }
+    },
+
+    async Encrypt({ plaintext, uid }: { plaintext: Uint8Array; uid: string }, caller) {
+      const { ciphertext, version } = await call('encrypt', uid, caller, (options) =>
+        agent.client.encrypt({ key, plaintext, associatedData }, options),
+      );
+      return { ciphertext, keyId: keyId(version) };
+    },
+
+    async Decrypt(request: { ciphertext: Uint8Array; uid: string; keyId: string }, caller) {
+      const { ciphertext, uid } = request;
+      if (request.keyId.replace(/@\d+$/, '@') !== `${key}@`)
+        throw invalidRequest(
+          `key_id \`${request.keyId.slice(0, 200)}\` is not a version of ${key}: give --kms-key the key that encrypted the data`,
+        );
+      return await call('decrypt', uid, caller, (options) =>
+        agent.client.decrypt({ key, ciphertext, associatedData }, options),
+      );
+    },
+  };
+}
