@@ -1,0 +1,78 @@
+/** Lists the workload's key versions that SSH can use, and signs with them. */
+
+import { SSH_ALGORITHMS, sshKeyBlob, sshSignatureBlob } from '../../../proto/ssh-format.ts';
+import type { WatchedKey } from '../../client.ts';
+import type { Agent } from '../core/agent.ts';
+import { describeData, type SignRequest, SshRequestError } from './messages.ts';
+
+const RSA_SHA2_256 = 2;
+const RSA_SHA2_512 = 4;
+/** The most names that `watchKeys` accepts. */
+const BATCH = 100;
+
+export interface SshIdentity {
+  readonly key: string;
+  readonly version: number;
+  readonly algorithms: readonly string[];
+  readonly blob: Buffer;
+}
+
+/** Includes every active version, newest first, so that a rotation does not lock the workload out of its servers. */
+export async function listIdentities(agent: Agent, signal: AbortSignal): Promise<SshIdentity[]> {
+  const chosen = agent.settings.list('ssh-key');
+  const watched = await agent.call('ssh: list keys', async (client) => {
+    const usable = (await client.listKeys({ signal }))
+      .filter(({ operations }) => operations.includes('sign'))
+      .map(({ key }) => key);
+    for (const key of chosen)
+      if (!usable.includes(key))
+        agent.log(`ssh: ${key} does not exist, or no rule lets this workload sign with it`);
+    const names = usable.filter((key) => chosen.length === 0 || chosen.includes(key));
+    const keys: WatchedKey[] = [];
+    for (let at = 0; at < names.length; at += BATCH) {
+      const { value } = await client.watchKeys({ keys: names.slice(at, at + BATCH), signal }).next();
+      keys.push(...(value?.keys ?? []));
+    }
+    return keys;
+  });
+  return watched.flatMap(({ key, versions }) =>
+    [...versions].reverse().flatMap(({ version, state, jwks, algorithms: all }) => {
+      const algorithms = all.filter((algorithm) => SSH_ALGORITHMS.has(algorithm));
+      if (state !== 'active' || algorithms.length === 0) return [];
+      const blob = jwks.length === 1 ? sshKeyBlob(jwks[0]!) : undefined;
+      if (blob !== undefined) return [{ key, version, algorithms, blob }];
+      agent.log(
+        `ssh: ${key}@${version} is left out, because SSH needs one public key and it has ${jwks.length}`,
+      );
+      return [];
+    }),
+  );
+}
+
+function algorithmFor({ key, algorithms }: SshIdentity, flags: number): string {
+  if (!algorithms[0]!.startsWith('RS')) return algorithms[0]!;
+  const asked = [...(flags & RSA_SHA2_512 ? ['RS512'] : []), ...(flags & RSA_SHA2_256 ? ['RS256'] : [])];
+  const algorithm = asked.find((name) => algorithms.includes(name));
+  if (algorithm !== undefined) return algorithm;
+  throw new SshRequestError(
+    `cannot sign with ${key}: the client asks for ${SSH_ALGORITHMS.get(asked[0] ?? '') ?? 'ssh-rsa (SHA-1)'}; ` +
+      `configure it to use ${algorithms.map((name) => SSH_ALGORITHMS.get(name)).join(' or ')}`,
+  );
+}
+
+/** @returns the signature blob @throws SshRequestError, LastmileError */
+export async function signAs(
+  agent: Agent,
+  identity: SshIdentity,
+  { data, flags }: SignRequest,
+  signal: AbortSignal,
+): Promise<Buffer> {
+  const { key, version } = identity;
+  const algorithm = algorithmFor(identity, flags);
+  const { signature } = await agent.call(
+    `ssh: sign with ${key}@${version}`,
+    (client, options) => client.sign({ key, version, algorithm, message: data }, options),
+    { signal, context: { artefact: describeData(data) } },
+  );
+  return sshSignatureBlob(SSH_ALGORITHMS.get(algorithm)!, signature);
+}

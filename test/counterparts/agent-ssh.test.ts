@@ -1,0 +1,111 @@
+/** Follows the SSH and git signing guides with OpenSSH, git and an sshd on loopback. */
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { userInfo } from 'node:os';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { pathWithAgent, startAgent } from '../fakes/agent.ts';
+import { freePort } from '../fakes/free-port.ts';
+import { Guide } from '../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { SERVER_ENV, SSHD } from './debian-tools.ts';
+import { counterpart, must } from './support.ts';
+
+const NEEDS = [SSHD, 'ssh', 'git'].map((what) => ({ what, from: 'bash deploy/bootstrap.sh --tools' }));
+
+counterpart('OpenSSH and git through the agent', NEEDS, () => {
+  const { username, uid } = userInfo();
+  const SERVER = '-F ssh_config 127.0.0.1';
+  let instance: RunningInstance;
+  let agent: Awaited<ReturnType<typeof startAgent>>;
+  let sshd: ChildProcess;
+  let cwd: string;
+  const guideTo = (page: string, env = {}) =>
+    new Guide(`docs/integrations/${page}.md`, {
+      cwd,
+      env: { PATH: pathWithAgent(), HOME: cwd, ...env },
+      fill: { 'deploy@server.example.org': SERVER },
+    });
+  /** Runs a command beside the long-running agent. */
+  async function shell(command: string): Promise<string> {
+    const { code, printed } = await guideTo('ssh', agent.env).run(command);
+    expect(code, `${command}\n${printed}${agent.log()}`).toBe(0);
+    return printed;
+  }
+
+  beforeAll(async () => {
+    instance = await startInstance();
+    cwd = dirname(instance.directory);
+    symlinkSync(instance.directory, join(cwd, '.lastmile'));
+    agent = await startAgent(['ssh', '--instance', instance.directory, '--as', 'billing']);
+    const port = await freePort();
+    await must('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', 'host'], { cwd });
+    writeFileSync(join(cwd, 'known_hosts'), `[127.0.0.1]:${port} ${readFileSync(join(cwd, 'host.pub'))}`);
+    writeFileSync(
+      join(cwd, 'ssh_config'),
+      `Port ${port}\nBatchMode yes\nIdentityFile none\nUserKnownHostsFile ${cwd}/known_hosts\n`,
+    );
+    writeFileSync(
+      join(cwd, 'sshd_config'),
+      `ListenAddress 127.0.0.1:${port}\nHostKey ${cwd}/host\nAuthorizedKeysFile ${cwd}/deploy.pub\n` +
+        'AuthenticationMethods publickey\nStrictModes no\nPidFile none\nMaxAuthTries 20\n',
+    );
+    // Under root, sshd needs the empty directory that its service unit would create.
+    if (uid === 0) mkdirSync('/run/sshd', { recursive: true, mode: 0o755 });
+    sshd = spawn(SSHD, ['-D', '-e', '-f', join(cwd, 'sshd_config')], { env: SERVER_ENV });
+    let log = '';
+    sshd.stderr!.on('data', (chunk) => (log += chunk));
+    await vi.waitFor(() => expect(log).toContain('Server listening'), { timeout: 60_000 });
+  });
+  afterAll(async () => {
+    if (sshd?.kill()) await once(sshd, 'exit');
+    await agent?.stop();
+    await instance?.stop();
+  });
+
+  it.each([
+    ['ssh', 'billing/ssh', `SSH login as ${username}`],
+    ['git-signing', 'billing/commits', 'SSH signature for git'],
+  ])('follows %s.md, and audits what was signed', async (page, key, artefact) => {
+    const guide = guideTo(page);
+    await guide.follow();
+    expect(guide.left()).toEqual([]);
+    expect(await shell(`lastmile audit query --key ${key} --json --as auditor`)).toContain(artefact);
+  });
+
+  it.each([
+    ['p384', 'ES384', ['ecdsa-sha2-nistp384']],
+    ['p521', 'ES512', ['ecdsa-sha2-nistp521']],
+    ['ed', 'Ed25519', ['ssh-ed25519']],
+    ['rsa', 'RS256 --algorithm RS512', ['rsa-sha2-256', 'rsa-sha2-512']],
+  ])('logs in with a %s key', async (name, algorithms, signatures) => {
+    await shell(
+      `lastmile keys create billing/${name} --purpose sign --algorithm ${algorithms} --as operator`,
+    );
+    await shell(`ssh-add -L | grep billing/${name}@1 > deploy.pub`);
+    for (const signature of signatures)
+      await shell(`ssh -o PubkeyAcceptedAlgorithms=${signature} ${SERVER} true`);
+  });
+
+  it('logs in with the old version after a rotation, until it is deactivated', async () => {
+    await shell('lastmile keys create billing/rotated --purpose sign --algorithm ES256 --as operator');
+    await shell('ssh-add -L | grep billing/rotated@1 > deploy.pub');
+    await shell('lastmile keys prepare billing/rotated --reason test --as operator');
+    await shell('lastmile keys activate billing/rotated@2 --reason test --as operator');
+    expect(await shell('ssh-add -l')).toMatch(/rotated@2.*\n.*rotated@1/);
+    await shell(`ssh ${SERVER} true`);
+    await shell('lastmile keys deactivate billing/rotated@1 --reason test --as operator');
+    expect(await shell(`! ssh ${SERVER} true`)).toContain('Permission denied');
+  });
+
+  it("lists none of another workload's keys, nor keys for typed signing", async () => {
+    const listed = await shell('lastmile-agent exec --only ssh --as payments -- ssh-add -l');
+    expect(listed).toMatch(/^256 \S+ payments\/jwt@1 \(ECDSA\)\n$/);
+  });
+
+  it('refuses to add a key', async () => {
+    expect(await shell('! ssh-add host')).toContain('agent refused operation');
+  });
+});

@@ -1,0 +1,164 @@
+/** Tests the token commands' options and HTTP handling against loopback servers, with a stand-in for the broker. */
+
+import { once } from 'node:events';
+import { createServer, type RequestListener } from 'node:http';
+import type { AddressInfo } from 'node:net';
+import { text } from 'node:stream/consumers';
+import fc from 'fast-check';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { AGENT_OPTIONS, Agent } from '../../../broker/client/agent/core/agent.ts';
+import { readSettings, Settings, UsageError } from '../../../broker/client/agent/core/settings.ts';
+import { TOKEN } from '../../../broker/client/agent/token/command.ts';
+import { endpoint } from '../../../broker/client/agent/token/exchange.ts';
+import { isForGitHub } from '../../../broker/client/agent/token/git-credential.ts';
+import { githubToken } from '../../../broker/client/agent/token/github.ts';
+import { oauthToken } from '../../../broker/client/agent/token/oauth.ts';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+
+const JWT = 'aGVhZGVy.e30.c2lnbmF0dXJl';
+let respond: RequestListener;
+let url: string;
+const server = createServer((request, response) => respond(request, response));
+beforeAll(async () => {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+});
+afterAll(() => server.close().closeAllConnections());
+
+async function get(kind: typeof oauthToken, ...args: string[]) {
+  const common = `--key k --token-url ${url} --client-id c --github-api ${url} --app-id a --installation-id 1`;
+  const { settings } = await readSettings(
+    [...common.split(' '), ...args],
+    [...AGENT_OPTIONS, ...TOKEN.options],
+    [],
+    {},
+  );
+  const client = { signJwt: async () => ({ jwt: JWT }) } as unknown as LastmileClient;
+  return await kind(settings, async () => new Agent(client, settings, 'test'));
+}
+
+it('sends scopes and extra parameters, and accepts a token without an expiry', async () => {
+  let form = new URLSearchParams();
+  respond = async (request, response) => {
+    form = new URLSearchParams(await text(request));
+    response.end('{"access_token":"t"}');
+  };
+  const args = '--scope a --scope b --param resource=x=1&y --param resource=z'.split(' ');
+  expect(await get(oauthToken, ...args)).toEqual({ token: 't' });
+  expect([form.get('scope'), form.getAll('resource')]).toEqual(['a b', ['x=1&y', 'z']]);
+});
+
+describe.each([
+  ['oauth', oauthToken],
+  ['github', githubToken],
+])('token %s', (_, kind) => {
+  it('follows no redirect', async () => {
+    let requests = 0;
+    respond = (_, response) => response.writeHead(307, { location: `/${++requests}` }).end();
+    await expect(get(kind)).rejects.toThrow('HTTP 307: redirects are not followed');
+    expect(requests).toBe(1);
+  });
+
+  it.each([
+    [
+      'an error that quotes the JWT',
+      401,
+      JSON.stringify({ message: `bad ${JWT}, c2lnbmF0dXJl` }),
+      /HTTP 401: bad \[JWT\], \[signature\]$/,
+    ],
+    [
+      'an error with status 200',
+      200,
+      '{"error":"invalid_client","token":"t","access_token":"t"}',
+      /invalid_client/,
+    ],
+    ['a page of HTML', 502, '<html>', /HTTP 502$/],
+    [
+      'truncated JSON',
+      200,
+      '{"access_token":"secret","token":"secret',
+      /: the response is not JSON with a valid `\w+`; check the URL$/,
+    ],
+    ['null', 200, 'null', /not JSON with a valid/],
+    [
+      'a token with a line break',
+      200,
+      JSON.stringify({ token: 'a\nhost=b', access_token: 'a\n' }),
+      /not JSON with a valid/,
+    ],
+    ['an oversized response', 200, ' '.repeat(9 << 20), /more than 8388608 bytes/],
+  ])('reports %s', async (_, status, body, message) => {
+    respond = (_, response) => response.writeHead(status).end(body);
+    await expect(get(kind)).rejects.toThrow(message);
+  });
+
+  it('gives up on a response that never ends', async () => {
+    respond = (_, response) => response.write('{');
+    await expect(get(kind, '--http-timeout', '1s')).rejects.toThrow(
+      'no complete response within --http-timeout',
+    );
+  });
+
+  it('reports a dropped connection', async () => {
+    respond = (request) => request.socket.destroy();
+    await expect(get(kind)).rejects.toThrow(`cannot get a token from ${url}`);
+  });
+});
+
+it.each([
+  ['--param', 'client_assertion=x', oauthToken],
+  ['--param', 'resource', oauthToken],
+  ['--repository', 'owner/name', githubToken],
+  ['--permission', 'contents', githubToken],
+  ['--installation-id', '../1', githubToken],
+])('refuses %s %s', async (flag, value, kind) => {
+  await expect(get(kind, flag, value)).rejects.toThrow(UsageError);
+});
+
+it.each([[[]], [['oath']], [['git-credential']], [['github', 'get']]])(
+  'refuses the arguments %j',
+  async (args) => {
+    await expect(TOKEN.run(args, new Settings({}), () => expect.unreachable())).rejects.toThrow(
+      'write lastmile-agent token',
+    );
+  },
+);
+
+it('requires https except on loopback', () => {
+  const parse = (text: string) => () => endpoint(new Settings({ url: [text] }), 'url');
+  for (const good of ['https://a.example', 'http://localhost:1', 'http://127.0.0.2', 'http://[::1]'])
+    expect(parse(good)).not.toThrow();
+  for (const bad of [
+    'http://a.example',
+    'http://127.0.0.1.example',
+    'http://localhost.example',
+    'ftp://localhost',
+    'a',
+    'https://u:p@a.example',
+  ])
+    expect(parse(bad)).toThrow(UsageError);
+});
+
+it.each([
+  ['https://api.github.com', 'protocol=https\nhost=github.com\n', true],
+  ['https://api.github.com', 'protocol=https\r\nhost=GitHub.com:443\r\n\r\n', true],
+  ['https://api.acme.ghe.com', 'protocol=https\nhost=acme.ghe.com', true],
+  ['https://api.example/api/v3', 'protocol=https\nhost=api.example', true],
+  ['https://git.example/api/v3', 'protocol=https\nhost=github.com', false],
+  ['https://api.github.com', 'protocol=http\nhost=github.com', false],
+  ['https://api.github.com', 'protocol=https\nhost=github.com.example', false],
+  ['https://api.github.com', 'protocol=https\nhost=github.com:8443', false],
+  ['https://api.github.com', 'protocol=https\nhost=a.example\nhost=github.com', false],
+  ['https://api.github.com', 'protocol=https\nusername=a\rhost=github.com', false],
+  ['https://api.github.com', 'protocol=https\n\nhost=github.com', false],
+])('matches a git request to the API %s: %j is %s', (api, request, expected) => {
+  expect(isForGitHub(request, new URL(api))).toBe(expected);
+});
+
+it('never matches a git request that names another host', () => {
+  const line = fc.oneof(fc.string(), fc.constantFrom('protocol=https', 'host=git.example', '', '\r'));
+  const property = fc.property(fc.array(line), (lines) => {
+    return !isForGitHub(['host=other.example', ...lines].join('\n'), new URL('https://git.example/api/v3'));
+  });
+  fc.assert(property, { seed: 7523, numRuns: 500 });
+});
