@@ -78,7 +78,7 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
   it.each([
     ['p384', 'ES384', ['ecdsa-sha2-nistp384']],
     ['p521', 'ES512', ['ecdsa-sha2-nistp521']],
-    ['ed', 'Ed25519', ['ssh-ed25519']],
+    ['ed', 'Ed25519 --token a', ['ssh-ed25519']],
     ['rsa', 'RS256 --algorithm RS512', ['rsa-sha2-256', 'rsa-sha2-512']],
   ])('logs in with a %s key', async (name, algorithms, signatures) => {
     await shell(

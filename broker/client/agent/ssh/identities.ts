@@ -42,7 +42,7 @@ export async function listIdentities(agent: Agent, signal: AbortSignal): Promise
       const blob = jwks.length === 1 ? sshKeyBlob(jwks[0]!) : undefined;
       if (blob !== undefined) return [{ key, version, algorithms, blob }];
       agent.log(
-        `ssh: ${key}@${version} is left out, because SSH needs one public key and it has ${jwks.length}`,
+        `ssh: ${key}@${version} is left out, because each token has its own key pair: create SSH keys on one --token`,
       );
       return [];
     }),
