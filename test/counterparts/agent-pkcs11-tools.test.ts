@@ -1,0 +1,218 @@
+/** Runs the guides of the PKCS#11 tools as written, with EC and RSA keys, against one broker. */
+
+import { spawn } from 'node:child_process';
+import { createHash, verify, X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { globSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { type AddressInfo, connect, createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
+import { pathWithAgent } from '../fakes/agent.ts';
+import { Guide, type Reader } from '../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { condaBin } from './conda.ts';
+import { NGINX, SERVER_ENV } from './debian-tools.ts';
+import { counterpart, must } from './support.ts';
+import { androidManifest, windowsExecutable } from './unsigned-files.ts';
+
+const NEEDS = ['pkcs11-tool', 'p11tool', 'jarsigner', 'apksigner', 'osslsigncode', 'sbverify', NGINX].map(
+  (what) => ({ what, from: 'bash deploy/bootstrap.sh --all --tools' }),
+);
+
+vi.setConfig({ testTimeout: 180_000 });
+
+/** Returns the programs of an installed JDK, or else of conda-forge's. */
+async function jdkBin(version: number): Promise<string> {
+  const [installed] = globSync(`/usr/lib/jvm/*-${version}-*/bin/jarsigner`);
+  return installed === undefined ? await condaBin(`openjdk=${version}`) : dirname(installed);
+}
+
+async function freePort(): Promise<number> {
+  const server = createServer().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  await once(server.close(), 'close');
+  return port;
+}
+
+/** Splits bytes into SSH strings (RFC 4251, section 5). */
+function sshStrings(bytes: Buffer): Buffer[] {
+  if (bytes.length === 0) return [];
+  const end = 4 + bytes.readUInt32BE();
+  return [bytes.subarray(4, end), ...sshStrings(bytes.subarray(end))];
+}
+
+counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
+  let home: string;
+  let instance: RunningInstance;
+  let setup: Guide;
+  let env: Record<string, string>;
+  const jdks: Record<number, string> = {};
+
+  beforeAll(async () => {
+    for (const version of [17, 25]) jdks[version] = await jdkBin(version);
+    instance = await startInstance();
+    home = mkdtempSync(join(tmpdir(), 'lastmile-tools-'));
+    symlinkSync(instance.directory, join(home, '.lastmile'));
+    const path = 'docs/integrations/pkcs11-setup.md';
+    setup = new Guide(path, {
+      cwd: home,
+      env: { PATH: pathWithAgent(), HOME: home },
+      fill: { '[billing/release-ec]': '[billing/release-ec, billing/release-p384]' },
+    });
+    await setup.follow();
+    const module = (await setup.run('printf %s "$PKCS11_MODULE_PATH"')).printed;
+    env = { PATH: pathWithAgent(), HOME: home, PKCS11_MODULE_PATH: module };
+    await setup.run('lastmile keys create billing/release-p384 --purpose sign --algorithm ES384');
+    for (const name of ['release-rsa', 'release-p384']) {
+      const again = new Guide(path, { cwd: home, env });
+      again.take('3.');
+      await again.next('3.', { 'release-ec': name });
+    }
+  });
+
+  afterAll(async () => {
+    await instance?.stop();
+    if (home !== undefined) rmSync(home, { recursive: true });
+  });
+
+  /** Opens a guide in a folder of its own, with `key` in place of the EC key. */
+  function open(name: string, key: string, reader: Partial<Reader> = {}) {
+    const cwd = mkdtempSync(join(home, `${name}-`));
+    for (const shared of ['.lastmile', 'certs']) symlinkSync(join(home, shared), join(cwd, shared));
+    const guide = new Guide(`docs/integrations/${name}.md`, {
+      ...reader,
+      cwd,
+      env: { ...env, ...reader.env },
+      fill: { 'release-ec': key, ...reader.fill },
+    });
+    const followAll = async (): Promise<string> => {
+      const printed = await guide.follow();
+      expect(guide.left()).toEqual([]);
+      return printed;
+    };
+    return { guide, cwd, followAll, read: (file: string) => readFileSync(join(cwd, file)) };
+  }
+
+  const publicKey = (key: string) =>
+    new X509Certificate(readFileSync(join(home, `certs/${key}.pem`))).publicKey;
+
+  test.each(['release-ec', 'release-rsa', 'release-p384'])('openssl signs with %s', async (key) => {
+    const { followAll, read } = open('openssl', key);
+    expect(await followAll()).toContain('made here');
+    expect(verify('sha256', read('notes.txt'), publicKey(key), read('notes.sig'))).toBe(true);
+  });
+
+  test('openssl signs with RSA-PSS only if the salt is as long as the hash', async () => {
+    const { guide, read } = open('openssl', 'release-rsa');
+    await guide.next();
+    const command = (options: string) =>
+      `lastmile-agent exec --as billing -- openssl dgst -engine pkcs11 -keyform engine -sign "$KEY" -sigopt rsa_padding_mode:pss ${options} -out notes.sig notes.txt`;
+    expect(await guide.run(command(''))).toMatchObject({
+      code: 1,
+      printed: expect.stringContaining('add -sigopt rsa_pss_saltlen:digest'),
+    });
+    await guide.run(command('-sigopt rsa_pss_saltlen:digest'));
+    const pss = { key: publicKey('release-rsa'), padding: 6, saltLength: 32 };
+    expect(verify('sha256', read('notes.txt'), pss, read('notes.sig'))).toBe(true);
+  });
+
+  test.each(['release-ec', 'release-rsa', 'release-p384'])('osslsigncode signs with %s', async (key) => {
+    const { cwd, followAll } = open('osslsigncode', key);
+    writeFileSync(join(cwd, 'app.exe'), windowsExecutable());
+    await followAll();
+  });
+
+  describe.each(['release-ec', 'release-rsa'])('with %s', (key) => {
+    const isRsa = key === 'release-rsa';
+
+    test('pkcs11-tool lists the key and signs', async () => {
+      const fill = { 'ECDSA --input-file notes.sha256': 'SHA256-RSA-PKCS --input-file notes.txt' };
+      expect(await open('pkcs11-tool', key, isRsa ? { fill } : {}).followAll()).not.toContain('payments/');
+    });
+
+    test('p11tool and certtool sign', async () => {
+      await open('p11tool', key).followAll();
+    });
+
+    test.each([17, 25])('jarsigner and keytool of JDK %i sign', async (version) => {
+      // The audit query must find this run's entry, not that of the other JDK.
+      const fill = { 'app.jar': `app-${version}.jar` };
+      const { followAll, read } = open('jarsigner', key, {
+        env: { PATH: pathWithAgent(jdks[version]!) },
+        fill,
+      });
+      await followAll();
+      const signatureFile = read('META-INF/BILLING_.SF').toString();
+      expect(signatureFile).toContain(`Created-By: ${version}`);
+      expect(read(`META-INF/BILLING_.${isRsa ? 'RSA' : 'EC'}`).includes(caCertificate())).toBe(true);
+    });
+
+    test('apksigner signs', async () => {
+      const { cwd, followAll } = open('apksigner', key, { env: { PATH: pathWithAgent(jdks[17]!) } });
+      writeFileSync(join(cwd, 'AndroidManifest.xml'), androidManifest());
+      await must('python3', ['-m', 'zipfile', '--create', 'app.apk', 'AndroidManifest.xml'], { cwd });
+      await followAll();
+    });
+
+    test('ssh-keygen signs a certificate', async () => {
+      const { guide, followAll, read } = open('ssh-keygen', key);
+      await followAll();
+      const certificate = Buffer.from(read('user-cert.pub').toString().split(' ')[1]!, 'base64');
+      // The CA's key and the signature are the last two fields.
+      const caKey = Buffer.from(read('ca.pub').toString().split(' ')[1]!, 'base64');
+      const signed = certificate.subarray(0, certificate.indexOf(caKey) + caKey.length);
+      const [, value] = sshStrings(certificate.subarray(signed.length + 4));
+      const padded = (integer: Buffer) => Buffer.concat([Buffer.alloc(32), integer]).subarray(-32);
+      const signature = isRsa ? value! : Buffer.concat(sshStrings(value!).map(padded));
+      const verifier = { key: publicKey(key), dsaEncoding: 'ieee-p1363' } as const;
+      expect(verify(isRsa ? 'sha512' : 'sha256', signed, verifier, signature)).toBe(true);
+      const found = await guide.run(
+        `lastmile audit find --signature <(echo ${signature.toString('hex')}) --as auditor`,
+      );
+      expect(found).toMatchObject({ code: 0, printed: expect.stringContaining('made here') });
+    });
+
+    test('nginx serves TLS 1.3', async () => {
+      const port = await freePort();
+      const serve = async (command: string) => {
+        const child = spawn('bash', ['-c', `exec env ${command}`], {
+          cwd,
+          env: { ...env, ...SERVER_ENV, PATH: pathWithAgent(dirname(NGINX)) },
+          stdio: ['ignore', 'ignore', 'inherit'],
+        });
+        const closed = once(child, 'close');
+        onTestFinished(async () => {
+          child.kill();
+          await closed;
+        });
+        const accepts = () => {
+          const socket = connect(port, '127.0.0.1');
+          return once(socket, 'connect').finally(() => socket.destroy());
+        };
+        await vi.waitFor(accepts, { timeout: 60_000, interval: 100 });
+      };
+      const { cwd, followAll } = open('nginx', key, {
+        fill: { 8443: String(port) },
+        instead: { 'OPENSSL_CONF=': serve },
+      });
+      await followAll();
+    });
+  });
+
+  test("the token is empty for another workload, which cannot sign with billing's key", async () => {
+    await setup.run('lastmile client add shipping --spiffe-id spiffe://example.org/ns/shipping/sa/api');
+    const tool =
+      'lastmile-agent exec --as shipping --certificates certs -- pkcs11-tool --module "$PKCS11_MODULE_PATH"';
+    const listed = await setup.run(`${tool} --list-objects`);
+    expect(listed).toMatchObject({ code: 0, printed: expect.stringMatching(/^Using slot 0 .*\n$/) });
+    const signed = await setup.run(
+      `${tool} --sign --mechanism ECDSA --id ${idOf('billing/release-ec')} --input-file release-ec.csr`,
+    );
+    expect(signed).toMatchObject({ code: 1, printed: expect.stringContaining('Private key not found') });
+  });
+
+  const caCertificate = () => new X509Certificate(readFileSync(join(home, 'certs/ca.pem'))).raw;
+  const idOf = (key: string) => createHash('sha256').update(key).digest('hex').slice(0, 40);
+});
