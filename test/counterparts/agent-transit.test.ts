@@ -1,0 +1,165 @@
+import { constants, createPublicKey, verify } from 'node:crypto';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { pathWithAgent, startAgent } from '../fakes/agent.ts';
+import { Guide } from '../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { condaBin, MICROMAMBA } from './conda.ts';
+import { counterpart } from './support.ts';
+
+const CURL = { what: 'curl', from: 'Debian: apt-get install curl' };
+
+counterpart('the Transit agent', [MICROMAMBA, CURL], () => {
+  let instance: RunningInstance;
+  let payments: Awaited<ReturnType<typeof startAgent>>;
+  let PATH: string;
+  beforeAll(async () => {
+    const packages = ['cosign=3.0.4', 'go-sops=3.13.1', 'vault=2.0.1'];
+    PATH = pathWithAgent(...(await Promise.all(packages.map((name) => condaBin(name)))));
+    instance = await startInstance();
+    payments = await startAgent(['transit', '--instance', instance.directory, '--as', 'payments']);
+  });
+  afterAll(async () => {
+    await payments?.stop();
+    await instance?.stop();
+  });
+
+  /** A shell in a new folder. No tool has a default address, a version check or a remote TUF repository. */
+  function open(page: string) {
+    const cwd = mkdtempSync(join(dirname(instance.directory), 'work-'));
+    const offline = {
+      TUF_MIRROR: `file://${cwd}`,
+      SOPS_DISABLE_VERSION_CHECK: 'true',
+      CHECKPOINT_DISABLE: '1',
+    };
+    const env = { ...payments.env, ...offline, PATH, HOME: cwd, LASTMILE_INSTANCE: instance.directory };
+    const guide = new Guide(`docs/integrations/${page}.md`, { cwd, env });
+    const sh = async (command: string) => {
+      const { code, printed } = await guide.run(command);
+      expect(code, `${command}\n${printed}`).toBe(0);
+      return printed;
+    };
+    return { guide, sh, cwd, read: (name: string) => readFileSync(join(cwd, name), 'utf8') };
+  }
+  const signatureIn = (text: string) => Buffer.from(/vault:v\d+:([\w+/=]+)/.exec(text)![1]!, 'base64');
+  const SIGN_BLOB =
+    'cosign sign-blob app.txt --key hashivault://release --use-signing-config=false --tlog-upload=false';
+
+  it('curl follows the reference, and the audit log has its reason', async () => {
+    const { guide, sh } = open('transit');
+    const printed = await guide.follow();
+    expect(guide.left()).toEqual([]);
+    const pem = await sh('lastmile public-key payments/jwt --as payments');
+    expect(verify('sha256', Buffer.from('hello'), pem, signatureIn(printed))).toBe(true);
+    expect(await sh(`lastmile audit show ${JSON.parse(printed).data.log.leaf_index} --as auditor`)).toContain(
+      'first try',
+    );
+  });
+
+  it('cosign follows its guide, and signs with the new version after the rotation', async () => {
+    const { guide, sh, read } = open('cosign');
+    expect(await guide.follow()).not.toContain('TUF');
+    expect(guide.left()).toEqual([]);
+    await sh(`lastmile-agent exec --as billing -- ${SIGN_BLOB} --bundle new.json`);
+    const v2 = await sh('lastmile public-key billing/invoices --key-version 2 --as billing');
+    const verifies = (bundle: string, pem: string) =>
+      verify(
+        'sha256',
+        Buffer.from(read('app.txt')),
+        pem,
+        Buffer.from(JSON.parse(read(bundle)).messageSignature.signature, 'base64'),
+      );
+    expect([
+      verifies('app.sigstore.json', read('v1.pub')),
+      verifies('new.json', v2),
+      verifies('new.json', read('v1.pub')),
+    ]).toEqual([true, true, false]);
+    const denied = await guide.run(`lastmile-agent exec --as payments -- ${SIGN_BLOB} --bundle denied.json`);
+    expect(denied).toMatchObject({ code: 1, printed: expect.stringContaining('POLICY_DENIED') });
+  });
+
+  it('cosign signs and verifies with an RSA key', async () => {
+    const { sh, cwd } = open('cosign');
+    writeFileSync(join(cwd, 'app.txt'), 'app');
+    await sh('lastmile keys create billing/rsa --purpose sign --algorithm RS256');
+    await sh('cosign trusted-root create --out root.json');
+    const exec = 'lastmile-agent exec --as billing --alias release=billing/rsa --';
+    await sh(`${exec} ${SIGN_BLOB} --bundle b.json`);
+    const checks = '--bundle b.json --trusted-root root.json --insecure-ignore-tlog';
+    expect(await sh(`${exec} cosign verify-blob app.txt --key hashivault://release ${checks}`)).toContain(
+      'Verified OK',
+    );
+  });
+
+  it('sops follows its guide, and the CLI unwraps its data key', async () => {
+    const { guide, sh, read, cwd } = open('sops');
+    await guide.follow();
+    expect(guide.left()).toEqual([]);
+    expect(read('secrets.yaml')).not.toContain('horse');
+    writeFileSync(join(cwd, 'key.bin'), signatureIn(read('secrets.yaml')));
+    await sh('lastmile decrypt payments/data key.bin --out key --as payments');
+    expect(readFileSync(join(cwd, 'key'))).toHaveLength(32);
+    const denied = await guide.run('lastmile-agent exec --as billing -- sops decrypt secrets.yaml');
+    expect(denied.printed).toContain('POLICY_DENIED');
+  });
+
+  it('the Vault CLI follows its guide, and old signatures and HMACs verify after a rotation', async () => {
+    const { guide, sh } = open('vault-cli');
+    const latest = async () =>
+      Number(await sh('vault read -field=latest_version transit/keys/payments/data'));
+    const before = await latest();
+    await guide.follow('Sign');
+    await guide.next('Encrypt');
+    await expect.poll(latest, { interval: 500 }).toBe(before + 1);
+    await guide.next('Encrypt');
+    expect(guide.left()).toEqual([]);
+    expect(await sh('echo "$OLD $NEW"')).toMatch(new RegExp(`^vault:v${before}:\\S+ vault:v${before + 1}:`));
+    for (const [key, proof] of [
+      ['jwt', 'signature="$SIGNATURE"'],
+      ['webhook', 'hmac="$HMAC"'],
+    ]) {
+      await sh(`lastmile keys prepare payments/${key} --reason test`);
+      await sh(`lastmile keys activate payments/${key}@2 --reason test`);
+      const check = `vault write -field=valid transit/verify/payments/${key} ${proof}`;
+      expect([await sh(`${check} input="$INPUT"`), await sh(`${check} input=b3RoZXI=`)]).toEqual([
+        'true',
+        'false',
+      ]);
+    }
+  });
+
+  it('a data key decrypts only with its associated data', async () => {
+    const { guide, sh } = open('vault-cli');
+    const { data } = JSON.parse(
+      await sh(
+        'vault write -format=json transit/datakey/plaintext/payments/data bits=512 associated_data=YQ==',
+      ),
+    );
+    expect(Buffer.from(data.plaintext, 'base64')).toHaveLength(64);
+    const decrypt = `vault write -field=plaintext transit/decrypt/payments/data ciphertext=${data.ciphertext}`;
+    expect(await sh(`${decrypt} associated_data=YQ==`)).toBe(data.plaintext);
+    expect((await guide.run(decrypt)).printed).toMatch(/Code: 400.*CIPHERTEXT_REJECTED/s);
+  });
+
+  it.each([
+    ['PS384', 'sha384', 'rsa-2048', { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: 48 }],
+    ['ES512', 'sha512', 'ecdsa-p521', {}],
+    ['Ed25519', null, 'ed25519', {}],
+  ])('OpenSSL verifies %s with the keys that Transit lists', async (algorithm, hash, type, options) => {
+    const { sh } = open('transit');
+    const key = `billing/${algorithm.toLowerCase()}`;
+    await sh(`lastmile keys create ${key} --purpose sign --algorithm ${algorithm}`);
+    const calls = `vault read -format=json transit/keys/${key} > key.json; vault write transit/sign/${key}/sha2-${hash?.slice(3) ?? 256} input=aGk=`;
+    const signature = signatureIn(await sh(`lastmile-agent exec --as billing -- sh -ec '${calls}'`));
+    const { data } = JSON.parse(await sh('cat key.json'));
+    const { public_key: pem, jwks } = data.keys[1];
+    const keys = pem
+      ? [createPublicKey(pem)]
+      : jwks.map((jwk: object) => createPublicKey({ key: jwk, format: 'jwk' }));
+    expect(data.type).toBe(type);
+    expect(
+      keys.map((key: never) => verify(hash, Buffer.from('hi'), { key, ...options }, signature)),
+    ).toContain(true);
+  });
+});
