@@ -107,6 +107,17 @@ describe('request context', () => {
     ]);
   });
 
+  it('is recorded in a use that fails on the token', async () => {
+    const { key } = (await client.listKeys()).find(({ operations }) => operations.includes('decrypt'))!;
+    const { ciphertext } = await client.encrypt({ key, plaintext: 'secret' });
+    await refusal(client.decrypt({ key, ciphertext, associatedData: 'wrong' }, { context: RELEASE }));
+    expect((await entries(auditor, { key }))[0]).toMatchObject({
+      decision: 'allow',
+      reason: 'CIPHERTEXT_REJECTED',
+      callerContext: RELEASE,
+    });
+  });
+
   it('must be the same in a retry', async () => {
     const sign = (ticket: string) =>
       client.sign(hello(CODE), { requestId: 'one-request-id-0001', context: { reason: 'retry', ticket } });
