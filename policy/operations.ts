@@ -6,7 +6,7 @@ export const CONTENTS = ['message', 'digest', 'ciphertext', 'plaintext', 'typed'
 export type Content = (typeof CONTENTS)[number];
 
 /** The name under which conditions see the facts of a typed operation, as in `request.jwt`. */
-export type FactsType = 'jwt' | 'x509' | 'dsse';
+export type FactsType = 'jwt' | 'x509' | 'dsse' | 'ssh';
 
 interface OperationTraits {
   /** The purpose that the key must have. Absent if the operation uses no key. */
@@ -32,6 +32,7 @@ const TABLE = {
   'verify-mac': { purpose: 'mac', contents: ['message'], result: 'verdict' },
   'generate-data-key': { purpose: 'encrypt', contents: ['none'], result: 'data-key' },
   random: { contents: ['none'], result: 'random' },
+  'sign-ssh-certificate': { purpose: 'sign', contents: ['typed'], result: 'signature', facts: 'ssh' },
 } as const satisfies Record<string, OperationTraits>;
 
 export type Operation = keyof typeof TABLE;

@@ -32,6 +32,10 @@ export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
     { 'sign-dsse': 'sign a DSSE envelope, such as an in-toto statement' },
     async () => (await import('./workload/sign-dsse.ts')).addSignDsse,
   ),
+  workloads(
+    { 'sign-ssh-certificate': 'issue an OpenSSH certificate' },
+    async () => (await import('./workload/sign-ssh-certificate.ts')).addSignSshCertificate,
+  ),
   workloads({ verify: 'verify a signature' }, async () => (await import('./workload/verify.ts')).addVerify),
   workloads({ encrypt: 'encrypt a file' }, async () => (await import('./workload/encrypt.ts')).addEncrypt),
   workloads({ decrypt: 'decrypt a file' }, async () => (await import('./workload/decrypt.ts')).addDecrypt),

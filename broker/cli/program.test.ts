@@ -84,6 +84,7 @@ describe('help', async () => {
       'sign-jwt',
       'sign-certificate',
       'sign-dsse',
+      'sign-ssh-certificate',
       'verify',
       'encrypt',
       'decrypt',

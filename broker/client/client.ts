@@ -26,6 +26,8 @@ import {
   type SignCertificateInput,
   type SignDsseInput,
   type SignJwtInput,
+  type SignSshCertificateInput,
+  sshCertificateMessage,
 } from './typed-signing.ts';
 import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts';
 
@@ -51,6 +53,7 @@ export type {
   SignCertificateInput,
   SignDsseInput,
   SignJwtInput,
+  SignSshCertificateInput,
 } from './typed-signing.ts';
 
 /** The position of an operation's entry in the audit log. Pass `leafIndex` to `getReceipt`. */
@@ -229,6 +232,16 @@ export interface SignedDsse {
   readonly log: LogPosition;
 }
 
+/** The result of `signSshCertificate`. */
+export interface SignedSshCertificate {
+  /** The line of a -cert.pub file, without a line break. */
+  readonly certificate: string;
+  /** In decimal, as sshd logs it. */
+  readonly serial: string;
+  readonly version: number;
+  readonly log: LogPosition;
+}
+
 /** An audit entry with proof of its inclusion in the log. */
 export interface Receipt {
   /** The inclusion proof, in the format c2sp.org/tlog-proof@v1. */
@@ -266,6 +279,7 @@ const LIST_KEYS = method('ListKeys');
 const SIGN_JWT = method('SignJwt');
 const SIGN_CERTIFICATE = method('SignCertificate');
 const SIGN_DSSE = method('SignDsse');
+const SIGN_SSH_CERTIFICATE = method('SignSshCertificate');
 const GET_RECEIPT = method('GetReceipt');
 const GET_TRAIL = method('GetTrail');
 
@@ -498,6 +512,20 @@ export class LastmileClient implements AsyncDisposable {
   async signDsse(input: SignDsseInput, options: CallOptions = {}): Promise<SignedDsse> {
     const { envelope, version, log } = await this.#transport.unary(SIGN_DSSE, dsseMessage(input), options);
     return { envelope: bytes(envelope), version, log: position(log) };
+  }
+
+  /** Issues an OpenSSH user or host certificate. Rules check its principals, lifetime, extensions and options. */
+  async signSshCertificate(
+    input: SignSshCertificateInput,
+    options: CallOptions = {},
+  ): Promise<SignedSshCertificate> {
+    const request = sshCertificateMessage(input);
+    const { certificate, serial, version, log } = await this.#transport.unary(
+      SIGN_SSH_CERTIFICATE,
+      request,
+      options,
+    );
+    return { certificate, serial, version, log: position(log) };
   }
 
   /**

@@ -4,7 +4,8 @@ import { pastedDer } from '../common/text/pem.ts';
 import type { SignCertificateRequest } from '../proto/gen/lastmile/v1/SignCertificateRequest.ts';
 import type { SignDsseRequest } from '../proto/gen/lastmile/v1/SignDsseRequest.ts';
 import type { SignJwtRequest } from '../proto/gen/lastmile/v1/SignJwtRequest.ts';
-import { checkedBytes, checkedObject, checkedPayload } from './transport/arguments.ts';
+import type { SignSshCertificateRequest } from '../proto/gen/lastmile/v1/SignSshCertificateRequest.ts';
+import { checkedBytes, checkedObject, checkedPayload, checkedString } from './transport/arguments.ts';
 import { invalidRequest } from './transport/errors.ts';
 
 interface TypedKey {
@@ -79,6 +80,24 @@ export type SignDsseInput = TypedKey & {
   readonly payload: Uint8Array | string | Readonly<Record<string, unknown>>;
 };
 
+/** The input of `signSshCertificate`. `key` names the CA's key. */
+export type SignSshCertificateInput = TypedKey & {
+  /** The key to certify, as the text of an OpenSSH .pub file. */
+  readonly publicKey: string;
+  /** Defaults to `user`. */
+  readonly type?: 'user' | 'host';
+  /** The user or host names that may use the certificate: at least one, without wildcards. */
+  readonly principals: readonly string[];
+  /** The time until expiry: 1 second to 366 days. */
+  readonly lifetimeSeconds: number;
+  /** The identifier that sshd logs. Defaults to the caller's SPIFFE ID. */
+  readonly keyId?: string;
+  /** Each is `NAME` or `NAME=VALUE`, such as `permit-pty`. There are none by default. */
+  readonly extensions?: readonly string[];
+  /** Each is `NAME` or `NAME=VALUE`, such as `source-address=10.0.0.0/8`. */
+  readonly criticalOptions?: readonly string[];
+};
+
 export function jwtMessage(input: SignJwtInput): SignJwtRequest {
   const { claims, payload, lifetimeSeconds, type = '', notBefore = '' } = checkedObject(input, 'input');
   if (payload !== undefined) {
@@ -115,6 +134,18 @@ export function dsseMessage(input: SignDsseInput): SignDsseRequest {
     payloadType: input.payloadType,
     payload: checkedPayload(input.payload, 'payload'),
   };
+}
+
+/** @throws LastmileError REQUEST_INVALID for a private key, which must not leave the caller */
+export function sshCertificateMessage(input: SignSshCertificateInput): SignSshCertificateRequest {
+  const { publicKey, type, principals, lifetimeSeconds, keyId, extensions, criticalOptions } = checkedObject(
+    input,
+    'input',
+  );
+  if (/PRIVATE KEY-|^PuTTY-User-Key-File/.test(checkedString(publicKey, 'publicKey')))
+    throw invalidRequest('the key to certify is a private key, and was not sent: use its .pub file');
+  const terms = { publicKey, type, principals, lifetimeSeconds, keyId, extensions, criticalOptions };
+  return { ...keyOf(input), ...terms } as SignSshCertificateRequest;
 }
 
 /** Encodes a DER certificate as PEM (RFC 7468). */

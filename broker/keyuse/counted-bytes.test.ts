@@ -11,10 +11,12 @@ import {
   policyOf,
   SECRET,
 } from '../../test/fakes/key-use-fixture.ts';
+import { SSH_REQUEST } from '../../test/fakes/ssh-request.ts';
 import { typedSigner } from '../../test/fakes/typed-signer.ts';
 import { type Applicant, certificateRequest } from './certificates/issuance/sign-certificate.ts';
 import { dsseRequest } from './typed/sign-dsse.ts';
 import { jwtRequest } from './typed/sign-jwt.ts';
+import { sshCertificateRequest } from './typed/sign-ssh-certificate.ts';
 
 /** A7: what `unit: bytes` and `request.bytes` count, of every operation that there is. */
 
@@ -30,7 +32,7 @@ beforeEach(() => {
   asked = [];
   const policy = policyOf(`version: 1
 rules:
-  - { id: all, workloads: ["${API}"], keys: ["app/**"], operations: [${OPERATIONS.filter((one) => one !== 'random').join(', ')}] }
+  - { id: all, workloads: ["${API}"], keys: ["app/**"], operations: [${OPERATIONS.filter((one) => one !== 'random').join(', ')}], ssh: { principals: [deploy], maxLifetime: 1h } }
   - { id: random, workloads: ["${API}"], operations: [random] }
 `);
   const decide = (question: KeyUseQuery) => {
@@ -88,6 +90,10 @@ async function everyOperation(): Promise<
     'sign-dsse': [
       typed(dsseRequest({ ...named, payloadType: 'text/plain', payload: PAYLOAD })),
       PAYLOAD.length,
+    ],
+    'sign-ssh-certificate': [
+      typed(sshCertificateRequest({ ...named, ...SSH_REQUEST }, API, NOW)),
+      51 + 'deploy'.length,
     ],
     encrypt: [uses.encrypt, SECRET.length],
     decrypt: [uses.decrypt, ciphertext.length],

@@ -1,7 +1,8 @@
 /** The interface between typed signing and the formats that it builds (`typed/` and `certificates/issuance/`). */
 
 import type { Facts } from '../../policy/decision.ts';
-import type { TypedOperation } from '../../policy/operations.ts';
+import type { FactsType, TypedOperation } from '../../policy/operations.ts';
+import type { EntryDraft } from '../audit/entry/entry.ts';
 import type { CertificateSummary } from '../state/tables/certificate-rows.ts';
 import type { Content } from './request-validation.ts';
 
@@ -22,7 +23,9 @@ export interface BuiltContent {
   readonly content: Content & { readonly kind: 'message' };
   /** For a certificate, the summary that goes into the state database and the audit entry. */
   readonly certificate?: CertificateSummary | undefined;
-  /** Returns the JWT text, DER certificate or DSSE envelope. `signature` is raw (r||s for ECDSA). @throws Failure */
+  /** The audit entry's `detail`, unless `certificate` is set. */
+  readonly detail?: EntryDraft['detail'];
+  /** Returns the signed document. `signature` is raw (r||s for ECDSA). @throws Failure */
   finish(signature: Uint8Array): Uint8Array;
 }
 
@@ -32,12 +35,12 @@ export interface TypedRequest {
   /** 0 selects the active version. */
   readonly version: number;
   readonly algorithm: string;
-  readonly type: 'jwt' | 'x509' | 'dsse';
+  readonly type: FactsType;
   /** The policy's `request.content`: `payload` for a finished JWT payload. Defaults to `typed`. */
   readonly content?: 'payload' | undefined;
   /** The size of the caller's input, as counted by `request.bytes` and by byte limits. */
   readonly bytes: number;
-  /** The policy's `request.jwt`, `request.x509` or `request.dsse`. Covers all signed content except random values. */
+  /** What conditions see, such as `request.jwt`. Covers all signed content except random values. */
   readonly facts: Facts;
   /** When the signed content expires, in Unix milliseconds. Absent if it does not expire. */
   readonly expiresAt?: number;

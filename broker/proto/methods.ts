@@ -35,6 +35,7 @@ const KEY_USE = [
   'SignJwt',
   'SignCertificate',
   'SignDsse',
+  'SignSshCertificate',
 ] as const;
 const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
 

@@ -74,6 +74,7 @@ function makeEnvironment(): Environment {
         jwt: 'map',
         x509: 'map',
         dsse: 'map',
+        ssh: 'map',
       },
     })
     .registerType('Workload', {

@@ -127,6 +127,18 @@ export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
       subjects: { kind: 'list', of: record({ name: TEXT, digest: record({}, { rest: TEXT }) }) },
       subject: TEXT,
     }),
+    ssh: record(
+      {
+        type: words(['user', 'host']),
+        principals: TEXTS,
+        lifetime: DURATION,
+        keyId: TEXT,
+        extensions: record({}, { rest: TEXT }),
+        criticalOptions: record({}, { rest: TEXT }),
+        publicKey: record({ type: TEXT, fingerprint: TEXT }),
+      },
+      { absent: { serial: 'is generated after the policy decision' } },
+    ),
   };
 }
 

@@ -3,6 +3,7 @@
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import type { FactValue, KeyUseQuery } from '../decision.ts';
 import { peerAddress as normalAddress } from '../names/peer-address.ts';
+import type { FactsType } from '../operations.ts';
 
 /** Thrown for facts that are too large or of an unsupported type. An expression that reads them fails. */
 export class FactsError extends Error {
@@ -54,7 +55,11 @@ export class RequestFacts {
     return this.#typedFacts('dsse');
   }
 
-  #typedFacts(type: 'jwt' | 'x509' | 'dsse'): CelMap | undefined {
+  get ssh(): CelMap | undefined {
+    return this.#typedFacts('ssh');
+  }
+
+  #typedFacts(type: FactsType): CelMap | undefined {
     const typed = this.#typed?.typed;
     if (typed?.type !== type) return undefined;
     if (this.#map === undefined) {

@@ -44,6 +44,7 @@ function normalizeAudience(
 function defaultFacts(type: FactsType, { lifetime }: Facts, now: number): Facts {
   if (type === 'x509') return NO_NAMES;
   if (type === 'dsse') return {};
+  if (type === 'ssh') return { type: 'user', keyId: '', extensions: {}, criticalOptions: {} };
   const iat = BigInt(Math.floor(now / 1000));
   const exp = typeof lifetime === 'bigint' ? { exp: iat + lifetime } : {};
   return { header: { typ: 'JWT' }, aud: [], iat, ...exp };

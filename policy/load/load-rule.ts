@@ -13,6 +13,7 @@ import { type ContextTerms, contextTermsOf } from '../rule/context-terms.ts';
 import type { IdentityTerms } from '../rule/identity-terms.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
+import type { SshConstraints } from '../rule/ssh-rule.ts';
 import type { TypedConstraints } from '../rule/typed-rule.ts';
 import type { Schedule } from '../rule/windows.ts';
 import type { RuleDocument } from '../schema/schema.ts';
@@ -88,6 +89,11 @@ export function loadRule(rule: RuleDocument, index: number, context: RuleContext
   const { report } = context;
   const path = ['rules', index];
   checkRandom(rule, path, report);
+  if (rule.effect === 'allow' && rule.operations.includes('sign-ssh-certificate') && rule.ssh === undefined)
+    report.refuse(
+      [...path, 'operations'],
+      '`sign-ssh-certificate` needs constraints: add `ssh` with `principals` and `maxLifetime`',
+    );
   const loaded = {
     index,
     id: rule.id,
@@ -135,6 +141,7 @@ const ALLOW_ONLY = [
   'jwt',
   'certificate',
   'dsse',
+  'ssh',
   'until',
 ] as const;
 const NOT_CONDITIONS: ReadonlySet<string> = new Set([
@@ -225,12 +232,13 @@ function positionSuffix(text: string, offset: number): string {
 }
 
 function loadTyped(rule: RuleDocument, path: YamlPath, { profiles, report }: RuleContext): TypedConstraints {
-  const { jwt, certificate, dsse } = rule;
-  if (jwt === undefined && certificate === undefined && dsse === undefined) return NO_TYPED;
+  const { jwt, certificate, dsse, ssh } = rule;
+  if ((jwt ?? certificate ?? dsse ?? ssh) === undefined) return NO_TYPED;
   const needs = [
     ['jwt', jwt, 'sign-jwt'],
     ['certificate', certificate, 'sign-certificate'],
     ['dsse', dsse, 'sign-dsse'],
+    ['ssh', ssh, 'sign-ssh-certificate'],
   ] as const;
   for (const [name, constraint, operation] of needs) {
     if (constraint === undefined) continue;
@@ -261,7 +269,12 @@ function loadTyped(rule: RuleDocument, path: YamlPath, { profiles, report }: Rul
           certificate: { profiles: certificate.profiles, maxLifetimeMs: durationMs(certificate.maxLifetime) },
         }),
     ...(dsse === undefined ? {} : { dsse }),
+    ...(ssh === undefined ? {} : { ssh: loadSsh(ssh) }),
   };
+}
+
+function loadSsh({ maxLifetime, ...rest }: NonNullable<RuleDocument['ssh']>): SshConstraints {
+  return { ...rest, maxLifetimeMs: durationMs(maxLifetime) ?? 0 };
 }
 
 // The schema has already validated the format.

@@ -113,3 +113,29 @@ function readMaterial(type: string, reader: SshReader): KeyMaterial {
     throw new SshFormatError(`is not an uncompressed point on ${crv}`);
   return { kty: 'EC', crv, x: point.subarray(1, 1 + bytes), y: point.subarray(1 + bytes) };
 }
+
+interface SshCertificate {
+  readonly serial: bigint;
+  /** The bytes that the CA signed. */
+  readonly signed: Uint8Array;
+  /** The CA's signature blob. */
+  readonly signature: Uint8Array;
+}
+
+/** Parses the line of a -cert.pub file (PROTOCOL.certkeys), without verifying it. @throws SshFormatError */
+export function parseSshCertificate(line: string): SshCertificate {
+  const blob = fromBase64(line.trim().split(/[ \t]+/)[1] ?? '');
+  const reader = new SshReader(blob);
+  const type = reader.text().replace('-cert-v01@openssh.com', '');
+  const isFido = type.startsWith('sk-');
+  reader.string(); // The nonce.
+  readMaterial(isFido ? `${type}@openssh.com` : type, reader);
+  if (isFido) reader.string();
+  const serial = BigInt(`0x${reader.raw(8).toHex()}`);
+  // Skip the type; the key ID and principals; the validity; both option lists, a reserved field and the CA's key.
+  for (const length of [4, undefined, undefined, 16, undefined, undefined, undefined, undefined])
+    reader.raw(length ?? reader.uint32());
+  const signature = reader.string();
+  reader.end();
+  return { serial, signed: blob.subarray(0, -4 - signature.length), signature };
+}

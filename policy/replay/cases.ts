@@ -83,6 +83,7 @@ const requestFields = {
       jwt: z.unknown().optional(),
       x509: z.unknown().optional(),
       dsse: z.unknown().optional(),
+      ssh: z.unknown().optional(),
     })
     .optional()
     .describe('For typed signing, the content as conditions see it. Whole numbers become CEL integers.'),
@@ -257,9 +258,11 @@ function circumstancesOf(
   report: Report,
 ): DecisionInputs {
   const own = step.after === undefined ? undefined : (before ?? startOf(step)) + milliseconds(step.after);
-  const types = (['jwt', 'x509', 'dsse'] as const).filter((type) => step.request?.[type] !== undefined);
+  const types = (['jwt', 'x509', 'dsse', 'ssh'] as const).filter(
+    (type) => step.request?.[type] !== undefined,
+  );
   if (types.length > 1)
-    report([...path, 'request'], '`request` can have only one of `jwt`, `x509` and `dsse`');
+    report([...path, 'request'], '`request` can have only one of `jwt`, `x509`, `dsse` and `ssh`');
   const now = own ?? (step.at === undefined && before !== undefined ? before : startOf(step));
   const [type] = types;
   if (type !== undefined && type !== FACTS_TYPE[operation])

@@ -25,7 +25,7 @@ interface RecordedCircumstances {
   readonly isTruncated: boolean;
 }
 
-const TYPES = ['jwt', 'x509', 'dsse'] as const;
+const TYPES = ['jwt', 'x509', 'dsse', 'ssh'] as const;
 const MAX_EVIDENCE = 16;
 const MAX_WORD = 64;
 /** The maximum JSON size of all inputs except the typed facts. `replay-inputs.test.ts` checks this. */

@@ -7,6 +7,7 @@ import { delegatingSubject } from '../names/identity-facts.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
+import { narrowestSshSection } from '../rule/ssh-rule.ts';
 import { RawKeys, readRecordedEntry } from './recorded-entry.ts';
 import { PolicyReplayer } from './replay-player.ts';
 
@@ -36,6 +37,8 @@ interface AllowedRequest {
 interface AllowedUse {
   /** Contains an empty string if a request specified no algorithm. */
   readonly algorithms: Set<string>;
+  /** Request counts by the `ssh` section that allows them. */
+  readonly ssh: Map<string, number>;
   requests: number;
 }
 
@@ -43,6 +46,7 @@ interface Body {
   readonly operations: readonly Operation[];
   /** Undefined matches every algorithm. */
   readonly algorithms: readonly string[] | undefined;
+  readonly ssh?: string;
 }
 
 interface Suggestion {
@@ -102,7 +106,10 @@ export class SuggestionBuilder {
       this.#skipped += Number(effect === 'allow');
       return;
     }
-    if (effect === 'allow') this.#recordAllowed(use, question);
+    const typed = question.circumstances?.typed;
+    const ssh =
+      typed?.type === 'ssh' && use.done.size < MAX_NAMES ? narrowestSshSection(typed.facts) : undefined;
+    if (effect === 'allow') this.#recordAllowed(use, question, ssh);
     if (isAsked) {
       use.approved += Number(effect === 'allow');
       return;
@@ -117,20 +124,23 @@ export class SuggestionBuilder {
     }
     let allowed = use.allowed.get(operation);
     if (allowed === undefined) {
-      allowed = { algorithms: new Set(), requests: 0 };
+      allowed = { algorithms: new Set(), ssh: new Map(), requests: 0 };
       use.allowed.set(operation, allowed);
     }
     allowed.algorithms.add(algorithm);
     allowed.requests++;
+    if (ssh !== undefined) allowed.ssh.set(ssh, (allowed.ssh.get(ssh) ?? 0) + 1);
     this.#requests++;
   }
 
-  #recordAllowed({ done }: Use, { spiffeId, key, operation, algorithm }: KeyUseQuery): void {
+  #recordAllowed({ done }: Use, question: KeyUseQuery, ssh: string | undefined): void {
+    const { spiffeId, key, operation, algorithm } = question;
+    const kept = ssh === undefined ? { spiffeId, key, operation, algorithm } : question;
     const isRawKey = this.#rawKeys.has(key);
-    const name = `${operation} ${algorithm} ${isRawKey}`;
+    const name = `${operation} ${algorithm} ${isRawKey} ${ssh}`;
     const known = done.get(name);
     if (known !== undefined) known.requests++;
-    else done.set(name, { question: { spiffeId, key, operation, algorithm }, isRawKey, requests: 1 });
+    else done.set(name, { question: kept, isRawKey, requests: 1 });
   }
 
   #use({ spiffeId, key }: KeyUseQuery): Use | undefined {
@@ -279,6 +289,7 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
     string,
     { operations: Operation[]; algorithms: readonly string[] | undefined; requests: number }
   >();
+  const sshBodies: (Body & { readonly requests: number })[] = [];
   for (const operation of OPERATIONS) {
     const seen = use.allowed.get(operation);
     if (seen === undefined) continue;
@@ -287,7 +298,15 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
     const algorithms = seen.algorithms.has('') ? undefined : [...seen.algorithms].sort(compare);
     const name = JSON.stringify(algorithms ?? null);
     const body = byAlgorithms.get(name);
-    if (body === undefined) byAlgorithms.set(name, { operations: [operation], algorithms, requests });
+    if (operation === 'sign-ssh-certificate') {
+      for (const [ssh, count] of seen.ssh)
+        sshBodies.push({ operations: [operation], algorithms, ssh, requests: count });
+      const rest = [...seen.ssh.values()].reduce((left, count) => left - count, requests);
+      if (rest > 0)
+        notes.add(
+          `${use.workload} got SSH certificates from ${use.key} ${times(rest)} whose terms are too large or too varied to list: add a rule with \`ssh\``,
+        );
+    } else if (body === undefined) byAlgorithms.set(name, { operations: [operation], algorithms, requests });
     else {
       body.operations.push(operation);
       body.requests += requests;
@@ -305,7 +324,7 @@ function bodiesOf(use: Use, notes: Notes): (Body & { readonly requests: number }
       );
     }
   }
-  return [...byAlgorithms.values()];
+  return [...byAlgorithms.values(), ...sshBodies];
 }
 
 class Notes {
@@ -354,14 +373,14 @@ function ruleId(
   return id;
 }
 
-function ruleYaml({ id, workloads, keys, operations, algorithms, requests }: SuggestedRule): string {
+function ruleYaml({ id, workloads, keys, operations, algorithms, ssh, requests }: SuggestedRule): string {
   // SPIFFE IDs and key names contain no characters that need escaping in YAML.
   const list = (names: readonly string[]): string => names.map((name) => `\n      - "${name}"`).join('');
   return `  - id: ${id}
     description: Seen ${times(requests)}.
     workloads:${list(workloads)}
 ${keys.length === 0 ? '' : `    keys:${list(keys)}\n`}    operations: [${operations.join(', ')}]
-${algorithms === undefined ? '' : `    algorithms: [${algorithms.join(', ')}]\n`}`;
+${algorithms === undefined ? '' : `    algorithms: [${algorithms.join(', ')}]\n`}${ssh === undefined ? '' : `    ssh: ${ssh}\n`}`;
 }
 
 // Compares by code unit, so the order does not depend on the locale.

@@ -99,6 +99,7 @@ const CONSTRAINED: { readonly [operation in Operation]?: keyof DynamicParts['typ
   'sign-jwt': 'jwt',
   'sign-certificate': 'certificate',
   'sign-dsse': 'dsse',
+  'sign-ssh-certificate': 'ssh',
 };
 
 function termsOf(

@@ -1,9 +1,10 @@
-/** Checks the content of typed signing requests against a rule's `jwt`, `certificate` and `dsse` constraints. */
+/** Checks the content of typed signing requests against a rule's `jwt`, `certificate`, `dsse` and `ssh` terms. */
 
 import type { DecisionInputs, Facts, JwtNotBefore } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
 import { matchesText } from '../names/text-pattern.ts';
-import type { Operation } from '../operations.ts';
+import type { FactsType, Operation } from '../operations.ts';
+import { type SshConstraints, sshGaps } from './ssh-rule.ts';
 
 /** All constraints must match. They are plain data, so they can be displayed, compared and sent between threads. */
 export interface TypedConstraints {
@@ -26,6 +27,7 @@ export interface TypedConstraints {
     readonly predicateTypes?: readonly string[] | undefined;
     readonly subjects?: readonly string[] | undefined;
   };
+  readonly ssh?: SshConstraints;
 }
 
 /** JWT facts that `jwt.claims` does not restrict. */
@@ -56,13 +58,17 @@ export function typedGaps(
         : gaps('x509', circumstances, certificateGaps, constraints.certificate);
     case 'sign-dsse':
       return constraints.dsse === undefined ? [] : gaps('dsse', circumstances, dsseGaps, constraints.dsse);
+    case 'sign-ssh-certificate':
+      return constraints.ssh === undefined
+        ? ['the rule has no `ssh`']
+        : gaps('ssh', circumstances, sshGaps, constraints.ssh);
     default:
       return [];
   }
 }
 
 function gaps<C>(
-  type: 'jwt' | 'x509' | 'dsse',
+  type: FactsType,
   circumstances: DecisionInputs | undefined,
   find: (constraint: C, facts: Facts) => readonly string[],
   constraint: C,

@@ -149,6 +149,36 @@ const dsse = z
   })
   .describe('Constraints on the DSSE envelope. Only for `sign-dsse`.');
 
+const sshOptions = (what: string) =>
+  z
+    .array(z.string().regex(/^[\w.@-]{1,64}(?:=[ -~]{1,512})?$/, 'NAME, NAME=VALUE or NAME=*'))
+    .min(1)
+    .max(64)
+    .optional()
+    .describe(`${what} Write each as \`NAME\`, as \`NAME=VALUE\`, or as \`NAME=*\` for any value.`);
+
+const ssh = z
+  .strictObject({
+    principals: z
+      .array(z.string().min(1).max(255))
+      .min(1)
+      .max(256)
+      .describe('The allowed user or host names. `*` matches any characters. Every principal must match.'),
+    maxLifetime: duration.describe('The maximum time from signing to expiry.'),
+    types: z
+      .array(z.enum(['user', 'host']))
+      .min(1)
+      .max(2)
+      .optional()
+      .describe('The allowed certificate types. Defaults to `[user]`.'),
+    keyIds: texts(
+      'The key IDs that a caller may choose instead of its SPIFFE ID. `*` matches any characters.',
+    ),
+    extensions: sshOptions('The allowed extensions, by default none.'),
+    criticalOptions: sshOptions('The required critical options. No others are allowed.'),
+  })
+  .describe('Constraints on the SSH certificate. Required for `sign-ssh-certificate`, and only for it.');
+
 const evidence = z
   .strictObject({
     has: z
@@ -272,6 +302,7 @@ export const rule = z.strictObject({
   jwt: jwt.optional(),
   certificate: certificate.optional(),
   dsse: dsse.optional(),
+  ssh: ssh.optional(),
   limits: z
     .array(limit)
     .min(1)

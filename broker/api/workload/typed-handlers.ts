@@ -1,6 +1,7 @@
-/** Implements the typed signing RPCs for JWTs, certificates and DSSE envelopes. */
+/** Implements the typed signing RPCs for JWTs, X.509 and SSH certificates, and DSSE envelopes. */
 
 import type { JwtNotBefore } from '../../../policy/decision.ts';
+import { parseSshCertificate } from '../../../policy/load/ssh-key.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -10,10 +11,12 @@ import type { Applicant } from '../../keyuse/certificates/issuance/sign-certific
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import { dsseRequest } from '../../keyuse/typed/sign-dsse.ts';
 import { jwtRequest } from '../../keyuse/typed/sign-jwt.ts';
+import { sshCertificateRequest } from '../../keyuse/typed/sign-ssh-certificate.ts';
 import type { TypedRequest } from '../../keyuse/typed-request.ts';
 import type { SignCertificateRequest__Output } from '../../proto/gen/lastmile/v1/SignCertificateRequest.ts';
 import type { SignDsseRequest__Output } from '../../proto/gen/lastmile/v1/SignDsseRequest.ts';
 import type { SignJwtRequest__Output } from '../../proto/gen/lastmile/v1/SignJwtRequest.ts';
+import type { SignSshCertificateRequest__Output } from '../../proto/gen/lastmile/v1/SignSshCertificateRequest.ts';
 import type { Handler } from '../wire/handler.ts';
 import type { KeyUse } from './key-use.ts';
 import { operationHandler } from './operation-handler.ts';
@@ -34,7 +37,7 @@ export function typedHandlers(
   keyUse: TypedKeyUse,
   sources: TypedSources,
   log: (leafIndex: number) => object,
-): Readonly<Record<'SignJwt' | 'SignCertificate' | 'SignDsse', Handler>> {
+): Readonly<Record<'SignJwt' | 'SignCertificate' | 'SignDsse' | 'SignSshCertificate', Handler>> {
   /** Returns the request's time. A retry uses the time of its first attempt. */
   const momentOf = (call: Call): number => call.request?.at ?? sources.now();
 
@@ -104,6 +107,21 @@ export function typedHandlers(
         return keyUse.typedSigning.sign(caller, call, typed);
       },
       (done) => ({ envelope: done.result, version: done.version, log: log(done.leafIndex) }),
+    ),
+    SignSshCertificate: operationHandler(
+      keyUse,
+      'SignSshCertificate',
+      async (caller, call, request: SignSshCertificateRequest__Output) => {
+        const typed = await buildRequest(caller, call, 'sign-ssh-certificate', request, () =>
+          sshCertificateRequest(request, caller.identity.spiffeId.id, momentOf(call)),
+        );
+        return keyUse.typedSigning.sign(caller, call, typed);
+      },
+      (done) => {
+        const certificate = Buffer.from(done.result).toString('ascii');
+        const serial = String(parseSshCertificate(certificate).serial);
+        return { certificate, serial, version: done.version, log: log(done.leafIndex) };
+      },
     ),
   };
 

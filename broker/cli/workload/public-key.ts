@@ -1,7 +1,9 @@
-/** Defines `lastmile public-key`, which prints a public key as PEM, JWK or JWKS. */
+/** Defines `lastmile public-key`, which prints a public key as PEM, JWK, JWKS or OpenSSH lines. */
 
 import { type Command, Option } from 'commander';
+import { SshReader } from '../../../policy/load/ssh-key.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { sshKeyBlob } from '../../proto/ssh-format.ts';
 import { collect, optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
@@ -11,7 +13,7 @@ import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
 interface Flags extends ConnectionFlags {
   readonly keyVersion?: number;
-  readonly format: 'pem' | 'jwk' | 'jwks';
+  readonly format: 'pem' | 'jwk' | 'jwks' | 'openssh';
   readonly all?: boolean;
   readonly withNext?: boolean;
   readonly accepts: readonly string[];
@@ -29,15 +31,15 @@ export function addPublicKey(program: Command, context: CliContext): void {
     .addOption(
       new Option(
         '--format <name>',
-        'output format; jwks includes every public key if the key differs per token',
+        'output format; jwks and openssh include every public key if the key differs per token',
       )
-        .choices(['pem', 'jwk', 'jwks'])
+        .choices(['pem', 'jwk', 'jwks', 'openssh'])
         .default('pem'),
     )
     .option('--all', "with --format pem: print every token's public key as a separate block")
     .option(
       '--with-next',
-      'with --format jwks: include the next version; a rotation waits until you have fetched it',
+      'with --format jwks or openssh: include the next version; a rotation waits until you have fetched it',
     )
     .option(
       '--accepts <algorithm>',
@@ -48,19 +50,20 @@ export function addPublicKey(program: Command, context: CliContext): void {
     .option('--out <file>', 'output file (default: standard output)')
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile public-key payments/jwt --as payments --out key.pem\n  lastmile public-key payments/jwt --as payments --format jwks --with-next --accepts ES256 --accepts ES384\n',
+      '\nExamples:\n  lastmile public-key payments/jwt --as payments --out key.pem\n  lastmile public-key payments/jwt --as payments --format jwks --with-next --accepts ES256 --accepts ES384\n  lastmile public-key ssh/user-ca --as payments --format openssh --out user-ca.pub\n',
     )
     .action(async (key: string, flags: Flags, asGiven: Command) => {
       const isAllForms = flags.json === true && flags.out === undefined;
+      const isKeySet = flags.format === 'jwks' || flags.format === 'openssh';
       if (isAllForms) rejectUnusedOptions(asGiven, ['format'], '--json prints every format');
-      else if (flags.format !== 'jwks')
-        rejectUnusedOptions(asGiven, ['withNext'], 'only --format jwks can hold two versions');
+      else if (!isKeySet)
+        rejectUnusedOptions(asGiven, ['withNext'], 'only --format jwks or openssh can hold two versions');
       if (flags.all === true && flags.format === 'jwk' && !isAllForms)
         throw new CliError(EXIT.usage, '--format jwk can hold only one key', {
           advice: 'use --format jwks to get all keys',
         });
       const { accepts, withNext = false } = flags;
-      const all = flags.all === true || (flags.format === 'jwks' && !isAllForms);
+      const all = flags.all === true || (isKeySet && !isAllForms);
       const publicKey = await withWorkloadClient(context, flags, (client) =>
         client.getPublicKey({ key, all, accepts, withNext, ...optionalVersion(flags.keyVersion) }),
       );
@@ -74,10 +77,24 @@ export function addPublicKey(program: Command, context: CliContext): void {
           `${key} differs per token: this is one of ${otherJwks.length + 1} public keys, and it verifies only some signatures; get all with --format jwks or --all`,
         );
       const keys = [jwk, ...otherJwks, ...(withNext ? (publicKey.next?.jwks ?? []) : [])];
-      const forms = { pem: () => pem, jwk: () => json(jwk), jwks: () => json({ keys }) };
+      const forms = {
+        pem: () => pem,
+        jwk: () => json(jwk),
+        jwks: () => json({ keys }),
+        openssh: () => keys.map((one) => opensshLine(key, one)).join(''),
+      };
       await writeOutput(context, flags.out, [Buffer.from(forms[flags.format]())]);
       if (flags.json === true)
         await write(context.stdout, json({ key, kid: publicKey.kid, version: publicKey.version }));
     });
   withConnection(command, context);
+}
+
+function opensshLine(key: string, jwk: object): string {
+  const blob = sshKeyBlob({ ...jwk });
+  if (blob === undefined)
+    throw new CliError(EXIT.usage, `OpenSSH does not support the type of ${key}`, {
+      advice: 'use --format pem',
+    });
+  return `${new SshReader(blob).text()} ${blob.toString('base64')} ${key}\n`;
 }

@@ -19,6 +19,7 @@ const LESSER_HARMS = new Map<string, Harm>([
   ['generate-data-key', 'data-lost'],
   ['sign-jwt', 'issued'],
   ['sign-certificate', 'issued'],
+  ['sign-ssh-certificate', 'issued'],
 ]);
 
 export async function affectedKeys(

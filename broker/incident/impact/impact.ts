@@ -104,6 +104,7 @@ async function findingsOf(inquiry: LogSnapshot, question: ImpactQuery, now: numb
     encrypted: shown(await released(['encrypt', 're-encrypt'])),
     unknown: shown(await read(unknown, { kind: 'key-use', performed: 'unknown' }, limit)),
     certificates: await stillValid(inquiry, await examined('sign-certificate'), now, limit),
+    sshCertificates: await stillValid(inquiry, await examined('sign-ssh-certificate'), now, limit),
     jwts: await stillValid(inquiry, await examined('sign-jwt'), now, limit),
     suspects: await describeSuspects(inquiry, resolved, all, window),
     claims: Object.fromEntries(question.claims ?? []),

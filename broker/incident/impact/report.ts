@@ -184,6 +184,7 @@ export interface ImpactReport extends Window {
   readonly encrypted: Listed<Use>;
   readonly unknown: Listed<Use>;
   readonly certificates: Expiring;
+  readonly sshCertificates: Expiring;
   readonly jwts: Expiring;
   readonly suspects: readonly SuspectReport[];
   readonly claims: Readonly<Record<string, readonly string[]>>;

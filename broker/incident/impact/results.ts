@@ -148,7 +148,7 @@ export async function stillValid(
     listed: valid.slice(0, limit).map(({ entry, certificate, expires }) => ({
       ...useOf(entry),
       expiresAt: expires?.toJSON(),
-      serial: certificate?.serial,
+      serial: (certificate ?? (entry.detail?.['sshCertificate'] as { serial: string } | undefined))?.serial,
     })),
   };
 }

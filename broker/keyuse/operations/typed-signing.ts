@@ -100,13 +100,13 @@ export class TypedSigning {
             };
             built = { publicKey, content: await request.build(key) };
           }
-          const { content, finish, certificate } = built.content;
+          const { content, finish, certificate, detail } = built.content;
           const data = hash === undefined ? content.bytes : digestNow(hash, content.bytes, 'buffer');
           const input = describeContent(content, hash, data);
           token.reserve(() => contentDigestOf(input), input);
           const handed = left?.[jose] === 'message' ? content.bytes : data;
           const signature = await token.sign({ object, algorithm: jose, data: handed }, context);
-          return { content, finish, certificate, input, data, signature };
+          return { content, finish, certificate, detail, input, data, signature };
         },
         ({ content, data, signature }, token) =>
           this.#check.findFault(permitted, content, data, signature, token),
@@ -115,7 +115,7 @@ export class TypedSigning {
       const { finish, certificate, input, signature } = performed.value;
       const output = describeSignature(jose, signature);
       const result = finish(signature);
-      const detail = certificate && { certificate };
+      const detail = certificate === undefined ? performed.value.detail : { certificate };
       if (certificate !== undefined) {
         const asker = callerFields(caller);
         const holder = { workload: asker.subject, credential: digestsOf(asker).join(' ') };

@@ -38,6 +38,8 @@ import type { SignJwtRequest as _lastmile_v1_SignJwtRequest, SignJwtRequest__Out
 import type { SignJwtResponse as _lastmile_v1_SignJwtResponse, SignJwtResponse__Output as _lastmile_v1_SignJwtResponse__Output } from './lastmile/v1/SignJwtResponse.ts';
 import type { SignRequest as _lastmile_v1_SignRequest, SignRequest__Output as _lastmile_v1_SignRequest__Output } from './lastmile/v1/SignRequest.ts';
 import type { SignResponse as _lastmile_v1_SignResponse, SignResponse__Output as _lastmile_v1_SignResponse__Output } from './lastmile/v1/SignResponse.ts';
+import type { SignSshCertificateRequest as _lastmile_v1_SignSshCertificateRequest, SignSshCertificateRequest__Output as _lastmile_v1_SignSshCertificateRequest__Output } from './lastmile/v1/SignSshCertificateRequest.ts';
+import type { SignSshCertificateResponse as _lastmile_v1_SignSshCertificateResponse, SignSshCertificateResponse__Output as _lastmile_v1_SignSshCertificateResponse__Output } from './lastmile/v1/SignSshCertificateResponse.ts';
 import type { SignStreamRequest as _lastmile_v1_SignStreamRequest, SignStreamRequest__Output as _lastmile_v1_SignStreamRequest__Output } from './lastmile/v1/SignStreamRequest.ts';
 import type { SignStreamResponse as _lastmile_v1_SignStreamResponse, SignStreamResponse__Output as _lastmile_v1_SignStreamResponse__Output } from './lastmile/v1/SignStreamResponse.ts';
 import type { SubjectAttribute as _lastmile_v1_SubjectAttribute, SubjectAttribute__Output as _lastmile_v1_SubjectAttribute__Output } from './lastmile/v1/SubjectAttribute.ts';
@@ -102,6 +104,8 @@ export interface ProtoGrpcType {
       SignJwtResponse: MessageTypeDefinition<_lastmile_v1_SignJwtResponse, _lastmile_v1_SignJwtResponse__Output>
       SignRequest: MessageTypeDefinition<_lastmile_v1_SignRequest, _lastmile_v1_SignRequest__Output>
       SignResponse: MessageTypeDefinition<_lastmile_v1_SignResponse, _lastmile_v1_SignResponse__Output>
+      SignSshCertificateRequest: MessageTypeDefinition<_lastmile_v1_SignSshCertificateRequest, _lastmile_v1_SignSshCertificateRequest__Output>
+      SignSshCertificateResponse: MessageTypeDefinition<_lastmile_v1_SignSshCertificateResponse, _lastmile_v1_SignSshCertificateResponse__Output>
       SignStreamRequest: MessageTypeDefinition<_lastmile_v1_SignStreamRequest, _lastmile_v1_SignStreamRequest__Output>
       SignStreamResponse: MessageTypeDefinition<_lastmile_v1_SignStreamResponse, _lastmile_v1_SignStreamResponse__Output>
       SignatureFormat: EnumTypeDefinition

@@ -23,6 +23,7 @@ const message = Buffer.from('a message');
 const typedSigning: Readonly<Record<string, string>> = {
   SignJwt: `${PERMISSION_DENIED} POLICY_DENIED`,
   SignDsse: `${PERMISSION_DENIED} POLICY_DENIED`,
+  SignSshCertificate: `${PERMISSION_DENIED} POLICY_DENIED`,
   SignCertificate: `${PERMISSION_DENIED} POLICY_DENIED`,
 };
 
@@ -69,6 +70,7 @@ async function rightRequests(): Promise<ReadonlyMap<string, object>> {
       ['GetReceipt', { leafIndex: signed.log.leafIndex }],
       ['SignJwt', { ...typed, claims: Buffer.from('{"sub":"x"}'), lifetimeSeconds: 60 }],
       ['SignDsse', { ...typed, payloadType: 'text/plain', payload: message }],
+      ['SignSshCertificate', { ...typed, principals: ['deploy'], lifetimeSeconds: 60 }],
       ['SignCertificate', { ...typed, profile: 'none' }],
       ['GetKey', { key: 'payments/jwt' }],
       ['CreateKey', { key: 'payments/own', purpose: 'sign', algorithms: ['ES256'] }],

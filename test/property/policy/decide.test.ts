@@ -28,7 +28,8 @@ const keyRule = fc.record(
     workloads: patterns(workloadPattern),
     keys: patterns(segments(1)),
     operations: fc.subarray(
-      OPERATIONS.filter((operation) => operation !== 'random'),
+      // These rules have no content constraints, which SSH certificates require.
+      OPERATIONS.filter((operation) => operation !== 'random' && operation !== 'sign-ssh-certificate'),
       { minLength: 1 },
     ),
     algorithms: fc.array(algorithm, { minLength: 1, maxLength: 3 }),

@@ -6,11 +6,13 @@ import {
 import { certificateRequest } from '../../../broker/keyuse/certificates/issuance/sign-certificate.ts';
 import { dsseRequest } from '../../../broker/keyuse/typed/sign-dsse.ts';
 import { jwtRequest } from '../../../broker/keyuse/typed/sign-jwt.ts';
+import { sshCertificateRequest } from '../../../broker/keyuse/typed/sign-ssh-certificate.ts';
 import { type Shape, typedShapes } from '../../../policy/condition/fact-shapes.ts';
 import type { Facts } from '../../../policy/decision.ts';
 import type { FactsType } from '../../../policy/operations.ts';
 import { KEY_USAGES, SUBJECT_ATTRIBUTES } from '../../../policy/schema/vocabulary.ts';
 import { byCsr, CertificateFixture, input, NOW, ROOT, SELF } from '../../fakes/certificate-fixture.ts';
+import { SSH_REQUEST } from '../../fakes/ssh-request.ts';
 
 /** F6: what the checker takes facts for is what the broker makes, name by name and type by type. */
 
@@ -45,6 +47,10 @@ function made(): Readonly<Record<FactsType, readonly Facts[]>> {
     x509: [
       certificateRequest(input(every, byCsr(fixture.csr('/CN=x', names))), every, NOW).facts,
       certificateRequest(input(ROOT, SELF), ROOT, NOW).facts,
+    ],
+    ssh: [
+      sshCertificateRequest({ ...named, ...SSH_REQUEST, extensions: ['permit-pty'] }, 'spiffe://a/b', NOW)
+        .facts,
     ],
     dsse: [
       dsseRequest({ ...named, payloadType: 'text/plain', payload: Buffer.from('a') }).facts,
@@ -110,7 +116,7 @@ const isThere = (value: unknown, path: string): boolean => {
   return found !== undefined;
 };
 
-describe.each(['jwt', 'x509', 'dsse'] as const)('F6: the facts of %s', (type) => {
+describe.each(['jwt', 'x509', 'dsse', 'ssh'] as const)('F6: the facts of %s', (type) => {
   const shape = typedShapes(['web', 'root'])[type];
   it('are of the types that conditions are checked by', () => {
     for (const facts of made()[type]) expect(differences(facts, shape, type)).toEqual([]);

@@ -30,7 +30,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     )
     .option(
       '--signature <files...>',
-      'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, certificate or CRL',
+      'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, X.509 or SSH certificate, or CRL',
     )
     .option('--file <files...>', 'files that were signed or named in an in-toto statement, or ciphertexts')
     .option('--digest <digests...>', 'SHA-256 digests of such files, in hex or base64')

@@ -1,6 +1,14 @@
 /** Extracts the signatures from a file and computes the digests under which the audit log would record them. */
 
 import { z } from 'zod';
+import {
+  parseSshCertificate,
+  SSH_CURVES,
+  type SshCurveType,
+  SshFormatError,
+  SshReader,
+} from '../../../../policy/load/ssh-key.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { derElement } from '../../../common/text/pem.ts';
 import { ecdsaFromDer, FACTS, normaliseEcdsa, sha256Text } from '../../../keys/algorithms.ts';
 import { derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
@@ -24,8 +32,9 @@ const envelopeSchema = z.object({
 });
 
 /**
- * Reads bare signatures (raw or DER; binary, hex or base64), compact JWSs, DSSE envelopes, certificates, CRLs and
- * CSRs. Returns none for other files, and throws for a truncated one. `onLeftOut` receives each unsigned item.
+ * Reads bare signatures (raw or DER; binary, hex or base64), compact JWSs, DSSE envelopes, X.509 and SSH
+ * certificates, CRLs and CSRs. Returns none for other files, and throws for a truncated one. `onLeftOut` receives each
+ * unsigned item.
  */
 export function signaturesIn(
   file: Buffer,
@@ -46,6 +55,8 @@ export function signaturesIn(
     .trim();
   if (text !== undefined && /^(?:\[\s*)?\{\s*"\w+"\s*:/.test(text))
     return ofEach(jsonDocuments(text, name).flat(), 'JSON item', envelopeSignatures);
+  if (text !== undefined && /^(?:sk-)?(?:ssh|ecdsa)-\S+[ \t]+AAAA/.test(text))
+    return ofEach(text.split(/\s*\n\s*/), 'item', sshCertificateSignatures);
   if (text === undefined || !/^[\s!-~]*$/.test(text))
     return file.length < 64 ? [] : [{ digests: digestsOf(file) }];
   const lines = text.split(/\s*\n\s*/);
@@ -66,6 +77,28 @@ function textSignatures(text: string): FileSignature[] {
   if (/^[0-9a-f]+$/i.test(bare)) forms.push(Buffer.from(bare, 'hex'));
   const digests = forms.filter(({ length }) => length >= 64).flatMap(digestsOf);
   return digests.length === 0 ? [] : [{ digests }];
+}
+
+function sshCertificateSignatures(line: string): FileSignature[] {
+  if (!/^\S+-cert-v01@openssh\.com\s/.test(line)) return [];
+  try {
+    const { signed, signature } = parseSshCertificate(line);
+    const reader = new SshReader(signature);
+    const algorithm = reader.text();
+    let raw = Buffer.from(reader.string());
+    if (Object.hasOwn(SSH_CURVES, algorithm)) {
+      const { bytes } = SSH_CURVES[algorithm as SshCurveType];
+      const numbers = new SshReader(raw);
+      const padded = () => Buffer.concat([Buffer.alloc(bytes), numbers.positive(bytes)]).subarray(-bytes);
+      raw = Buffer.concat([padded(), padded()]);
+    }
+    return [{ digests: digestsOf(raw), content: signed }];
+  } catch (error) {
+    if (!(error instanceof SshFormatError)) throw error;
+    throw new CliError(EXIT.usage, `an SSH certificate ${error.message}`, {
+      advice: 'check it with ssh-keygen -L',
+    });
+  }
 }
 
 /** For ECDSA, the log has the digest of r‖min(s, n−s), whichever form the caller received. */

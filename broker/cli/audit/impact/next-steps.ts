@@ -30,6 +30,8 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
       'Re-encrypt the data under each leaked data key with a new data key. Rotating the key or rewrapping the data key does not help.',
     any(({ certificates }) => certificates.count + certificates.unexamined > 0) &&
       `Revoke the certificates: ${lastmile`certificates revoke --serial SERIAL --reason '…'`}`,
+    any(({ sshCertificates }) => sshCertificates.count + sshCertificates.unexamined > 0) &&
+      "Revoke the SSH certificates: put their serials in a revocation list (`ssh-keygen -k`), and install it as sshd's RevokedKeys or ssh's RevokedHostKeys.",
     any(({ jwts }) => jwts.count + jwts.unexamined > 0) &&
       `JWTs are valid until they expire. To invalidate them sooner, rotate their key and use ${commandName('keys compromise')}.`,
     ...keys.flatMap((key) => replacement({ ...key, ciphertexts: ciphertextsOf(key) })),

@@ -27,6 +27,7 @@ const BY_SEVERITY = [
   'generate-data-key',
   'sign',
   'sign-certificate',
+  'sign-ssh-certificate',
   'sign-jwt',
   'sign-dsse',
   'mac',

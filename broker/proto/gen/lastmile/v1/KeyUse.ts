@@ -30,6 +30,8 @@ import type { SignJwtRequest as _lastmile_v1_SignJwtRequest, SignJwtRequest__Out
 import type { SignJwtResponse as _lastmile_v1_SignJwtResponse, SignJwtResponse__Output as _lastmile_v1_SignJwtResponse__Output } from '../../lastmile/v1/SignJwtResponse.ts';
 import type { SignRequest as _lastmile_v1_SignRequest, SignRequest__Output as _lastmile_v1_SignRequest__Output } from '../../lastmile/v1/SignRequest.ts';
 import type { SignResponse as _lastmile_v1_SignResponse, SignResponse__Output as _lastmile_v1_SignResponse__Output } from '../../lastmile/v1/SignResponse.ts';
+import type { SignSshCertificateRequest as _lastmile_v1_SignSshCertificateRequest, SignSshCertificateRequest__Output as _lastmile_v1_SignSshCertificateRequest__Output } from '../../lastmile/v1/SignSshCertificateRequest.ts';
+import type { SignSshCertificateResponse as _lastmile_v1_SignSshCertificateResponse, SignSshCertificateResponse__Output as _lastmile_v1_SignSshCertificateResponse__Output } from '../../lastmile/v1/SignSshCertificateResponse.ts';
 import type { SignStreamRequest as _lastmile_v1_SignStreamRequest, SignStreamRequest__Output as _lastmile_v1_SignStreamRequest__Output } from '../../lastmile/v1/SignStreamRequest.ts';
 import type { SignStreamResponse as _lastmile_v1_SignStreamResponse, SignStreamResponse__Output as _lastmile_v1_SignStreamResponse__Output } from '../../lastmile/v1/SignStreamResponse.ts';
 import type { VerifyMacRequest as _lastmile_v1_VerifyMacRequest, VerifyMacRequest__Output as _lastmile_v1_VerifyMacRequest__Output } from '../../lastmile/v1/VerifyMacRequest.ts';
@@ -166,6 +168,15 @@ export interface KeyUseClient extends grpc.Client {
   signJwt(argument: _lastmile_v1_SignJwtRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SignJwtResponse__Output>): grpc.ClientUnaryCall;
   signJwt(argument: _lastmile_v1_SignJwtRequest, callback: grpc.requestCallback<_lastmile_v1_SignJwtResponse__Output>): grpc.ClientUnaryCall;
   
+  SignSshCertificate(argument: _lastmile_v1_SignSshCertificateRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SignSshCertificateResponse__Output>): grpc.ClientUnaryCall;
+  SignSshCertificate(argument: _lastmile_v1_SignSshCertificateRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SignSshCertificateResponse__Output>): grpc.ClientUnaryCall;
+  SignSshCertificate(argument: _lastmile_v1_SignSshCertificateRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SignSshCertificateResponse__Output>): grpc.ClientUnaryCall;
+  SignSshCertificate(argument: _lastmile_v1_SignSshCertificateRequest, callback: grpc.requestCallback<_lastmile_v1_SignSshCertificateResponse__Output>): grpc.ClientUnaryCall;
+  signSshCertificate(argument: _lastmile_v1_SignSshCertificateRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SignSshCertificateResponse__Output>): grpc.ClientUnaryCall;
+  signSshCertificate(argument: _lastmile_v1_SignSshCertificateRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SignSshCertificateResponse__Output>): grpc.ClientUnaryCall;
+  signSshCertificate(argument: _lastmile_v1_SignSshCertificateRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SignSshCertificateResponse__Output>): grpc.ClientUnaryCall;
+  signSshCertificate(argument: _lastmile_v1_SignSshCertificateRequest, callback: grpc.requestCallback<_lastmile_v1_SignSshCertificateResponse__Output>): grpc.ClientUnaryCall;
+  
   SignStream(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_lastmile_v1_SignStreamRequest, _lastmile_v1_SignStreamResponse__Output>;
   SignStream(options?: grpc.CallOptions): grpc.ClientDuplexStream<_lastmile_v1_SignStreamRequest, _lastmile_v1_SignStreamResponse__Output>;
   signStream(metadata: grpc.Metadata, options?: grpc.CallOptions): grpc.ClientDuplexStream<_lastmile_v1_SignStreamRequest, _lastmile_v1_SignStreamResponse__Output>;
@@ -229,6 +240,8 @@ export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
   
   SignJwt: grpc.handleUnaryCall<_lastmile_v1_SignJwtRequest__Output, _lastmile_v1_SignJwtResponse>;
   
+  SignSshCertificate: grpc.handleUnaryCall<_lastmile_v1_SignSshCertificateRequest__Output, _lastmile_v1_SignSshCertificateResponse>;
+  
   SignStream: grpc.handleBidiStreamingCall<_lastmile_v1_SignStreamRequest__Output, _lastmile_v1_SignStreamResponse>;
   
   Verify: grpc.handleUnaryCall<_lastmile_v1_VerifyRequest__Output, _lastmile_v1_VerifyResponse>;
@@ -254,6 +267,7 @@ export interface KeyUseDefinition extends grpc.ServiceDefinition {
   SignCertificate: MethodDefinition<_lastmile_v1_SignCertificateRequest, _lastmile_v1_SignCertificateResponse, _lastmile_v1_SignCertificateRequest__Output, _lastmile_v1_SignCertificateResponse__Output>
   SignDsse: MethodDefinition<_lastmile_v1_SignDsseRequest, _lastmile_v1_SignDsseResponse, _lastmile_v1_SignDsseRequest__Output, _lastmile_v1_SignDsseResponse__Output>
   SignJwt: MethodDefinition<_lastmile_v1_SignJwtRequest, _lastmile_v1_SignJwtResponse, _lastmile_v1_SignJwtRequest__Output, _lastmile_v1_SignJwtResponse__Output>
+  SignSshCertificate: MethodDefinition<_lastmile_v1_SignSshCertificateRequest, _lastmile_v1_SignSshCertificateResponse, _lastmile_v1_SignSshCertificateRequest__Output, _lastmile_v1_SignSshCertificateResponse__Output>
   SignStream: MethodDefinition<_lastmile_v1_SignStreamRequest, _lastmile_v1_SignStreamResponse, _lastmile_v1_SignStreamRequest__Output, _lastmile_v1_SignStreamResponse__Output>
   Verify: MethodDefinition<_lastmile_v1_VerifyRequest, _lastmile_v1_VerifyResponse, _lastmile_v1_VerifyRequest__Output, _lastmile_v1_VerifyResponse__Output>
   VerifyMac: MethodDefinition<_lastmile_v1_VerifyMacRequest, _lastmile_v1_VerifyMacResponse, _lastmile_v1_VerifyMacRequest__Output, _lastmile_v1_VerifyMacResponse__Output>
