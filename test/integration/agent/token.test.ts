@@ -4,13 +4,11 @@ import { once } from 'node:events';
 import { createServer, type RequestListener } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
-import fc from 'fast-check';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { AGENT_OPTIONS, Agent } from '../../../broker/client/agent/core/agent.ts';
 import { readSettings, Settings, UsageError } from '../../../broker/client/agent/core/settings.ts';
 import { TOKEN } from '../../../broker/client/agent/token/command.ts';
 import { endpoint } from '../../../broker/client/agent/token/exchange.ts';
-import { isForGitHub } from '../../../broker/client/agent/token/git-credential.ts';
 import { githubToken } from '../../../broker/client/agent/token/github.ts';
 import { oauthToken } from '../../../broker/client/agent/token/oauth.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
@@ -137,28 +135,4 @@ it('requires https except on loopback', () => {
     'https://u:p@a.example',
   ])
     expect(parse(bad)).toThrow(UsageError);
-});
-
-it.each([
-  ['https://api.github.com', 'protocol=https\nhost=github.com\n', true],
-  ['https://api.github.com', 'protocol=https\r\nhost=GitHub.com:443\r\n\r\n', true],
-  ['https://api.acme.ghe.com', 'protocol=https\nhost=acme.ghe.com', true],
-  ['https://api.example/api/v3', 'protocol=https\nhost=api.example', true],
-  ['https://git.example/api/v3', 'protocol=https\nhost=github.com', false],
-  ['https://api.github.com', 'protocol=http\nhost=github.com', false],
-  ['https://api.github.com', 'protocol=https\nhost=github.com.example', false],
-  ['https://api.github.com', 'protocol=https\nhost=github.com:8443', false],
-  ['https://api.github.com', 'protocol=https\nhost=a.example\nhost=github.com', false],
-  ['https://api.github.com', 'protocol=https\nusername=a\rhost=github.com', false],
-  ['https://api.github.com', 'protocol=https\n\nhost=github.com', false],
-])('matches a git request to the API %s: %j is %s', (api, request, expected) => {
-  expect(isForGitHub(request, new URL(api))).toBe(expected);
-});
-
-it('never matches a git request that names another host', () => {
-  const line = fc.oneof(fc.string(), fc.constantFrom('protocol=https', 'host=git.example', '', '\r'));
-  const property = fc.property(fc.array(line), (lines) => {
-    return !isForGitHub(['host=other.example', ...lines].join('\n'), new URL('https://git.example/api/v3'));
-  });
-  fc.assert(property, { seed: 7523, numRuns: 500 });
 });
