@@ -129,6 +129,19 @@ counterpart('the Transit agent', [MICROMAMBA, CURL], () => {
     }
   });
 
+  it("signs with Vault's default hash on P-384 only if the key has anyDigest", async () => {
+    const { guide, sh } = open('transit');
+    await sh('lastmile keys create billing/p384 --purpose sign --algorithm ES384');
+    const sign = 'lastmile-agent exec --as billing -- vault write transit/sign/billing/p384 input=aGk=';
+    expect((await guide.run(sign)).printed).toMatch(/Code: 400.*anyDigest/s);
+    await sh(
+      `echo 'keys: [{ id: p384, keys: [billing/p384], anyDigest: true }]' >> "$LASTMILE_INSTANCE/policy.yaml"`,
+    );
+    await sh('lastmile policy reload');
+    const pem = await sh('lastmile public-key billing/p384 --as billing');
+    expect(verify('sha256', Buffer.from('hi'), pem, signatureIn(await sh(sign)))).toBe(true);
+  });
+
   it('a data key decrypts only with its associated data', async () => {
     const { guide, sh } = open('vault-cli');
     const { data } = JSON.parse(

@@ -14,7 +14,7 @@ interface TransitCall {
   readonly hash: string | undefined;
 }
 
-export interface Endpoint {
+interface Endpoint {
   readonly parameters: readonly string[];
   /** @returns the response's `data` */
   run(call: TransitCall): Promise<object>;

@@ -151,6 +151,18 @@ describe('translation', () => {
     });
   });
 
+  it('waits for approval under one idempotency key, and logs the link', async () => {
+    const { send, used, log } = await start();
+    const metadata = { approval: 'a1', link: 'https://pages/#a1' };
+    used.mockRejectedValueOnce(
+      new LastmileError('APPROVAL_REQUIRED', '0 of 2', { performed: 'no', metadata }),
+    );
+    expect((await send('sign/a/ec', { input })).status).toBe(200);
+    const [first, second] = used.mock.calls.map(([, options]) => options);
+    expect(second).toMatchObject({ waitForApproval: true, requestId: first!.requestId });
+    expect(log).toEqual([expect.stringContaining('approval a1 at https://pages/#a1')]);
+  });
+
   it('reads a key without withdrawn versions, and names the version that signs as the latest', async () => {
     const { publicKey } = generateKeyPairSync('ed25519');
     const jwk = publicKey.export({ format: 'jwk' });

@@ -148,7 +148,7 @@ async function answer(
       if (endpoint === undefined)
         throw new Refusal(`unsupported path: use /v1/transit/{${[...ENDPOINTS.keys()]}}/KEY`, 404);
       if (path === 'keys' && method !== 'GET')
-        throw new Refusal('keys are read-only here: manage them with `lastmile keys`', 405);
+        throw new Refusal('keys are read-only here: ask an operator to create or rotate them', 405);
       if (path !== 'keys' && method !== 'POST' && method !== 'PUT') throw new Refusal('use POST or PUT', 405);
       for (const header of ['x-vault-wrap-ttl', 'x-vault-namespace'])
         if (request.headers[header]) throw new Refusal(`the header ${header} is not supported: omit it`);
