@@ -1,0 +1,32 @@
+import { mkdtempSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it, onTestFinished } from 'vitest';
+import { pathWithAgent } from '../fakes/agent.ts';
+import { P11_KIT_CLIENT } from '../integrations-demo/jar.ts';
+import { condaBin, MICROMAMBA } from './conda.ts';
+import { counterpart, JAVAC, must, ROOT } from './support.ts';
+
+const P11_KIT = { what: P11_KIT_CLIENT, from: 'Debian: apt-get install p11-kit-modules' };
+const demo = (PATH: string) =>
+  must(process.execPath, [`${ROOT}test/integrations-demo/main.ts`], { env: { PATH } });
+
+counterpart('npm run demo:integrations', [MICROMAMBA, JAVAC, P11_KIT], () => {
+  it('signs a JAR after two approvals and a file with cosign, and finds both in the audit log', async () => {
+    const printed = await demo(pathWithAgent(await condaBin('cosign=3.0.4')));
+    expect(printed).toMatch(
+      /waiting for approval \w+ at https:.*approved: 1 of 2.*approved: 2 of 2.*jar signed/s,
+    );
+    expect(printed.match(/ ok +audit entry \d+/g)).toHaveLength(2);
+  });
+
+  it('names a missing tool with its install command, and runs the other part', async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'lastmile-path-'));
+    onTestFinished(() => rmSync(folder, { recursive: true }));
+    for (const name of readdirSync('/usr/bin'))
+      if (name !== 'jarsigner') symlinkSync(join('/usr/bin', name), join(folder, name));
+    const printed = await demo(`${await condaBin('cosign=3.0.4')}:${folder}`);
+    expect(printed).toContain('jarsigner is missing. Install it with: apt-get install default-jdk-headless');
+    expect(printed).toMatch(/skipped +missing: jarsigner\n.* ok +audit entry/);
+  });
+});
