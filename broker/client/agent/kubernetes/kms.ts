@@ -50,7 +50,7 @@ export function kmsMethods(agent: Agent, server: GrpcServer, key: string): Metho
 
     async Decrypt(request: { ciphertext: Uint8Array; uid: string; keyId: string }, caller) {
       const { ciphertext, uid } = request;
-      if (request.keyId.replace(/@\d+$/, '@') !== `${key}@`)
+      if (/^([^@]*)@\d+$/.exec(request.keyId)?.[1] !== key)
         throw invalidRequest(
           `key_id \`${request.keyId.slice(0, 200)}\` is not a version of ${key}: give --kms-key the key that encrypted the data`,
         );

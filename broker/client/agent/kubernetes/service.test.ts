@@ -1,0 +1,161 @@
+import { generateKeyPairSync } from 'node:crypto';
+import { EventEmitter, on } from 'node:events';
+import protobuf from 'protobufjs';
+import { describe, expect, onTestFinished, test, vi } from 'vitest';
+import { serveHere } from '../../../../test/fakes/agent.ts';
+import { socketClient } from '../../../../test/fakes/agent-grpc.ts';
+import { LastmileError } from '../../client.ts';
+import { KUBERNETES } from './service.ts';
+
+const KMS = '/v2.KeyManagementService';
+const SIGNER = '/v1.ExternalJWTSigner';
+const EXPIRED = new LastmileError('SVID_EXPIRED', 'expired', { code: 'UNAUTHENTICATED', performed: 'no' });
+const UNREACHABLE = new LastmileError('BROKER_UNREACHABLE', 'refused', { performed: 'no' });
+const JWK = generateKeyPairSync('ec', { namedCurve: 'P-256' }).publicKey.export({ format: 'jwk' });
+
+/** Encodes strings as the fields 1, 2, … */
+function fields(...values: string[]): Uint8Array {
+  const writer = protobuf.Writer.create();
+  for (const [at, value] of values.entries()) writer.uint32(8 * at + 10).string(value);
+  return writer.finish();
+}
+
+const version = (number: number, state: string, algorithm = 'ES256') => ({
+  version: number,
+  state,
+  algorithms: [algorithm],
+  jwks: state === 'compromised' ? [] : [{ ...JWK, kid: `kid-${number}` }],
+});
+
+async function start(methods: object = {}) {
+  const updates = new EventEmitter();
+  async function* watchKeys({ signal }: { signal: AbortSignal }) {
+    for await (const [versions] of on(updates, 'versions', { signal }))
+      yield { keys: versions ? [{ versions }] : [] };
+  }
+  const agent = await serveHere(KUBERNETES, { watchKeys, ...methods } as never, [
+    '--kms-key',
+    'k',
+    '--jwt-key',
+    'j',
+  ]);
+  const client = socketClient(agent.socket);
+  onTestFinished(() => {
+    client[Symbol.dispose]();
+    agent.stop();
+  });
+  const call = async (path: string, request = fields(), deadlineMs = 60_000) =>
+    (await client.call(path, request, { deadlineMs })).toString('latin1');
+  const kids = async () => (await call(`${SIGNER}/FetchKeys`)).match(/kid-\d|no-trusted-version/g);
+  return {
+    log: agent.log,
+    call,
+    kids,
+    updates,
+    publish: (versions?: object[]) => updates.emit('versions', versions),
+  };
+}
+
+test.each([
+  [[], 'give --kms-key, --jwt-key or both'],
+  [['--jwt-key', 'j', '--jwt-max-lifetime', '9m'], '10m or more'],
+  [['--jwt-key', 'j', '--jwt-refresh', '0'], '1s or more'],
+])('refuses to start with %j', async (args, message) => {
+  await expect(serveHere(KUBERNETES, {}, args)).rejects.toThrow(message);
+});
+
+describe('KMS', () => {
+  test('binds ciphertexts to their use, names the version, and audits the uid', async () => {
+    const encrypt = vi.fn(async () => ({ ciphertext: Buffer.from('wrapped'), version: 3 }));
+    const { call } = await start({ encrypt });
+    expect(await call(`${KMS}/Encrypt`, fields('seed', 'uid-1'))).toBe(fields('wrapped', 'k@3').toString());
+    expect(encrypt).toHaveBeenCalledWith(
+      { key: 'k', plaintext: Buffer.from('seed'), associatedData: 'kubernetes-kms-v2' },
+      expect.objectContaining({ context: { tool: 'kube-apiserver', artefact: 'uid-1' } }),
+    );
+  });
+
+  test.each(['', 'k', 'k@', 'k@x', 'other@1'])('does not decrypt under the key_id `%s`', async (keyId) => {
+    const { call, log } = await start({ decrypt: async () => ({ plaintext: Buffer.from('seed') }) });
+    await expect(call(`${KMS}/Decrypt`, fields('c', 'uid', keyId))).rejects.toMatchObject({
+      code: 'INVALID_ARGUMENT',
+    });
+    expect(log).toEqual([expect.stringContaining('is not a version of k')]);
+  });
+
+  test.each([EXPIRED, UNREACHABLE])('reports $reason in calls and in its health', async (error) => {
+    const fail = () => Promise.reject(error);
+    const { call, log } = await start({ listKeys: fail, decrypt: fail });
+    await expect(call(`${KMS}/Decrypt`, fields('c', 'uid', 'k@1'))).rejects.toMatchObject({
+      code: error.code,
+    });
+    expect(await call(`${KMS}/Status`)).toContain(error.reason);
+    expect(log).toEqual([expect.stringContaining(error.reason), expect.stringContaining(error.reason)]);
+  });
+
+  test('is unhealthy if it could encrypt data that it may not decrypt', async () => {
+    const { call } = await start({
+      listKeys: async () => [{ key: 'k', activeVersion: 1, operations: ['encrypt'] }],
+    });
+    expect(await call(`${KMS}/Status`)).toContain('no rule lets this workload');
+  });
+});
+
+describe('the token signer', () => {
+  test('lists the next and earlier versions, but none that is compromised or has an unsupported algorithm', async () => {
+    const { kids, publish } = await start();
+    const states = ['compromised', 'deactivated', 'suspended', 'active', 'pre-activation'];
+    publish([...states.map((state, at) => version(at + 1, state)), version(6, 'pre-activation', 'Ed25519')]);
+    expect(await kids()).toEqual(['kid-2', 'kid-3', 'kid-4', 'kid-5']);
+  });
+
+  test('replaces the last version with a placeholder when it is compromised, and stops signing', async () => {
+    const { kids, publish, call } = await start();
+    publish([version(1, 'compromised')]);
+    expect(await kids()).toEqual(['no-trusted-version']);
+    await expect(call(`${SIGNER}/Sign`, fields('e30'))).rejects.toMatchObject({ reason: 'KEY_UNUSABLE' });
+  });
+
+  test('releases a signature only once it can supply the public key', async () => {
+    const signJwt = vi.fn(async () => ({ jwt: 'header.e30.signature', version: 2 }));
+    const { publish, call } = await start({ signJwt });
+    publish([version(1, 'active')]);
+    await expect(call(`${SIGNER}/Sign`, fields('e30'), 300)).rejects.toMatchObject({
+      code: 'DEADLINE_EXCEEDED',
+    });
+    signJwt.mockClear();
+    const signing = call(`${SIGNER}/Sign`, fields('e30'));
+    await expect.poll(() => signJwt.mock.calls.length).toBeGreaterThan(0);
+    publish([version(1, 'active'), version(2, 'active')]);
+    expect(await signing).toBe(fields('header', 'signature').toString());
+  });
+
+  test.each([
+    ['no claims', fields()],
+    ['padded claims', fields('e30=')],
+    ['claims that would encode differently', fields('e31')],
+    ['a truncated message', fields('e30gICAg').subarray(0, 6)],
+  ])('refuses %s', async (_name, request) => {
+    const { call, log, publish } = await start({ signJwt: async () => ({ jwt: 'a.b.c', version: 1 }) });
+    publish([version(1, 'active')]);
+    await expect(call(`${SIGNER}/Sign`, request)).rejects.toMatchObject({ code: 'INVALID_ARGUMENT' });
+    expect(log).toEqual([expect.stringContaining('REQUEST_INVALID')]);
+  });
+
+  test('says that the key is unknown or forbidden', async () => {
+    const { kids, publish } = await start();
+    publish();
+    await expect(kids()).rejects.toThrow('check --jwt-key and the policy');
+  });
+
+  test('reports a failed watch, watches again, and then keeps its keys through a failure', async () => {
+    const { kids, publish, updates, log } = await start();
+    updates.emit('error', UNREACHABLE);
+    await expect(kids()).rejects.toMatchObject({ code: 'UNAVAILABLE' });
+    await expect.poll(() => publish([version(1, 'active')])).toBe(true);
+    expect(await kids()).toEqual(['kid-1']);
+    updates.emit('error', EXPIRED);
+    expect(await kids()).toEqual(['kid-1']);
+    expect(log.at(-1)).toContain('cannot watch j: SVID_EXPIRED');
+  });
+});
