@@ -8,7 +8,8 @@
 #                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
 #                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
 #   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
-#                 engine, a JDK, apksigner, osslsigncode) and their verifiers; unpack nginx and sshd without installing them
+#                 engine, a JDK, apksigner, osslsigncode) and their verifiers; unpack nginx and sshd without installing them;
+#                 as root, also create the `sshd` system account
 #   --opensc      for `npm run test:integration`, add pkcs11-tool
 #   --pyjwt       for `npm run rotate-all`, add Python's JWT library
 #   --postgresql  for `npm run demo:cluster`, add PostgreSQL
@@ -38,7 +39,7 @@ while [ "$#" -gt 0 ]; do
     --fresh) fresh=true ;;
     --build) build=true ;;
     --) shift; command=("$@"); break ;;
-    -h | --help) sed -n '2,19p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
+    -h | --help) sed -n '2,20p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
     *) echo "bootstrap: unknown argument $1 (try --help)" >&2; exit 2 ;;
   esac
   shift
@@ -368,7 +369,12 @@ unpack_prometheus() {
 # Installing nginx or openssh-server would start a service. test/counterparts/debian-tools.ts finds them here.
 unpack_servers() {
   local root="$PWD/node_modules/.servers" scratch
-  if [ -d "$root" ] || ! command -v apt-get >/dev/null; then return; fi
+  if ! command -v apt-get >/dev/null; then return; fi
+  # Under root, sshd does not start without its privilege separation account, which the package would create.
+  if [ "$(id -u)" -eq 0 ] && ! id sshd >/dev/null 2>&1; then
+    /usr/sbin/useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd
+  fi
+  if [ -d "$root" ]; then return; fi
   say 'unpacking nginx and sshd'
   scratch="$(mktemp -d "$root.XXXXXX")"
   download() { download_with_dependencies nginx openssh-server; }

@@ -12,7 +12,7 @@ const server = (name: string): string => {
 };
 
 export const NGINX = server('nginx');
-/** Under root, sshd needs the `sshd` account and /run/sshd, which only an installation creates. */
+/** Under root, create /run/sshd first, as its service unit would. */
 export const SSHD = server('sshd');
 /** Add this to a server's environment: it finds the libraries that were unpacked with it. */
 export const SERVER_ENV = { LD_LIBRARY_PATH: join(UNPACKED, `usr/lib/${machine()}-linux-gnu`) };
