@@ -1,6 +1,6 @@
 /** Defines PKCS#11 attributes and their p11-kit encoding, and reads them from objects. */
 
-import { CKR, Pkcs11Error } from './errors.ts';
+import { CKR, fail } from './errors.ts';
 import { type Reader, sized, uint32, ulong } from './wire.ts';
 
 export const CKA = {
@@ -32,12 +32,6 @@ export const CKA = {
   MODULUS: 0x120,
   MODULUS_BITS: 0x121,
   PUBLIC_EXPONENT: 0x122,
-  PRIVATE_EXPONENT: 0x123,
-  PRIME_1: 0x124,
-  PRIME_2: 0x125,
-  EXPONENT_1: 0x126,
-  EXPONENT_2: 0x127,
-  COEFFICIENT: 0x128,
   PUBLIC_KEY_INFO: 0x129,
   EXTRACTABLE: 0x162,
   LOCAL: 0x163,
@@ -60,41 +54,35 @@ const ULONGS = new Set([
   0x0, 0x80, 0x87, 0x88, 0x100, 0x121, 0x133, 0x134, 0x160, 0x161, 0x166, 0x201, 0x300, 0x400, 0x401, 0x402,
   0x403, 0x404, 0x406, 0x500,
 ]);
+/** CKA_VALUE, and CKA_PRIVATE_EXPONENT to CKA_COEFFICIENT: the secrets of a private key. */
+const SECRETS = new Set([0x11, 0x123, 0x124, 0x125, 0x126, 0x127, 0x128]);
 const CKF_ARRAY_ATTRIBUTE = 0x40000000;
 const MAX_ATTRIBUTES = 128;
 const MAX_TEMPLATE_BYTES = 16 * 1024;
 
-/** `null` marks a sensitive attribute, which exists but cannot be read. */
-export type AttributeValues = {
-  readonly [name in keyof typeof CKA]?: boolean | number | Buffer | readonly number[] | null;
-};
+type Value = boolean | number | Buffer | readonly number[];
+export type AttributeValues = { readonly [name in keyof typeof CKA]?: Value };
 
 /** `length` is the value's size in the memory of a 64-bit application. */
 type Encoded = { readonly length: number; readonly wire: Buffer };
-export type Attributes = ReadonlyMap<number, Encoded | null>;
+export type Attributes = ReadonlyMap<number, Encoded>;
 
 export function encodeAttributes(values: AttributeValues): Attributes {
-  const encode = (value: NonNullable<AttributeValues['ID']>): Encoded => {
+  const encode = (value: Value): Encoded => {
     if (typeof value === 'boolean') return { length: 1, wire: Buffer.of(Number(value)) };
     if (typeof value === 'number') return { length: 8, wire: ulong(value) };
     if (Buffer.isBuffer(value)) return { length: value.length, wire: sized(value) };
     return { length: 8 * value.length, wire: Buffer.concat([uint32(value.length), ...value.map(ulong)]) };
   };
   return new Map(
-    Object.entries(values).map(([name, value]) => [
-      CKA[name as keyof typeof CKA],
-      value === null ? null : encode(value),
-    ]),
+    Object.entries(values).map(([name, value]) => [CKA[name as keyof typeof CKA], encode(value)]),
   );
 }
 
 function readList<T>(request: Reader, readItem: (type: number) => T): T[] {
   const length = request.uint32();
   if (length > MAX_ATTRIBUTES || request.remaining > MAX_TEMPLATE_BYTES)
-    throw new Pkcs11Error(
-      'ARGUMENTS_BAD',
-      `a template is limited to ${MAX_ATTRIBUTES} attributes and 16 KiB`,
-    );
+    fail('ARGUMENTS_BAD', `a template is limited to ${MAX_ATTRIBUTES} attributes and 16 KiB`);
   const items = Array.from({ length }, () => readItem(request.uint32()));
   request.end();
   return items;
@@ -103,7 +91,7 @@ function readList<T>(request: Reader, readItem: (type: number) => T): T[] {
 /** Reads a search template (`aA`), and returns its predicate. */
 export function readTemplate(request: Reader): (attributes: Attributes) => boolean {
   const readValue = (type: number): Buffer => {
-    if (request.byte() === 0) throw new Pkcs11Error('ARGUMENTS_BAD', 'a template attribute has no value');
+    if (request.byte() === 0) fail('ARGUMENTS_BAD', 'a template attribute has no value');
     request.uint32();
     if (BOOLEANS.has(type)) return Buffer.of(Number(request.byte() !== 0));
     if (ULONGS.has(type)) return Buffer.from(request.take(8));
@@ -113,7 +101,7 @@ export function readTemplate(request: Reader): (attributes: Attributes) => boole
     }
     // Vendor attributes have the top bit, and are byte arrays whatever their other bits.
     if (type >>> 30 === CKF_ARRAY_ATTRIBUTE >>> 30)
-      throw new Pkcs11Error('ATTRIBUTE_TYPE_INVALID', 'nested templates are not supported');
+      fail('ATTRIBUTE_TYPE_INVALID', 'nested templates are not supported');
     return sized(request.sized());
   };
   return matcher(readList(request, (type) => [type, readValue(type)] as const));
@@ -130,8 +118,8 @@ export function getAttributes(request: Reader, attributes: Attributes): Buffer[]
   const values = readList(request, (type) => {
     const capacity = request.uint32();
     const value = attributes.get(type);
-    if (value === undefined) result = CKR.ATTRIBUTE_TYPE_INVALID;
-    else if (value === null) result = CKR.ATTRIBUTE_SENSITIVE;
+    if (SECRETS.has(type) && attributes.has(CKA.SENSITIVE)) result = CKR.ATTRIBUTE_SENSITIVE;
+    else if (value === undefined) result = CKR.ATTRIBUTE_TYPE_INVALID;
     else if (capacity > 0 && capacity < value.length) result = CKR.BUFFER_TOO_SMALL;
     else return [uint32(type), Buffer.of(1), uint32(value.length), value.wire];
     return [uint32(type), Buffer.of(0)];

@@ -2,7 +2,7 @@
 
 import { LastmileError } from '../../client.ts';
 import { type Agent, describeError } from '../core/agent.ts';
-import { CKR, Pkcs11Error, returnValueOf } from './errors.ts';
+import { CKR, fail, returnValueOf } from './errors.ts';
 import type { Reply } from './frames.ts';
 import { MECHANISM_TYPES, mechanismInfo } from './mechanisms.ts';
 import { Session } from './session.ts';
@@ -19,6 +19,8 @@ const TOKEN_FLAGS = 0x1 | 0x2 | 0x8 | 0x400;
 const CKU_SO = 0;
 const MANUFACTURER = padded('Lastmile', 32);
 const VERSION = Buffer.of(1, 0);
+const INFO = [Buffer.of(2, 40), MANUFACTURER, ulong(0), padded('lastmile-agent', 32), VERSION];
+const SLOT_INFO = [padded('lastmile-agent', 64), MANUFACTURER, ulong(CKF_TOKEN_PRESENT), VERSION, VERSION];
 
 type Answer<On> = (on: On, request: Reader) => Reply | Promise<Reply>;
 /** The call's name, the signatures of its request and reply, and its handler. */
@@ -53,19 +55,9 @@ export class Connection {
   static readonly #CALLS: Readonly<Record<number, Call<Connection>>> = {
     1: ['C_Initialize', 'ayyay', '', (self, request) => self.#initialize(request)],
     2: ['C_Finalize', '', '', (self) => self.#finalize()],
-    3: [
-      'C_GetInfo',
-      '',
-      'vsusv',
-      () => [Buffer.of(2, 40), MANUFACTURER, ulong(0), padded('lastmile-agent', 32), VERSION],
-    ],
+    3: ['C_GetInfo', '', 'vsusv', () => INFO],
     4: ['C_GetSlotList', 'yfu', 'au', slotList],
-    5: [
-      'C_GetSlotInfo',
-      'u',
-      'ssuvv',
-      inSlot(() => [padded('lastmile-agent', 64), MANUFACTURER, ulong(CKF_TOKEN_PRESENT), VERSION, VERSION]),
-    ],
+    5: ['C_GetSlotInfo', 'u', 'ssuvv', inSlot(() => SLOT_INFO)],
     6: ['C_GetTokenInfo', 'u', 'ssssuuuuuuuuuuuvvs', inSlot((self) => self.#tokenInfo())],
     7: ['C_GetMechanismList', 'ufu', 'au', inSlot((_, request) => list(MECHANISM_TYPES, request.capacity()))],
     8: ['C_GetMechanismInfo', 'uu', 'uuu', inSlot((_, request) => mechanismInfo(request.ulong()).map(ulong))],
@@ -105,11 +97,11 @@ export class Connection {
       const call = ofSession ?? ofConnection ?? unsupported(id);
       name = call[0];
       if (request.sized().toString('latin1') !== call[1])
-        throw new Pkcs11Error('ARGUMENTS_BAD', `the message's signature is not \`${call[1]}\``);
+        fail('ARGUMENTS_BAD', `the message's signature is not \`${call[1]}\``);
       if (!this.#isInitialized && id !== C_INITIALIZE)
-        throw new Pkcs11Error('CRYPTOKI_NOT_INITIALIZED', 'call C_Initialize first');
+        fail('CRYPTOKI_NOT_INITIALIZED', 'call C_Initialize first');
       const session = ofSession && this.#session(request.ulong());
-      if (session?.isBusy) throw new Pkcs11Error('OPERATION_ACTIVE', 'another thread is using this session');
+      if (session?.isBusy) fail('OPERATION_ACTIVE', 'another thread is using this session');
       const reply = session ? ofSession![3](session, request) : ofConnection![3](this, request);
       const succeeded = (values: Reply): Reply => [...header(id, call[2]), ...values];
       if (!(reply instanceof Promise)) return succeeded(reply);
@@ -134,8 +126,8 @@ export class Connection {
 
   #initialize(request: Reader): Reply {
     if (request.bytes().toString('latin1') !== HANDSHAKE)
-      throw new Pkcs11Error('GENERAL_ERROR', 'the handshake is wrong; load p11-kit-client.so as the module');
-    if (this.#isInitialized) throw new Pkcs11Error('CRYPTOKI_ALREADY_INITIALIZED', 'it was called before');
+      fail('GENERAL_ERROR', 'the handshake is wrong; load p11-kit-client.so as the module');
+    if (this.#isInitialized) fail('CRYPTOKI_ALREADY_INITIALIZED', 'it was called before');
     this.#isInitialized = true;
     return [];
   }
@@ -146,19 +138,11 @@ export class Connection {
   }
 
   #tokenInfo(): Reply {
-    const [maxPinLength, minPinLength] = [255, 0];
+    const pinLengths = [255, 0];
     const writing = [...this.#sessions.values()].filter(({ flags }) => flags & CKF_RW_SESSION).length;
     return [
       ...[padded('lastmile', 32), MANUFACTURER, padded('lastmile-agent', 16), padded('1', 16)],
-      ...[
-        TOKEN_FLAGS,
-        MAX_SESSIONS,
-        this.#sessions.size,
-        MAX_SESSIONS,
-        writing,
-        maxPinLength,
-        minPinLength,
-      ].map(ulong),
+      ...[TOKEN_FLAGS, MAX_SESSIONS, this.#sessions.size, MAX_SESSIONS, writing, ...pinLengths].map(ulong),
       ...[UNAVAILABLE, UNAVAILABLE, UNAVAILABLE, UNAVAILABLE, VERSION, VERSION, padded('', 16)],
     ];
   }
@@ -166,16 +150,13 @@ export class Connection {
   /** Also accepts read-write sessions, which some tools open just to sign. */
   #open(flags: number): Reply {
     if (this.#sessions.size >= MAX_SESSIONS)
-      throw new Pkcs11Error('SESSION_COUNT', `the application has ${MAX_SESSIONS} open sessions; close some`);
+      fail('SESSION_COUNT', `the application has ${MAX_SESSIONS} open sessions; close some`);
     this.#sessions.set(++this.#lastHandle, new Session(this.#agent, this.#token, flags & 0x6));
     return [ulong(this.#lastHandle)];
   }
 
   #session(handle: number): Session {
-    const session = this.#sessions.get(handle);
-    if (session === undefined)
-      throw new Pkcs11Error('SESSION_HANDLE_INVALID', `session ${handle} is not open`);
-    return session;
+    return this.#sessions.get(handle) ?? fail('SESSION_HANDLE_INVALID', `session ${handle} is not open`);
   }
 
   #sessionInfo(handle: number): Reply {
@@ -187,8 +168,7 @@ export class Connection {
   /** Ignores the PIN: the socket's permissions and the workload's identity control access. */
   #login(request: Reader): Reply {
     this.#session(request.ulong());
-    if (request.ulong() === CKU_SO)
-      throw new Pkcs11Error('USER_TYPE_INVALID', 'the token has no security officer');
+    if (request.ulong() === CKU_SO) fail('USER_TYPE_INVALID', 'the token has no security officer');
     this.#isLoggedIn = true;
     return [];
   }
@@ -207,7 +187,7 @@ function header(id: number, signature: string): Buffer[] {
 /** Wraps the handler of a call whose first argument is a slot id. */
 function inSlot(answer: Answer<Connection>): Answer<Connection> {
   return (connection, request) => {
-    if (request.ulong() !== SLOT) throw new Pkcs11Error('SLOT_ID_INVALID', `the only slot is ${SLOT}`);
+    if (request.ulong() !== SLOT) fail('SLOT_ID_INVALID', `the only slot is ${SLOT}`);
     return answer(connection, request);
   };
 }
@@ -224,13 +204,7 @@ function slotList(_: Connection, request: Reader): Reply {
 
 function unsupported(id: number): never {
   if (WRITING_CALLS.has(id))
-    throw new Pkcs11Error(
-      'TOKEN_WRITE_PROTECTED',
-      'the token is read-only; manage keys in the broker, and put certificates in --certificates',
-    );
-  if (id === C_SEED_RANDOM) throw new Pkcs11Error('RANDOM_SEED_NOT_SUPPORTED', 'the generator takes no seed');
-  throw new Pkcs11Error(
-    'FUNCTION_NOT_SUPPORTED',
-    `p11-kit call ${id} is not supported; the token only signs, verifies and hashes`,
-  );
+    fail('TOKEN_WRITE_PROTECTED', 'manage keys in the broker, and put certificates in --certificates');
+  if (id === C_SEED_RANDOM) fail('RANDOM_SEED_NOT_SUPPORTED', 'the generator takes no seed');
+  fail('FUNCTION_NOT_SUPPORTED', `p11-kit call ${id} is not for signing, verifying or hashing`);
 }

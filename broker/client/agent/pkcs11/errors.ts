@@ -36,14 +36,13 @@ export const CKR = {
 
 type ReturnValue = Exclude<keyof typeof CKR, 'OK'>;
 
-/** Ends a call with a PKCS#11 error. The application sees only `result`; the agent logs the message. */
-export class Pkcs11Error extends Error {
-  readonly result: ReturnValue;
+class Pkcs11Error extends Error {
+  result: ReturnValue = 'GENERAL_ERROR';
+}
 
-  constructor(result: ReturnValue, message: string) {
-    super(message);
-    this.result = result;
-  }
+/** Ends a call with a PKCS#11 error. The application sees only `result`; the agent logs the message. */
+export function fail(result: ReturnValue, message: string): never {
+  throw Object.assign(new Pkcs11Error(message), { result });
 }
 
 export function returnValueOf(error: unknown): ReturnValue {

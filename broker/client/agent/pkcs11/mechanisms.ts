@@ -1,39 +1,21 @@
 /** Translates PKCS#11 mechanisms and their input into the broker's algorithms and digests. */
 
 import { createHash, type Hash } from 'node:crypto';
-import { Pkcs11Error } from './errors.ts';
+import { fail } from './errors.ts';
 import { EMPTY, Reader } from './wire.ts';
 
-/** The CKM_ and CKG_ numbers that belong to each hash, and its DigestInfo prefix (RFC 8017, section 9.2). */
+/** The CKM_ and CKG_ numbers that belong to each hash. */
 const HASHES = [
-  {
-    bits: 256,
-    digest: 0x250,
-    mgf: 2,
-    RS: 0x40,
-    PS: 0x43,
-    ES: 0x1044,
-    prefix: '3031300d060960864801650304020105000420',
-  },
-  {
-    bits: 384,
-    digest: 0x260,
-    mgf: 3,
-    RS: 0x41,
-    PS: 0x44,
-    ES: 0x1045,
-    prefix: '3041300d060960864801650304020205000430',
-  },
-  {
-    bits: 512,
-    digest: 0x270,
-    mgf: 4,
-    RS: 0x42,
-    PS: 0x45,
-    ES: 0x1046,
-    prefix: '3051300d060960864801650304020305000440',
-  },
+  { bits: 256, digest: 0x250, mgf: 2, RS: 0x40, PS: 0x43, ES: 0x1044 },
+  { bits: 384, digest: 0x260, mgf: 3, RS: 0x41, PS: 0x44, ES: 0x1045 },
+  { bits: 512, digest: 0x270, mgf: 4, RS: 0x42, PS: 0x45, ES: 0x1046 },
 ] as const;
+/** RFC 8017, section 9.2. */
+const DIGEST_INFO_PREFIXES = {
+  256: '3031300d060960864801650304020105000420',
+  384: '3041300d060960864801650304020205000430',
+  512: '3051300d060960864801650304020305000440',
+};
 /** CKM_RSA_PKCS, CKM_RSA_PKCS_PSS and CKM_ECDSA, by the prefix of their JOSE algorithms. The application hashes. */
 const RAW = { RS: 0x1, PS: 0xd, ES: 0x1041 } as const;
 const DIGEST_INFO_PREFIX_BYTES = 19;
@@ -71,7 +53,7 @@ export interface Input {
 function mechanismOf(type: number) {
   const mechanism = MECHANISMS.get(type);
   if (mechanism !== undefined) return mechanism;
-  throw new Pkcs11Error(
+  fail(
     'MECHANISM_INVALID',
     `mechanism 0x${type.toString(16)} is not supported; use ECDSA, RSA PKCS#1 v1.5 or RSA-PSS with SHA-256, SHA-384 or SHA-512`,
   );
@@ -96,23 +78,20 @@ export function allowedMechanisms(algorithms: readonly string[]): number[] {
 export function digestInput(type: number): Input {
   const { family, hash } = mechanismOf(type);
   if (family !== 'digest' || hash === undefined)
-    throw new Pkcs11Error('MECHANISM_INVALID', 'a signature mechanism cannot compute a digest');
+    fail('MECHANISM_INVALID', 'a signature mechanism cannot compute a digest');
   return hashed(createHash(`sha${hash.bits}`), '', hash.bits / 8);
 }
 
 export function signatureInput(type: number, parameter: Buffer, key: SigningKey): Input {
   const { family, hash } = mechanismOf(type);
-  if (family === 'digest') throw new Pkcs11Error('MECHANISM_INVALID', 'a digest mechanism cannot sign');
+  if (family === 'digest') fail('MECHANISM_INVALID', 'a digest mechanism cannot sign');
   const curveAlgorithm = key.algorithms.find((algorithm) => algorithm.startsWith('ES'));
   if ((family === 'ES') !== (curveAlgorithm !== undefined))
-    throw new Pkcs11Error(
-      'KEY_TYPE_INCONSISTENT',
-      `${key.key} is not an ${family === 'ES' ? 'EC' : 'RSA'} key`,
-    );
+    fail('KEY_TYPE_INCONSISTENT', `${key.key} is not an ${family === 'ES' ? 'EC' : 'RSA'} key`);
   const algorithmFor = ({ bits }: HashInfo): string => {
     const algorithm = curveAlgorithm ?? `${family}${bits}`;
     if (key.algorithms.includes(algorithm)) return algorithm;
-    throw new Pkcs11Error(
+    fail(
       'MECHANISM_INVALID',
       `${key.key} does not allow ${algorithm}; choose the hash and padding of ${key.algorithms.join(' or ')}`,
     );
@@ -127,20 +106,18 @@ export function signatureInput(type: number, parameter: Buffer, key: SigningKey)
     outputBytes: key.signatureBytes,
     update(part) {
       if (data.length + part.length > MAX_RAW_BYTES)
-        throw new Pkcs11Error('DATA_LEN_RANGE', 'this mechanism signs a digest; hash the data first');
+        fail('DATA_LEN_RANGE', 'this mechanism signs a digest; hash the data first');
       data = Buffer.concat([data, part]);
     },
     // The digest is never padded or truncated, so that the audit log holds the application's own bytes.
     finish() {
       const digest = family === 'RS' ? data.subarray(DIGEST_INFO_PREFIX_BYTES) : data;
       const used = (pssHash ? [pssHash] : HASHES).find(({ bits }) => bits === 8 * digest.length);
-      if (family === 'RS' && used?.prefix !== data.toString('hex', 0, DIGEST_INFO_PREFIX_BYTES))
-        throw new Pkcs11Error(
-          'DATA_INVALID',
-          'CKM_RSA_PKCS signs only a DigestInfo of SHA-256, SHA-384 or SHA-512',
-        );
+      const prefix = used && DIGEST_INFO_PREFIXES[used.bits];
+      if (family === 'RS' && prefix !== data.toString('hex', 0, DIGEST_INFO_PREFIX_BYTES))
+        fail('DATA_INVALID', 'CKM_RSA_PKCS signs only a DigestInfo of SHA-256, SHA-384 or SHA-512');
       if (used === undefined)
-        throw new Pkcs11Error(
+        fail(
           'DATA_LEN_RANGE',
           `${digest.length} bytes are not a digest of SHA-${pssHash?.bits ?? '256, SHA-384 or SHA-512'}`,
         );
@@ -161,17 +138,17 @@ function hashed(hash: Hash, algorithm: string, outputBytes: number): Input {
 function checkedPssHash(parameter: Buffer, mechanismHash: HashInfo | undefined): HashInfo {
   // Newer clients put a presence byte before the three values, without a change of protocol version.
   if (parameter.length !== 24 && parameter.length !== 25)
-    throw new Pkcs11Error('MECHANISM_PARAM_INVALID', 'RSA-PSS needs CK_RSA_PKCS_PSS_PARAMS');
+    fail('MECHANISM_PARAM_INVALID', 'RSA-PSS needs CK_RSA_PKCS_PSS_PARAMS');
   const values = new Reader(parameter.subarray(-24));
   const [digest, mgf, salt] = [values.ulong(), values.ulong(), values.ulong()];
   const hash = HASHES.find((one) => one.digest === digest && one.mgf === mgf);
   if (hash === undefined || hash !== (mechanismHash ?? hash))
-    throw new Pkcs11Error(
+    fail(
       'MECHANISM_PARAM_INVALID',
       'RSA-PSS needs the same hash for the message and MGF1: SHA-256, SHA-384 or SHA-512',
     );
   if (salt !== hash.bits / 8)
-    throw new Pkcs11Error(
+    fail(
       'MECHANISM_PARAM_INVALID',
       `the RSA-PSS salt must have ${hash.bits / 8} bytes, not ${salt}; with OpenSSL, add -sigopt rsa_pss_saltlen:digest`,
     );

@@ -33,7 +33,7 @@ export function objectsOf(
   { version, algorithms, publicKey }: KeyVersion,
   chain: readonly X509Certificate[],
 ): TokenObject[] {
-  const { values, secrets, signatureBytes } = keyMaterial(publicKey);
+  const { values, signatureBytes } = keyMaterial(publicKey);
   const key = { key: name, version, algorithms, signatureBytes };
   const common = {
     ...storage(name, name),
@@ -42,8 +42,7 @@ export function objectsOf(
     ALLOWED_MECHANISMS: allowedMechanisms(algorithms),
     START_DATE: EMPTY,
     END_DATE: EMPTY,
-    DERIVE: false,
-    LOCAL: false,
+    ...unset('DERIVE', 'LOCAL'),
   };
   const keyObject = (operation: 'sign' | 'verify', own: AttributeValues): TokenObject => ({
     identity: `${operation} ${name}@${version}`,
@@ -53,30 +52,25 @@ export function objectsOf(
   });
   // The broker does not tell workloads a key's history, so LOCAL, ALWAYS_SENSITIVE and NEVER_EXTRACTABLE claim nothing.
   const privateKey = keyObject('sign', {
-    ...secrets,
     CLASS: CKO.PRIVATE_KEY,
     SIGN: true,
     SENSITIVE: true,
-    SIGN_RECOVER: false,
-    DECRYPT: false,
-    UNWRAP: false,
-    EXTRACTABLE: false,
-    ALWAYS_SENSITIVE: false,
-    NEVER_EXTRACTABLE: false,
-    ALWAYS_AUTHENTICATE: false,
+    ...unset('SIGN_RECOVER', 'DECRYPT', 'UNWRAP', 'EXTRACTABLE', 'ALWAYS_AUTHENTICATE'),
+    ...unset('ALWAYS_SENSITIVE', 'NEVER_EXTRACTABLE'),
   });
   return [
     ...(operations.includes('sign') ? [privateKey] : []),
     keyObject('verify', {
       CLASS: CKO.PUBLIC_KEY,
       VERIFY: operations.includes('verify'),
-      VERIFY_RECOVER: false,
-      ENCRYPT: false,
-      WRAP: false,
-      TRUSTED: false,
+      ...unset('VERIFY_RECOVER', 'ENCRYPT', 'WRAP', 'TRUSTED'),
     }),
     ...chain.map((certificate, at) => certificateObject(certificate, at === 0 ? name : undefined)),
   ];
+}
+
+function unset(...flags: (keyof AttributeValues)[]): AttributeValues {
+  return Object.fromEntries(flags.map((flag) => [flag, false]));
 }
 
 /** Applications pair a certificate with its key by CKA_ID, so an issuer's certificate has an id of its own. */
@@ -102,38 +96,21 @@ function storage(label: string, idSource: string | Buffer): AttributeValues {
   return { LABEL: Buffer.from(label), ID, TOKEN: true, PRIVATE: false, MODIFIABLE: false, COPYABLE: false };
 }
 
-function keyMaterial(publicKey: KeyObject): {
-  values: AttributeValues;
-  secrets: AttributeValues;
-  signatureBytes: number;
-} {
+function keyMaterial(publicKey: KeyObject): { values: AttributeValues; signatureBytes: number } {
   const PUBLIC_KEY_INFO = publicKey.export({ type: 'spki', format: 'der' });
   const jwk = publicKey.export({ format: 'jwk' });
   const decoded = (field = ''): Buffer => Buffer.from(field, 'base64url');
   if (jwk.kty === 'RSA') {
     const [MODULUS, PUBLIC_EXPONENT] = [decoded(jwk.n), decoded(jwk.e)];
     const MODULUS_BITS = publicKey.asymmetricKeyDetails!.modulusLength!;
-    return {
-      values: { KEY_TYPE: CKK.RSA, PUBLIC_KEY_INFO, MODULUS, PUBLIC_EXPONENT, MODULUS_BITS },
-      secrets: {
-        PRIVATE_EXPONENT: null,
-        PRIME_1: null,
-        PRIME_2: null,
-        EXPONENT_1: null,
-        EXPONENT_2: null,
-        COEFFICIENT: null,
-      },
-      signatureBytes: MODULUS.length,
-    };
+    const values = { KEY_TYPE: CKK.RSA, PUBLIC_KEY_INFO, MODULUS, PUBLIC_EXPONENT, MODULUS_BITS };
+    return { values, signatureBytes: MODULUS.length };
   }
   const point = Buffer.concat([Buffer.of(4), decoded(jwk.x), decoded(jwk.y)]);
   const EC_POINT = Buffer.from([4, ...(point.length < 0x80 ? [] : [0x81]), point.length, ...point]);
   const EC_PARAMS = children(children(PUBLIC_KEY_INFO)[0]!)[1]!;
-  return {
-    values: { KEY_TYPE: CKK.EC, PUBLIC_KEY_INFO, EC_PARAMS, EC_POINT },
-    secrets: { VALUE: null },
-    signatureBytes: point.length - 1,
-  };
+  const values = { KEY_TYPE: CKK.EC, PUBLIC_KEY_INFO, EC_PARAMS, EC_POINT };
+  return { values, signatureBytes: point.length - 1 };
 }
 
 /** Returns fields of the TBSCertificate in DER (RFC 5280, section 4.1). */

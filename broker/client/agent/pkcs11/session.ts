@@ -3,7 +3,7 @@
 import type { CallOptions, LastmileClient } from '../../client.ts';
 import type { Agent } from '../core/agent.ts';
 import { getAttributes, readTemplate } from './attributes.ts';
-import { Pkcs11Error } from './errors.ts';
+import { fail } from './errors.ts';
 import type { Reply } from './frames.ts';
 import { digestInput, type Input, type SigningKey, signatureInput } from './mechanisms.ts';
 import type { Token } from './token.ts';
@@ -39,12 +39,12 @@ export class Session {
 
   attributes(request: Reader): Reply {
     const object = this.#token.object(request.ulong());
-    if (object === undefined) throw new Pkcs11Error('OBJECT_HANDLE_INVALID', 'no such object; search again');
+    if (object === undefined) fail('OBJECT_HANDLE_INVALID', 'no such object; search again');
     return getAttributes(request, object.attributes);
   }
 
   findInit(request: Reader): Promise<Reply> {
-    if (this.#found !== undefined) throw new Pkcs11Error('OPERATION_ACTIVE', 'a search is active already');
+    if (this.#found !== undefined) fail('OPERATION_ACTIVE', 'a search is active already');
     return this.#token.find(readTemplate(request)).then((handles) => {
       this.#found = handles;
       return [];
@@ -65,8 +65,7 @@ export class Session {
   }
 
   #search(): number[] {
-    if (this.#found === undefined) throw new Pkcs11Error('OPERATION_NOT_INITIALIZED', 'no search is active');
-    return this.#found;
+    return this.#found ?? fail('OPERATION_NOT_INITIALIZED', 'no search is active');
   }
 
   init(kind: Kind, request: Reader): Reply {
@@ -76,17 +75,13 @@ export class Session {
     const handle = kind === 'digest' ? 0 : request.ulong();
     request.end();
     if (type === NULL_MARKER) this.#operations.delete(kind);
-    else if (this.#operations.has(kind))
-      throw new Pkcs11Error('OPERATION_ACTIVE', `a ${kind} operation is active already`);
+    else if (this.#operations.has(kind)) fail('OPERATION_ACTIVE', `a ${kind} operation is active already`);
     else if (kind === 'digest') this.#operations.set(kind, { input: digestInput(type) });
     else {
       const { key, operation } = this.#token.object(handle) ?? {};
-      if (key === undefined) throw new Pkcs11Error('KEY_HANDLE_INVALID', 'no such key; search again');
+      if (key === undefined) fail('KEY_HANDLE_INVALID', 'no such key; search again');
       if (operation !== kind)
-        throw new Pkcs11Error(
-          'KEY_FUNCTION_NOT_PERMITTED',
-          'sign with a private key, and verify with a public key',
-        );
+        fail('KEY_FUNCTION_NOT_PERMITTED', 'sign with a private key, and verify with a public key');
       this.#operations.set(kind, { key, input: signatureInput(type, parameter, key) });
     }
     return [];
@@ -95,8 +90,7 @@ export class Session {
   /** Removes the operation. Any error therefore ends it, as PKCS#11 requires; the caller puts it back to continue. */
   #take(kind: Kind): Operation {
     const operation = this.#operations.get(kind);
-    if (operation === undefined)
-      throw new Pkcs11Error('OPERATION_NOT_INITIALIZED', `no ${kind} operation is active`);
+    if (operation === undefined) fail('OPERATION_NOT_INITIALIZED', `no ${kind} operation is active`);
     this.#operations.delete(kind);
     return operation;
   }
@@ -136,12 +130,11 @@ export class Session {
     const signature = Buffer.from(request.bytes());
     request.end();
     if (signature.length !== input.outputBytes)
-      throw new Pkcs11Error('SIGNATURE_LEN_RANGE', `the signature must have ${input.outputBytes} bytes`);
+      fail('SIGNATURE_LEN_RANGE', `the signature must have ${input.outputBytes} bytes`);
     const signed = { key: key!.key, version: key!.version, ...input.finish(), signature };
     return this.#call(`verify with ${signed.key}`, (client, options) => client.verify(signed, options)).then(
       ({ valid }) => {
-        if (!valid)
-          throw new Pkcs11Error('SIGNATURE_INVALID', `the signature is not valid for ${signed.key}`);
+        if (!valid) fail('SIGNATURE_INVALID', `the signature is not valid for ${signed.key}`);
         return [];
       },
     );
@@ -150,8 +143,7 @@ export class Session {
   async random(request: Reader): Promise<Reply> {
     const length = request.capacity();
     request.end();
-    if (length > MAX_RANDOM_BYTES)
-      throw new Pkcs11Error('ARGUMENTS_BAD', 'request at most 64 KiB of random data');
+    if (length > MAX_RANDOM_BYTES) fail('ARGUMENTS_BAD', 'request at most 64 KiB of random data');
     const parts: Uint8Array[] = [];
     for (let left = length; left > 0; left -= RANDOM_BYTES_PER_CALL) {
       const size = Math.min(left, RANDOM_BYTES_PER_CALL);

@@ -5,7 +5,7 @@ import { LastmileError, type PublicKey, type PublicKeyInput, type UsableKey } fr
 import { type Agent, describeError } from '../core/agent.ts';
 import type { Attributes } from './attributes.ts';
 import { chainOf, readCertificates } from './certificates.ts';
-import { Pkcs11Error } from './errors.ts';
+import { fail } from './errors.ts';
 import { type KeyVersion, objectsOf, type TokenObject } from './objects.ts';
 
 /** A search reuses a listing of this age, because tools search many times in a row. */
@@ -91,7 +91,7 @@ export class Token {
     return readCertificates(this.#folder, (message) => this.#warnOnce(message)).catch((error: unknown) => {
       const problem = `cannot read the certificate folder: ${describeError(error)}`;
       this.#warnOnce(problem);
-      throw new Pkcs11Error('DEVICE_ERROR', problem);
+      fail('DEVICE_ERROR', problem);
     });
   }
 

@@ -1,6 +1,6 @@
 /** Encodes and decodes the values in a p11-kit RPC message, protocol version 0. */
 
-import { Pkcs11Error } from './errors.ts';
+import { fail } from './errors.ts';
 
 export const MAX_DATA_BYTES = 1024 * 1024;
 /** As a length, marks a NULL pointer. As a mechanism, cancels the operation. */
@@ -27,10 +27,10 @@ export class Reader {
 
   /** Returns the offset of the next `length` bytes, and moves past them. */
   #advance(length: number): number {
-    if (length > this.remaining)
-      throw this.#isOversized
-        ? new Pkcs11Error('DATA_LEN_RANGE', 'the call has more than 1 MiB of data; send it in several parts')
-        : new Pkcs11Error('ARGUMENTS_BAD', 'the message is truncated');
+    if (length > this.remaining) {
+      if (this.#isOversized) fail('DATA_LEN_RANGE', 'the call has more than 1 MiB of data; send it in parts');
+      fail('ARGUMENTS_BAD', 'the message is truncated');
+    }
     this.#at += length;
     return this.#at - length;
   }
@@ -60,7 +60,7 @@ export class Reader {
   /** Reads `ay`. */
   bytes(): Buffer {
     if (this.byte() !== 0) return this.sized();
-    if (this.uint32() !== 0) throw new Pkcs11Error('ARGUMENTS_BAD', 'a NULL array has a length');
+    if (this.uint32() !== 0) fail('ARGUMENTS_BAD', 'a NULL array has a length');
     return EMPTY;
   }
 
@@ -73,7 +73,7 @@ export class Reader {
   /** Checks that the whole message was read. */
   end(): void {
     if (this.#isOversized) this.#advance(Number.POSITIVE_INFINITY);
-    if (this.remaining > 0) throw new Pkcs11Error('ARGUMENTS_BAD', 'the message has trailing bytes');
+    if (this.remaining > 0) fail('ARGUMENTS_BAD', 'the message has trailing bytes');
   }
 }
 

@@ -1,0 +1,147 @@
+import { constants, createHash, randomBytes, verify } from 'node:crypto';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { pathWithAgent, startAgent } from '../fakes/agent.ts';
+import { Guide } from '../fakes/guide.ts';
+import { type RunningInstance, runLastmile, startInstance } from '../fakes/instance.ts';
+import { allowPayments, issueSvid, operator, workload } from '../fakes/instance-clients.ts';
+import { createTestPki } from '../fakes/pki.ts';
+import { condaBin, MICROMAMBA } from './conda.ts';
+import { counterpart, run } from './support.ts';
+
+const DEBIAN = '/usr/lib/x86_64-linux-gnu/pkcs11/p11-kit-client.so';
+const NEEDS = [
+  { what: DEBIAN, from: 'Debian: apt-get install p11-kit-modules' },
+  { what: 'pkcs11-tool', from: 'Debian: apt-get install opensc' },
+  MICROMAMBA,
+];
+const idOf = (key: string) => ['--id', createHash('sha256').update(key).digest('hex').slice(0, 40)];
+
+counterpart("p11-kit's client module", NEEDS, () => {
+  let instance: RunningInstance;
+  let agent: Awaited<ReturnType<typeof startAgent>>;
+  const modules: Record<string, string> = { '0.24': DEBIAN };
+  const message = randomBytes(1_500_000);
+  const file = (name: string) => join(instance.directory, name);
+  const agentOf = (name: string, ...more: string[]) =>
+    startAgent(['pkcs11', '--instance', instance.directory, '--as', name, ...more]);
+  const tool = (module: string, args: string[], env = agent.env) =>
+    run('pkcs11-tool', ['--module', module, ...args], { env, cwd: instance.directory });
+  const publicKey = async (key: string, version = 1) => {
+    await using client = await workload(instance, 'payments');
+    return (await client.getPublicKey({ key, version })).pem;
+  };
+
+  beforeAll(async () => {
+    modules['0.26'] = join(await condaBin('p11-kit=0.26'), '../lib/pkcs11/p11-kit-client.so');
+    instance = await startInstance({ prepare: (directory) => allowPayments(directory, 'p11', 'p11/*') });
+    await using admin = await operator(instance);
+    for (const [key, ...algorithms] of [
+      ['p11/ec', 'ES256'],
+      ['p11/rotated', 'ES256'],
+      ['p11/rsa', 'RS256', 'PS256'],
+    ])
+      await admin.admin('CreateKey', { key, purpose: 'sign', algorithms }, { deadlineMs: 60_000 });
+    writeFileSync(file('message'), message);
+    writeFileSync(file('digest'), createHash('sha256').update(message).digest());
+    agent = await agentOf('payments');
+  });
+  afterAll(async () => {
+    await agent?.stop();
+    await instance?.stop();
+  });
+
+  test('the reference page runs as written', async () => {
+    const env = { PATH: pathWithAgent(), LASTMILE_INSTANCE: instance.directory };
+    const guide = new Guide('docs/integrations/pkcs11.md', { cwd: dirname(instance.directory), env });
+    await guide.follow();
+    expect(guide.left()).toEqual([]);
+  });
+
+  const PSS = ['--hash-algorithm', 'SHA256', '--mgf', 'MGF1-SHA256', '--salt-len', '32'];
+  const CASES = [
+    ...['0.24', '0.26'].flatMap((release) => [
+      [release, 'ECDSA', 'p11/ec', 'digest'],
+      [release, 'SHA256-RSA-PKCS', 'p11/rsa', 'message'],
+      [release, 'RSA-PKCS-PSS', 'p11/rsa', 'digest'],
+    ]),
+    ['0.26', 'ECDSA-SHA256', 'p11/ec', 'message'],
+    ['0.26', 'SHA256-RSA-PKCS-PSS', 'p11/rsa', 'message'],
+  ] as [string, string, string, string][];
+
+  test.each(CASES)('%s signs and verifies with %s', async (release, mechanism, key, input) => {
+    const isPss = mechanism.endsWith('PSS');
+    const args = [
+      '-m',
+      mechanism,
+      ...idOf(key),
+      '-i',
+      input,
+      ...(isPss ? PSS.slice(input === 'digest' ? 0 : 2) : []),
+    ];
+    expect(await tool(modules[release]!, ['--sign', ...args, '-o', 'signature']), agent.log()).toMatchObject({
+      code: 0,
+    });
+    const padding = isPss ? { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: 32 } : {};
+    const verifier = { key: await publicKey(key), dsaEncoding: 'ieee-p1363' as const, ...padding };
+    expect(verify('sha256', message, verifier, readFileSync(file('signature')))).toBe(true);
+    const { stdout } = await tool(modules[release]!, ['--verify', ...args, '--signature-file', 'signature']);
+    expect(stdout).toContain('Signature is valid');
+  });
+
+  test.each(['0.24', '0.26'])('%s lists objects, hashes, and draws random bytes', async (release) => {
+    const { stdout, stderr } = await tool(modules[release]!, [
+      '--login',
+      '--pin',
+      'any',
+      '-I',
+      '-L',
+      '-M',
+      '-O',
+    ]);
+    expect(stdout).toMatch(/token label +: lastmile\n[\s\S]*Private Key Object; RSA *\n +label: +p11\/rsa/);
+    expect(stderr).not.toMatch(/warning|error/);
+    await tool(modules[release]!, ['--hash', '-m', 'SHA256', '-i', 'message', '-o', `hash-${release}`]);
+    expect(readFileSync(file(`hash-${release}`))).toEqual(readFileSync(file('digest')));
+    await tool(modules[release]!, ['--generate-random', '2000', '-o', `random-${release}`]);
+    expect(readFileSync(file(`random-${release}`))).toHaveLength(2000);
+  });
+
+  test('the token is empty for a workload without rules', async () => {
+    await issueSvid(instance, 'other', { spiffeId: 'spiffe://example.org/ns/other/sa/other' });
+    const other = await agentOf(
+      'payments',
+      '--certificate',
+      file('pki/other.crt'),
+      '--private-key',
+      file('pki/other.key'),
+    );
+    onTestFinished(async () => void (await other.stop()));
+    expect(await tool(DEBIAN, ['-O'], other.env)).toMatchObject({ code: 0, stdout: '' });
+  });
+
+  test('signs with the certified version after another is activated', async () => {
+    const key = 'p11/rotated';
+    const pem = await publicKey(key);
+    const ca = await createTestPki({ trustDomain: 'example.org' });
+    const spki = new Uint8Array(Buffer.from(pem.replace(/-----.*-----/g, ''), 'base64'));
+    mkdirSync(file('certificates'));
+    writeFileSync(
+      file('certificates/1.pem'),
+      (await ca.issue({ publicKey: spki, spiffeId: 'spiffe://example.org/a' })).certificatePem,
+    );
+    for (const args of [
+      ['prepare', key],
+      ['activate', `${key}@2`],
+    ])
+      await runLastmile(['keys', ...args, '--reason', 'test', '--instance', instance.directory]);
+    const pinned = await agentOf('payments', '--certificates', file('certificates'));
+    onTestFinished(async () => void (await pinned.stop()));
+    await tool(DEBIAN, ['--sign', '-m', 'ECDSA', ...idOf(key), '-i', 'digest', '-o', 'pinned'], pinned.env);
+    expect(
+      verify('sha256', message, { key: pem, dsaEncoding: 'ieee-p1363' }, readFileSync(file('pinned'))),
+    ).toBe(true);
+    expect(pinned.log()).toContain('stays at version 1');
+  });
+});
