@@ -2,7 +2,9 @@
  * The baseline of network-hsm.ts: drives a PKCS#11 module with one thread per session, so that no session is ever idle.
  * It uses no product code. It prints the number of operations that finished in time, and exits with 1 on any failure.
  *
- *   direct-client MODULE PIN ES256|A256GCM SESSIONS SECONDS PLAINTEXT_BYTES
+ *   direct-client MODULE PIN ES256|A256GCM SESSIONS SECONDS PLAINTEXT_BYTES [LABEL]
+ *
+ * With LABEL it uses that key pair instead of generating one, as agent.ts needs.
  */
 #include <dlfcn.h>
 #include <pthread.h>
@@ -78,8 +80,19 @@ static void generate_session_key(CK_SESSION_HANDLE session) {
   else CALL(C_GenerateKey, session, &mechanism, secret, 3, &key);
 }
 
+static CK_OBJECT_HANDLE find(CK_SESSION_HANDLE session, CK_OBJECT_CLASS class, char *label) {
+  CK_ATTRIBUTE template[] = {{CKA_CLASS, &class, sizeof class}, {CKA_LABEL, label, strlen(label)}};
+  CK_OBJECT_HANDLE object;
+  CK_ULONG found;
+  CALL(C_FindObjectsInit, session, template, 2);
+  CALL(C_FindObjects, session, &object, 1, &found);
+  CALL(C_FindObjectsFinal, session);
+  REQUIRE(found == 1);
+  return object;
+}
+
 int main(int count, char **arguments) {
-  REQUIRE(count == 7);
+  REQUIRE(count == 7 || count == 8);
   int sessions = atoi(arguments[4]);
   signs = strcmp(arguments[3], "ES256") == 0;
   seconds = atof(arguments[5]);
@@ -94,7 +107,10 @@ int main(int count, char **arguments) {
   CK_SESSION_HANDLE session;
   CALL(C_OpenSession, slot, CKF_SERIAL_SESSION, NULL, NULL, &session);
   CALL(C_Login, session, CKU_USER, (CK_UTF8CHAR_PTR)arguments[2], strlen(arguments[2]));
-  generate_session_key(session);
+  if (count == 8) {
+    key = find(session, CKO_PRIVATE_KEY, arguments[7]);
+    public_key = find(session, CKO_PUBLIC_KEY, arguments[7]);
+  } else generate_session_key(session);
   pthread_t threads[sessions];
   pthread_barrier_init(&ready, NULL, sessions);
   for (int at = 0; at < sessions; at++) REQUIRE(pthread_create(&threads[at], NULL, keep_busy, NULL) == 0);

@@ -2,6 +2,7 @@ import { writeFile } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { setup as buildInCache } from '../test/fakes/run-cache.ts';
+import { agentRows } from './agent.ts';
 import { approvalRows } from './approvals.ts';
 import { AUDIT_PARTS } from './audit/parts.ts';
 import { LARGEST, type Sized, sizedTo } from './audit/size.ts';
@@ -54,9 +55,9 @@ Builds the source tree and measures the headline rows in under 5 minutes: a netw
 
   --all         run every benchmark, in about half an hour; --long and --entries imply it unless there is --only
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`
-  --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\`
+  --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\` and \`agent\`
   --rounds N    samples per scenario, default 3
   --long        run a million operations before measuring memory, and use full-size audit logs
   --entries N   size of the largest audit log: 100,000 by default, 10 million with --long
@@ -172,6 +173,7 @@ async function main(): Promise<void> {
     'decisions',
     'simulate',
     'network-hsm',
+    'agent',
     ...Object.keys(STANDALONE_PARTS),
   ].filter(isWanted);
   if (scenarios.length + others.length === 0)
@@ -210,6 +212,7 @@ async function main(): Promise<void> {
     simulate: () => simulationRows(),
     // An encryption takes 50 ms, so longer samples reduce the error from operations that finish late.
     'network-hsm': (signal) => networkHsmRows({ signal, program, seconds: 2 * seconds, rounds }),
+    agent: (signal) => agentRows({ signal, program, seconds: 2 * seconds, rounds }),
   };
   for (const [name, measure] of Object.entries(standalone)) {
     if (!others.includes(name)) continue;

@@ -124,7 +124,16 @@ async function openBroker(
   return full;
 }
 
-/** Compiles direct-client.c, gives it a token of its own, and returns a function that takes one sample. */
+/** Compiles direct-client.c in `directory`, and returns the program's path. */
+export function compileDirectClient(directory: string): string {
+  const client = join(directory, 'direct-client');
+  const source = fileURLToPath(new URL('direct-client.c', import.meta.url));
+  const headers = fileURLToPath(new URL('../node_modules/pkcs11js/includes', import.meta.url));
+  execFileSync('gcc', ['-O2', `-I${headers}`, '-o', client, source, '-ldl', '-lpthread']);
+  return client;
+}
+
+/** Gives direct-client.c a token of its own, and returns a function that takes one sample. */
 function directClient(
   device: VendorModule,
   sessions: number,
@@ -134,10 +143,7 @@ function directClient(
     rmSync(path, { recursive: true, force: true }),
   );
   const pin = readFileSync(makeToken(directory, 'direct').pinFile, 'utf8').trim();
-  const client = join(directory, 'direct-client');
-  const source = fileURLToPath(new URL('direct-client.c', import.meta.url));
-  const headers = fileURLToPath(new URL('../node_modules/pkcs11js/includes', import.meta.url));
-  execFileSync('gcc', ['-O2', `-I${headers}`, '-o', client, source, '-ldl', '-lpthread']);
+  const client = compileDirectClient(directory);
   const options = { cwd: directory, env: { SOFTHSM2_CONF: 'softhsm2.conf', ...device.environment } };
   return async (algorithm, seconds) => {
     const args = [device.module, pin, algorithm, sessions, seconds, PLAINTEXT_BYTES].map(String);
@@ -147,7 +153,7 @@ function directClient(
 }
 
 /** @throws Error if a request fails */
-async function inRounds<Name extends string>(
+export async function inRounds<Name extends string>(
   { signal, seconds, rounds }: NetworkSettings,
   scenarios: Record<Name, (seconds: number) => Promise<Sample>>,
 ): Promise<Record<Name, Sample[]>> {
@@ -164,7 +170,7 @@ async function inRounds<Name extends string>(
   return samples;
 }
 
-function rateRows(samples: Record<string, readonly Sample[]>): readonly Row[] {
+export function rateRows(samples: Record<string, readonly Sample[]>): readonly Row[] {
   return Object.entries(samples).map(([name, taken]) => ({
     measure: `${name}_ops_per_s`,
     value: median(taken.map(rate)),
@@ -172,7 +178,7 @@ function rateRows(samples: Record<string, readonly Sample[]>): readonly Row[] {
   }));
 }
 
-function ratioRow(measure: string, path: readonly Sample[], baseline: readonly Sample[]): Row {
+export function ratioRow(measure: string, path: readonly Sample[], baseline: readonly Sample[]): Row {
   return { measure, value: ratio(path, baseline), unit: 'ratio' };
 }
 

@@ -31,6 +31,8 @@ const APART = [
   'network_two_tokens_vs_one',
   'network_2ms_vs_softhsm',
   'pss_total_mib_settled',
+  'agent_pkcs11_vs_sdk',
+  'agent_pss_mib',
   'module_swap_gap_ms',
   'failover_gap_ms_crash',
   'failover_gap_ms_hang_over_limit',

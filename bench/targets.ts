@@ -27,6 +27,8 @@ export const TARGETS: readonly Target[] = [
   { measure: 'pss_total_mib_settled', relation: 'at most', bound: 330 },
   { measure: 'es256_digest_vs_message', relation: 'at least', bound: 0.7 },
   { measure: 'es384_digest_vs_message', relation: 'at least', bound: 0.7 },
+  { measure: 'agent_pkcs11_vs_sdk', relation: 'at least', bound: 0.7 },
+  { measure: 'agent_pss_mib', relation: 'at most', bound: 90 },
   { measure: 'module_swap_gap_ms', relation: 'at most', bound: 100 },
   { measure: 'failover_gap_ms_crash', relation: 'at most', bound: 500 },
   { measure: 'failover_gap_ms_hang_over_limit', relation: 'at most', bound: 500 },
