@@ -3,6 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
 import { adviceIn } from './advice-in-source.ts';
 import { examplesOf, OPTIONS, parse, parseFilled, parseNamed, VERBS } from './lastmile-program.ts';
+import { AGENT_FLAGS } from './reference/agent.ts';
 import { productFiles } from './source-files.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
@@ -19,6 +20,8 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/init/systemd.ts': /^--now$/,
   'broker/common/telemetry/version.ts': /^--(always|dirty|abbrev|exclude)$/,
 };
+
+const OF_AGENT = new Set(['--help', '--version', ...AGENT_FLAGS]);
 
 describe('N15: what a text of the product tells people to run is a command line that is taken', () => {
   const found = productFiles(ROOT).map((path) => ({
@@ -49,7 +52,10 @@ describe('N15: what a text of the product tells people to run is a command line 
     const unknown = found.flatMap(({ path, options }) =>
       options
         .filter(
-          (option) => !OPTIONS.has(option) && !FOREIGN.test(option) && !OF_PLATFORMS[path]?.test(option),
+          (option) =>
+            !(path.startsWith('broker/client/agent/') ? OF_AGENT : OPTIONS).has(option) &&
+            !FOREIGN.test(option) &&
+            !OF_PLATFORMS[path]?.test(option),
         )
         .map((option) => `${path}: ${option}`),
     );

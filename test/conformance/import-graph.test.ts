@@ -53,6 +53,9 @@ describe('the import graph', () => {
       'broker/cli/demo/demo-client.ts',
       // A command runs cp on two of the user's own files.
       'broker/cli/input/file-attributes.ts',
+      // The agent runs chgrp and the user's command, in the workload's own environment.
+      'broker/client/agent/core/sockets.ts',
+      'broker/client/agent/run-services.ts',
       // Asks git for `lastmile version`, never in a broker.
       'broker/common/telemetry/version.ts',
       // The type alone.

@@ -85,7 +85,12 @@ describe('the standalone client package', () => {
 
   test('is small and contains only the client', () => {
     const files = filesBelow(installed());
-    expect(files.reduce((sum, file) => sum + statSync(file).size, 0)).toBeLessThan(300_000);
+    const bytes = (isOfAgent: boolean) =>
+      files
+        .filter((file) => file.includes('/client/agent/') === isOfAgent)
+        .reduce((sum, file) => sum + statSync(file).size, 0);
+    expect(bytes(false)).toBeLessThan(300_000);
+    expect(bytes(true)).toBeLessThan(150_000);
     const kinds = new Set(files.map((file) => /\.(d\.ts|\w+)$/.exec(file)?.[1] ?? 'none'));
     expect([...kinds].sort()).toEqual(['d.ts', 'js', 'json', 'md', 'none', 'proto']);
     expect(readdirSync(installed()).sort()).toEqual([
@@ -156,6 +161,28 @@ describe('the standalone client package', () => {
     return version;
   }
 
+  /** Uses the installed `lastmile-agent`, configured by YAML, with a client of each kind that needs no further set-up. */
+  async function agentServesUnder(node: string): Promise<void> {
+    writeFileSync(join(project, 'agent.yaml'), `instance: ${instance.directory}\nas: payments\n`);
+    const script = `set -e
+      ssh-add -L | grep payments/jwt > key.pub
+      ssh-add -T key.pub
+      curl -fsS --unix-socket "$LASTMILE_TRANSIT_SOCKET" -d '{"plaintext":"YQ=="}' http://agent/v1/transit/encrypt/payments/data
+      openssl dgst -sha256 -binary key.pub > digest
+      id=$(printf payments/jwt | sha256sum | cut -c-40)
+      pkcs11-tool --module /usr/lib/*/pkcs11/p11-kit-client.so --sign -m ECDSA --id "$id" -i digest -o signature`;
+    const agent = [join(project, 'node_modules/.bin/lastmile-agent'), 'exec', '--config', 'agent.yaml'];
+    const { stdout } = await run(node, [...agent, '--', 'sh', '-c', script], { cwd: project });
+    expect(stdout).toContain('vault:v1:');
+    expect(statSync(join(project, 'signature')).size).toBe(64);
+    rmSync(join(project, 'signature'));
+  }
+
+  test('installs lastmile-agent as a command', async () => {
+    const { stdout } = await run(join(project, 'node_modules/.bin/lastmile-agent'), ['--version']);
+    expect(stdout.trim()).toBe(manifest(join(ROOT, 'package.json')).version);
+  });
+
   test('signs under the Node of this clone', async () => {
     expect(await signsUnder(process.execPath)).toBe(process.version);
   });
@@ -171,7 +198,9 @@ describe('the standalone client package', () => {
     npm(nodes, 'ci', '--prefer-offline');
     const versions: string[] = [];
     for (const line of [20, 22, 24]) {
-      versions.push(await signsUnder(join(nodes, `node_modules/node-${line}-${process.arch}/bin/node`)));
+      const node = join(nodes, `node_modules/node-${line}-${process.arch}/bin/node`);
+      versions.push(await signsUnder(node));
+      await agentServesUnder(node);
     }
     expect(versions.map((version) => version.split('.')[0])).toEqual(['v20', 'v22', 'v24']);
   });

@@ -2,7 +2,7 @@
 /** The `lastmile-agent` command, which serves the protocols of existing software with one workload's keys. */
 
 import { readFileSync } from 'node:fs';
-import { AGENT_OPTIONS, type Agent, describeError, log, openAgent } from './core/agent.ts';
+import { AGENT_OPTIONS, type Agent, describeError, isLogged, log, openAgent } from './core/agent.ts';
 import type { Service } from './core/service.ts';
 import { readSettings, UsageError } from './core/settings.ts';
 import { SOCKET_OPTIONS } from './core/sockets.ts';
@@ -92,7 +92,7 @@ process.on('SIGUSR1', () => undefined);
 // A closed log must not stop the agent.
 process.stderr.on('error', () => undefined);
 process.exitCode = await main(process.argv.slice(2)).catch((error: unknown) => {
-  log(`${describeError(error)}${error instanceof UsageError ? ' (see --help)' : ''}`);
+  if (!isLogged(error)) log(`${describeError(error)}${error instanceof UsageError ? ' (see --help)' : ''}`);
   return error instanceof UsageError ? 2 : 1;
 });
 // Exit once the output is written, even if a call is still retrying.

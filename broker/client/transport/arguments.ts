@@ -113,6 +113,8 @@ const FUNCTION: OptionRule = ['a function', (value) => typeof value === 'functio
 /** Also accepts false, as in `svid: isProduction && files`. */
 const OBJECT: OptionRule = ['an object', (value) => typeof value === 'object' || value === false];
 
+export const CONTEXT_FIELDS: readonly string[] = ['tool', 'artefact', 'reason', 'ticket'];
+
 const OPTION_RULES = Object.entries<OptionRule>({
   deadlineMs: NUMBER,
   maxAttempts: NUMBER,
@@ -122,8 +124,7 @@ const OPTION_RULES = Object.entries<OptionRule>({
   context: [
     'an object with only tool, artefact, reason and ticket',
     (value) =>
-      typeof value === 'object' &&
-      Object.keys(value!).every((name) => ['tool', 'artefact', 'reason', 'ticket'].includes(name)),
+      typeof value === 'object' && Object.keys(value!).every((name) => CONTEXT_FIELDS.includes(name)),
   ],
   onRetry: FUNCTION,
   onEvidence: FUNCTION,

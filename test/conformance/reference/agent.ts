@@ -6,6 +6,16 @@ import { SOCKET_OPTIONS } from '../../../broker/client/agent/core/sockets.ts';
 import { DAEMON_OPTIONS, EXEC_OPTIONS } from '../../../broker/client/agent/run-services.ts';
 import { COMMANDS, SERVICES } from '../../../broker/client/agent/services.ts';
 
+export const AGENT_FLAGS: readonly string[] = [
+  AGENT_OPTIONS,
+  DAEMON_OPTIONS,
+  SOCKET_OPTIONS,
+  EXEC_OPTIONS,
+  ...[...SERVICES, ...COMMANDS].map(({ options }) => options),
+]
+  .flat()
+  .map(({ name }) => `--${name}`);
+
 function section(title: string, text: string, options: readonly OptionSpec[]): string {
   const rows = options.map(
     (spec) =>

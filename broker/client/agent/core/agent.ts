@@ -3,6 +3,7 @@
 import { awaitApproval } from '../../approval-wait.ts';
 import { type CallOptions, type ConnectOptions, LastmileClient, LastmileError } from '../../client.ts';
 import { openTransport } from '../../identity/open.ts';
+import { CONTEXT_FIELDS } from '../../transport/arguments.ts';
 import { requestIdFor, type Transport } from '../../transport/transport.ts';
 import { type OptionSpec, type Settings, UsageError } from './settings.ts';
 
@@ -61,6 +62,13 @@ export class AgentClient extends LastmileClient {
   }
 }
 
+const logged = new WeakSet<object>();
+
+/** True if `Agent.call` has already logged this error. */
+export function isLogged(error: unknown): boolean {
+  return logged.has(error as object);
+}
+
 export class Agent {
   /** For calls that use no key, such as `watchKeys`. Use keys through `call`. */
   readonly client: AgentClient;
@@ -108,6 +116,7 @@ export class Agent {
       );
     } catch (error) {
       this.log(`${label}: ${describeError(error)}`);
+      if (error instanceof Error) logged.add(error);
       throw error;
     }
   }

@@ -14,7 +14,7 @@ import {
 import type { Codec } from '../../../proto/codec.ts';
 import type { CallOptions } from '../../client.ts';
 import { invalidRequest } from '../../transport/errors.ts';
-import { describeError } from '../core/agent.ts';
+import { describeError, isLogged } from '../core/agent.ts';
 import type { Handler } from '../core/service.ts';
 import { callStatus } from './status.ts';
 
@@ -62,8 +62,6 @@ export class GrpcServer implements Handler {
   readonly #server: Server;
   readonly #injector: ReturnType<Server['createConnectionInjector']>;
   readonly #log: (message: string) => void;
-  /** The errors that are already in the log. */
-  readonly #logged = new WeakSet<object>();
 
   constructor(log: (message: string) => void) {
     this.#log = log;
@@ -90,15 +88,9 @@ export class GrpcServer implements Handler {
     this.#server.register(path, serve, asIs, asIs, 'bidi');
   }
 
-  /** Rethrows a failure of `Agent.call`, which has logged it, and keeps it from being logged again. */
-  readonly rethrowLogged = (error: object): never => {
-    this.#logged.add(error);
-    throw error;
-  };
-
   /** Logs an error once, and returns it. */
   logged(path: string, error: unknown): unknown {
-    if (!this.#logged.has(error as object)) this.#log(`${path}: ${describeError(error)}`);
+    if (!isLogged(error)) this.#log(`${path}: ${describeError(error)}`);
     return error;
   }
 

@@ -22,7 +22,7 @@ export const GRPC: Service = {
       server.unary(method.path, async (bytes, caller) => {
         const response = await forward(agent, name, decoded(requests, bytes), caller, (request, options) =>
           agent.client.transport.unary(method, request, options),
-        ).catch(server.rethrowLogged);
+        );
         // The transport has opened a sealed result, and only the agent had the key.
         return responses.encode({ ...response, sealedPlaintext: undefined });
       });

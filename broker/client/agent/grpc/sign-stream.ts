@@ -29,7 +29,7 @@ export function serveSignStream(agent: Agent, server: GrpcServer, stream: Stream
       if (!sign) throw invalidRequest('sign is missing');
       const caller = { signal, deadline: Math.min(deadline, timeoutMs ? Date.now() + timeoutMs : deadline) };
       const signing = forward(agent, 'SignStream', sign, caller, upstream.sign.bind(upstream));
-      return { signed: await signing.catch(server.rethrowLogged) };
+      return { signed: await signing };
     } catch (error) {
       return { error: rpcStatus(server.logged(stream.getPath(), error)) };
     }

@@ -5,7 +5,7 @@ import { LastmileError, type WatchedVersion } from '../../client.ts';
 import { invalidRequest } from '../../transport/errors.ts';
 import type { Agent } from '../core/agent.ts';
 import { UsageError } from '../core/settings.ts';
-import { type GrpcServer, within } from '../grpc/server.ts';
+import { within } from '../grpc/server.ts';
 import type { Methods } from './methods.ts';
 import { ALGORITHMS, SigningKey } from './signing-key.ts';
 
@@ -16,7 +16,7 @@ function algorithmOf(version: WatchedVersion | undefined): string | undefined {
 }
 
 /** @throws UsageError */
-export function jwtMethods(agent: Agent, server: GrpcServer, key: string, stopped: AbortSignal): Methods {
+export function jwtMethods(agent: Agent, key: string, stopped: AbortSignal): Methods {
   const maxTokenExpirationSeconds = agent.settings.durationMs('jwt-max-lifetime') / 1000;
   const refreshHintSeconds = agent.settings.durationMs('jwt-refresh') / 1000;
   if (maxTokenExpirationSeconds < 600)
@@ -55,13 +55,11 @@ export function jwtMethods(agent: Agent, server: GrpcServer, key: string, stoppe
         const message = `${key} has no active version for ${ALGORITHMS.join(', ')}: activate or create one`;
         throw new LastmileError('KEY_UNUSABLE', message, { code: 'FAILED_PRECONDITION', performed: 'no' });
       }
-      const { jwt, version } = await agent
-        .call(
-          `kubernetes: sign a token with ${key}`,
-          (client, options) => client.signJwt({ key, algorithm, payload }, within(caller, options)),
-          within(caller, { context: { tool: 'kube-apiserver' } }),
-        )
-        .catch(server.rethrowLogged);
+      const { jwt, version } = await agent.call(
+        `kubernetes: sign a token with ${key}`,
+        (client, options) => client.signJwt({ key, algorithm, payload }, within(caller, options)),
+        within(caller, { context: { tool: 'kube-apiserver' } }),
+      );
       // kube-apiserver fetches the keys when it sees a new `kid`. After a rotation without overlap, the watch may lag.
       await watched.snapshot(caller, version);
       const [header, , signature] = jwt.split('.');

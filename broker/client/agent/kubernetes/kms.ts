@@ -3,13 +3,13 @@
 import type { CallOptions } from '../../client.ts';
 import { invalidRequest } from '../../transport/errors.ts';
 import { type Agent, describeError } from '../core/agent.ts';
-import { type Caller, type GrpcServer, within } from '../grpc/server.ts';
+import { type Caller, within } from '../grpc/server.ts';
 import type { Methods } from './methods.ts';
 
 /** Keeps the socket from decrypting the key's other ciphertexts. Changing it makes stored data unreadable. */
 const associatedData = 'kubernetes-kms-v2';
 
-export function kmsMethods(agent: Agent, server: GrpcServer, key: string): Methods {
+export function kmsMethods(agent: Agent, key: string): Methods {
   const keyId = (version: number): string => `${key}@${version}`;
   const call = <T>(
     name: string,
@@ -17,13 +17,11 @@ export function kmsMethods(agent: Agent, server: GrpcServer, key: string): Metho
     caller: Caller,
     use: (options: CallOptions) => Promise<T>,
   ): Promise<T> =>
-    agent
-      .call(
-        `kubernetes: ${name} with ${key}`,
-        (_client, options) => use(within(caller, options)),
-        within(caller, { context: { tool: 'kube-apiserver', artefact: uid } }),
-      )
-      .catch(server.rethrowLogged);
+    agent.call(
+      `kubernetes: ${name} with ${key}`,
+      (_client, options) => use(within(caller, options)),
+      within(caller, { context: { tool: 'kube-apiserver', artefact: uid } }),
+    );
 
   return {
     // Asks the broker each time, so that kube-apiserver's health check shows an outage or a freeze.

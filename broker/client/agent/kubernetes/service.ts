@@ -27,10 +27,9 @@ export const KUBERNETES: Service = {
     const [kmsKey, jwtKey] = [agent.settings.text('kms-key'), agent.settings.text('jwt-key')];
     const server = new GrpcServer((message) => agent.log(`kubernetes: ${message}`));
     const stop = new AbortController();
-    if (kmsKey !== undefined)
-      addMethods(server, 'v2.KeyManagementService', kmsMethods(agent, server, kmsKey));
+    if (kmsKey !== undefined) addMethods(server, 'v2.KeyManagementService', kmsMethods(agent, kmsKey));
     if (jwtKey !== undefined)
-      addMethods(server, 'v1.ExternalJWTSigner', jwtMethods(agent, server, jwtKey, stop.signal));
+      addMethods(server, 'v1.ExternalJWTSigner', jwtMethods(agent, jwtKey, stop.signal));
     return {
       accept: (socket) => server.accept(socket),
       close: () => {

@@ -3,6 +3,7 @@
 import { createServer, type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { type CallOptions, LastmileError } from '../../client.ts';
+import { CONTEXT_FIELDS } from '../../transport/arguments.ts';
 import { type Agent, describeError } from '../core/agent.ts';
 import type { Service } from '../core/service.ts';
 import { UsageError } from '../core/settings.ts';
@@ -164,7 +165,7 @@ async function answer(
 function headerOptions({ headers }: IncomingMessage): CallOptions {
   // Node decodes headers as Latin-1.
   const bytes = (name: string): Buffer => Buffer.from(String(headers[name]), 'latin1');
-  const fields = ['tool', 'artefact', 'reason', 'ticket'].filter((name) => headers[`lastmile-${name}`]);
+  const fields = CONTEXT_FIELDS.filter((name) => headers[`lastmile-${name}`]);
   return {
     context: Object.fromEntries(fields.map((name) => [name, bytes(`lastmile-${name}`).toString()])),
     ...(headers['idempotency-key'] && { requestId: bytes('idempotency-key') }),

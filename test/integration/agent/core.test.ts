@@ -1,0 +1,154 @@
+import { execFileSync, spawn, spawnSync } from 'node:child_process';
+import { once } from 'node:events';
+import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { request } from 'node:http';
+import { connect } from 'node:net';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { AGENT, pathWithAgent, startAgent } from '../../fakes/agent.ts';
+import { FakeBroker } from '../../fakes/fake-broker.ts';
+import { Guide } from '../../fakes/guide.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { SvidIssuer, writeSvidFiles } from '../../fakes/svid-files.ts';
+import { BROKER, PAYMENTS } from '../../fakes/transport-fixture.ts';
+
+const folder = mkdtempSync(join(tmpdir(), 'lastmile-core-'));
+const config = join(folder, 'agent.yaml');
+const MAC = { mac: Buffer.from('abcd'), version: 1, log: { origin: 'o', leafIndex: 1 } };
+let issuer: SvidIssuer;
+let brokers: FakeBroker[];
+
+beforeAll(async () => {
+  issuer = await SvidIssuer.create();
+  writeSvidFiles(folder, await issuer.issue(PAYMENTS), issuer.certificate);
+  brokers = await Promise.all(
+    [0, 1].map(async () => FakeBroker.start(await issuer.issue(BROKER), issuer.certificate)),
+  );
+  for (const broker of brokers) broker.answers.set('Mac', () => MAC);
+  const target = brokers.map((broker) => broker.target).join(',');
+  const files = 'certificate: svid.pem\nprivate_key: svid.key\ntrust_bundle: bundle.pem';
+  writeFileSync(config, `target: ${target}\nbroker_id: ${BROKER}\n${files}\ntimeout: 30s\n`);
+});
+afterAll(async () => {
+  await Promise.all(brokers.map((broker) => broker.stop()));
+  rmSync(folder, { recursive: true });
+});
+
+const agentSync = (command, ...args) =>
+  spawnSync(process.execPath, [AGENT, command, '--config', config, ...args], { encoding: 'utf8' });
+
+async function transit(...args) {
+  const agent = await startAgent(['transit', '--config', config, ...args]);
+  onTestFinished(() => agent.stop());
+  return agent;
+}
+
+async function hmac(socketPath) {
+  const call = request({ socketPath, method: 'POST', path: '/v1/transit/hmac/k', agent: false });
+  const [response] = await once(call.end('{"input":"YQ=="}'), 'response');
+  return response.resume().statusCode;
+}
+
+test('exec sets the variables, passes the exit code on and removes its sockets', () => {
+  const script = 'stat -c %a "$SSH_AUTH_SOCK" "$(dirname "$SSH_AUTH_SOCK")"; echo "$SSH_AUTH_SOCK"; exit 7';
+  const { status, stdout } = agentSync('exec', '--', 'sh', '-c', script);
+  const [socketMode, folderMode, socket] = stdout.split('\n');
+  expect([status, socketMode, folderMode]).toEqual([7, '600', '700']);
+  expect(existsSync(dirname(socket))).toBe(false);
+});
+
+test('exec --only leaves the other variables alone, and a missing command exits 127', () => {
+  const { stdout } = agentSync('exec', '--only', 'ssh', '--', 'env');
+  expect(stdout).toContain('SSH_AUTH_SOCK=');
+  expect(stdout).not.toContain('P11_KIT_SERVER_ADDRESS=');
+  expect(agentSync('exec', '--', 'no-such-program')).toMatchObject({ status: 127 });
+});
+
+test('exec forwards SIGTERM to the command and cleans up', async () => {
+  const args = [AGENT, 'exec', '--config', config, '--', 'sh', '-c', 'echo "$SSH_AUTH_SOCK"; exec sleep 300'];
+  const child = spawn(process.execPath, args);
+  const socket = String((await once(child.stdout, 'data'))[0]).trim();
+  child.kill();
+  expect((await once(child, 'exit'))[0]).toBe(143);
+  expect(existsSync(socket)).toBe(false);
+});
+
+test('a configured group gets mode 0660, and an unknown group is refused', async () => {
+  const group = execFileSync('id', ['-gn'], { encoding: 'utf8' }).trim();
+  expect(statSync((await transit('--socket-group', group)).socket).mode & 0o777).toBe(0o660);
+  const socket = join(folder, 'group.sock');
+  const refused = agentSync('ssh', '--socket', socket, '--socket-group', 'no-such-group');
+  expect([refused.status, existsSync(socket)]).toEqual([2, false]);
+});
+
+test('replaces the socket of a killed agent, but not one in use or another file', async () => {
+  const socket = join(folder, 'stale.sock');
+  const start = async () => {
+    const child = spawn(process.execPath, [AGENT, 'transit', '--config', config, '--socket', socket]);
+    onTestFinished(() => void child.kill());
+    expect(String((await once(child.stderr, 'data'))[0])).toContain('listening');
+    return child;
+  };
+  const first = await start();
+  expect(agentSync('ssh', '--socket', socket).stderr).toContain('is in use');
+  first.kill('SIGKILL');
+  await once(first, 'exit');
+  await start();
+  expect(await hmac(socket)).toBe(200);
+  expect(agentSync('ssh', '--socket', config).stderr).toContain('is not a socket');
+  expect(readFileSync(config, 'utf8')).toContain('target');
+  expect(agentSync('ssh', '--socket', join(folder, 'x'.repeat(110))).stderr).toContain('is longer than');
+});
+
+test('refuses connections beyond the limit, and serves again when one closes', async () => {
+  const agent = await transit('--max-connections', '1');
+  const held = connect(agent.socket);
+  await once(held, 'connect');
+  await expect(hmac(agent.socket)).rejects.toThrow();
+  await expect.poll(agent.log).toContain('--max-connections is reached');
+  held.destroy();
+  await expect.poll(() => hmac(agent.socket).catch(() => 0)).toBe(200);
+});
+
+test('picks up a renewed SVID', async () => {
+  const agent = await transit();
+  expect(await hmac(agent.socket)).toBe(200);
+  const serials = () => new Set(brokers.flatMap((broker) => broker.acceptedSerials)).size;
+  const before = serials();
+  writeSvidFiles(folder, await issuer.issue(PAYMENTS), issuer.certificate);
+  await expect.poll(async () => [await hmac(agent.socket), serials()]).toEqual([200, before + 1]);
+});
+
+test('retries at the other broker with the same idempotency key and context when a broker dies', async () => {
+  const seen = [];
+  for (const broker of brokers)
+    broker.answers.set('Mac', async ({ requestId, context }) => {
+      seen.push({ id: Buffer.from(requestId).toString('hex'), reason: context.reason });
+      if (seen.length === 1) await broker.stop();
+      return MAC;
+    });
+  expect(await hmac((await transit('--reason', 'release 7')).socket)).toBe(200);
+  expect(seen).toEqual([{ id: expect.stringMatching(/^.{32}$/), reason: 'release 7' }, seen[0]]);
+});
+
+test('the guide works as written', async () => {
+  const instance = await startInstance();
+  onTestFinished(() => instance.stop());
+  const env = { PATH: pathWithAgent(), LASTMILE_INSTANCE: instance.directory };
+  const guide = new Guide('docs/guides/agent.md', { cwd: folder, env });
+  expect(await guide.next('Run one command')).toContain('payments/jwt');
+  const fill = {
+    'broker-a.example.org:7443,broker-b.example.org:7443': `127.0.0.1:${instance.workloadsPort}`,
+    'svid.pem': join(instance.directory, 'pki/payments.crt'),
+    'svid_key.pem': join(instance.directory, 'pki/payments.key'),
+    'svid_bundle.pem': join(instance.directory, 'pki/ca.crt'),
+    '/etc/lastmile/agent.yaml': join(folder, 'service.yaml'),
+  };
+  const [, ...args] = guide.take('Run it as a service', fill).split(' ');
+  writeFileSync(join(folder, 'service.yaml'), guide.take('Run it as a service', fill));
+  const agent = await startAgent(args);
+  expect(Object.keys(agent.env)).toEqual(expect.arrayContaining(['P11_KIT_SERVER_ADDRESS', 'VAULT_ADDR']));
+  expect(await agent.stop()).toBe(0);
+  expect(guide.left()).toEqual([]);
+});
