@@ -7,7 +7,6 @@ import { CONTEXT_FIELDS } from '../../transport/arguments.ts';
 import { requestIdFor, type Transport } from '../../transport/transport.ts';
 import { type OptionSpec, type Settings, UsageError } from './settings.ts';
 
-const CONTEXT_FIELDS = ['tool', 'artefact', 'reason', 'ticket'] as const;
 const MAX_RESPONSE_BYTES = 4 << 20;
 
 export const AGENT_OPTIONS: readonly OptionSpec[] = [
