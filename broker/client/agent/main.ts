@@ -2,6 +2,7 @@
 /** The `lastmile-agent` command, which serves the protocols of existing software with one workload's keys. */
 
 import { readFileSync } from 'node:fs';
+import { setFlagsFromString } from 'node:v8';
 import { AGENT_OPTIONS, type Agent, describeError, isLogged, log, openAgent } from './core/agent.ts';
 import type { Service } from './core/service.ts';
 import { readSettings, UsageError } from './core/settings.ts';
@@ -87,6 +88,9 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
   return await runCommand(services, settings, positionals);
 }
 
+// Under load, V8's defaults add about 50 MiB of young generation. These flags also take effect after startup.
+setFlagsFromString('--semi-space-growth-factor=1 --heap-growing-percent=50');
+setFlagsFromString('--no-parallel-scavenge --no-allocation-site-pretenuring');
 // Without a listener, SIGUSR1 opens the inspector, which would expose the workload's private key.
 process.on('SIGUSR1', () => undefined);
 // A closed log must not stop the agent.
