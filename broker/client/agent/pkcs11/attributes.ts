@@ -3,7 +3,7 @@
 import { CKR, fail } from './errors.ts';
 import { type Reader, sized, uint32, ulong } from './wire.ts';
 
-export const CKA = {
+const CKA = {
   CLASS: 0x0,
   TOKEN: 0x1,
   PRIVATE: 0x2,
