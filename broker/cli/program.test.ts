@@ -242,61 +242,62 @@ describe('help', async () => {
       Use HSM keys as an attested workload, and operate the Lastmile broker.
 
       Options:
-        -V, --version     print the version
-        -h, --help        display help for command
+        -V, --version         print the version
+        -h, --help            display help for command
 
       Workloads:
-        sign              sign a file
-        sign-jwt          sign a JWT
-        sign-certificate  issue an X.509 certificate
-        sign-dsse         sign a DSSE envelope, such as an in-toto statement
-        verify            verify a signature
-        encrypt           encrypt a file
-        decrypt           decrypt a file
-        re-encrypt        re-encrypt files with the active version of their key
-        mac               compute or verify an HMAC
-        random            generate random bytes on a token
-        public-key        print a public key
-        receipt           get proof that your key use is in the audit log
-        attest            test a client profile's evidence
-        identity          show how the broker identifies you
-        whoami            show your identity (same as identity show)
+        sign                  sign a file
+        sign-jwt              sign a JWT
+        sign-certificate      issue an X.509 certificate
+        sign-dsse             sign a DSSE envelope, such as an in-toto statement
+        sign-ssh-certificate  issue an OpenSSH certificate
+        verify                verify a signature
+        encrypt               encrypt a file
+        decrypt               decrypt a file
+        re-encrypt            re-encrypt files with the active version of their key
+        mac                   compute or verify an HMAC
+        random                generate random bytes on a token
+        public-key            print a public key
+        receipt               get proof that your key use is in the audit log
+        attest                test a client profile's evidence
+        identity              show how the broker identifies you
+        whoami                show your identity (same as identity show)
 
       Operators and auditors:
-        status            show broker health
-        keys              list, create, import, rotate and retire keys
-        rotate            rotate all keys that an incident or advisory affects
-        certificates      list and revoke issued certificates
-        tokens            list, drain, unblock and readmit tokens
-        inventory         list everything on the tokens, and adopt existing keys
-        freeze            block a workload, key or other subject immediately
-        unfreeze          lift a freeze
-        freezes           list active freezes
-        policy            check, test, compare, simulate and activate the policy
-        tenants           manage tenants' policies and list key owners
-        config            check, compare and reload lastmile.yaml
-        clock             show or confirm the broker's clock
-        audit             query and verify the audit log
+        status                show broker health
+        keys                  list, create, import, rotate and retire keys
+        rotate                rotate all keys that an incident or advisory affects
+        certificates          list and revoke issued certificates
+        tokens                list, drain, unblock and readmit tokens
+        inventory             list everything on the tokens, and adopt existing keys
+        freeze                block a workload, key or other subject immediately
+        unfreeze              lift a freeze
+        freezes               list active freezes
+        policy                check, test, compare, simulate and activate the policy
+        tenants               manage tenants' policies and list key owners
+        config                check, compare and reload lastmile.yaml
+        clock                 show or confirm the broker's clock
+        audit                 query and verify the audit log
 
       Approvers:
-        approvals         review and approve requests
+        approvals             review and approve requests
 
       Broker:
-        init              create a development instance or a production configuration
-        client            create identities in a development instance
-        serve             run the broker
-        upgrade           upgrade or roll back the running broker
-        drain             shut down the broker gracefully
-        backup            back up the state and audit log, or verify a backup
-        restore           restore a broker from a backup
-        cluster           create a member key, or repair or leave a cluster
-        demo              run a demonstration on a development instance
-        doctor            test a PKCS#11 module and recommend a configuration
-        version           print the version and the commit
-        completion        print a shell completion script
+        init                  create a development instance or a production configuration
+        client                create identities in a development instance
+        serve                 run the broker
+        upgrade               upgrade or roll back the running broker
+        drain                 shut down the broker gracefully
+        backup                back up the state and audit log, or verify a backup
+        restore               restore a broker from a backup
+        cluster               create a member key, or repair or leave a cluster
+        demo                  run a demonstration on a development instance
+        doctor                test a PKCS#11 module and recommend a configuration
+        version               print the version and the commit
+        completion            print a shell completion script
 
       Commands:
-        help [command]    display help for command
+        help [command]        display help for command
 
       Exit codes:
         0  success

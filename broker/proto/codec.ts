@@ -101,10 +101,12 @@ export function messageType(fullName: string): protobuf.Type {
   return root.lookupType(fullName);
 }
 
-/** Lists the methods of all public services, in .proto order. */
-export function declaredMethods(): readonly DeclaredMethod[] {
+/** Lists the methods of public services, in .proto order. The client package lacks Admin and Audit. */
+export function declaredMethods(
+  services: readonly DeclaredMethod['service'][] = ['KeyUse', 'Attestation', 'Admin', 'Audit', 'Approvals'],
+): readonly DeclaredMethod[] {
   const methods: DeclaredMethod[] = [];
-  for (const name of ['KeyUse', 'Attestation', 'Admin', 'Audit', 'Approvals'] as const) {
+  for (const name of services) {
     for (const method of root.lookupService(`lastmile.v1.${name}`).methodsArray) {
       methods.push({
         service: name,

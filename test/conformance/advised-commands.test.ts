@@ -18,6 +18,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
   'broker/cli/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
   'broker/cli/init/systemd.ts': /^--now$/,
+  'broker/client/agent/main.ts': /^--semi-space-growth-factor$/,
   'broker/common/telemetry/version.ts': /^--(always|dirty|abbrev|exclude)$/,
 };
 

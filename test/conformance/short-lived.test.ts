@@ -23,6 +23,7 @@ const SELDOM = [
   'broker/server/policy/cluster/cluster-policy.ts',
   'broker/server/serve.ts',
   'broker/audit/retention/retention.ts',
+  'broker/client/agent/grpc/server.ts',
   'broker/client/transport/write-ahead.ts',
   'broker/client/workload-api/until-closed.ts',
   'broker/state/cluster/member/sync-loop.ts',

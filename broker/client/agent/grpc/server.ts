@@ -116,10 +116,11 @@ export class GrpcServer implements Handler {
 function loggingOwnErrors(log: (message: string) => void): ServerInterceptor {
   return ({ path }, call) => {
     const send = call.sendStatus.bind(call);
-    call.sendStatus = (status) => {
+    const sendStatus: typeof send = (status) => {
       if (status.code !== 0 && !status.metadata) log(`${path}: ${status.details}`);
       send(status);
     };
+    call.sendStatus = sendStatus;
     return new ServerInterceptingCall(call);
   };
 }

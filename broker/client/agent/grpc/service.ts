@@ -15,8 +15,8 @@ export const GRPC: Service = {
   start(agent) {
     const server = new GrpcServer((message) => agent.log(`grpc: ${message}`));
     server.duplex('/lastmile.v1.KeyUse/SignStream', (stream) => serveSignStream(agent, server, stream));
-    for (const { service, name, streaming, requestType, responseType } of declaredMethods()) {
-      if (service !== 'KeyUse' || streaming) continue;
+    for (const { service, name, streaming, requestType, responseType } of declaredMethods(['KeyUse'])) {
+      if (streaming) continue;
       const method = unaryMethod<object, object>(service, name);
       const [requests, responses] = [codec<never, KeyUseRequest>(requestType), codec(responseType)];
       server.unary(method.path, async (bytes, caller) => {

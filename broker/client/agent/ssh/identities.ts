@@ -42,7 +42,7 @@ export async function listIdentities(agent: Agent, signal: AbortSignal): Promise
       const blob = jwks.length === 1 ? sshKeyBlob(jwks[0]!) : undefined;
       if (blob !== undefined) return [{ key, version, algorithms, blob }];
       agent.log(
-        `ssh: ${key}@${version} is left out, because each token has its own key pair: create SSH keys on one --token`,
+        `ssh: ${key}@${version} is left out, because each token has its own key pair: create SSH keys on a single token`,
       );
       return [];
     }),
