@@ -1,8 +1,15 @@
 /** Defines a caller's attestation result (RFC 9334) as plain data for rules and audit entries. */
 
+/** The kinds of evidence that a device signs. */
+export const HARDWARE_KINDS = ['tpm', 'nitro', 'sgx', 'tdx'] as const;
+
+export function isHardware(kind: string): boolean {
+  return (HARDWARE_KINDS as readonly string[]).includes(kind);
+}
+
 /** One piece of evidence that passed appraisal. It never contains a bearer token. */
 export interface AppraisedEvidence {
-  readonly kind: 'x509-svid' | 'jwt-svid' | 'oidc';
+  readonly kind: 'x509-svid' | 'jwt-svid' | 'oidc' | (typeof HARDWARE_KINDS)[number];
   /**
    * From weakest to strongest:
    * - `said`: the issuer repeats information that it did not verify.
@@ -10,13 +17,13 @@ export interface AppraisedEvidence {
    * - `hardware-signed`: the signing key cannot leave a device.
    */
   readonly strength: 'said' | 'observed' | 'hardware-signed';
-  /** The issuer's name in lastmile.yaml, or the trust domain of an SVID. */
+  /** The name of the issuer or hardware source in lastmile.yaml, or the trust domain of an SVID. */
   readonly issuer: string;
   /** The issuer's identifier for the holder. */
   readonly sub: string;
-  /** The claims listed under `record` in the issuer's configuration, as strings. Rules see no other claims. */
+  /** The claims listed under `record` in the issuer's configuration, or the measurements. Rules see no others. */
   readonly claims: Readonly<Record<string, string>>;
-  /** `iat` or `notBefore` in Unix milliseconds, or 0 if the evidence has neither. */
+  /** `iat` or `notBefore` in Unix milliseconds, or 0 without either. For hardware, the time of appraisal. */
   readonly issuedAt: number;
   /** True if its first presenter bound it to a key. False if the issuer named the workload's key in it. */
   readonly isBearer: boolean;

@@ -1,8 +1,9 @@
 /** The enumerated values that a policy may use, apart from algorithms and operations. */
 
 import { methodsWith } from '../../broker/proto/methods.ts';
+import { HARDWARE_KINDS } from '../names/attested.ts';
 
-export const EVIDENCE_KINDS = ['x509-svid', 'jwt-svid', 'oidc'] as const;
+export const EVIDENCE_KINDS = ['x509-svid', 'jwt-svid', 'oidc', ...HARDWARE_KINDS] as const;
 /** Weakest first. */
 export const STRENGTHS = ['said', 'observed', 'hardware-signed'] as const;
 
