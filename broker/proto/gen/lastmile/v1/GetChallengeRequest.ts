@@ -2,7 +2,9 @@
 
 
 export interface GetChallengeRequest {
+  'tpmKeys'?: (Buffer | Uint8Array | string);
 }
 
 export interface GetChallengeRequest__Output {
+  'tpmKeys': (Buffer);
 }

@@ -3,8 +3,14 @@
 
 export interface GetChallengeResponse {
   'challenge'?: (Buffer | Uint8Array | string);
+  'tpmCredentialBlob'?: (Buffer | Uint8Array | string);
+  'tpmEncryptedSecret'?: (Buffer | Uint8Array | string);
+  'tpmPcrs'?: (number)[];
 }
 
 export interface GetChallengeResponse__Output {
   'challenge': (Buffer);
+  'tpmCredentialBlob': (Buffer);
+  'tpmEncryptedSecret': (Buffer);
+  'tpmPcrs': (number)[];
 }
