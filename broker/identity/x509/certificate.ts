@@ -62,9 +62,14 @@ const CURVES: ReadonlySet<string> = new Set(['prime256v1', 'secp384r1', 'secp521
  * Parses a DER certificate. Regardless of its position in the chain, rejects a version other than 3, a weak key or
  * hash, a duplicate extension, or a critical extension that is not enforced here (RFC 5280, section 4.2).
  * Both OpenSSL and the ASN.1 library parse it, and bytes that either leaves unparsed cause rejection.
+ * @param tolerated the OIDs of further extensions that may be critical
  * @throws IdentityError
  */
-export function parseCertificate(der: Uint8Array, x509 = parseWithOpenSsl(der)): ParsedCertificate {
+export function parseCertificate(
+  der: Uint8Array,
+  x509 = parseWithOpenSsl(der),
+  tolerated: readonly string[] = [],
+): ParsedCertificate {
   if (!x509.raw.equals(der)) throw invalid('certificate is not plain DER');
   if (!isCheapToParse(der))
     throw invalid('certificate has too many names or other parts, or too long a number');
@@ -83,7 +88,7 @@ export function parseCertificate(der: Uint8Array, x509 = parseWithOpenSsl(der)):
   for (const extension of tbs.extensions ?? []) {
     if (values.has(extension.extnID)) throw invalid('certificate has an extension twice');
     values.set(extension.extnID, { critical: extension.critical, der: extension.extnValue.buffer });
-    if (extension.critical && !KNOWN.has(extension.extnID)) {
+    if (extension.critical && !KNOWN.has(extension.extnID) && !tolerated.includes(extension.extnID)) {
       throw invalid(`certificate has an unknown critical extension, ${extension.extnID}`);
     }
   }

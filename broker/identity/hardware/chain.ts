@@ -1,0 +1,97 @@
+/** Validates the certificate chain of a hardware key against configured roots. */
+
+import type { X509Certificate } from 'node:crypto';
+import { Failure } from '../../common/errors/failure.ts';
+import { IdentityError } from '../identity.ts';
+import { type ParsedCertificate, parseCertificate, parseWithOpenSsl } from '../x509/certificate.ts';
+import { checkNameConstraints } from '../x509/name-constraints.ts';
+
+/** Certificates as base64 DER. */
+interface Trust {
+  readonly roots: readonly string[];
+  readonly intermediates?: readonly string[];
+}
+
+const MAX_CERTIFICATES = 6;
+/** Some TPM vendors mark this extension critical. Any policy is acceptable (RFC 5280, section 6.1.1). */
+const CERTIFICATE_POLICIES = '2.5.29.32';
+
+/**
+ * Returns the leaf if a valid path leads from it to a root. The caller checks the leaf's own key usage.
+ * @param chain DER: the leaf, then untrusted issuers in any order
+ * @param what the leaf's name in messages, such as `EK certificate`
+ * @throws Failure EVIDENCE_UNTRUSTED, EVIDENCE_EXPIRED or EVIDENCE_INVALID
+ */
+export function verifyChain(
+  chain: readonly Uint8Array[],
+  trust: Trust,
+  now: number,
+  what: string,
+): ParsedCertificate {
+  if (chain.length === 0 || chain.length > MAX_CERTIFICATES)
+    throw new Failure(
+      'EVIDENCE_INVALID',
+      `the ${what} chain must have 1 to ${MAX_CERTIFICATES} certificates`,
+    );
+  try {
+    const [leaf, ...presented] = chain.map((der) => parseWithOpenSsl(der));
+    const roots = configured(trust.roots);
+    const issuers = [...roots, ...configured(trust.intermediates ?? []), ...presented];
+    const start = parse(leaf!, chain[0]);
+    const isCurrent = ({ notBefore, notAfter }: ParsedCertificate) => notBefore <= now && now <= notAfter;
+    const path = findPath(start, issuers, roots, isCurrent) ?? findPath(start, issuers, roots, () => true);
+    if (path === undefined)
+      throw new Failure('EVIDENCE_UNTRUSTED', `the ${what} has no valid chain to a configured root`);
+    if (!path.every(isCurrent))
+      throw new Failure(
+        'EVIDENCE_EXPIRED',
+        `the ${what} or one of its issuers has expired or is not valid yet`,
+      );
+    if (start.isCa) throw new Failure('EVIDENCE_INVALID', `the ${what} is a CA certificate`);
+    checkNameConstraints(path);
+    return start;
+  } catch (cause) {
+    if (!(cause instanceof IdentityError)) throw cause;
+    const problem = cause.message.replace(/[^ -~]/g, '?').slice(0, 120);
+    throw new Failure('EVIDENCE_INVALID', `the ${what} chain is invalid: ${problem}`, { cause });
+  }
+}
+
+/** Searches breadth first and visits each issuer once, so a crafted chain cannot multiply the work. */
+function findPath(
+  leaf: ParsedCertificate,
+  issuers: readonly X509Certificate[],
+  roots: readonly X509Certificate[],
+  isUsable: (certificate: ParsedCertificate) => boolean,
+): ParsedCertificate[] | undefined {
+  const unvisited = new Set(issuers);
+  const paths = [[leaf]];
+  for (const path of paths) {
+    const { x509 } = path.at(-1)!;
+    for (const candidate of unvisited) {
+      // `checkIssued` compares names and key identifiers, and requires keyCertSign if there is a key usage.
+      if (!x509.checkIssued(candidate) || !x509.verify(candidate.publicKey)) continue;
+      const issuer = parse(candidate);
+      if (!issuer.isCa || path.length - 1 > (issuer.pathLength ?? Infinity) || !isUsable(issuer)) continue;
+      if (roots.includes(candidate)) return [...path, issuer];
+      unvisited.delete(candidate);
+      paths.push([...path, issuer]);
+    }
+  }
+  return undefined;
+}
+
+const parsed = new WeakMap<X509Certificate, ParsedCertificate>();
+const lists = new WeakMap<readonly string[], readonly X509Certificate[]>();
+
+function parse(x509: X509Certificate, der: Uint8Array = x509.raw): ParsedCertificate {
+  if (!parsed.has(x509)) parsed.set(x509, parseCertificate(der, x509, [CERTIFICATE_POLICIES]));
+  return parsed.get(x509)!;
+}
+
+/** Cached, because a vendor's bundle can have hundreds of certificates. */
+function configured(list: readonly string[]): readonly X509Certificate[] {
+  const certificates = lists.get(list) ?? list.map((text) => parseWithOpenSsl(Buffer.from(text, 'base64')));
+  lists.set(list, certificates);
+  return certificates;
+}
