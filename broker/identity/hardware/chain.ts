@@ -48,7 +48,7 @@ export function verifyChain(
         `the ${what} or one of its issuers has expired or is not valid yet`,
       );
     if (start.isCa) throw new Failure('EVIDENCE_INVALID', `the ${what} is a CA certificate`);
-    checkNameConstraints(path);
+    for (const [index, issuer] of path.entries()) checkNameConstraints(issuer, path.slice(0, index));
     return start;
   } catch (cause) {
     if (!(cause instanceof IdentityError)) throw cause;
