@@ -1,5 +1,6 @@
 /** Revalidates the caller on every request. A connection can outlive its certificate, trust bundle or a freeze. */
 
+import type { AppraisedEvidence } from '../../policy/names/attested.ts';
 import type { RequestContext } from '../../policy/names/request-context.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
@@ -10,6 +11,7 @@ import { callerFields } from './caller-facts.ts';
 export interface CallerValidatorOptions {
   readonly freezes: {
     isFrozen(kind: 'workload' | 'trust-domain' | 'credential' | 'issuer' | 'subject', name: string): boolean;
+    hasFrozenClaim(evidence: AppraisedEvidence): boolean;
   };
   /** The broker's wall clock, in milliseconds. */
   readonly clock: { now(): number };
@@ -78,13 +80,14 @@ export class CallerValidator {
   readonly #isDigestFrozen = (digest: string): boolean =>
     this.#options.freezes.isFrozen('credential', digest);
 
-  /** True if a freeze covers the credential's evidence, an issuer of it, or the subject that it acts for. */
+  /** True if a freeze covers the credential's evidence, an issuer or claim of it, or the subject that it acts for. */
   #hasFrozenEvidence(credential: Caller['identity']['credential']): boolean {
     if (credential.type !== 'issued') return false;
     const { freezes } = this.#options;
     const { evidence, onBehalfOf } = credential.attested;
-    const isFrozen = ({ kind, issuer, digest }: (typeof evidence)[number]): boolean =>
-      freezes.isFrozen('credential', digest) || (kind !== 'x509-svid' && freezes.isFrozen('issuer', issuer));
+    const isFrozen = (one: AppraisedEvidence): boolean =>
+      freezes.isFrozen('credential', one.digest) ||
+      (one.kind !== 'x509-svid' && (freezes.isFrozen('issuer', one.issuer) || freezes.hasFrozenClaim(one)));
     if (evidence.some(isFrozen)) return true;
     return (
       onBehalfOf !== undefined &&

@@ -1,5 +1,7 @@
-/** Tracks freezes of workloads, keys, tokens, trust domains, credentials, approvers, issuers, subjects and rules. */
+/** Tracks the freezes of workloads, keys and the other `FREEZE_KINDS`. */
 
+import type { AppraisedEvidence } from '../../policy/names/attested.ts';
+import { claimSubject } from '../../policy/names/claim-name.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import type { RestrictionWrites } from './restriction-writes.ts';
 import type { FreezeRow, FreezeStore } from './tables/freeze-rows.ts';
@@ -14,6 +16,7 @@ export const FREEZE_KINDS = [
   'issuer',
   'subject',
   'rule',
+  'claim',
 ] as const;
 export type FreezeKind = (typeof FREEZE_KINDS)[number];
 
@@ -28,6 +31,7 @@ export class Freezes {
   readonly #rules = new Set<string>();
   /** Lets key uses skip the lookup if no token has ever been frozen. */
   #hasHadTokens = false;
+  #hasHadClaims = false;
   /** Returns the serials of a configured token's current and former devices. A freeze on any of them applies. */
   serialsOf: (token: string) => readonly string[] = () => [];
 
@@ -40,6 +44,7 @@ export class Freezes {
   #activate(row: FreezeRow): void {
     this.#rows.set(subjectOf(row), row);
     this.#hasHadTokens ||= row.kind === 'token';
+    this.#hasHadClaims ||= row.kind === 'claim';
     if (row.kind === 'rule') this.#rules.add(row.subject);
   }
 
@@ -61,6 +66,16 @@ export class Freezes {
   isFrozen(kind: FreezeKind, subject: string): boolean {
     if (this.#rows.size === 0) return false;
     return kind === 'token' ? this.ofToken(subject) !== undefined : this.#rows.has(`${kind} ${subject}`);
+  }
+
+  /** True if `sub` or a recorded claim of the evidence is frozen. */
+  hasFrozenClaim({ issuer, sub, claims }: AppraisedEvidence): boolean {
+    return (
+      this.#hasHadClaims &&
+      Object.entries({ ...claims, sub }).some(([name, value]) =>
+        this.isFrozen('claim', claimSubject(issuer, name, value)),
+      )
+    );
   }
 
   ofToken(name: string): FreezeRow | undefined {

@@ -14,6 +14,7 @@ import type { Quorum } from '../quorum.ts';
 import { contextGaps } from '../rule/context-terms.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
 import { identityGaps } from '../rule/identity-terms.ts';
+import { type ReadSources, readSources } from '../rule/read-sources.ts';
 import { typedGaps } from '../rule/typed-rule.ts';
 import {
   describeClosed,
@@ -118,6 +119,7 @@ export class DynamicTermsEvaluator {
   readonly #parts: DynamicParts;
   readonly #when: LazyExpression | undefined;
   readonly #guards: readonly CompiledGuard[];
+  #readSources: ReadSources | undefined;
 
   constructor(parts: DynamicParts) {
     this.limits = parts.limits;
@@ -167,7 +169,11 @@ export class DynamicTermsEvaluator {
 
   /** Returns the `evidence`, `proof` and `subjects` terms of an allow rule that the identity does not meet. */
   identityGaps(caller: Pick<KeyUseQuery, 'spiffeId' | 'actor'>, facts: IdentityInputs | undefined): string[] {
-    return identityGaps(this.#parts.evidence, this.#parts.identity, caller, facts);
+    const { evidence, identity, when = '', guards } = this.#parts;
+    return identityGaps(evidence, identity, caller, facts, () => {
+      this.#readSources ??= readSources([when, ...guards.map(({ expression }) => expression)]);
+      return this.#readSources;
+    });
   }
 
   /** True if a deny rule matches. Fails closed: missing input or an evaluation error counts as a match. */

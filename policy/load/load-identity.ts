@@ -1,5 +1,7 @@
 /** Loads a rule's `evidence`, `proof` and `subjects`, and rejects evidence that no configured verifier can produce. */
 
+import { isHardware } from '../names/attested.ts';
+import { canonicalClaimValue } from '../names/claim-name.ts';
 import { parseDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
 import { type IdentityTerms, isAsStrong } from '../rule/identity-terms.ts';
@@ -11,6 +13,9 @@ import { quoteSource } from '../source/source-issue.ts';
 
 /** Matches the variable, not a field of that name. A false match inside a string only makes the rule stricter. */
 const READS_CLAIMS = /(?<!\w\.)\bclaims\b/;
+
+/** Matches the comparison of a source's claim with a string or a list. */
+const COMPARISON = /\bclaims(?:\.|\[["'])([\w-]+)(?:["']\])?\.\w+\s*(?:[=!]=|in)\s*(["']\w+|\[[^\]]*)/g;
 
 /** Undefined if the rule has no identity terms beyond `evidence.has`. Skips configuration checks without `sources`. */
 export function loadIdentityTerms(
@@ -29,6 +34,7 @@ export function loadIdentityTerms(
   if (evidence !== undefined && sources !== undefined) checkSources(evidence, sources, at, report);
   if (subjects !== undefined && sources?.some(({ isForSubjects }) => isForSubjects) === false)
     report.refuseAtKey([...path, 'subjects'], 'no issuer in lastmile.yaml has `vouches_for: subjects`');
+  if (sources !== undefined) checkMeasurements(when, sources, [...path, 'when'], report);
   if (!asksMore && proof === undefined && subjects === undefined) return undefined;
   const expressions = [when, ...guards.map(({ monotonic, unique }) => monotonic ?? unique ?? '')];
   return {
@@ -45,6 +51,21 @@ export function loadIdentityTerms(
     needsProof: proof !== undefined,
     subjects,
   };
+}
+
+/** A measurement pasted as `0xAB…` equals no claim, so a deny rule on it would silently never match. */
+function checkMeasurements(
+  when: string,
+  sources: readonly EvidenceSource[],
+  path: YamlPath,
+  report: Report,
+): void {
+  for (const [, name, values = ''] of when.matchAll(COMPARISON)) {
+    if (!sources.some(({ kind, issuer }) => issuer === name && isHardware(kind))) continue;
+    const wrong = values.match(/\w+/g)?.find((value) => canonicalClaimValue(value) !== value);
+    if (wrong !== undefined)
+      report.refuse(path, `measurements are lower-case hex without 0x: write ${canonicalClaimValue(wrong)}`);
+  }
 }
 
 function checkSources(

@@ -3,7 +3,7 @@
 import type { AppraisedEvidence, Attested } from './attested.ts';
 
 export interface IdentityFacts {
-  /** The kinds of evidence presented: `x509-svid`, `jwt-svid` or `oidc`. */
+  /** The kinds of evidence presented, such as `x509-svid` or `tpm`. */
   readonly evidence: readonly string[];
   readonly attested?: Attested | undefined;
   /** For a caller without a credential, the `notBefore` of its X.509-SVID in Unix milliseconds. */
@@ -14,7 +14,7 @@ export interface IdentityFacts {
 
 export type EvidenceFacts = Omit<AppraisedEvidence, 'sub' | 'digest'>;
 
-/** A source of evidence configured in lastmile.yaml: an OIDC issuer, or one kind of SVID from a trust domain. */
+/** A source of evidence configured in lastmile.yaml: an OIDC issuer, a hardware source, or a trust domain's SVIDs. */
 export interface EvidenceSource extends Pick<AppraisedEvidence, 'kind' | 'issuer' | 'strength'> {
   /** The names of the claims that are recorded from this source. */
   readonly claims: readonly string[];

@@ -1,10 +1,12 @@
 /** Checks a caller's identity against a rule's `evidence`, `proof` and `subjects`. */
 
 import type { IdentityInputs } from '../decision.ts';
+import { isHardware } from '../names/attested.ts';
 import { formatDuration } from '../names/duration.ts';
 import { delegatingSubject, type EvidenceFacts, evidenceOf } from '../names/identity-facts.ts';
 import { STRENGTHS } from '../schema/vocabulary.ts';
 import { matchesPattern, type Pattern } from './pattern.ts';
+import type { ReadSources } from './read-sources.ts';
 
 export const NO_PROOF = "proof is missing: the request is not signed with the workload's key";
 
@@ -34,6 +36,7 @@ export function identityGaps(
   terms: IdentityTerms | undefined,
   caller: { readonly spiffeId: string; readonly actor?: string | undefined },
   facts: IdentityInputs | undefined,
+  reads: () => ReadSources,
 ): string[] {
   const absent = kinds.filter((kind) => facts?.evidence.includes(kind) !== true);
   const gaps = absent.map((kind) => `evidence ${kind} is missing`);
@@ -41,18 +44,7 @@ export function identityGaps(
   if (facts === undefined) return [...gaps, "the caller's evidence is not known"];
   const { evidence, needsProof, subjects } = terms;
   if (evidence !== undefined) {
-    const all = evidenceOf(caller.spiffeId, facts);
-    const groups =
-      kinds.length === 0
-        ? [all]
-        : kinds
-            .filter((kind) => !absent.includes(kind))
-            .map((kind) => all.filter((one) => one.kind === kind));
-    if (evidence.isOfEveryIssuer) {
-      const jwts = all.filter(({ kind }) => kind === 'oidc');
-      groups.push(...Map.groupBy(jwts, ({ issuer }) => issuer).values());
-    }
-    for (const group of groups) {
+    for (const group of factorsOf(evidenceOf(caller.spiffeId, facts), kinds, absent, evidence, reads)) {
       const [nearest] = group
         .map((one) => evidenceGaps(one, evidence, facts))
         .sort((a, b) => a.length - b.length);
@@ -68,6 +60,38 @@ export function identityGaps(
       gaps.push('subject does not match');
   }
   return [...new Set(gaps)];
+}
+
+/** Returns groups of the caller's evidence. One piece of each group must meet the terms. */
+function factorsOf(
+  all: readonly EvidenceFacts[],
+  kinds: readonly string[],
+  absent: readonly string[],
+  terms: EvidenceTerms,
+  reads: () => ReadSources,
+): (readonly EvidenceFacts[])[] {
+  const hardware = all.filter(({ kind }) => isHardware(kind));
+  const isNamed = ({ issuer }: EvidenceFacts): boolean => reads().named.has(issuer);
+  const isRead = (one: EvidenceFacts): boolean => reads().mayReadAny || isNamed(one);
+  const groups = kinds
+    .filter((kind) => !absent.includes(kind))
+    .map((kind) => all.filter((one) => one.kind === kind));
+  if (kinds.length === 0) {
+    // Hardware evidence is always fresh, strong and key-bound, but may come from a thief's own machine. Beside other
+    // evidence it counts only if the rule asks for it, or it would let a stolen token pass `bearer: false`.
+    const others = all.filter(({ kind }) => !isHardware(kind));
+    const takesAny = others.length === 0 || terms.strength === 'hardware-signed';
+    const asked = hardware.filter((one) => takesAny || terms.issuers?.includes(one.issuer) || isNamed(one));
+    groups.push([...asked, ...others]);
+  }
+  if (kinds.length === 0 || kinds.some(isHardware))
+    groups.push(...hardware.filter(isRead).map((one) => [one]));
+  if (terms.isOfEveryIssuer) {
+    // A JWT that only names the workload need not meet the terms of a rule about measurements.
+    const jwts = all.filter((one) => one.kind === 'oidc' && (!hardware.some(isNamed) || isRead(one)));
+    groups.push(...Map.groupBy(jwts, ({ issuer }) => issuer).values());
+  }
+  return groups;
 }
 
 function evidenceGaps(

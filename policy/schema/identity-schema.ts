@@ -1,7 +1,7 @@
 /** Defines the schemas of an identity in audit entries, and in the input of `policy explain` and `policy test`. */
 
 import { z } from 'zod';
-import type { AppraisedEvidence, Attested } from '../names/attested.ts';
+import { type AppraisedEvidence, type Attested, isHardware } from '../names/attested.ts';
 import { parseDuration } from '../names/duration.ts';
 import { type IdentityFacts, SVID_STRENGTH } from '../names/identity-facts.ts';
 import { parseSpiffeId, SpiffeIdError } from '../names/spiffe-id.ts';
@@ -50,7 +50,9 @@ const described = z.strictObject({
     ),
   strength: strength
     .optional()
-    .describe('The strength of the evidence. Defaults to `said` for `oidc`, and to `observed` otherwise.'),
+    .describe(
+      'The strength of the evidence. Defaults to `said` for `oidc`, `observed` for an SVID, and `hardware-signed` otherwise.',
+    ),
   age: duration.default('0s'),
   bearer: z
     .boolean()
@@ -77,10 +79,12 @@ export function describedFacts(
 ): IdentityFacts {
   const piece = (one: z.output<typeof described>, sub: string): AppraisedEvidence => ({
     kind: one.kind,
-    issuer: one.issuer ?? (one.kind === 'oidc' ? '(no issuer named)' : (sub.split('/')[2] ?? '')),
-    strength: one.strength ?? (one.kind === 'oidc' ? 'said' : SVID_STRENGTH),
+    issuer: one.issuer ?? (one.kind.endsWith('-svid') ? (sub.split('/')[2] ?? '') : '(no issuer named)'),
+    strength:
+      one.strength ??
+      (isHardware(one.kind) ? 'hardware-signed' : one.kind === 'oidc' ? 'said' : SVID_STRENGTH),
     issuedAt: now - (parseDuration(one.age) ?? 0),
-    isBearer: one.bearer ?? one.kind !== 'x509-svid',
+    isBearer: one.bearer ?? (one.kind === 'oidc' || one.kind === 'jwt-svid'),
     claims: one.claims,
     sub,
     digest: '',

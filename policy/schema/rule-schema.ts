@@ -193,12 +193,14 @@ const evidence = z
       .max(64)
       .optional()
       .describe(
-        "The allowed issuers, by their names in lastmile.yaml. An SVID's issuer is its trust domain.",
+        "The allowed issuers and hardware sources, by their names in lastmile.yaml. An SVID's issuer is its trust domain.",
       ),
     strength: z.enum(STRENGTHS).optional().describe('The minimum strength of the evidence.'),
     max_age: duration
       .optional()
-      .describe('The maximum age of the evidence, measured from its `iat` or `notBefore`.'),
+      .describe(
+        'The maximum age of the evidence, measured from its `iat`, its `notBefore`, or the appraisal of hardware evidence.',
+      ),
     bearer: z
       .literal(false)
       .optional()

@@ -49,7 +49,16 @@ export function operatorServicesOf(
     administrators: () => [],
     grantedApprovals: () => [],
     trustDomains: () => ['example.org'],
-    issuers: () => ['github'],
+    evidenceSources: () => [
+      { kind: 'oidc', issuer: 'github', strength: 'observed', claims: ['ref'], isForSubjects: false },
+      {
+        kind: 'tpm',
+        issuer: 'fleet',
+        strength: 'hardware-signed',
+        claims: ['ek', 'pcr7'],
+        isForSubjects: false,
+      },
+    ],
     evidence: { read: () => Promise.reject(new Error('not asked here')) },
     publishedAt: () => '',
     destructions: NO_DESTRUCTIONS,

@@ -1,6 +1,9 @@
 /** Implements the Admin RPCs that add, lift and list freezes. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
+import { isHardware } from '../../../policy/names/attested.ts';
+import { claimSubject } from '../../../policy/names/claim-name.ts';
+import type { EvidenceSource } from '../../../policy/names/identity-facts.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -13,12 +16,16 @@ export interface FreezeServices {
   readonly policy: () => PolicySet;
   /** Returns the served trust domains. A freeze in any other domain would have no effect. */
   readonly trustDomains: () => readonly string[];
-  /** Returns the names in the active `attestation.issuers`. */
-  readonly issuers: () => readonly string[];
+  /** Returns the sources of evidence in the active configuration. */
+  readonly evidenceSources: () => readonly EvidenceSource[];
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
   readonly freezes: Freezes;
 }
+
+const CLAIM = /^([^:]+):([^=]+)=(.+)$/s;
+/** The claims of hardware evidence that hold a SHA-256 or SHA-384. */
+const MEASUREMENT = /^(?:ek|pcr\d+|rtmr\d|mr\w+)$/;
 
 export function serveFreezes({ serve, change, position }: OperatorMethods, services: FreezeServices): void {
   serve<FreezeRequest__Output>('Admin', 'Freeze', async ({ kind, subject, reason }, permission) => {
@@ -52,7 +59,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     const what = freezeKind(kind);
     // Match the subject as it was frozen, even if it no longer exists. A token matches by either name or serial.
     const row =
-      services.freezes.get(what, subject) ??
+      services.freezes.get(what, what === 'claim' ? parseClaim(subject).subject : subject) ??
       (what === 'token' ? services.freezes.ofToken(tokenNamed(services, subject)?.name ?? '') : undefined);
     if (row === undefined)
       throw new Failure('REQUEST_INVALID', `${kind} ${truncateForAudit(subject)} is not frozen`);
@@ -113,10 +120,10 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
         throw invalid('the active policy has no approver with that id');
       return subject;
     case 'issuer': {
-      const known = [...services.issuers(), ...services.trustDomains()];
+      const known = [...namedSources(services).map(({ issuer }) => issuer), ...services.trustDomains()];
       if (!known.includes(subject))
         throw invalid(
-          `an issuer must be a name in attestation.issuers, or a trust domain for its JWT-SVIDs: ${known.join(', ')}`,
+          `an issuer must be a name in attestation.issuers or attestation.hardware, or a trust domain for its JWT-SVIDs: ${known.join(', ')}`,
         );
       return subject;
     }
@@ -128,9 +135,51 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
       if (!services.policy().allowRules.has(subject))
         throw invalid('the active policy has no allow rule with that id');
       return subject;
+    case 'claim':
+      return recordedClaim(services, subject);
     default:
       return kind satisfies never;
   }
+}
+
+function namedSources(services: FreezeServices): EvidenceSource[] {
+  return services.evidenceSources().filter(({ kind }) => kind === 'oidc' || isHardware(kind));
+}
+
+function parseClaim(text: string): { issuer: string; name: string; subject: string } {
+  const [, issuer, name = '', value = ''] = CLAIM.exec(text) ?? [];
+  if (issuer === undefined)
+    throw new Failure(
+      'REQUEST_INVALID',
+      'a claim must be given as ISSUER:NAME=VALUE, such as github:run_id=4711',
+    );
+  return { issuer, name, subject: claimSubject(issuer, name, value) };
+}
+
+/** Rejects a claim that no credential can carry. */
+function recordedClaim(services: FreezeServices, text: string): string {
+  const { issuer, name, subject } = parseClaim(text);
+  const sources = namedSources(services);
+  const source = sources.find((one) => one.issuer === issuer);
+  if (source === undefined)
+    throw new Failure(
+      'REQUEST_INVALID',
+      `the issuer of a claim must be a name in attestation.issuers or attestation.hardware: ${sources.map((one) => one.issuer).join(', ') || 'there is none'}`,
+    );
+  const names = [...new Set(['sub', ...source.claims])];
+  if (!names.includes(name))
+    throw new Failure(
+      'REQUEST_INVALID',
+      `${issuer} does not record that claim: use one of ${names.join(', ')}`,
+    );
+  const digits = source.kind === 'tpm' || source.kind === 'sgx' ? 64 : 96;
+  if (
+    isHardware(source.kind) &&
+    MEASUREMENT.test(name) &&
+    !new RegExp(`^[^=]+=[0-9a-f]{${digits}}$`).test(subject)
+  )
+    throw new Failure('REQUEST_INVALID', `${name} of ${issuer} must be given in ${digits} hex digits`);
+  return subject;
 }
 
 function servedId(services: FreezeServices, text: string): ReturnType<typeof parseSpiffeId> {

@@ -2,6 +2,7 @@
 
 import { hash, X509Certificate } from 'node:crypto';
 import type { Command } from 'commander';
+import { isHardware } from '../../../policy/names/attested.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { writeOutput } from '../input/files.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
@@ -13,7 +14,7 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
     .command('evidence')
     .summary('show the evidence that a workload presented')
     .description(
-      "Show the evidence that a workload presented: a certificate, or the header and claims of a JWT. The broker does not store the JWT's signature, so it cannot be replayed. Exit code 4 if the evidence does not match the digest.",
+      "Show the evidence that a workload presented: a certificate, the header and claims of a JWT, or hardware evidence in base64. The broker does not store the JWT's signature, so it cannot be replayed. Exit code 4 if the evidence does not match the digest.",
     )
     .argument('<digest>', 'SHA-256 of the evidence in hex, as it appears in entries')
     .option('--out <file>', 'write the exact bytes of the evidence to this file')
@@ -38,7 +39,8 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
 function decoded(
   kind: string,
   content: Buffer,
-): { certificate?: string; header?: unknown; claims?: unknown } {
+): { certificate?: string; header?: unknown; claims?: unknown; base64?: string } {
+  if (isHardware(kind)) return { base64: content.toString('base64') };
   if (kind === 'x509-svid') return { certificate: new X509Certificate(content).toString() };
   const [header, claims] = String(content)
     .split('.')

@@ -21,6 +21,7 @@ const KINDS = [
   'issuer',
   'subject',
   'rule',
+  'claim',
 ];
 
 function kindArgument(): Argument {
@@ -28,20 +29,20 @@ function kindArgument(): Argument {
 }
 
 const SUBJECT_HELP =
-  'SPIFFE ID, key name, token name, trust domain, approver ID, allow rule ID, issuer name, or the hex SHA-256 of a certificate, credential or piece of evidence';
+  'SPIFFE ID, key name, token name, trust domain, approver ID, allow rule ID, issuer name, claim as ISSUER:NAME=VALUE, or the hex SHA-256 of a certificate, credential or piece of evidence';
 
 export function addFreeze(program: Command, context: CliContext): void {
   const freeze = program
     .command('freeze')
     .description(
-      "Block a workload, key or other subject immediately. You can also freeze a token, trust domain, credential, approver, evidence issuer, rule, or a subject that workloads act on behalf of. A freeze applies to new requests, queued work and open streams. A frozen approver's approvals no longer count. A frozen rule allows nothing, and other rules still apply. For operators.",
+      "Block a workload, key or other subject immediately. You can also freeze a token, trust domain, credential, approver, evidence issuer, claim (such as a measurement or a TPM), rule, or a subject that workloads act on behalf of. A freeze applies to new requests, queued work and open streams. A frozen approver's approvals no longer count. A frozen rule allows nothing, and other rules still apply. For operators.",
     )
     .addArgument(kindArgument())
     .argument('<subject...>', SUBJECT_HELP)
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
-      '\nExample:\n  lastmile freeze workload spiffe://example.org/ns/payments/sa/api --reason "leaked credential, INC-12"\n',
+      '\nExample:\n  lastmile freeze workload spiffe://example.org/ns/payments/sa/api --reason "leaked credential, INC-12"\n  lastmile freeze claim "fleet:pcr7=$PCR7" --reason "vulnerable image, INC-14"\n',
     )
     .action((kind: string, subjects: readonly string[], flags: Flags) =>
       change(context, 'Freeze', kind, subjects, flags),

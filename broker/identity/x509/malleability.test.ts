@@ -23,7 +23,7 @@ it.each(['P-256', 'P-384', 'P-521'] as const)(
       [twin, raw],
     ] as const) {
       const standing = new CallerValidator({
-        freezes: { isFrozen: (_kind, name) => name === hash('sha256', frozen) },
+        freezes: { isFrozen: (_kind, name) => name === hash('sha256', frozen), hasFrozenClaim: () => false },
         clock: Date,
         audit: new FakeLog(),
       });

@@ -356,3 +356,18 @@ describe('a report says that it is incomplete', () => {
     expect((await impact(THIEF, { since }, pruned)).gaps).toEqual([]);
   });
 });
+
+it('finds a measurement given in upper case, and lists its values until they are frozen', async () => {
+  const values = ['ab', 'cd'].map((byte) => byte.repeat(32));
+  for (const pcr7 of [...values, 'ef']) await use('api', showing({ pcr7 }));
+  const claims = new Map([['pcr7', values.map((value) => `0x${value.toUpperCase()}`)]]);
+  const subjects = values.map((value) => `github:pcr7=${value}`);
+  for (const [i, whom] of subjects.entries()) {
+    expect(await impact('issuer github', { claims })).toMatchObject({
+      gaps: [],
+      suspects: [{ uses: 2, frozen: undefined, unfrozenClaims: subjects.slice(i) }],
+    });
+    await own('freeze', { what: 'claim', whom });
+  }
+  expect((await impact('issuer github', { claims })).suspects[0]?.frozen).toBeDefined();
+});

@@ -152,6 +152,8 @@ export interface SuspectReport extends Suspect {
   /** The latest use at any time. A use after the window means that the item is still in use. */
   readonly lastUse: Citation | undefined;
   readonly frozen: Citation | undefined;
+  /** For an issuer narrowed by claims, the values of the first claim that are not frozen, as `ISSUER:NAME=VALUE`. */
+  readonly unfrozenClaims?: readonly string[];
 }
 
 export interface ClaimBreakdown {

@@ -1,5 +1,6 @@
 /** Resolves each compromised item to the entries that involve it, and reports its current status. */
 
+import { canonicalClaimValue, claimSpellings, claimSubject } from '../../../policy/names/claim-name.ts';
 import { claimDimension, isDimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { type Tally, tally } from './activity.ts';
@@ -14,6 +15,8 @@ interface SuspectFilters {
   readonly held?: Filter;
   /** The names under which a freeze would record the item, if they differ from its own. */
   readonly frozenAs?: readonly string[];
+  /** For each claim that narrows an issuer, the freezes that together block the selected evidence. */
+  readonly claimFreezes?: readonly (readonly string[])[];
   /** Matches the issuer's entries that the known-good list clears. */
   readonly cleared?: Filter;
   readonly split?: ClaimBreakdown;
@@ -41,7 +44,9 @@ export async function resolveSuspects(
     await noteLimits(inquiry, suspect, question);
     resolved.push({
       suspect,
-      ...(kind === 'issuer' ? await splitByClaim(inquiry, name, reach.filter, question) : reach),
+      ...(kind === 'issuer' && question.split
+        ? await splitByClaim(inquiry, name, reach.filter, question.split, question)
+        : reach),
     });
   }
   return resolved;
@@ -74,10 +79,14 @@ async function filtersOf(
     case 'credential':
       return { filter: { credential: [name, ...aliases] }, frozenAs: [name, ...aliases] };
     case 'issuer': {
-      const allOf = [...(question.claims ?? [])].map(([claim, values]) => ({
-        [claimDimension(name, claim)]: values,
+      const claims = [...(question.claims ?? [])];
+      const allOf = claims.map(([claim, values]) => ({
+        [claimDimension(name, claim)]: claimSpellings(values),
       }));
-      return { filter: { issuer: name, allOf } };
+      const claimFreezes = claims.map(([claim, values]) =>
+        values.map((value) => claimSubject(name, claim, value)),
+      );
+      return { filter: { issuer: name, allOf }, claimFreezes };
     }
     case 'key': {
       const [key = '', version] = name.split('@');
@@ -142,8 +151,9 @@ async function noteClaim(
 ): Promise<void> {
   const dimension = claimDimension(issuer, claim);
   if (values.length > 1) {
-    const { groups } = await inquiry.count([{ [dimension]: values }], [dimension]);
-    for (const value of new Set(values).difference(new Set(groups.map((group) => group.values[0]))))
+    const { groups } = await inquiry.count([{ [dimension]: claimSpellings(values) }], [dimension]);
+    const seen = new Set(groups.map((group) => group.values[0]));
+    for (const value of values.filter((one) => !seen.has(one) && !seen.has(canonicalClaimValue(one))))
       inquiry.unmatched.add(`no entry, at any time, has ${claim} ${value}: check the spelling`);
   }
   const lacking: Filter = { [dimension]: '' };
@@ -160,10 +170,9 @@ async function splitByClaim(
   inquiry: LogSnapshot,
   issuer: string,
   all: Filter,
-  { split, since, until }: ImpactQuery,
+  { claim, knownGood }: NonNullable<ImpactQuery['split']>,
+  { since, until }: Window,
 ): Promise<SuspectFilters> {
-  if (split === undefined) return { filter: all };
-  const { claim, knownGood } = split;
   const dimension = claimDimension(issuer, claim);
   const inWindow = [all, { since, until }];
   const { groups } = await inquiry.count(inWindow, [dimension]);
@@ -202,18 +211,23 @@ export async function describeSuspects(
 ): Promise<SuspectReport[]> {
   const freezes = await activeFreezes(inquiry);
   const reports: SuspectReport[] = [];
-  for (const { suspect, filter, cleared, frozenAs = [suspect.name] } of resolved) {
+  for (const { suspect, filter, cleared, claimFreezes = [], frozenAs = [suspect.name] } of resolved) {
     const { uses } = resolved.length === 1 ? all : await tally(inquiry, [filter, window]);
     const [used] = uses.toSorted((one, other) => one.firstLeaf - other.firstLeaf);
     const good =
       cleared ?? (window.since === undefined ? undefined : { allOf: [filter], until: window.since });
+    const freezeOf = (claim: string): Citation | undefined => freezes.get(`claim ${claim}`);
+    const blocking = claimFreezes.find((claims) => claims.every(freezeOf));
     reports.push({
       ...suspect,
       uses: sumOf(uses),
       firstUse: used && { leaf: used.firstLeaf, time: used.firstAt },
       lastGoodUse: good && (await inquiry.last([good, RELEASED, { until: window.until }], used?.firstLeaf)),
       lastUse: await inquiry.last([filter, USED]),
-      frozen: frozenAs.map((name) => freezes.get(`${suspect.kind} ${name}`)).find(Boolean),
+      frozen:
+        frozenAs.map((name) => freezes.get(`${suspect.kind} ${name}`)).find(Boolean) ??
+        blocking?.map(freezeOf)[0],
+      ...(claimFreezes[0] && { unfrozenClaims: claimFreezes[0].filter((claim) => !freezeOf(claim)) }),
     });
   }
   return reports;

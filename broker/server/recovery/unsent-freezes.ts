@@ -5,7 +5,7 @@ import { type CallOf, callOf, decodeCall, encodeCall } from '../../state/cluster
 import { nameOfPort } from '../../state/cluster/ports.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
-import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+import { FreezeRows, putMethod } from '../../state/tables/freeze-rows.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 
@@ -24,11 +24,13 @@ export class UnsentFreezeReplay implements Replayer {
   #newReplay(): FreezeReplay {
     const kept = (replica: Replica) =>
       (replica.unsent().map(decodeCall) as CallOf<FreezeRows>[]).flatMap((call) =>
-        call.port === nameOfPort(FreezeRows) && call.method === 'put' ? call.parameters : [],
+        call.port === nameOfPort(FreezeRows) && (call.method === 'put' || call.method === 'putClaim')
+          ? call.parameters
+          : [],
       );
     return new FreezeReplay({
       all: () => kept(new Replica(this.#store)),
-      put: (row) => new Replica(this.#store).keepUnsent(encodeCall(callOf(FreezeRows, 'put', row))),
+      put: (row) => new Replica(this.#store).keepUnsent(encodeCall(callOf(FreezeRows, putMethod(row), row))),
     });
   }
 

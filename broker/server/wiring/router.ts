@@ -8,6 +8,7 @@ import { ownTrailHandler } from '../../api/workload/own-trail.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import { ProofVerifier } from '../../identity/proof/proofs.ts';
 import { clusterHandlingOf } from '../cluster/replica-wiring.ts';
+import { evidenceSources } from './evidence-sources.ts';
 import type { ConnectionControl } from './gateways.ts';
 import type { BrokerComponents } from './parts.ts';
 import { reloadAll } from './reload.ts';
@@ -54,7 +55,7 @@ export function createRouter(
         keyUse,
         trustDomains: () => parts.configuration.current.trustDomains.map(({ name }) => name),
         catalog: parts.catalog,
-        issuers: () => parts.configuration.current.attestation.issuers.map(({ name }) => name),
+        evidenceSources: () => evidenceSources(parts.configuration.current),
         evidence: parts.attesting.evidence,
         publishedAt: (name) => parts.publication.placeOf(name),
         administration: parts.administration,

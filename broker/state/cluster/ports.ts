@@ -119,7 +119,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     addUsed: 'spend',
     putCount: 'spend',
   }),
-  freezes: port(FreezeRows, { all: 'local', put: 'restrict', remove: 'change' }),
+  freezes: port(FreezeRows, { all: 'local', put: 'restrict', putClaim: 'restrict', remove: 'change' }),
   guards: port(GuardRows, {
     progress: 'local',
     heads: 'local',

@@ -1,7 +1,8 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { appraised } from '../../../test/fakes/attested.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
 import { RestrictionWrites } from '../restriction-writes.ts';
-import type { FreezeRow } from '../tables/freeze-rows.ts';
+import { type FreezeRow, FreezeRows } from '../tables/freeze-rows.ts';
 import { SharedFreezes } from './shared-freezes.ts';
 
 function brokerOf(member: MemoryMember) {
@@ -95,4 +96,18 @@ test('a lifting whose outcome is not known leaves it in force, and the journal d
   await a.writes.settle();
   await b.cluster.catchUp();
   expect([a, b].map(holds)).toEqual([false, false]);
+});
+
+test('replicates a freeze of a claim with a method that older brokers do not know, also after an outage', async () => {
+  const evidence = appraised({ kind: 'tpm', issuer: 'fleet', claims: { pcr7: 'ab' } });
+  a.line.isCut = true;
+  await a.freezes.put({ ...row(), kind: 'claim', subject: 'fleet:pcr7=ab' });
+  expect(a.cluster.unsent(FreezeRows)).toMatchObject([{ method: 'putClaim' }]);
+  expect([a, b].map(({ freezes }) => freezes.hasFrozenClaim(evidence))).toEqual([true, false]);
+  a.line.isCut = false;
+  await once(b, () => b.freezes.hasFrozenClaim(evidence));
+  expect(b.freezes.hasFrozenClaim({ ...evidence, issuer: 'lab' })).toBe(false);
+  await b.freezes.lift(b.freezes.list()[0]!);
+  await a.cluster.catchUp();
+  expect(a.freezes.hasFrozenClaim(evidence)).toBe(false);
 });

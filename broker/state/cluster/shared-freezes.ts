@@ -5,7 +5,7 @@ import { Freezes, subjectOf } from '../freezes.ts';
 import type { RestrictionWrites } from '../restriction-writes.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import { portOf } from '../sqlite/port.ts';
-import { type FreezeRow, FreezeRows, type FreezeStore } from '../tables/freeze-rows.ts';
+import { type FreezeRow, FreezeRows, type FreezeStore, putMethod } from '../tables/freeze-rows.ts';
 import type { Cluster } from './cluster.ts';
 
 interface ReplicationOptions {
@@ -59,7 +59,9 @@ export class SharedFreezes extends Freezes implements Disposable {
   }
 
   #unsent(): readonly FreezeRow[] {
-    return this.#cluster.unsent(FreezeRows).flatMap((call) => (call.method === 'put' ? call.parameters : []));
+    return this.#cluster
+      .unsent(FreezeRows)
+      .flatMap((call) => (call.method === 'put' || call.method === 'putClaim' ? call.parameters : []));
   }
 
   override isUnsent(row: FreezeRow): boolean {
@@ -83,7 +85,7 @@ export class SharedFreezes extends Freezes implements Disposable {
       },
       write: async () => {
         try {
-          await this.#port.put(row);
+          await this.#port[putMethod(row)](row);
         } catch (error) {
           this.#wasDelayed = true;
           if (!(error instanceof Failure && error.reason === 'STATE_UNAVAILABLE')) throw error;

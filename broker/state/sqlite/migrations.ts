@@ -294,4 +294,6 @@ export const MIGRATIONS: readonly string[] = [
   CREATE TABLE policy_text (hash TEXT PRIMARY KEY, packed BLOB NOT NULL, proposed INTEGER) STRICT;
   CREATE TABLE policy_followed (one INTEGER PRIMARY KEY CHECK (one = 1), number INTEGER NOT NULL) STRICT;
   `,
+  // Freezes of claims. No table changes, but a build that would ignore them must reject a snapshot that may hold one.
+  'SELECT 1;',
 ];

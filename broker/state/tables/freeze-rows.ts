@@ -19,6 +19,11 @@ export interface FreezeRow {
 /** Freezes are replicated, so a freeze on one broker applies on all. */
 export type FreezeStore = Port<FreezeRows>;
 
+/** Returns the method that replicates the row. */
+export function putMethod({ kind }: FreezeRow): 'put' | 'putClaim' {
+  return kind === 'claim' ? 'putClaim' : 'put';
+}
+
 export class FreezeRows {
   readonly #store: StateStore;
 
@@ -40,6 +45,11 @@ export class FreezeRows {
        WHERE by = coalesce(?, by)`,
       )
       .run(row.kind, row.subject, row.reason, row.by, row.since, row.replacesOnly ?? null);
+  }
+
+  /** A broker that cannot enforce a freeze of a claim stops at this unknown method. It would accept `put`. */
+  putClaim(row: FreezeRow): void {
+    this.put(row);
   }
 
   /** Removes the freeze only if all its fields match. Returns the newer one if the subject was frozen again. */

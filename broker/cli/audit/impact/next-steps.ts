@@ -21,6 +21,9 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
   const ciphertextsOf = ({ key, version }: AffectedKey): number =>
     keys.reduce((sum, one) => sum + (one.key === key && one.version === version ? one.ciphertexts : 0), 0);
   const steps = [
+    ...suspects
+      .flatMap(({ frozen, unfrozenClaims = [] }) => (frozen === undefined ? unfrozenClaims : []))
+      .map((claim) => `Block every caller with this claim: ${lastmile`freeze claim ${claim} --reason '…'`}`),
     ...open.map(containment),
     any((report) => changesIn(report).length > 0) &&
       'Review and undo each change. This report omits operations that the changes enabled for other callers. --entries FILE has the details.',
@@ -41,7 +44,7 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
   return [...new Set(steps.filter((step) => typeof step === 'string'))];
 }
 
-function containment({ kind, name }: SuspectReport): string | undefined {
+function containment({ kind, name, unfrozenClaims }: SuspectReport): string | undefined {
   switch (kind) {
     case 'key':
       return undefined;
@@ -53,6 +56,8 @@ function containment({ kind, name }: SuspectReport): string | undefined {
     case 'generation':
       return `If this software still runs, replace it: ${commandName('upgrade')}`;
     case 'issuer':
+      if (unfrozenClaims !== undefined)
+        return `If ${name} itself is breached, block all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
       return `Fix the breach at ${name}. Until then, block all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
     case 'workload':
       return `Freeze the workload: ${lastmile`freeze workload ${name} --reason '…'`}`;

@@ -1,6 +1,7 @@
 /** Defines the filter options of `audit query`, `audit find` and `audit tail`, one per dimension. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { claimSpellings } from '../../../../policy/names/claim-name.ts';
 import { peerAddress } from '../../../../policy/names/peer-address.ts';
 import {
   claimDimension,
@@ -112,7 +113,9 @@ export function filterFromOptions(command: Command): Filter {
       advice: 'give --issuer',
     });
   const anyOf = issuers.map((issuer) =>
-    Object.fromEntries([...claims].map(([name, values]) => [claimDimension(issuer, name), values])),
+    Object.fromEntries(
+      [...claims].map(([name, values]) => [claimDimension(issuer, name), claimSpellings(values)]),
+    ),
   );
   return { ...filter, anyOf };
 }

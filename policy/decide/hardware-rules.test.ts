@@ -1,0 +1,128 @@
+import { describe, expect, it } from 'vitest';
+import { appraised } from '../../test/fakes/attested.ts';
+import { OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import { explainRequest, explainText } from '../replay/explain.ts';
+import { readSources } from '../rule/read-sources.ts';
+import { describedFacts, describedIdentity, recordedAttested } from '../schema/identity-schema.ts';
+import { compilePolicy } from './compile.ts';
+
+const W = 'spiffe://example.org/w';
+const NOW = appraised().issuedAt;
+const PCR = 'ab'.repeat(32);
+const svid = { kind: 'x509-svid', age: '50m' };
+const jwt = { issuer: 'github', age: '50m', claims: { ref: 'main' } };
+const tpm = { kind: 'tpm', issuer: 'fleet', claims: { ek: 'e1', pcr7: PCR } };
+const oldTpm = { ...tpm, age: '11m' };
+const lab = { ...tpm, issuer: 'lab' };
+const nitro = { kind: 'nitro', issuer: 'enclave', claims: { pcr0: PCR } };
+const MEASURED = `when: 'claims.fleet.ek in ["e1"] && claims.fleet.pcr7 == "${PCR}"'`;
+
+const policyOf = (...terms) =>
+  compilePolicy(policyBytes(rules(...terms.map((one, i) => `{id: r${i}, ${OK}, ${one}}`))), { hash: 'h' });
+const factsOf = (evidence) => describedFacts(describedIdentity.parse({ evidence }), W, NOW);
+const ask = (...evidence) => ({
+  spiffeId: W,
+  operation: 'sign',
+  key: 'k',
+  algorithm: 'ES256',
+  circumstances: {
+    now: NOW,
+    clockDoubtMs: 0,
+    bytes: 1,
+    content: 'message',
+    version: 0,
+    peerAddress: '',
+    ...factsOf(evidence),
+  },
+});
+const effect = (terms, ...evidence) => policyOf(terms).decide(ask(...evidence)).effect;
+
+describe.each(['has: [tpm], ', 'issuer: [fleet], ', 'strength: hardware-signed, ', ''])(
+  'a rule with {%smax_age} and measurements',
+  (asked) => {
+    const terms = `evidence: {${asked}max_age: 10m}, ${MEASURED}`;
+
+    it('allows a fresh TPM beside an older SVID or JWT, or alone', () => {
+      for (const other of [[svid], [jwt], [], [svid, lab], [svid, nitro]])
+        expect(effect(terms, ...other, tpm)).toBe('allow');
+    });
+
+    it('names the old TPM, whatever else is fresh', () => {
+      for (const other of [{ kind: 'x509-svid' }, lab, nitro]) {
+        const question = ask(other, oldTpm);
+        const words = 'evidence tpm is too old: issued 11m ago, and max_age is 10m';
+        expect(policyOf(terms).decide(question).missing.join()).toContain(words);
+        expect(explainText(explainRequest(policyOf(terms), question))).toContain(words);
+      }
+    });
+
+    it('denies another source, another PCR, a missing claim and two TPMs that differ', () => {
+      const changed = { ...tpm, claims: { ek: 'e1', pcr7: 'cd' } };
+      for (const bad of [[], [lab], [changed], [{ ...tpm, claims: { ek: 'e1' } }], [tpm, changed]])
+        expect(effect(terms, svid, ...bad)).toBe('deny');
+    });
+  },
+);
+
+it('names the missing TPM', () => {
+  const { missing } = policyOf(`evidence: {has: [tpm]}, ${MEASURED}`).decide(ask(svid));
+  expect(missing).toEqual([expect.stringContaining('evidence tpm is missing')]);
+});
+
+it.each(['bearer: false', 'max_age: 10m', 'strength: observed'])(
+  'hardware that the rule does not ask for cannot meet {%s} for a stolen JWT',
+  (term) => {
+    expect(effect(`evidence: {${term}}`, jwt, tpm)).toBe('deny');
+    expect(effect(`evidence: {${term}}`, tpm)).toBe('allow');
+    expect(
+      effect(`evidence: {${term}}, when: 'claims.github.ref == "main" && claims.fleet.ek == "e1"'`, jwt, tpm),
+    ).toBe('deny');
+  },
+);
+
+it.each([
+  'evidence: {issuer: [github]}',
+  `evidence: {issuer: [github], max_age: 1h}, when: '"github" in claims && claims["github"].ref == "main"'`,
+  `evidence: {has: [oidc], issuer: [github]}, when: 'claims.exists(name, name == "github")'`,
+])('added hardware evidence does not change %s', (terms) => {
+  expect([effect(terms, jwt), effect(terms, jwt, oldTpm)]).toEqual(['allow', 'allow']);
+});
+
+it('applies the terms to every source if the condition may read any', () => {
+  const terms = `evidence: {has: [tpm], issuer: [fleet]}, when: 'claims.exists(n, claims[n].ek == "e1")'`;
+  expect([effect(terms, tpm), effect(terms, tpm, lab)]).toEqual(['allow', 'deny']);
+});
+
+it('denies a measurement without affecting callers that have no TPM', () => {
+  const policy = policyOf('', `effect: deny, when: 'has(claims.fleet) && claims.fleet.pcr7 == "${PCR}"'`);
+  const effects = [[tpm], [{ ...tpm, claims: { ek: 'e1' } }], [lab], []].map(
+    (one) => policy.decide(ask(svid, ...one)).effect,
+  );
+  expect(effects).toEqual(['deny', 'deny', 'allow', 'allow']);
+});
+
+it('rejects a measurement that can equal no claim', () => {
+  const evidenceSources = [
+    { kind: 'tpm', issuer: 'fleet', strength: 'hardware-signed', claims: ['pcr7'], isForSubjects: false },
+  ];
+  const check = (test) =>
+    refusals(rules(`{id: a, ${OK}, when: 'claims.fleet.pcr7 ${test}'}`), { evidenceSources });
+  expect(check(`== "${PCR}"`)).toBe('');
+  for (const test of [`== "0x${PCR}"`, `in ["${PCR}", "${PCR.toUpperCase()}"]`])
+    expect(check(test)).toContain(`write ${PCR}`);
+});
+
+it('reads hardware evidence back from an audit entry', () => {
+  const { attested } = factsOf([svid, tpm, nitro]);
+  expect(recordedAttested.parse(JSON.parse(JSON.stringify(attested))).evidence).toEqual(attested.evidence);
+});
+
+it.each([
+  ['has(claims.a) && claims["b-1"].x == subject.claims.c.x', ['a', 'b-1'], false],
+  ['"a" in claims || "x" in claims.b', ['b'], false],
+  ['claims.exists(n, true)', [], true],
+  ['"x" in claims[key.name]', [], true],
+  ['(claims).a.x == ""', [], true],
+])('finds the sources that %s reads', (text, named, mayReadAny) => {
+  expect(readSources([text])).toEqual({ named: new Set(named), mayReadAny });
+});
