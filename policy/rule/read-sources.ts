@@ -2,7 +2,7 @@
 
 /** Matches `claims`, then `.NAME` or `["NAME"]` if present. `in claims` alone tests for a source and reads no claim. */
 const ACCESS =
-  /(?<!\w\.)\bclaims\b(?:\.(\w+)\b(?!\s*\()|\[["']([\w-]+)["']\]|(?<=\bin\s+claims)(?=\s*(?:$|[)&|?]))())?/g;
+  /(?<!\w\.)\bclaims\b(?:\.(\w+)\b(?!\s*\()|\[["']([\w-]+)["']\]|(?<=\bin\s+claims)(?=\s*(?:$|[)&|?]))()|)/g;
 
 export interface ReadSources {
   readonly named: ReadonlySet<string>;
