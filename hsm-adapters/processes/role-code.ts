@@ -174,19 +174,61 @@ export const DOCTOR_CODE: RoleCode = {
   packages: [...WORKER_CODE.packages, 'graphene-pk11', 'tslib'],
 };
 
+const VERIFIER_BASE = [
+  'broker/common/errors/failure',
+  'broker/identity/verifier/child/',
+  'broker/identity/verifier/protocol',
+  'hsm-adapters/processes/',
+];
+
 export const VERIFIER_CODE: RoleCode = {
   program: 'broker/identity/verifier/child/verifier',
   own: [
-    'broker/common/errors/failure',
-    'broker/identity/verifier/child/',
-    'broker/identity/verifier/protocol',
+    ...VERIFIER_BASE,
     'broker/identity/jwt/',
     'broker/identity/oidc/',
     'broker/common/text/decode',
-    'hsm-adapters/processes/',
     'policy/names/',
   ],
   packages: ['jose'],
+};
+
+const HARDWARE_BASE = [
+  ...VERIFIER_BASE,
+  'broker/identity/hardware/',
+  'broker/identity/identity',
+  'broker/identity/x509/',
+  'broker/identity/jwt/strict-json',
+  'policy/names/rsa-limits',
+];
+
+/** Each family of evidence has its own program, so a deployment loads only the parsers that it configures. */
+export const VERIFIERS: Readonly<Record<'verifier' | 'tpm-verifier' | 'enclave-verifier', RoleCode>> = {
+  verifier: VERIFIER_CODE,
+  'tpm-verifier': {
+    program: 'broker/identity/verifier/child/tpm-verifier',
+    own: [...HARDWARE_BASE, 'broker/identity/tpm/'],
+    packages: FETCHER_CODE.packages,
+  },
+  'enclave-verifier': {
+    program: 'broker/identity/verifier/child/enclave-verifier',
+    own: [...HARDWARE_BASE, 'broker/identity/enclave/'],
+    packages: [
+      ...FETCHER_CODE.packages,
+      '@phala/dcap-qvl',
+      'asn1.js',
+      'bn.js',
+      'brorand',
+      'cborg',
+      'elliptic',
+      'hash.js',
+      'hmac-drbg',
+      'inherits',
+      'minimalistic-assert',
+      'minimalistic-crypto-utils',
+      'safer-buffer',
+    ],
+  },
 };
 
 export const EGRESS_CODE: RoleCode = {
@@ -210,7 +252,7 @@ export const ROLES: readonly RoleCode[] = [
   WORKLOAD_API_CODE,
   WORKER_CODE,
   DOCTOR_CODE,
-  VERIFIER_CODE,
+  ...Object.values(VERIFIERS),
   EGRESS_CODE,
 ];
 
