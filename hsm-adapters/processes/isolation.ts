@@ -73,9 +73,9 @@ export function metricsFlags(root: string): string[] {
   return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, METRICS_CODE))];
 }
 
-/** Flags for the verifier, which never has network access and drops `fs.read` after loading. */
-export function verifierFlags(root: string): string[] {
-  return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, VERIFIER_CODE))];
+/** Flags for a verifier, which never has network access and drops `fs.read` after loading. */
+export function verifierFlags(root: string, code: RoleCode = VERIFIER_CODE): string[] {
+  return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, code))];
 }
 
 interface WorkerFiles {

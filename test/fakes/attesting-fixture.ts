@@ -10,6 +10,7 @@ import type { ConnectedPeer } from '../../broker/identity/caller.ts';
 import { asUnauthenticatedPeer } from '../../broker/identity/credential/holder.ts';
 import { ProofVerifier } from '../../broker/identity/proof/proofs.ts';
 import type { Appraisal } from '../../broker/identity/verifier/appraiser.ts';
+import { HardwareAppraiser } from '../../broker/identity/verifier/parent/hardware-appraiser.ts';
 import { trustBundleFromPem } from '../../broker/identity/x509/trust-bundle.ts';
 import { verifyX509Svid } from '../../broker/identity/x509/x509-svid.ts';
 import { codec } from '../../broker/proto/codec.ts';
@@ -57,6 +58,8 @@ export class AttestingFixture extends KeyUseFixture {
   readonly removed = new Set<string>();
   /** What gateways were told of their connections. */
   readonly told: string[] = [];
+  /** Has no sources. Replace it before `start` to accept hardware evidence. */
+  hardware = new HardwareAppraiser({} as HardwareAppraiser['verifiers']);
   attesting!: AttestationComponents;
   #router!: Router;
   readonly #minted = new Map<string, Appraisal>();
@@ -73,6 +76,7 @@ export class AttestingFixture extends KeyUseFixture {
           Promise.reject(new Failure('EVIDENCE_UNTRUSTED', 'not minted here')),
         isTrusted: (signer) => !this.removed.has(signer),
       },
+      hardware: this.hardware,
       tls: this.tls,
       policy: {
         get current() {

@@ -37,7 +37,7 @@ export type KeyUseHandlers = Readonly<Record<Exclude<KeyUseMethod, 'SignStream'>
 
 /** The Attestation handlers. A connection without an identity can reach only GetChallenge and Attest. */
 export interface AttestationHandlers {
-  GetChallenge(connected: ConnectedPeer, payload: Uint8Array): Uint8Array;
+  GetChallenge(connected: ConnectedPeer, payload: Uint8Array): Promise<Uint8Array>;
   Attest(
     connected: ConnectedPeer,
     payload: Uint8Array,

@@ -260,7 +260,10 @@ export class Router {
       if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - own.since);
       if (reply.trace !== undefined) reply.trace.reason = reason;
       const isLongWatch = method.isWatch && performance.now() - own.since >= LONG_WATCH_MS;
-      const isMetered = reason === undefined && (isLongWatch || !UNMETERED_METHODS.has(method.name));
+      // A TPM's GetChallenge makes the verifier work for a peer that has proved nothing yet.
+      const isTpmStep = method.name === 'GetChallenge' && request.payload.length > 0;
+      const isMetered =
+        reason === undefined && !isTpmStep && (isLongWatch || !UNMETERED_METHODS.has(method.name));
       // Never throttle a cancelled request, or its caller could make the broker hold it indefinitely.
       const waitMs = isMetered || own.isCancelled || this.#isHurried ? 0 : this.#throttleDelay(id, method);
       const answered = (): void => {
@@ -337,8 +340,7 @@ export class Router {
       if (attestation === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
       if (caller !== undefined)
         return attestation.GetIdentity(caller, newCall(request.deadline), request.payload);
-      if (method.name === 'GetChallenge')
-        return Promise.resolve(attestation.GetChallenge(connected, request.payload));
+      if (method.name === 'GetChallenge') return attestation.GetChallenge(connected, request.payload);
       return attestation.Attest(connected, request.payload).then(({ bytes, identity }) => {
         this.#authenticated(request, connected, identity);
         return bytes;

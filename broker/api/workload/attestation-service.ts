@@ -26,17 +26,15 @@ export function attestationHandlers({
   rulesOf,
   now,
 }: AttestationServices): AttestationHandlers {
-  const challengeRequest = message<object>('GetChallengeRequest');
+  const challengeRequest = message<{ readonly tpmKeys: Uint8Array }>('GetChallengeRequest');
   const challengeResponse = reply('GetChallengeResponse');
   const attestRequest = message<AttestRequest__Output>('AttestRequest');
   const attestResponse = reply('AttestResponse');
   const identityRequest = message<object>('GetIdentityRequest');
   const identityResponse = reply('GetIdentityResponse');
   return {
-    GetChallenge: (connected, payload) => {
-      challengeRequest.decode(payload);
-      return challengeResponse({ challenge: exchange.challenge(connected) });
-    },
+    GetChallenge: async (connected, payload) =>
+      challengeResponse(await exchange.challenge(connected, challengeRequest.decode(payload).tpmKeys)),
 
     Attest: async (connected, payload) => {
       // Check before decoding, because megabytes of empty `evidence` would become a million objects.

@@ -241,6 +241,8 @@ function count(kind: Kind, times: number, credential: string | undefined): void 
   if (kind.credential !== credential) kind.credential = undefined;
 }
 
-function kindOf({ operation, key, reason }: EntryDraft): string {
-  return JSON.stringify([operation, key ?? null, reason ?? null]);
+function kindOf({ operation, key, reason, detail }: EntryDraft): string {
+  // Count refused measurements separately, because only they tell a copied certificate's machine from the owner's.
+  const measured = operation === 'Attestation.Attest' && detail?.['issuer'] !== undefined ? [detail] : [];
+  return JSON.stringify([operation, key ?? null, reason ?? null, ...measured]);
 }

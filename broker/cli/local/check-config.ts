@@ -11,6 +11,7 @@ import { MAX_JWKS_BYTES, readJwks, type SkippedKey } from '../../identity/jwt/jw
 import { readServerCertificate } from '../../identity/x509/server-certificate.ts';
 import { ConfigError, issueAt, type LastmileConfig, loadConfig } from '../../server/config/config.ts';
 import { readPolicyFile } from '../../server/policy/history.ts';
+import { checkCollateral } from '../../server/reload/hardware-files.ts';
 import { TlsReloader } from '../../server/reload/tls-reloader.ts';
 
 /** @throws ConfigError, TlsError */
@@ -60,6 +61,9 @@ async function checkFile(
         parsed(`${path} has a malformed certificate`, () => new X509Certificate(block));
       return unused.map((why) => `${path}: ${why}`);
     }
+    case 'collateral':
+      checkCollateral(await readText(path), path);
+      return [];
     case 'certificate': {
       const itsKey = config.places.find((place) => place.key === key.replace(/certificate$/, 'key'));
       if (itsKey !== undefined) readServerCertificate(await readText(path), await readText(itsKey.path));

@@ -19,10 +19,12 @@ export type ConfiguredPathKind =
   /** The PEM certificate chain of the broker or of the approval pages. */
   | 'certificate'
   | 'private-key'
-  /** CA certificates that verify a webhook receiver. */
+  /** CA certificates that verify a server or hardware evidence. */
   | 'roots'
   /** The public keys of an OIDC issuer. */
   | 'jwks'
+  /** Intel's signed TCB data and revocation lists for SGX and TDX quotes. */
+  | 'collateral'
   /** Read only by the token's worker. */
   | 'pin'
   /** Read only by the egress process. */

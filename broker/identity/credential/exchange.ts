@@ -11,6 +11,7 @@ import { evidenceOf } from '../../../policy/names/identity-facts.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
+import { isHardwareKind } from '../../proto/hardware-evidence.ts';
 import {
   algorithmOfKey,
   attestSigningInput,
@@ -22,7 +23,8 @@ import type { Caller, ConnectedPeer } from '../caller.ts';
 import { callerFields } from '../caller-facts.ts';
 import type { CallerValidator } from '../caller-validator.ts';
 import type { WorkloadIdentity } from '../identity.ts';
-import type { Appraisal, Appraiser } from '../verifier/appraiser.ts';
+import type { Appraisal, Appraiser, HardwareAppraisal } from '../verifier/appraiser.ts';
+import type { HardwareAppraiser, TpmActivation } from '../verifier/parent/hardware-appraiser.ts';
 import type { BindBearerTokens } from './bindings.ts';
 import { Challenges } from './challenges.ts';
 import type { CredentialContent, Credentials } from './credentials.ts';
@@ -34,6 +36,7 @@ const MAX_EVIDENCE = 4;
 interface ExchangeOptions {
   readonly settings: () => { readonly credentialLifetimeMs: number; readonly selfSigned: boolean };
   readonly appraiser: Pick<Appraiser, 'appraise'>;
+  readonly hardware: Pick<HardwareAppraiser, 'activate' | 'appraise'>;
   readonly credentials: Credentials;
   readonly bind: BindBearerTokens;
   readonly standing: Pick<CallerValidator, 'objection'>;
@@ -57,9 +60,15 @@ export class CredentialExchange {
   }
 
   /** @throws Failure, which the router audits */
-  challenge(connected: ConnectedPeer): Buffer {
+  async challenge(
+    connected: ConnectedPeer,
+    tpmKeys: Uint8Array,
+  ): Promise<{ readonly challenge: Buffer } & Partial<TpmActivation>> {
     this.#admit(connected);
-    return this.#challenges.issue(connected);
+    // Issue first, so that the limit on a connection's unused challenges also limits its work for the verifier.
+    const challenge = this.#challenges.issue(connected);
+    if (tpmKeys.length === 0) return { challenge };
+    return { challenge, ...(await this.#options.hardware.activate(tpmKeys, challenge, this.#options.now())) };
   }
 
   /** @throws Failure, which the router audits; AuditError */
@@ -71,7 +80,7 @@ export class CredentialExchange {
     this.#admit(connected);
     this.#challenges.take(connected, request.challenge);
     const jkt = verifyKeyPossession(connected, request);
-    const { content, appraisals } = await this.#appraise(connected, request, jkt);
+    const { content, appraisals, measured } = await this.#appraise(connected, request, jkt);
     const { spiffeId } = content;
     if (this.#options.hasRole(spiffeId))
       throw new Failure(
@@ -110,11 +119,13 @@ export class CredentialExchange {
       boundTo: request.bindToKey ? 'key' : 'certificate',
       notAfter: new Date(content.notAfter).toISOString(),
       bound: rows.map((row) => ({ ...row })),
+      // With `jkt`, it lets an auditor recompute the value that the hardware signed.
+      ...(measured.length > 0 && { challenge: Buffer.from(request.challenge).toString('hex') }),
     };
     await Promise.all([
       audit.append({ ...entry, operation: 'Attestation.Attest', detail }),
       ...moved.map((digest) => audit.append({ ...entry, operation: 'rebind', detail: { evidence: digest } })),
-      ...appraisals.map((one) => evidence.keep(spiffeId, one.evidence.kind, one.keptBytes)),
+      ...[...appraisals, ...measured].map((one) => evidence.keep(spiffeId, one.evidence.kind, one.keptBytes)),
       connected.identity && evidence.keep(spiffeId, 'x509-svid', clientCertificateOf(connected).der),
     ]);
     this.#requireValidCaller(connected, issued.identity);
@@ -137,22 +148,40 @@ export class CredentialExchange {
 
   async #appraise(
     connected: ConnectedPeer,
-    { evidence, subjectToken, bindToKey }: AttestRequest__Output,
+    { challenge, evidence, subjectToken, bindToKey }: AttestRequest__Output,
     jkt: string,
-  ): Promise<{ readonly content: CredentialContent; readonly appraisals: readonly Appraisal[] }> {
-    const { appraiser, now, settings } = this.#options;
+  ): Promise<{
+    readonly content: CredentialContent;
+    readonly appraisals: readonly Appraisal[];
+    readonly measured: readonly HardwareAppraisal[];
+  }> {
+    const { appraiser, hardware, now, settings } = this.#options;
     const { sha256, publicKey } = clientCertificateOf(connected);
     const svid = connected.identity;
     const holder = { jkt, certificateSha256: sha256 };
     const own: Appraisal[] = [];
     // Appraise sequentially, so that an unauthenticated peer's first invalid item stops the work.
     for (const { kind, content } of evidence)
-      own.push(await appraiser.appraise({ kind, content, role: 'workload', ...holder, now: now() }));
-    const spiffeId = (svid ?? own[0])?.spiffeId.id;
+      if (!isHardwareKind(kind))
+        own.push(await appraiser.appraise({ kind, content, role: 'workload', ...holder, now: now() }));
+    let spiffeId = (svid ?? own[0])?.spiffeId.id;
+    const measured: HardwareAppraisal[] = [];
+    for (const { kind, content } of evidence) {
+      if (!isHardwareKind(kind)) continue;
+      // Otherwise a rule could see the EK of one machine and the PCRs of another.
+      if (measured.some((one) => one.evidence.kind === kind))
+        throw new Failure('EVIDENCE_INVALID', `send at most one piece of ${kind} evidence`);
+      const needsIdentity = spiffeId === undefined;
+      const one = await hardware.appraise({ kind, content, challenge, jkt, needsIdentity, now: now() });
+      spiffeId ??= one.spiffeId?.id;
+      measured.push(one);
+    }
     if (spiffeId === undefined)
       throw new Failure(
         'EVIDENCE_INVALID',
-        'a self-signed certificate is not evidence: send a JWT-SVID or an OIDC token',
+        measured[0] === undefined
+          ? 'a self-signed certificate is not evidence: send a JWT-SVID or an OIDC token'
+          : `${measured[0].evidence.issuer} has no \`spiffe_id\`, so it names no workload: also present an SVID or a JWT`,
       );
     const other = own.find((one) => one.spiffeId.id !== spiffeId);
     if (other !== undefined)
@@ -180,7 +209,7 @@ export class CredentialExchange {
       attested: {
         evidence: [
           ...(svid === undefined ? [] : attestedOf(svid).evidence),
-          ...own.map((one) => one.evidence),
+          ...[...own, ...measured].map((one) => one.evidence),
         ],
         onBehalfOf: subject && {
           subject: subject.spiffeId.id,
@@ -196,10 +225,10 @@ export class CredentialExchange {
       key: bindToKey ? publicKey.export({ format: 'der', type: 'spki' }).toString('base64') : undefined,
       authority: svid?.credential.authority,
       authorityKeys: svid?.credential.authorityKeys,
-      signers: appraisals.map(({ signer }) => signer),
+      signers: [...appraisals, ...measured].map(({ signer }) => signer),
       bindings: [],
     };
-    return { content, appraisals };
+    return { content, appraisals, measured };
   }
 }
 

@@ -35,6 +35,11 @@ export interface Appraisal {
   readonly signer: string;
 }
 
+/** Hardware evidence is retained as it was sent. It has a `spiffeId` only if it names the workload. */
+export interface HardwareAppraisal extends Pick<Appraisal, 'evidence' | 'keptBytes' | 'signer'> {
+  readonly spiffeId: SpiffeId | undefined;
+}
+
 export interface Appraiser {
   /** @throws Failure EVIDENCE_*, whose message does not quote the evidence; BUSY */
   appraise(request: AppraisalRequest): Promise<Appraisal>;

@@ -1,5 +1,6 @@
 /** Defines the JSON messages between the broker and the verifier process. */
 
+import type { Measurements } from '../hardware/source.ts';
 import type { IssuerKey } from '../jwt/jwks.ts';
 import type { Issuer } from '../oidc/issuer.ts';
 import type { AppraisalRequest } from './appraiser.ts';
@@ -7,13 +8,13 @@ import type { AppraisalRequest } from './appraiser.ts';
 export const VerifierFrame = {
   /** To the verifier: clear all authorities. One `Trust` frame follows for each active authority. */
   Forget: 1,
-  /** To the verifier: an `Authority`. */
+  /** To the verifier: an `Authority` or a `HardwareSource`. */
   Trust: 2,
-  /** To the verifier: a `VerifierRequest`. */
+  /** To the verifier: a `VerifierRequest` or a `HardwareRequest`. */
   Ask: 3,
   /** To the broker: the verifier has dropped its privileges. */
   Ready: 4,
-  /** To the broker: a `VerifierResponse`, with the request's id. */
+  /** To the broker: a `VerifierResponse` or a `HardwareResponse`, with the request's id. */
   Answer: 5,
 } as const;
 
@@ -50,5 +51,23 @@ export type VerifierResponse =
   | { readonly reason: string; readonly message: string }
   /** Names an issuer or trust domain with no matching key. It may have published a new one. */
   | { readonly unknownKeyOf: string };
+
+export interface HardwareRequest {
+  /** The name of the source to appraise against. */
+  readonly source: string;
+  /** Base64 of the evidence or, without `binding`, of `tpm_keys`. */
+  readonly content: string;
+  /** Hex. Absent in a request for a TPM credential activation. */
+  readonly binding?: string;
+  /** For a TPM: hex of a secret that is unique to the challenge. */
+  readonly seed: string;
+  readonly now: number;
+}
+
+export type HardwareResponse =
+  | Measurements
+  /** Base64. */
+  | { readonly credentialBlob: string; readonly encryptedSecret: string }
+  | { readonly reason: string; readonly message: string };
 
 export const MAX_JWT_SVID_LIFETIME_MS = 86_400_000;

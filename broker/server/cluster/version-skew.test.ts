@@ -11,7 +11,10 @@ function running(
   administrators: string[],
   modules: Record<string, string>,
 ) {
-  const attestation = { issuers: [{ name: 'ci', jwks: { file: `/${cluster.origin}/jwks.json` } }] };
+  const attestation = {
+    hardware: [],
+    issuers: [{ name: 'ci', jwks: { file: `/${cluster.origin}/jwks.json` } }],
+  };
   const software = new VersionSkewMonitor(cluster, {
     program: { build },
     configuration: {

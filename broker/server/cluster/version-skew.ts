@@ -57,7 +57,15 @@ export class VersionSkewMonitor implements Disposable {
       ['`administrators`', administrators.toSorted()],
       [
         '`attestation`',
-        { ...attestation, issuers: attestation.issuers.map((one) => ({ ...one, jwks: undefined })) },
+        {
+          ...attestation,
+          issuers: attestation.issuers.map((one) => ({ ...one, jwks: undefined })),
+          // Omitted if empty, so that the digest equals that of a build without this setting.
+          hardware:
+            attestation.hardware.length === 0
+              ? undefined
+              : attestation.hardware.map((one) => ({ ...one, files: undefined })),
+        },
       ],
       ['`limits`', limits],
       ['`cluster.members`', cluster?.members],

@@ -8,6 +8,7 @@ import { duration, isLoopback } from '../../common/config/values.ts';
 import { checkIdTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import { type Issuer, type JwksSource, PRESETS } from '../../identity/oidc/issuer.ts';
 import { toEgress } from './egress.ts';
+import { checkHardware, type HardwareConfig, hardwareSchema, toHardware } from './hardware.ts';
 import type { ConfigDocument } from './schema.ts';
 
 const text = () => z.string().min(1).max(1024);
@@ -155,6 +156,13 @@ export const attestationSchema = z
       .max(32)
       .default([])
       .describe('OIDC issuers whose JWTs are accepted as evidence.'),
+    hardware: z
+      .array(hardwareSchema)
+      .max(16)
+      .default([])
+      .describe(
+        'Sources of hardware evidence. Evidence is appraised by the first source of its type that accepts it.',
+      ),
   })
   .prefault({})
   .describe('The evidence that workloads can exchange for a credential bound to their key.');
@@ -166,6 +174,7 @@ export interface AttestationConfig {
   readonly selfSigned: boolean;
   readonly jwtSvid: boolean;
   readonly issuers: readonly (Issuer & { readonly jwks: JwksSource })[];
+  readonly hardware: readonly HardwareConfig[];
 }
 
 export function toAttestation(document: ConfigDocument, at: (path: string) => string): AttestationConfig {
@@ -209,6 +218,7 @@ export function toAttestation(document: ConfigDocument, at: (path: string) => st
         },
       };
     }),
+    hardware: attestation.hardware.map((written) => toHardware(written, at)),
   };
 }
 
@@ -251,6 +261,13 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
       add('applies to workloads of `type: kubernetes` only', 'rebind');
     for (const other of issuers.slice(0, i)) add(issuerConflict(issuer, other));
   }
+  const { trust_domain: trustDomain, administrators } = document;
+  const trustDomains = [trustDomain, ...document.trust_domains.map(({ name }) => name)];
+  checkHardware(
+    document.attestation.hardware,
+    { trustDomain, trustDomains, issuers, administrators },
+    findings,
+  );
 }
 
 function issuerConflict(one: Issuer, other: Issuer): FileFinding {

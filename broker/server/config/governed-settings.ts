@@ -10,7 +10,9 @@ export type AuthenticationSettings = Readonly<Record<string, string>>;
 /** Returns the settings that determine who can authenticate, without the content of the files that they name. */
 export function authenticationSettings(config: LastmileConfig): AuthenticationSettings {
   const { attestation, trustDomains, workloadApi, settings } = config;
-  const written = settings.written as { attestation?: { issuers?: readonly { name: string }[] } };
+  const written = settings.written as {
+    attestation?: Partial<Record<'issuers' | 'hardware', readonly { name: string }[]>>;
+  };
   const entries: (readonly [string, unknown])[] = [
     ...trustDomains.map(({ name, file, endpoint }) => {
       const sources = [file?.path, endpoint?.url, endpoint?.ca?.path, endpoint?.spiffeId];
@@ -21,8 +23,10 @@ export function authenticationSettings(config: LastmileConfig): AuthenticationSe
       ] as const;
     }),
     // Compare the entire issuer, so that keys added to the schema later are covered too.
-    ...(written.attestation?.issuers ?? []).map(
-      (one) => [`attestation.issuers[${one.name}]`, { ...one }] as const,
+    ...(['issuers', 'hardware'] as const).flatMap((list) =>
+      (written.attestation?.[list] ?? []).map(
+        (one) => [`attestation.${list}[${one.name}]`, { ...one }] as const,
+      ),
     ),
     ['attestation.audience', attestation.audience],
     ['attestation.self_signed', attestation.selfSigned],

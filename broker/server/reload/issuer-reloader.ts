@@ -1,4 +1,4 @@
-/** Updates the JWT verifier when `attestation`, an issuer's JWK Set or a trust bundle's JWT keys change. */
+/** Updates the verifiers when `attestation`, a file or JWK Set that it names, or a trust bundle's JWT keys change. */
 
 import { hash } from 'node:crypto';
 import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';
@@ -14,11 +14,13 @@ import { MAX_JWKS_BYTES } from '../../identity/jwt/jwks.ts';
 import { readJwksUri } from '../../identity/oidc/discovery.ts';
 import type { JwksSource } from '../../identity/oidc/issuer.ts';
 import { type CachedJwks, JwksCache } from '../../identity/oidc/jwks-cache.ts';
+import { HardwareAppraiser } from '../../identity/verifier/parent/hardware-appraiser.ts';
 import { JwtAppraiser } from '../../identity/verifier/parent/jwt-appraiser.ts';
 import { VerifierProcess } from '../../identity/verifier/parent/verifier-process.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { configuredUsers } from '../config/process-users.ts';
 import type { PreparedReload, ReloadableComponent } from '../config/reloadable.ts';
+import { HardwareReloader } from './hardware-reloader.ts';
 import type { TlsReloader } from './tls-reloader.ts';
 
 interface IssuersOptions {
@@ -36,6 +38,8 @@ const FETCH_LIMIT_MS = 5_000;
 export class IssuerReloader implements ReloadableComponent {
   readonly appraiser: JwtAppraiser;
   readonly verifier: Pick<VerifierProcess, 'trust' | 'ask' | 'status'>;
+  readonly hardware: HardwareAppraiser;
+  readonly #hardwareFiles: HardwareReloader;
   readonly #options: IssuersOptions;
   #attestation: LastmileConfig['attestation'];
   /** Keyed by the JSON of the JWKS source, so that an issuer keeps its cached keys when its other settings change. */
@@ -51,15 +55,23 @@ export class IssuerReloader implements ReloadableComponent {
     const user = configuredUsers(config.isolation).verifier;
     this.#options = options;
     this.#attestation = { ...config.attestation, jwtSvid: false, issuers: [] };
-    this.verifier = options.verifier ?? new VerifierProcess({ user, root: treeRoot(), timers, log });
+    const common = { user, root: treeRoot(), timers, log };
+    this.verifier = options.verifier ?? new VerifierProcess(common);
     this.appraiser = new JwtAppraiser(this.verifier);
+    this.hardware = new HardwareAppraiser({
+      tpm: new VerifierProcess({ ...common, name: 'tpm-verifier' }),
+      enclave: new VerifierProcess({ ...common, name: 'enclave-verifier' }),
+    });
+    this.#hardwareFiles = new HardwareReloader(log, () => this.#changed());
   }
 
   /** Tries each JWK Set once. A failure is only a warning, so that other workloads are still served. */
   static async open(options: IssuersOptions, held: IssuerReloader['held'] = {}): Promise<IssuerReloader> {
     const opened = new IssuerReloader(options);
     options.tls.follow(() => opened.#changed());
-    await opened.#apply(options.config.attestation, await opened.#cachesFor(options.config, held));
+    const applyHardware = await opened.#hardwareFiles.prepare(options.config, false);
+    const caches = await opened.#cachesFor(options.config, held);
+    await Promise.all([applyHardware(), opened.#apply(options.config.attestation, caches)]);
     return opened;
   }
 
@@ -77,9 +89,12 @@ export class IssuerReloader implements ReloadableComponent {
     return Object.fromEntries([...this.#caches].map(([id, cache]) => [id, cache.held]));
   }
 
-  /** Loads every JWK Set now. */
+  /** Loads every JWK Set and hardware file now. */
   async look(): Promise<void> {
-    await Promise.all([...this.#caches.values()].map((cache) => cache.refresh()));
+    await Promise.all([
+      this.#hardwareFiles.look(),
+      ...[...this.#caches.values()].map((cache) => cache.refresh()),
+    ]);
   }
 
   warnings(): readonly string[] {
@@ -100,11 +115,12 @@ export class IssuerReloader implements ReloadableComponent {
       found.push(
         'attestation.jwt_svid: JWT-SVIDs are refused: no trust bundle has JWT keys (PEM holds none)',
       );
-    return found;
+    return [...found, ...this.#hardwareFiles.warnings()];
   }
 
-  /** @throws Error if a JWK Set that `next` adds cannot be loaded */
+  /** @throws Error if a JWK Set or a hardware source that `next` adds cannot be loaded */
   async prepare(next: LastmileConfig): Promise<PreparedReload> {
+    const applyHardware = await this.#hardwareFiles.prepare(next, true);
     const caches = await this.#cachesFor(next);
     const undo = () => closeAllBut(caches, this.#caches);
     for (const { name, jwks } of next.attestation.issuers) {
@@ -113,10 +129,11 @@ export class IssuerReloader implements ReloadableComponent {
       undo();
       throw new Error(`attestation.issuers[${name}]: ${problem}`);
     }
-    return { undo, commit: () => this.#apply(next.attestation, caches) };
+    return { undo, commit: () => Promise.all([applyHardware(), this.#apply(next.attestation, caches)]) };
   }
 
   close(): Promise<void> {
+    this.#hardwareFiles.close();
     return this.#apply({ ...this.#attestation, jwtSvid: false, issuers: [] }, new Map());
   }
 
@@ -207,7 +224,7 @@ export class IssuerReloader implements ReloadableComponent {
     }));
   }
 
-  #changed(): Promise<void> {
+  async #changed(): Promise<void> {
     const { tls, log } = this.#options;
     const { audience, jwtSvid } = this.#attestation;
     const warnings = this.warnings();
@@ -220,21 +237,33 @@ export class IssuerReloader implements ReloadableComponent {
     for (const note of notes) if (!this.#logged.includes(note)) log('info', note);
     this.#logged = [...warnings, ...notes];
     this.#record();
-    return this.appraiser.trust({
+    const trusted = this.appraiser.trust({
       audience,
       bundles: jwtSvid ? tls.bundles : [],
       issuers: this.#issuers(),
       missedBundleKey: (trustDomain) => tls.missedJwtKey(trustDomain),
     });
+    await Promise.all([trusted, this.hardware.trust(this.#hardwareFiles.sources)]);
   }
 
   /** Does not wait, so that a withdrawal takes effect at once. Entries that depend on a new key still follow this one. */
   #record(): void {
-    for (const { issuer, cache } of this.#issuers()) {
-      const sha256 = hash('sha256', JSON.stringify(cache.keys));
+    const all = [
+      ...this.#issuers().map(({ issuer, cache: { keys } }) => ({
+        issuer,
+        keys,
+        kids: keys.map(({ kid = '' }) => kid.slice(0, 64).replace(/[^ -~]/g, '?')),
+      })),
+      ...this.#hardwareFiles.sources.map((source) => ({
+        issuer: source,
+        keys: source,
+        kids: source.roots.slice(0, 32).map((root) => hash('sha256', Buffer.from(root, 'base64'))),
+      })),
+    ];
+    for (const { issuer, keys, kids } of all) {
+      const sha256 = hash('sha256', JSON.stringify(keys));
       if (this.#audit === undefined || this.#recorded.get(issuer.name) === sha256) continue;
       this.#recorded.set(issuer.name, sha256);
-      const kids = cache.keys.map(({ kid = '' }) => kid.slice(0, 64).replace(/[^ -~]/g, '?'));
       const detail = { issuer: issuer.name, kids, sha256 };
       this.#audit
         .append({

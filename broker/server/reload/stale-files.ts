@@ -22,6 +22,7 @@ const READ_ONCE_BY: Readonly<Record<ConfiguredPathKind, 'worker' | undefined>> =
   'private-key': undefined,
   roots: undefined,
   jwks: undefined,
+  collateral: undefined,
   'webhook-secret': undefined,
   'webhook-credential': undefined,
   // A running worker stays logged in, and its next login reads the PIN again.

@@ -14,6 +14,7 @@ import { Credentials } from '../../identity/credential/credentials.ts';
 import { CredentialExchange } from '../../identity/credential/exchange.ts';
 import { followRebinds } from '../../identity/credential/rebinds.ts';
 import type { Appraiser } from '../../identity/verifier/appraiser.ts';
+import type { HardwareAppraiser } from '../../identity/verifier/parent/hardware-appraiser.ts';
 import { hasAuthority, type TrustBundles } from '../../identity/x509/trust-bundle.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
@@ -25,6 +26,7 @@ import type { AttestationConfig } from '../config/attestation.ts';
 interface AttestingOptions {
   readonly settings: () => Pick<AttestationConfig, 'credentialLifetimeMs' | 'selfSigned'>;
   readonly appraiser: Appraiser;
+  readonly hardware: Pick<HardwareAppraiser, 'activate' | 'appraise' | 'isTrusted'>;
   readonly tls: { readonly bundles: TrustBundles };
   readonly policy: { readonly current: PolicySet };
   readonly standing: CallerValidator;
@@ -62,7 +64,7 @@ export function openAttestation(options: AttestingOptions): AttestationComponent
   const credentials = new Credentials({
     now,
     allowsSelfSigned: () => settings().selfSigned,
-    isSignerTrusted: (signer) => appraiser.isTrusted(signer),
+    isSignerTrusted: (signer) => appraiser.isTrusted(signer) || options.hardware.isTrusted(signer),
     isAuthorityTrusted: (trustDomain, sha256) => hasAuthority(tls.bundles, trustDomain, sha256),
   });
   const bearers = portOf(BearerRows, store);

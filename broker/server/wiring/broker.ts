@@ -291,6 +291,7 @@ export async function openCore(
       ...deciding,
       settings: () => configuration.current.attestation,
       appraiser: issuers.appraiser,
+      hardware: issuers.hardware,
       tls,
       standing: keyUse.standing,
       storage: new FileStorage(config.audit.directory),

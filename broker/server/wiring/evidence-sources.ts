@@ -1,6 +1,7 @@
 /** Lists the evidence sources configured in lastmile.yaml. A new policy that requires any other source is rejected. */
 
 import { type EvidenceSource, SVID_STRENGTH } from '../../../policy/names/identity-facts.ts';
+import { claimNames } from '../../identity/hardware/claims.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
 export function evidenceSources({ attestation, trustDomains }: LastmileConfig): readonly EvidenceSource[] {
@@ -24,6 +25,15 @@ export function evidenceSources({ attestation, trustDomains }: LastmileConfig): 
         strength,
         claims: record,
         isForSubjects: vouchesFor === 'subjects',
+      }),
+    ),
+    ...attestation.hardware.map(
+      (source): EvidenceSource => ({
+        kind: source.type,
+        issuer: source.name,
+        strength: 'hardware-signed',
+        claims: claimNames(source),
+        isForSubjects: false,
       }),
     ),
   ];

@@ -171,6 +171,9 @@ export class StatusReport {
         ),
         ...optionalProcess('courier', pagesAndCourier.courier?.status()),
         ...optionalProcess('verifier', this.#parts.issuers.verifier.status),
+        ...Object.entries(this.#parts.issuers.hardware.verifiers).flatMap(([name, { status }]) =>
+          optionalProcess(`${name}-verifier`, status),
+        ),
         ...this.#parts.tls
           .processes()
           .map(({ name, child }) => processStatus(name, child.pid, child.uid, child.state, child.restarts)),

@@ -16,6 +16,7 @@ import {
   workerFlags,
   workloadApiFlags,
 } from '../../../hsm-adapters/processes/isolation.ts';
+import { VERIFIERS } from '../../../hsm-adapters/processes/role-code.ts';
 
 /**
  * What each child process may read of this tree, held to what its program loads: a program with exactly its flags
@@ -97,12 +98,12 @@ describe.each([
     flags: () => fetcherFlags(root),
     served: [],
   },
-  {
-    role: 'verifier',
-    program: 'broker/identity/verifier/child/verifier',
-    flags: () => verifierFlags(root),
+  ...Object.entries(VERIFIERS).map(([role, code]) => ({
+    role,
+    program: code.program,
+    flags: () => verifierFlags(root, code),
     served: [],
-  },
+  })),
   {
     role: 'workload API client',
     program: 'broker/identity/bundles/workload-api/child/client',

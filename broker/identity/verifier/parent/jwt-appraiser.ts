@@ -68,7 +68,10 @@ export class JwtAppraiser implements Appraiser {
     now,
   }: AppraisalRequest): Promise<Appraisal> {
     if (kind !== 'jwt-svid' && kind !== 'oidc')
-      throw new Failure('EVIDENCE_INVALID', 'the kind of evidence must be `jwt-svid` or `oidc`');
+      throw new Failure(
+        'EVIDENCE_INVALID',
+        'the kind of evidence must be `jwt-svid` or `oidc`; a workload may also send `tpm`, `nitro`, `sgx` or `tdx`',
+      );
     if (content.length > MAX_JWT_BYTES)
       throw new Failure('EVIDENCE_INVALID', `the JWT is larger than ${MAX_JWT_BYTES} bytes`);
     const text = Buffer.from(content).toString('latin1');

@@ -9,6 +9,7 @@ import { templatesOverlap } from '../../oidc/id-template.ts';
 import type { Appraisal } from '../appraiser.ts';
 import {
   type Authority,
+  type HardwareResponse,
   MAX_JWT_SVID_LIFETIME_MS,
   type VerifiedJwt,
   type VerifierRequest,
@@ -17,6 +18,11 @@ import {
 
 /** The JSON size of `sub`, recorded claims and prior actors, which go into the credential and every entry. */
 const MAX_RECORDED_BYTES = 2304;
+
+const REJECTION = z.object({
+  reason: z.enum(REASONS.filter((reason) => reason.startsWith('EVIDENCE_'))),
+  message: z.string().regex(/^[ -~]{1,512}$/),
+});
 
 const RESPONSE_SCHEMA = z.union([
   z.object({
@@ -29,15 +35,26 @@ const RESPONSE_SCHEMA = z.union([
     isBearer: z.boolean(),
     priorActors: z.array(z.string()).max(3),
   }),
-  z.object({
-    reason: z.enum(REASONS.filter((reason) => reason.startsWith('EVIDENCE_'))),
-    message: z.string().regex(/^[ -~]{1,512}$/),
-  }),
+  REJECTION,
   z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/) }),
 ]);
 
 export function parseVerifierResponse(payload: Buffer): VerifierResponse {
   const { data } = RESPONSE_SCHEMA.safeParse(JSON.parse(payload.toString()));
+  if (data === undefined) throw new Error('sent a malformed response');
+  return data;
+}
+
+const MEASUREMENT = z.string().regex(/^[!-~]{1,128}$/);
+
+const HARDWARE_RESPONSE_SCHEMA = z.union([
+  z.object({ sub: MEASUREMENT, claims: z.record(z.string(), MEASUREMENT) }),
+  z.object({ credentialBlob: z.base64().max(2048), encryptedSecret: z.base64().max(2048) }),
+  REJECTION,
+]);
+
+export function parseHardwareResponse(payload: Buffer): HardwareResponse {
+  const { data } = HARDWARE_RESPONSE_SCHEMA.safeParse(JSON.parse(payload.toString()));
   if (data === undefined) throw new Error('sent a malformed response');
   return data;
 }

@@ -1,4 +1,4 @@
-/** Runs the verifier while any authority is configured, and limits the number and duration of its requests. */
+/** Runs a verifier while any authority is configured, and limits the number and duration of its requests. */
 
 import {
   type ChildUser,
@@ -6,39 +6,45 @@ import {
   type Timers,
 } from '../../../../hsm-adapters/processes/child-process.ts';
 import { entryUrl, verifierFlags } from '../../../../hsm-adapters/processes/isolation.ts';
+import { VERIFIERS } from '../../../../hsm-adapters/processes/role-code.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { type Authority, VerifierFrame, type VerifierRequest, type VerifierResponse } from '../protocol.ts';
-import { parseVerifierResponse } from './responses.ts';
+import { parseHardwareResponse, parseVerifierResponse } from './responses.ts';
 
 interface VerifierOptions {
   readonly user: ChildUser | undefined;
   readonly root: string;
   readonly timers: Timers;
   readonly log: Log;
+  /** Selects the program. Defaults to the verifier for JWTs. */
+  readonly name?: keyof typeof VERIFIERS;
 }
 
 const MAX_WAITING = 1024;
 /** Response timeout, including process startup if needed. On timeout the process is killed and replaced. */
 const TIMEOUT_MS = 15_000;
 
-export class VerifierProcess {
+export class VerifierProcess<
+  Trusted extends object = Authority,
+  Request extends object = VerifierRequest,
+  Response = VerifierResponse,
+> {
+  readonly #parse: (payload: Buffer) => unknown;
   readonly #child: SupervisedChild;
   readonly #timers: Timers;
-  readonly #waiting = new Map<
-    number,
-    PromiseWithResolvers<VerifierResponse> & { readonly question: VerifierRequest }
-  >();
-  #authorities: readonly Authority[] = [];
+  readonly #waiting = new Map<number, PromiseWithResolvers<Response> & { readonly question: Request }>();
+  #authorities: readonly Trusted[] = [];
   #lastId = 0;
   #isReady = false;
 
-  constructor({ user, root, timers, log }: VerifierOptions) {
-    const entry = entryUrl('broker/identity/verifier/child/verifier', root);
-    const flags = verifierFlags(root);
+  constructor({ user, root, timers, log, name = 'verifier' }: VerifierOptions) {
+    const entry = entryUrl(VERIFIERS[name].program, root);
+    const flags = verifierFlags(root, VERIFIERS[name]);
+    this.#parse = name === 'verifier' ? parseVerifierResponse : parseHardwareResponse;
     this.#timers = timers;
     this.#child = new SupervisedChild(
-      { role: 'verifier', name: 'verifier', entry, flags, env: { MALLOC_ARENA_MAX: '1' }, cwd: '/', user },
+      { role: 'verifier', name, entry, flags, env: { MALLOC_ARENA_MAX: '1' }, cwd: '/', user },
       {
         started: () => undefined,
         frame: (type, id, payload) => this.#frame(type, id, payload),
@@ -47,9 +53,9 @@ export class VerifierProcess {
           // Do not retry pending requests: one of them may have caused the exit.
           this.#refuseAll();
           if (this.#authorities.length > 0)
-            log('error', 'verifier ended', { how: error?.message ?? signal ?? `exit code ${code}` });
+            log('error', `${name} ended`, { how: error?.message ?? signal ?? `exit code ${code}` });
         },
-        log: (line) => log('warn', line, { process: 'verifier' }),
+        log: (line) => log('warn', line, { process: name }),
       },
     );
   }
@@ -61,7 +67,7 @@ export class VerifierProcess {
   }
 
   /** Applies to all later requests. An empty list stops the process and resolves once it has exited. */
-  async trust(authorities: readonly Authority[]): Promise<void> {
+  async trust(authorities: readonly Trusted[]): Promise<void> {
     this.#authorities = authorities;
     this.#sendAuthorities();
     if (authorities.length === 0) {
@@ -73,11 +79,11 @@ export class VerifierProcess {
   }
 
   /** @throws Failure BUSY, EVIDENCE_UNVERIFIABLE */
-  async ask(question: VerifierRequest): Promise<VerifierResponse> {
+  async ask(question: Request): Promise<Response> {
     if (this.#waiting.size >= MAX_WAITING)
       throw new Failure('BUSY', 'too many requests are waiting for the verifier');
     const id = ++this.#lastId >>> 0;
-    const waiting = { ...Promise.withResolvers<VerifierResponse>(), question };
+    const waiting = { ...Promise.withResolvers<Response>(), question };
     this.#send(VerifierFrame.Ask, id, question);
     this.#waiting.set(id, waiting);
     const cancel = this.#timers.after(TIMEOUT_MS, () => {
@@ -98,7 +104,7 @@ export class VerifierProcess {
     const waiting = this.#waiting.get(id);
     if (type !== VerifierFrame.Answer || waiting === undefined)
       throw new Error('sent an unsolicited response');
-    waiting.resolve(parseVerifierResponse(payload));
+    waiting.resolve(this.#parse(payload) as Response);
     this.#waiting.delete(id);
   }
 

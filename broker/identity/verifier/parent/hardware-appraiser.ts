@@ -1,0 +1,186 @@
+/** Appraises hardware evidence. The verifiers parse it, and this class applies each source's `require` and template. */
+
+import { createHmac, hash, randomBytes } from 'node:crypto';
+import { parseSpiffeId } from '../../../../policy/names/spiffe-id.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { evidenceBinding, type HardwareKind } from '../../../proto/hardware-evidence.ts';
+import type { Reason } from '../../../proto/reasons.ts';
+import { claimNames } from '../../hardware/claims.ts';
+import type { HardwareSource, Measurements } from '../../hardware/source.ts';
+import { fillTemplate } from '../../oidc/id-template.ts';
+import type { HardwareAppraisal } from '../appraiser.ts';
+import type { HardwareRequest, HardwareResponse } from '../protocol.ts';
+import type { VerifierProcess } from './verifier-process.ts';
+
+export type HardwareVerifier = Pick<
+  VerifierProcess<HardwareSource, HardwareRequest, HardwareResponse>,
+  'trust' | 'ask' | 'status'
+>;
+
+interface Presented {
+  readonly kind: HardwareKind;
+  readonly content: Uint8Array;
+  readonly challenge: Uint8Array;
+  /** RFC 7638 thumbprint of the key that the caller proved it holds. */
+  readonly jkt: string;
+  /** True if no other evidence names the workload, so that a source's template must. */
+  readonly needsIdentity: boolean;
+  readonly now: number;
+}
+
+export interface TpmActivation {
+  readonly tpmCredentialBlob: Buffer;
+  readonly tpmEncryptedSecret: Buffer;
+  readonly tpmPcrs: readonly number[];
+}
+
+const MAX_KEYS_BYTES = 16 * 1024;
+/** Enough for an Intel quote with its collateral. */
+const MAX_EVIDENCE_BYTES = 64 * 1024;
+
+export class HardwareAppraiser {
+  readonly verifiers: Readonly<Record<'tpm' | 'enclave', HardwareVerifier>>;
+  /** Derives each challenge's activation seed. Challenges do not outlive the process, so neither does this key. */
+  readonly #seedKey = randomBytes(32);
+  /** Keyed by signer ID. */
+  #sources: ReadonlyMap<string, HardwareSource> = new Map();
+
+  constructor(verifiers: HardwareAppraiser['verifiers']) {
+    this.verifiers = verifiers;
+  }
+
+  /** Replaces the trusted sources immediately. Any change, except to collateral, revokes a source's credentials. */
+  async trust(sources: readonly HardwareSource[]): Promise<void> {
+    const signer = (source: HardwareSource) =>
+      hash('sha256', JSON.stringify({ ...source, collateral: undefined }), 'base64url');
+    this.#sources = new Map(sources.map((source) => [signer(source), source]));
+    await Promise.all([
+      this.verifiers.tpm.trust(sources.filter(({ type }) => type === 'tpm')),
+      this.verifiers.enclave.trust(sources.filter(({ type }) => type !== 'tpm')),
+    ]);
+  }
+
+  isTrusted(signer: string): boolean {
+    return this.#sources.has(signer);
+  }
+
+  /** Encrypts a secret that only a TPM with both keys can recover. @throws Failure EVIDENCE_*, BUSY */
+  async activate(keys: Uint8Array, challenge: Uint8Array, now: number): Promise<TpmActivation> {
+    if (keys.length > MAX_KEYS_BYTES)
+      throw new Failure('EVIDENCE_INVALID', `tpm_keys is larger than ${MAX_KEYS_BYTES} bytes`);
+    const sources = this.#sourcesOf('tpm');
+    // The quote covers the PCRs of all sources, because `require` decides only later which source applies.
+    const pcrs = new Set(sources.flatMap(([, source]) => (source.type === 'tpm' ? source.pcrs : [])));
+    return await firstTrusting(sources, async (_signer, source) => {
+      const response = await this.#ask(source, keys, challenge, { now });
+      if (!('credentialBlob' in response)) throw new Error('the verifier returned no activation');
+      return {
+        tpmCredentialBlob: Buffer.from(response.credentialBlob, 'base64'),
+        tpmEncryptedSecret: Buffer.from(response.encryptedSecret, 'base64'),
+        tpmPcrs: [...pcrs].sort((a, b) => a - b),
+      };
+    });
+  }
+
+  /** @throws Failure EVIDENCE_*, BUSY; Error if the verifier exceeds the source's scope */
+  async appraise({
+    kind,
+    content,
+    challenge,
+    jkt,
+    needsIdentity,
+    now,
+  }: Presented): Promise<HardwareAppraisal> {
+    if (content.length > MAX_EVIDENCE_BYTES)
+      throw new Failure(
+        'EVIDENCE_INVALID',
+        `the ${kind} evidence is larger than ${MAX_EVIDENCE_BYTES} bytes`,
+      );
+    const all = this.#sourcesOf(kind);
+    const naming = all.filter(([, source]) => needsIdentity && source.spiffeId !== undefined);
+    const binding = evidenceBinding(challenge, jkt).toString('hex');
+    return await firstTrusting(naming.length > 0 ? naming : all, async (signer, source) => {
+      const response = await this.#ask(source, content, challenge, { binding, now });
+      const names = claimNames(source);
+      if (!('claims' in response) || Object.keys(response.claims).some((name) => !names.includes(name)))
+        throw new Error(`the verifier returned a result that ${source.name} cannot vouch for`);
+      // The verifier may have used settings that were replaced while the request waited.
+      if (!this.isTrusted(signer))
+        throw new Failure(
+          'EVIDENCE_UNVERIFIABLE',
+          `${source.name} was changed during appraisal: attest again`,
+        );
+      const spiffeId = mapMeasurements(response, source);
+      return {
+        spiffeId: needsIdentity && spiffeId !== undefined ? parseSpiffeId(spiffeId) : undefined,
+        evidence: {
+          kind,
+          strength: 'hardware-signed',
+          issuer: source.name,
+          sub: response.sub,
+          claims: response.claims,
+          issuedAt: Math.floor(now),
+          isBearer: false,
+          digest: hash('sha256', content),
+        },
+        keptBytes: content,
+        signer,
+      };
+    });
+  }
+
+  #sourcesOf(kind: HardwareKind): [string, HardwareSource][] {
+    const found = [...this.#sources].filter(([, { type }]) => type === kind);
+    if (found.length > 0) return found;
+    throw new Failure('EVIDENCE_UNTRUSTED', `this broker is not configured for evidence of the kind ${kind}`);
+  }
+
+  async #ask(
+    { name, type }: HardwareSource,
+    content: Uint8Array,
+    challenge: Uint8Array,
+    rest: Pick<HardwareRequest, 'binding' | 'now'>,
+  ): Promise<HardwareResponse> {
+    const response = await this.verifiers[type === 'tpm' ? 'tpm' : 'enclave'].ask({
+      source: name,
+      content: Buffer.from(content).toString('base64'),
+      seed: type === 'tpm' ? createHmac('sha256', this.#seedKey).update(challenge).digest('hex') : '',
+      ...rest,
+    });
+    if ('reason' in response) throw new Failure(response.reason as Reason, response.message);
+    return response;
+  }
+}
+
+/** Tries the sources in order. If all refuse, a refusal of authentic measurements is reported in preference. */
+async function firstTrusting<T>(
+  sources: readonly [string, HardwareSource][],
+  attempt: (signer: string, source: HardwareSource) => Promise<T>,
+): Promise<T> {
+  const refusals: Failure[] = [];
+  for (const [signer, source] of sources) {
+    try {
+      return await attempt(signer, source);
+    } catch (error) {
+      if (!(error instanceof Failure) || error.reason !== 'EVIDENCE_UNTRUSTED') throw error;
+      refusals.push(error);
+    }
+  }
+  throw refusals.find(({ metadata }) => 'issuer' in metadata) ?? refusals[0];
+}
+
+/** Checks `require` and fills the template. A refusal carries the measurements to the caller and the audit log. */
+function mapMeasurements({ claims }: Measurements, source: HardwareSource): string | undefined {
+  const refuse = (name: string): never => {
+    throw new Failure(
+      'EVIDENCE_UNTRUSTED',
+      `the claim \`${name}\` does not have a value required for ${source.name}`,
+      {
+        metadata: { issuer: source.name, ...claims },
+      },
+    );
+  };
+  for (const [name, allowed] of Object.entries(source.require))
+    if (!allowed.includes(claims[name] ?? '')) refuse(name);
+  return source.spiffeId && fillTemplate(source.spiffeId, (name) => claims[name] ?? refuse(name));
+}

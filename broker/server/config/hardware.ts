@@ -1,0 +1,164 @@
+/** Defines and validates `attestation.hardware` in lastmile.yaml. */
+
+import { z } from 'zod';
+import { quoteSource } from '../../../policy/source/source-issue.ts';
+import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
+import { path } from '../../common/config/paths.ts';
+import { claimNames, PINNING_CLAIM } from '../../identity/hardware/claims.ts';
+import { checkIdTemplate, fillTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
+import type { Issuer } from '../../identity/oidc/issuer.ts';
+import { HARDWARE_KINDS, type HardwareKind } from '../../proto/hardware-evidence.ts';
+
+/** Every status that Intel defines, except `Revoked`. */
+const TCB_STATUSES = [
+  'UpToDate',
+  'SWHardeningNeeded',
+  'ConfigurationNeeded',
+  'ConfigurationAndSWHardeningNeeded',
+  'OutOfDate',
+  'OutOfDateConfigurationNeeded',
+] as const;
+
+export const hardwareSchema = z.strictObject({
+  name: z
+    .string()
+    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
+    .describe('The issuer name of this source in rules, audit entries and freezes.'),
+  type: z
+    .enum(HARDWARE_KINDS)
+    .describe('The kind of evidence: TPM 2.0, AWS Nitro Enclaves, Intel SGX or Intel TDX.'),
+  roots: path('roots')
+    .optional()
+    .describe(
+      'A PEM file with the trusted roots, reloaded when it changes. Required for `tpm`. For other types, it replaces the vendor’s pinned root.',
+    ),
+  intermediates: path('roots')
+    .optional()
+    .describe('For `tpm`: a PEM file with the CAs between `roots` and the EK certificates.'),
+  pcrs: z
+    .array(z.int().min(0).max(31))
+    .min(1)
+    .max(16)
+    .optional()
+    .describe('The PCRs that become claims. Defaults to 0 to 7 for `tpm`, and to 0 to 4 and 8 for `nitro`.'),
+  tcb_statuses: z
+    .array(z.enum(TCB_STATUSES))
+    .min(1)
+    .optional()
+    .describe('For `sgx` and `tdx`: the accepted TCB statuses. Defaults to `UpToDate`.'),
+  collateral: z
+    .array(path('collateral'))
+    .max(16)
+    .optional()
+    .describe(
+      'For `sgx` and `tdx`: JSON files with DCAP collateral, one for each platform, reloaded when they change. Without them, the client sends the collateral.',
+    ),
+  require: z
+    .record(z.string().max(64), z.array(z.string().min(1).max(256)).min(1).max(4096))
+    .default({})
+    .describe(
+      'Required claims, each with a list of allowed values in quotes. Measurements are lower-case hex.',
+    ),
+  spiffe_id: z
+    .string()
+    .max(1024)
+    .optional()
+    .describe(
+      'A template that gives an identity to a workload without an SVID or a JWT, such as `spiffe://example.org/machine/{ek}`. The template or `require` must pin an EK or a measurement.',
+    ),
+});
+
+type Written = z.infer<typeof hardwareSchema>;
+
+/** A source whose files are not read yet. Paths are absolute. */
+export interface HardwareConfig {
+  readonly name: string;
+  readonly type: HardwareKind;
+  readonly require: Written['require'];
+  readonly spiffeId: string | undefined;
+  readonly pcrs: readonly number[];
+  readonly tcbStatuses: readonly string[];
+  readonly files: {
+    readonly roots: string | undefined;
+    readonly intermediates: string | undefined;
+    readonly collateral: readonly string[];
+  };
+}
+
+const DEFAULT_PCRS = { tpm: [0, 1, 2, 3, 4, 5, 6, 7], nitro: [0, 1, 2, 3, 4, 8], sgx: [], tdx: [] };
+const APPLIES_TO = {
+  intermediates: ['tpm'],
+  pcrs: ['tpm', 'nitro'],
+  tcb_statuses: ['sgx', 'tdx'],
+  collateral: ['sgx', 'tdx'],
+};
+
+export function toHardware(written: Written, at: (path: string) => string): HardwareConfig {
+  const { name, type, require, roots, intermediates, collateral = [] } = written;
+  return {
+    name,
+    type,
+    require,
+    spiffeId: written.spiffe_id,
+    pcrs: [...new Set(written.pcrs ?? DEFAULT_PCRS[type])].sort((a, b) => a - b),
+    tcbStatuses: written.tcb_statuses ?? ['UpToDate'],
+    files: {
+      roots: roots && at(roots),
+      intermediates: intermediates && at(intermediates),
+      collateral: collateral.map(at),
+    },
+  };
+}
+
+interface Surroundings {
+  readonly trustDomain: string;
+  readonly trustDomains: readonly string[];
+  readonly issuers: readonly Issuer[];
+  readonly administrators: readonly string[];
+}
+
+export function checkHardware(all: readonly Written[], around: Surroundings, findings: Findings): void {
+  const sources = all.map((written) => toHardware(written, (file) => file));
+  for (const [i, source] of sources.entries()) {
+    const add = (message: FileFinding, ...key: string[]) =>
+      findings.add(['attestation', 'hardware', i, ...key], message);
+    const { name, type, spiffeId } = source;
+    const others = [...around.issuers, ...sources.slice(0, i)];
+    if (around.trustDomains.includes(name) || others.some((other) => other.name === name))
+      add('is already the name of a trust domain, an issuer or a hardware source', 'name');
+    for (const [key, types] of Object.entries(APPLIES_TO))
+      if (key in all[i]! && !types.includes(type)) add(`applies to ${types.join(' and ')} only`, key);
+    if (type === 'tpm' && source.files.roots === undefined)
+      add('needs `roots`, a PEM file with the CAs that issue your EK certificates');
+    if (type === 'tpm' && source.pcrs.some((index) => index > 23)) add('a TPM has PCRs 0 to 23', 'pcrs');
+    const names = claimNames(source);
+    const used = new Set<string>();
+    const use = (claim: string, key: string): string => {
+      if (!names.includes(claim))
+        add(`${quoteSource(claim)} is not a claim of this source, which has ${names.join(', ')}`, key);
+      used.add(claim);
+      return 'x';
+    };
+    for (const [claim, values] of Object.entries(source.require)) {
+      use(claim, 'require');
+      if (PINNING_CLAIM.test(claim) && !values.every((value) => /^([0-9a-f]{64}|[0-9a-f]{96})$/.test(value)))
+        add('each value must be 64 or 96 lower-case hex digits', 'require', claim);
+    }
+    if (spiffeId === undefined) continue;
+    add(checkIdTemplate(spiffeId, around.trustDomain), 'spiffe_id');
+    fillTemplate(spiffeId, (claim) => use(claim, 'spiffe_id'));
+    if (![...used].some((claim) => PINNING_CLAIM.test(claim)))
+      add(
+        'would name anyone with such hardware: pin an EK or a measurement in `require` or as a {claim}',
+        'spiffe_id',
+      );
+    for (const other of others)
+      if (other.spiffeId !== undefined && templatesOverlap(spiffeId, other.spiffeId))
+        add(
+          `can produce the same IDs as that of ${quoteSource(other.name)}: give it a path of its own`,
+          'spiffe_id',
+        );
+    if (around.administrators.some((id) => templatesOverlap(spiffeId, id)))
+      add('can produce the ID of an administrator: give it a path of its own', 'spiffe_id');
+  }
+}

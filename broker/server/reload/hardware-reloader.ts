@@ -1,0 +1,92 @@
+/** Updates the hardware verifiers when `attestation.hardware` or one of its files changes. */
+
+import { WatchedFiles } from '../../common/fs/watched-files.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { HardwareSource } from '../../identity/hardware/source.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import type { HardwareConfig } from '../config/hardware.ts';
+import { readHardwareSource } from './hardware-files.ts';
+import { MAX_FILE_BYTES } from './reloadable-file-set.ts';
+
+interface Loaded {
+  readonly settings: HardwareConfig;
+  /** The last valid content of its files. Undefined if there has been none. */
+  source?: HardwareSource | undefined;
+  problem?: string | undefined;
+}
+
+export class HardwareReloader {
+  readonly #log: Log;
+  readonly #changed: () => Promise<void>;
+  #loaded: readonly Loaded[] = [];
+  #watched: WatchedFiles | undefined;
+
+  constructor(log: Log, changed: () => Promise<void>) {
+    this.#log = log;
+    this.#changed = changed;
+  }
+
+  get sources(): readonly HardwareSource[] {
+    return this.#loaded.flatMap(({ source }) => source ?? []);
+  }
+
+  warnings(): readonly string[] {
+    return this.#loaded.flatMap(({ settings, source, problem }) => {
+      const effect = source === undefined ? 'its evidence is refused' : 'its previous files stay active';
+      return problem === undefined ? [] : `attestation.hardware[${settings.name}]: ${effect}: ${problem}`;
+    });
+  }
+
+  /**
+   * Reads the new and changed sources, and returns a function that applies them.
+   * @throws Error if `isStrict` and one of them has an unusable file
+   */
+  async prepare(config: LastmileConfig, isStrict: boolean): Promise<() => Promise<void>> {
+    const next: Loaded[] = [];
+    for (const settings of config.attestation.hardware) {
+      const kept = this.#loaded.find((one) => JSON.stringify(one.settings) === JSON.stringify(settings));
+      const one = kept ?? (await load({ settings }, config));
+      if (isStrict && kept === undefined && one.problem !== undefined)
+        throw new Error(`attestation.hardware[${settings.name}]: ${one.problem}`);
+      next.push(one);
+    }
+    return async () => {
+      this.close();
+      this.#loaded = next;
+      const paths = next.flatMap(({ settings }) =>
+        Object.values(settings.files).flatMap((path) => path ?? []),
+      );
+      if (paths.length === 0) return;
+      this.#watched = new WatchedFiles({
+        paths,
+        maxBytes: MAX_FILE_BYTES,
+        changed: async () => {
+          for (const one of next) await load(one, config);
+          await this.#changed();
+        },
+        onTrouble: (message, error) => this.#log('warn', message, { error: String(error) }),
+      });
+      await this.#watched.start();
+    };
+  }
+
+  /** Reads every file now, even an unchanged one, because its mode may have been the problem. */
+  async look(): Promise<void> {
+    this.#watched?.forget();
+    await this.#watched?.look();
+  }
+
+  close(): void {
+    this.#watched?.close();
+    [this.#watched, this.#loaded] = [undefined, []];
+  }
+}
+
+async function load(one: Loaded, config: LastmileConfig): Promise<Loaded> {
+  try {
+    [one.source, one.problem] = [await readHardwareSource(one.settings, config), undefined];
+  } catch (error) {
+    one.problem = (error as Error).message;
+  }
+  return one;
+}
