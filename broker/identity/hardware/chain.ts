@@ -35,9 +35,11 @@ export function verifyChain(
     );
   try {
     const [leaf, ...presented] = chain.map((der) => parseWithOpenSsl(der));
+    if ([leaf!, ...presented].some(({ raw }, index) => !raw.equals(chain[index]!)))
+      throw new Failure('EVIDENCE_INVALID', `the ${what} chain has a certificate that is not plain DER`);
     const roots = configured(trust.roots);
     const issuers = [...roots, ...configured(trust.intermediates ?? []), ...presented];
-    const start = parse(leaf!, chain[0]);
+    const start = parse(leaf!);
     const isCurrent = ({ notBefore, notAfter }: ParsedCertificate) => notBefore <= now && now <= notAfter;
     const path = findPath(start, issuers, roots, isCurrent) ?? findPath(start, issuers, roots, () => true);
     if (path === undefined)
@@ -84,8 +86,8 @@ function findPath(
 const parsed = new WeakMap<X509Certificate, ParsedCertificate>();
 const lists = new WeakMap<readonly string[], readonly X509Certificate[]>();
 
-function parse(x509: X509Certificate, der: Uint8Array = x509.raw): ParsedCertificate {
-  if (!parsed.has(x509)) parsed.set(x509, parseCertificate(der, x509, [CERTIFICATE_POLICIES]));
+function parse(x509: X509Certificate): ParsedCertificate {
+  if (!parsed.has(x509)) parsed.set(x509, parseCertificate(x509.raw, x509, [CERTIFICATE_POLICIES]));
   return parsed.get(x509)!;
 }
 

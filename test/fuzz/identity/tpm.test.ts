@@ -1,0 +1,64 @@
+/** Changed TPM evidence gets a typed refusal with a printable message, and never other claims. */
+
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { appraiseTpm, makeActivation } from '../../../broker/identity/tpm/appraise-tpm.ts';
+import { createTpmCa, tpmSource } from '../../fakes/ek-certificate.ts';
+import { runsOf } from '../../fakes/property-runs.ts';
+import { createSoftTpm } from '../../fakes/soft-tpm.ts';
+
+const ca = await createTpmCa();
+const source = tpmSource(ca);
+const tpm = await createSoftTpm(await ca.intermediate());
+const [seed, binding, now] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2), Date.now()];
+const activation = makeActivation(tpm.keys, seed, source, now);
+const good = JSON.parse(String(tpm.evidence({ ...activation, pcrs: source.pcrs }, binding)));
+const runs = { seed: 2, numRuns: runsOf(1000) };
+
+function expectRefusal(change: object) {
+  const content = Buffer.from(JSON.stringify({ ...good, ...change }));
+  expect(() => appraiseTpm({ content, binding, now }, seed, source)).toThrow(
+    expect.objectContaining({
+      reason: expect.stringMatching(/^EVIDENCE_/),
+      message: expect.stringMatching(/^[ -~]+$/),
+    }),
+  );
+}
+
+const [leaf, issuer] = good.ekCertificates;
+
+test.each<[string, string, ((text: string) => object)?]>([
+  ['akPublic', good.akPublic],
+  ['quote', good.quote],
+  ['signature', good.signature],
+  ['secret', good.secret],
+  ['the EK certificate', leaf, (text) => ({ ekCertificates: [text, issuer] })],
+  ['its issuer', issuer, (text) => ({ ekCertificates: [leaf, text] })],
+])('refuses any change to %s', (field, base64, place = (text) => ({ [field]: text })) => {
+  const original = Buffer.from(base64, 'base64');
+  const position = fc.nat(original.length - 1);
+  const changed = fc.oneof(
+    position.map((at) => original.subarray(0, at)),
+    fc.tuple(position, fc.nat(255)).map(([at, byte]) => Buffer.from(original.with(at, byte))),
+    fc
+      .tuple(position, fc.nat(4), fc.uint8Array({ maxLength: 6 }))
+      .map(([at, cut, bytes]) =>
+        Buffer.concat([original.subarray(0, at), bytes, original.subarray(at + cut)]),
+      ),
+  );
+  fc.assert(
+    fc.property(changed, (bytes) => {
+      fc.pre(!bytes.equals(original));
+      expectRefusal(place(bytes.toString('base64')));
+    }),
+    runs,
+  );
+});
+
+test('refuses any JSON value in any field', () => {
+  const field = fc.constantFrom(...Object.keys(good));
+  fc.assert(
+    fc.property(field, fc.jsonValue(), (name, value) => expectRefusal({ [name]: value })),
+    runs,
+  );
+});
