@@ -40,6 +40,7 @@ export type { SvidState } from './transport/connection.ts';
 export { type GrpcCode, LastmileError, type LastmileReason } from './transport/errors.ts';
 export type {
   EvidenceSource,
+  HardwareEvidenceSource,
   IdentityOptions,
   SelfSigned,
   ShownEvidence,

@@ -4,6 +4,7 @@ import { resolve } from 'node:path';
 import { z } from 'zod';
 import {
   type EvidenceSource,
+  type HardwareEvidenceSource,
   type IdentityOptions,
   PROOF_MODES,
 } from '../../client/transport/identity-options.ts';
@@ -24,6 +25,17 @@ function schemaIn(instance: string) {
       spiffeId: text.optional(),
     }),
   ]);
+  // As in a shell, a program without a slash is looked up on the PATH.
+  const program = text.transform((name) => (name.includes('/') ? resolve(instance, name) : name));
+  const ownSource = z.discriminatedUnion('from', [
+    ...source.options,
+    z.strictObject({ from: z.literal('tpm'), tcti: text.optional() }),
+    z.strictObject({
+      from: z.literal('command'),
+      kind: z.enum(['nitro', 'sgx', 'tdx']),
+      command: z.tuple([program], z.string()),
+    }),
+  ]);
   return z
     .object({
       target: z.string(),
@@ -34,7 +46,7 @@ function schemaIn(instance: string) {
       trustBundle: path,
       workloadApi: z.union([z.literal(true), text]),
       spiffeId: text,
-      evidence: z.preprocess((given) => [given].flat(), z.array(source).min(1).max(4)),
+      evidence: z.preprocess((given) => [given].flat(), z.array(ownSource).min(1).max(4)),
       onBehalfOf: source,
       proof: z.enum(PROOF_MODES),
     })
@@ -48,7 +60,7 @@ export type Profile = { readonly [name in Text]?: string | undefined } & {
   /** The profile's source, for error messages. */
   readonly file: string;
   readonly workloadApi?: string | true | undefined;
-  readonly evidence?: readonly EvidenceSource[] | undefined;
+  readonly evidence?: readonly (EvidenceSource | HardwareEvidenceSource)[] | undefined;
   readonly onBehalfOf?: EvidenceSource | undefined;
   readonly proof?: IdentityOptions['proof'];
 };

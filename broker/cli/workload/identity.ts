@@ -4,7 +4,11 @@ import type { Command } from 'commander';
 import type { AppraisedEvidence, ConnectOptions, Identity, ShownEvidence } from '../../client/client.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { fields, json, table, write } from '../shared/output.ts';
+import { fields, json, printableLines, table, write } from '../shared/output.ts';
+import { suggestedRule } from './suggested-rule.ts';
+
+const RULE_HEADING =
+  '# To require these measurements, add this to `rules` in the policy, and set `keys` and `operations`:';
 
 /** Other commands add a proof on demand, so send one unless the profile forbids it, or it would show as missing. */
 function withProof({ proof }: ConnectOptions): Partial<ConnectOptions> {
@@ -19,7 +23,7 @@ export function addAttest(program: Command, context: CliContext): void {
     )
     .option(
       '--explain',
-      'also print the matching rules, and the claims of each JWT sent even if it is rejected',
+      'also print the matching rules, a rule that pins the hardware evidence, and the claims of each JWT sent even if it is rejected',
     )
     .addHelpText('after', '\nExample:\n  lastmile attest --as payments --explain\n')
     .action(async (flags: ConnectionFlags & { readonly explain?: boolean }) => {
@@ -40,15 +44,17 @@ export function addAttest(program: Command, context: CliContext): void {
         );
       } finally {
         const jwts = [...sent.values()];
+        const suggested = isExplained && identity ? suggestedRule(identity) : undefined;
         const parts = [
           ...jwts.map(sentText),
           ...(identity === undefined ? [] : identityTexts(identity, isExplained)),
+          ...(suggested === undefined ? [] : [`${RULE_HEADING}\n${printableLines(suggested)}`]),
         ];
         if (parts.length > 0)
           await write(
             context.stdout,
             flags.json === true
-              ? json({ ...identity, sent: isExplained ? jwts : undefined })
+              ? json({ ...identity, sent: isExplained ? jwts : undefined, suggestedRule: suggested })
               : parts.join('\n'),
           );
       }

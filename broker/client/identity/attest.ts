@@ -3,6 +3,7 @@
 import { codec } from '../../proto/codec.ts';
 import type { AttestRequest } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
 import type { AttestResponse__Output } from '../../proto/gen/lastmile/v1/AttestResponse.ts';
+import type { GetChallengeRequest } from '../../proto/gen/lastmile/v1/GetChallengeRequest.ts';
 import type { GetChallengeResponse__Output } from '../../proto/gen/lastmile/v1/GetChallengeResponse.ts';
 import { attestSigningInput, keyThumbprint, signWithKey } from '../../proto/key-signature.ts';
 import { type Channel, call } from '../transport/channel.ts';
@@ -10,8 +11,10 @@ import { isRetryable, LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions } from '../transport/identity-options.ts';
 import type { CallContext } from '../transport/retry.ts';
 import { fetchJwt, type Jwt } from './evidence.ts';
+import { answerChallenge, isHardware, olderBroker } from './hardware.ts';
 
 const SERVICE = '/lastmile.v1.Attestation';
+const TPM_KEYS = codec<GetChallengeRequest, never>('lastmile.v1.GetChallengeRequest');
 const CHALLENGE = codec<never, GetChallengeResponse__Output>('lastmile.v1.GetChallengeResponse');
 const REQUEST = codec<AttestRequest, never>('lastmile.v1.AttestRequest');
 const RESPONSE = codec<never, AttestResponse__Output>('lastmile.v1.AttestResponse');
@@ -20,50 +23,68 @@ export interface PresentedJwt extends Jwt {
   readonly of: 'workload' | 'subject';
 }
 
-/** Fetches a fresh JWT from every source in `options`, for the channel's key. */
+/** Fetches a fresh JWT from every JWT source in `options`, for the channel's key. */
 export function gatherEvidence(
   channel: Channel,
   options: IdentityOptions,
   context: CallContext,
 ): Promise<PresentedJwt[]> {
   const thumbprint = keyThumbprint(channel.svid.privateKey);
-  const all = (of: PresentedJwt['of'], sources: EvidenceSource | readonly EvidenceSource[] = []) =>
+  const all = (of: PresentedJwt['of'], sources: IdentityOptions['evidence'] = []) =>
     [sources]
       .flat()
+      .filter((source): source is EvidenceSource => !isHardware(source))
       .map(async (source) => ({ of, ...(await fetchJwt(source, thumbprint, options, context)) }));
   return Promise.all([...all('workload', options.evidence), ...all('subject', options.onBehalfOf)]);
+}
+
+/** Fetches a challenge, adds the hardware's evidence for it, and returns the signed Attest request. */
+export async function prepareAttest(
+  channel: Channel,
+  jwts: readonly PresentedJwt[],
+  options: IdentityOptions,
+  context: CallContext,
+): Promise<Buffer> {
+  const { privateKey } = channel.svid;
+  const getChallenge = (tpmKeys: Buffer | undefined): Promise<GetChallengeResponse__Output> =>
+    call(
+      channel.client,
+      `${SERVICE}/GetChallenge`,
+      tpmKeys ? TPM_KEYS.encode({ tpmKeys }) : Buffer.alloc(0),
+      CHALLENGE,
+      context,
+    );
+  const { challenge, hardware } = await answerChallenge(
+    getChallenge,
+    keyThumbprint(privateKey),
+    options,
+    context,
+  );
+  const request = {
+    challenge,
+    evidence: [...jwts.filter(({ of }) => of === 'workload'), ...hardware],
+    subjectToken: jwts.find(({ of }) => of === 'subject') ?? null,
+    bindToKey: false,
+  };
+  return REQUEST.encode({ ...request, keySignature: signWithKey(privateKey, attestSigningInput(request)) });
 }
 
 /** Returns a credential that is bound to the channel's certificate. */
 export async function attest(
   channel: Channel,
-  jwts: readonly PresentedJwt[],
+  request: Buffer,
   context: CallContext,
 ): Promise<{ credential: string; expiresInMs: number }> {
-  const { challenge } = await call(
-    channel.client,
-    `${SERVICE}/GetChallenge`,
-    Buffer.alloc(0),
-    CHALLENGE,
-    context,
-  );
-  const request = {
-    challenge,
-    evidence: jwts.filter(({ of }) => of === 'workload'),
-    subjectToken: jwts.find(({ of }) => of === 'subject') ?? null,
-    bindToKey: false,
-  };
-  const bytes = REQUEST.encode({
-    ...request,
-    keySignature: signWithKey(channel.svid.privateKey, attestSigningInput(request)),
-  });
-  const response = await call(channel.client, `${SERVICE}/Attest`, bytes, RESPONSE, context);
+  const response = await call(channel.client, `${SERVICE}/Attest`, request, RESPONSE, context);
   if (/^[!-~]{1,8192}$/.test(response.credential)) return response;
   throw new LastmileError('PROTOCOL_MISMATCH', 'the Attest response has no credential', {
     code: 'INTERNAL',
     performed: 'no',
   });
 }
+
+/** How releases without hardware evidence reject it. */
+const UNKNOWN_KIND = 'the kind of evidence must be `jwt-svid` or `oidc`';
 
 const TRANSIENT_REASONS: readonly string[] = [
   'DEADLINE_EXCEEDED',
@@ -73,7 +94,7 @@ const TRANSIENT_REASONS: readonly string[] = [
 ];
 
 /** Converts an attestation failure into the waiting call's error. That call was never sent, so `performed` is `no`. */
-export function toCallError(cause: unknown): LastmileError {
+export function toCallError(cause: unknown, hasHardware: boolean): LastmileError {
   if (!(cause instanceof LastmileError))
     return new LastmileError('INTERNAL', `cannot attest: ${String(cause)}`, {
       code: 'INTERNAL',
@@ -81,6 +102,7 @@ export function toCallError(cause: unknown): LastmileError {
       cause,
     });
   const { reason, message, code, metadata } = cause;
+  if (hasHardware && message === UNKNOWN_KIND) return olderBroker();
   const error = new LastmileError(reason, message, { code, metadata, performed: 'no', cause });
   return TRANSIENT_REASONS.includes(reason) || isRetryable(cause, true) ? new Retryable(error) : error;
 }

@@ -6,7 +6,8 @@ import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { IdentityOptions } from '../transport/identity-options.ts';
 import { type CallContext, withinDeadline } from '../transport/retry.ts';
 import { CLOCKS, type SvidClocks } from '../transport/svid.ts';
-import { attest, gatherEvidence, type PresentedJwt, toCallError } from './attest.ts';
+import { attest, gatherEvidence, type PresentedJwt, prepareAttest, toCallError } from './attest.ts';
+import { hardwareSources } from './hardware.ts';
 
 /** The current credential. Times are monotonic milliseconds. */
 interface HeldCredential {
@@ -14,7 +15,10 @@ interface HeldCredential {
   readonly jwts: readonly PresentedJwt[];
   /** The credential is bound to this channel's certificate, so the channel stays open after an SVID renewal. */
   channel: Channel;
+  readonly receivedAt: number;
   renewAt: number;
+  /** From then on, calls wait for a renewal, because a rule's `max_age` would deny them. */
+  staleAt: number;
   usableUntil: number;
   /** Releases the channel when the credential expires, even if `close` is never called. */
   readonly timer: NodeJS.Timeout;
@@ -22,6 +26,11 @@ interface HeldCredential {
 
 /** Includes fetching evidence. Calls share an attestation, so their deadlines do not apply. */
 const ATTEST_TIMEOUT_MS = 15_000;
+/** A TPM can take many seconds. The broker's challenge lasts this long. */
+const HARDWARE_TIMEOUT_MS = 60_000;
+/** A shorter `max_age` counts as this long, so that it causes at most one attestation a second. */
+const SHORTEST_MAX_AGE_MS = 2000;
+const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 /** How long a rejection is cached before the client contacts the issuer and the broker again. */
 const REJECTION_CACHE_MS = 1000;
 const OUTAGE_CACHE_MS = 50;
@@ -36,12 +45,15 @@ const haveSameCertificate = (a: Channel, b: Channel): boolean =>
 
 /**
  * The Attester of RFC 9334. No call is sent without a credential, and an idle client does nothing. The first call
- * after half of the credential's lifetime starts a renewal, and proceeds with the current one.
+ * after half of the credential's lifetime starts a renewal, and proceeds with the current one. Once a rule has
+ * denied hardware evidence as too old, its `max_age` sets the same schedule.
  */
 export class Attester implements Routes {
   readonly #connection: Connection;
   readonly #options: IdentityOptions;
   readonly #clocks: SvidClocks;
+  readonly #hasHardware: boolean;
+  #maxAgeMs = Number.POSITIVE_INFINITY;
   #held: HeldCredential | undefined;
   #attesting: Promise<void> | undefined;
   /** The connection's current channel when the last attestation began. */
@@ -54,6 +66,7 @@ export class Attester implements Routes {
   constructor(connection: Connection, options: IdentityOptions, clocks: Partial<SvidClocks>) {
     this.#connection = connection;
     this.#options = options;
+    this.#hasHardware = hardwareSources(options).length > 0;
     this.#clocks = { ...CLOCKS, ...clocks };
   }
 
@@ -92,6 +105,8 @@ export class Attester implements Routes {
         held.usableUntil = Number.NEGATIVE_INFINITY;
       return new Retryable(error);
     }
+    const [, amount, unit] = /^(\d+)(ms|[smhd])$/.exec(error.metadata['max_age'] ?? '') ?? [];
+    if (unit !== undefined) return this.#retryIfTooOld(error, route, Number(amount) * UNIT_MS[unit]!);
     if (!SVID_REASONS.test(error.reason)) return error;
     const next = await this.#connection.retryIfRenewed(error, route);
     if (next instanceof Retryable && this.#held?.channel === route.channel) this.#hold(undefined);
@@ -106,11 +121,31 @@ export class Attester implements Routes {
     this.#hold(undefined);
   }
 
+  /** Handles a denial of hardware evidence that is older than `maxAgeMs`. Retries only if a renewal can help. */
+  #retryIfTooOld(error: LastmileError, route: Route, maxAgeMs: number): LastmileError {
+    this.#maxAgeMs = Math.max(SHORTEST_MAX_AGE_MS, Math.min(this.#maxAgeMs, maxAgeMs));
+    const held = this.#held;
+    if (held === undefined || held.credential !== route.credential) return new Retryable(error);
+    const now = this.#clocks.now();
+    if (this.#attesting === undefined) {
+      if (this.#failure !== undefined && now < this.#failure.until) {
+        const { reason, message, code, performed, metadata } = error;
+        const cause = this.#failure.error;
+        const text = `${message}; renewing the evidence failed: ${cause.message}`;
+        const denial = new LastmileError(reason, text, { code, performed, metadata, cause });
+        return cause instanceof Retryable ? new Retryable(denial) : denial;
+      }
+      if (now - held.receivedAt < this.#maxAgeMs / 2) return error;
+    }
+    held.staleAt = Number.NEGATIVE_INFINITY;
+    return new Retryable(error);
+  }
+
   /** Returns a route with the current credential, or undefined if it is unusable. Starts a renewal if one is due. */
   #route(newest: Channel): Route | undefined {
     const held = this.#held;
     const now = this.#clocks.now();
-    if (held === undefined || now >= held.usableUntil) return undefined;
+    if (held === undefined || now >= held.usableUntil || now >= held.staleAt) return undefined;
     if (haveSameCertificate(held.channel, newest)) {
       newest.retain();
       held.channel.release();
@@ -128,7 +163,11 @@ export class Attester implements Routes {
       ({ reason, message, code, cause }: LastmileError) => {
         const before =
           this.#failure === undefined ? '' : `; the previous attempt failed: ${this.#failure.error.message}`;
-        throw new LastmileError(reason, `${message}, while fetching evidence and attesting${before}`, {
+        const slow =
+          this.#hasHardware && reason === 'DEADLINE_EXCEEDED'
+            ? '; hardware evidence can take many seconds, so raise `deadlineMs` or --timeout'
+            : '';
+        throw new LastmileError(reason, `${message}, while fetching evidence and attesting${slow}${before}`, {
           code,
           performed: 'no',
           cause,
@@ -154,7 +193,8 @@ export class Attester implements Routes {
 
   async #exchange(newest: Channel): Promise<void> {
     const { signal } = this.#abandoned;
-    const context = { deadlineAt: performance.now() + ATTEST_TIMEOUT_MS, signal };
+    const timeoutMs = this.#hasHardware ? HARDWARE_TIMEOUT_MS : ATTEST_TIMEOUT_MS;
+    const context = { deadlineAt: performance.now() + timeoutMs, signal };
     const before = this.#held;
     const old = before?.channel ?? newest;
     let channel = newest;
@@ -173,31 +213,37 @@ export class Attester implements Routes {
         jwts = await gatherEvidence(channel, this.#options, context);
       }
       for (const { content: _, ...shown } of jwts) this.#options.onEvidence?.(shown);
+      const request = await prepareAttest(channel, jwts, this.#options, context);
       const askedAt = this.#clocks.now();
-      const { credential, expiresInMs } = await attest(channel, jwts, context);
+      const { credential, expiresInMs } = await attest(channel, request, context);
       if (signal.aborted) return;
       const lifetimeMs = Math.min(expiresInMs, LONGEST_LIFETIME_MS);
       const timer = setTimeout(() => this.#hold(undefined), lifetimeMs).unref();
+      const receivedAt = this.#clocks.now();
       this.#hold({
         credential,
         jwts,
         channel,
         timer,
-        renewAt: askedAt + lifetimeMs / 2,
+        receivedAt,
+        renewAt: Math.min(askedAt + lifetimeMs / 2, receivedAt + this.#maxAgeMs / 2),
+        staleAt: receivedAt + 0.95 * this.#maxAgeMs,
         usableUntil: askedAt + 0.95 * lifetimeMs,
       });
       this.#failure = undefined;
     } catch (cause) {
-      const error = toCallError(cause);
+      const error = toCallError(cause, this.#hasHardware);
       const now = this.#clocks.now();
       this.#failure = {
         error,
         channel,
         until: now + (error instanceof Retryable ? OUTAGE_CACHE_MS : REJECTION_CACHE_MS),
       };
+      if (before === undefined) return;
       // Retry more often as expiry approaches, but not on every call.
-      if (before !== undefined)
-        before.renewAt = now + Math.max(REJECTION_CACHE_MS, (before.usableUntil - now) / 8);
+      before.renewAt = now + Math.max(REJECTION_CACHE_MS, (before.usableUntil - now) / 8);
+      // Rules without `max_age` still accept the old credential.
+      before.staleAt = Number.POSITIVE_INFINITY;
     } finally {
       for (const one of [newest, old]) one.release();
     }

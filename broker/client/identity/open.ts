@@ -4,7 +4,12 @@ import { checkedOptions, checkedString } from '../transport/arguments.ts';
 import { Connection } from '../transport/connection.ts';
 import { invalidRequest } from '../transport/errors.ts';
 import { parseTargets } from '../transport/handshake.ts';
-import { type EvidenceSource, type IdentityOptions, PROOF_MODES } from '../transport/identity-options.ts';
+import {
+  type EvidenceSource,
+  type HardwareEvidenceSource,
+  type IdentityOptions,
+  PROOF_MODES,
+} from '../transport/identity-options.ts';
 import { trustDomainOf } from '../transport/names.ts';
 import { CLOCKS, type SvidFiles, type SvidOrigin, SvidSource } from '../transport/svid.ts';
 import {
@@ -15,6 +20,7 @@ import {
 } from '../transport/transport.ts';
 import { agentOrigin, openWorkloadApi } from './agent-svid.ts';
 import { Attester } from './attester.ts';
+import { isHardware } from './hardware.ts';
 import { selfSignedOrigin } from './self-signed.ts';
 
 /** Loads the client certificate; the first call connects and attests. Throws the same errors as `connect`. */
@@ -28,6 +34,8 @@ export async function openTransport(
   if (proof !== undefined && !PROOF_MODES.includes(proof))
     throw invalidRequest(`proof must be one of ${PROOF_MODES.join(', ')}`);
   for (const source of ownSources(options)) checkSource(source, 'evidence');
+  if (ownSources(options).filter(({ from }) => from === 'tpm').length > 1)
+    throw invalidRequest('evidence may have only one source from `tpm`');
   if (onBehalfOf !== undefined) checkSource(onBehalfOf, 'onBehalfOf');
   const source = await SvidSource.open(await originOf(options, seams), seams);
   const connection = new Connection(options, source, await source.current(), maxResponseBytes, seams);
@@ -48,7 +56,9 @@ export function forSubject(transport: Transport, onBehalfOf: EvidenceSource): Tr
   );
 }
 
-const ownSources = ({ evidence = [] }: IdentityOptions): readonly EvidenceSource[] => [evidence].flat();
+const ownSources = ({
+  evidence = [],
+}: IdentityOptions): readonly (EvidenceSource | HardwareEvidenceSource)[] => [evidence].flat();
 
 function originOf(options: ConnectOptions, seams: TransportTestHooks): SvidFiles | Promise<SvidOrigin> {
   const { svid, selfSigned, brokerId } = options;
@@ -81,11 +91,33 @@ const REQUIRED_PROPERTY: ReadonlyMap<unknown, string> = new Map(
 );
 
 /** Options often come from JSON. A missing subject must fail rather than fall back to the workload's identity. */
-function checkSource(source: EvidenceSource | undefined, option: string): void {
+function checkSource(source: EvidenceSource | HardwareEvidenceSource | undefined, option: string): void {
+  if (source && isHardware(source)) {
+    if (option !== 'evidence')
+      throw invalidRequest(`${option} must be a source of JWTs, not of hardware evidence`);
+    checkHardwareSource(source);
+    if (source.from !== 'callback') return;
+  }
   const members: Record<string, unknown> = { ...source };
   const needed = REQUIRED_PROPERTY.get(members['from']);
   if (needed === undefined)
-    throw invalidRequest(`${option}.from must be one of ${[...REQUIRED_PROPERTY.keys()].join(', ')}`);
+    throw invalidRequest(
+      `${option}.from must be one of ${[...REQUIRED_PROPERTY.keys(), ...(option === 'evidence' ? ['tpm', 'command'] : [])].join(', ')}`,
+    );
   if (!members[needed] || typeof members[needed] !== (needed === 'get' ? 'function' : 'string'))
     throw invalidRequest(`${option} from \`${members['from']}\` needs \`${needed}\``);
+}
+
+function checkHardwareSource(source: HardwareEvidenceSource): void {
+  const wrong = (text: string): Error => invalidRequest(`evidence from \`${source.from}\` needs ${text}`);
+  if (source.from === 'tpm') {
+    // A misspelt `tcti` would select the default device.
+    const { from: _, tcti = 'default', ...rest } = source;
+    if (!tcti || typeof tcti !== 'string' || Object.keys(rest).length > 0)
+      throw wrong('a `tcti` string, or no other property');
+  } else if (!['nitro', 'sgx', 'tdx'].includes(source.kind)) throw wrong('`kind`: nitro, sgx or tdx');
+  if (source.from !== 'command') return;
+  const { command } = source;
+  if (!Array.isArray(command) || !command[0] || command.some((word) => typeof word !== 'string'))
+    throw wrong('`command`: a list of the program and its arguments');
 }

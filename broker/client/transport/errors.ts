@@ -17,7 +17,7 @@ export const CLIENT_REASONS = [
   'CONNECTION_LOST',
   /** The server does not speak this client's protocol. */
   'PROTOCOL_MISMATCH',
-  /** The evidence source (a file, variable, agent or issuer) returned no JWT. The request was not sent. */
+  /** The evidence source (a file, variable, agent, issuer, TPM or command) returned no evidence. The request was not sent. */
   'EVIDENCE_UNAVAILABLE',
   /** The client was closed. */
   'CLIENT_CLOSED',

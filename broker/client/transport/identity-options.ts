@@ -53,6 +53,22 @@ export type EvidenceSource =
       }) => string | Promise<string>;
     } & JwtKindOption);
 
+/** A source of hardware evidence. It is called for each attestation, after the broker has issued a challenge. */
+export type HardwareEvidenceSource =
+  /** A TPM 2.0, through tpm2-tools. `tcti` selects the device, such as `device:/dev/tpmrm0`. */
+  | { readonly from: 'tpm'; readonly tcti?: string | undefined }
+  /** Your own function. Use the 32-byte `binding` as the Nitro nonce, or as the start of Intel's report data. */
+  | {
+      readonly from: 'callback';
+      readonly kind: 'nitro' | 'sgx' | 'tdx';
+      readonly get: (request: {
+        readonly binding: Uint8Array;
+        readonly signal: AbortSignal;
+      }) => Uint8Array | Promise<Uint8Array>;
+    }
+  /** A program and its arguments, run without a shell. It reads LASTMILE_BINDING (hex) and prints the evidence. */
+  | { readonly from: 'command'; readonly kind: 'nitro' | 'sgx' | 'tdx'; readonly command: readonly string[] };
+
 /** A JWT that the client is about to send. It is decoded but not verified, and its signature is omitted. */
 export interface ShownEvidence {
   readonly of: 'workload' | 'subject';
@@ -72,10 +88,14 @@ export const PROOF_MODES = ['when-required', 'always', 'never'] as const;
 export interface IdentityOptions {
   /** The workload's X.509-SVID. The client picks up renewals without a restart or a failed call; see `SvidState`. */
   readonly svid?: SvidFiles | WorkloadApiSvid | undefined;
-  /** Use this instead of `svid` if the workload has only a JWT. */
+  /** Use this instead of `svid` if the workload has only a JWT or hardware evidence. */
   readonly selfSigned?: SelfSigned | undefined;
   /** Up to 4 sources of the workload's evidence. With an empty list, the client attests with its X.509-SVID alone. */
-  readonly evidence?: EvidenceSource | readonly EvidenceSource[] | undefined;
+  readonly evidence?:
+    | EvidenceSource
+    | HardwareEvidenceSource
+    | readonly (EvidenceSource | HardwareEvidenceSource)[]
+    | undefined;
   /** The token of a subject on whose behalf every call is made. For several, see `LastmileClient.onBehalfOf`. */
   readonly onBehalfOf?: EvidenceSource | undefined;
   /**

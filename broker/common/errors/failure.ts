@@ -31,7 +31,10 @@ export function denied({ missing, lacksProof }: UnmetRequirements = {}): Failure
   // `Decision.missing` describes the caller's identity. It does not reveal whether the key exists.
   const why = missing === undefined ? '' : `: ${missing.join('; ')}`;
   // The SDK starts signing its requests when it sees this.
-  const metadata = lacksProof === true ? { proof: 'required' } : {};
+  const metadata: Record<string, string> = lacksProof === true ? { proof: 'required' } : {};
+  // The SDK renews its hardware evidence when it sees this.
+  const maxAge = /evidence (?:tpm|nitro|sgx|tdx)\b[^;]* is too old: [^;]*max_age is (\w+)/.exec(why)?.[1];
+  if (maxAge !== undefined) metadata['max_age'] = maxAge;
   return new Failure('POLICY_DENIED', `the policy does not allow this${why}`, { metadata });
 }
 

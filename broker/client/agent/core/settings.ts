@@ -159,6 +159,8 @@ function normalized(
 function jsonWithPaths(item: unknown, base: string): string | undefined {
   try {
     const object = typeof item === 'string' ? JSON.parse(item) : item;
+    const { command } = object ?? {};
+    if (Array.isArray(command) && String(command[0]).includes('/')) command[0] = resolve(base, command[0]);
     return JSON.stringify(object, (key, value) => (key === 'path' ? resolve(base, value) : value));
   } catch {
     return undefined;
