@@ -1,6 +1,6 @@
 /** Parses the TPM 2.0 structures of a quote (TPM 2.0 Library, part 2), and checks the attestation key. */
 
-import { constants, createPublicKey, hash, type JsonWebKey, type KeyObject, verify } from 'node:crypto';
+import { constants, createPublicKey, hash, type KeyObject, verify, type webcrypto } from 'node:crypto';
 import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
 import { Failure } from '../../common/errors/failure.ts';
 
@@ -82,21 +82,21 @@ export function parseAttestationKey(bytes: Buffer): AttestationKey {
   return { name, key, scheme };
 }
 
-function readRsa(reader: Reader): JsonWebKey {
+function readRsa(reader: Reader): webcrypto.JsonWebKey {
   reader.uint(2); // keyBits
   const exponent = reader.bytes(4);
   const e = exponent.readUInt32BE() === 0 ? 'AQAB' : exponent.toString('base64url');
   return { kty: 'RSA', e, n: reader.sized().toString('base64url') };
 }
 
-function readEcc(reader: Reader): JsonWebKey {
+function readEcc(reader: Reader): webcrypto.JsonWebKey {
   if (reader.uint(2) !== NIST_P256 || reader.uint(2) !== ALG.null)
     throw invalid('the AK is not a P-256 key without a KDF');
   const [x, y] = [reader.p256().toString('base64url'), reader.p256().toString('base64url')];
   return { kty: 'EC', crv: 'P-256', x, y };
 }
 
-function importKey(jwk: JsonWebKey): KeyObject {
+function importKey(jwk: webcrypto.JsonWebKey): KeyObject {
   let key: KeyObject;
   try {
     key = createPublicKey({ key: jwk, format: 'jwk' });
