@@ -31,6 +31,15 @@ export function buildSpire(): Promise<string> {
   );
 }
 
+/** The path of a Go program that fetches its own SVID and signs through Lastmile. */
+export async function buildSigner(): Promise<string> {
+  const sources = ['go.mod', 'go.sum', 'signer'].map((name) => join(CONFIGURATION, name));
+  const place = await built('signer', sources, async (to) => {
+    await goInstall(CONFIGURATION, to, './signer');
+  });
+  return join(place, 'signer');
+}
+
 /** A SPIRE server and agent on the loopback. Every process of this user gets all of `IDENTITIES`. */
 export class Spire {
   readonly #directory: string;
@@ -42,11 +51,14 @@ export class Spire {
     this.#programs = programs;
   }
 
-  /** @param programs directory of spire-server and spire-agent */
-  static async start(programs: string): Promise<Spire> {
+  /**
+   * @param programs directory of spire-server and spire-agent
+   * @param attestor replaces the agent's `WorkloadAttestor` block
+   */
+  static async start(programs: string, attestor?: string): Promise<Spire> {
     const spire = new Spire(await mkdtemp(join(tmpdir(), 'lastmile-spire-')), programs);
     try {
-      await spire.#start();
+      await spire.#start(attestor);
       return spire;
     } catch (error) {
       await spire.stop();
@@ -54,11 +66,12 @@ export class Spire {
     }
   }
 
-  async #start(): Promise<void> {
+  async #start(attestor: string | undefined): Promise<void> {
     const port = String(await freePort());
     for (const name of ['server.conf', 'agent.conf']) {
       const text = await readFile(join(CONFIGURATION, name), 'utf8');
-      await put(join(this.#directory, name), text.replaceAll('SERVER_PORT', port));
+      const configured = text.replace(/WorkloadAttestor .*/, (block) => attestor ?? block);
+      await put(join(this.#directory, name), configured.replaceAll('SERVER_PORT', port));
     }
     await this.#run('spire-server', ['-config', 'server.conf'], 'server.sock', 'spire-server', [
       'healthcheck',
@@ -72,7 +85,7 @@ export class Spire {
       'spire-agent',
       ['healthcheck'],
     );
-    const parent = /SPIFFE ID\s*: (\S+)/.exec(await this.server('agent', 'list'))?.[1] ?? '';
+    const parent = await this.agentId();
     for (const [name, spiffeId] of Object.entries(IDENTITIES)) {
       const dns = name === 'broker' ? ['-dns', 'lastmile.internal'] : [];
       const selector = ['-selector', `unix:uid:${process.getuid?.()}`];
@@ -100,7 +113,7 @@ export class Spire {
   async admit(uid: number | undefined, spiffeId: string): Promise<string> {
     if (uid !== undefined) {
       await chmod(this.#directory, 0o711);
-      const parent = /SPIFFE ID\s*: (\S+)/.exec(await this.server('agent', 'list'))?.[1] ?? '';
+      const parent = await this.agentId();
       await this.server(
         'entry',
         'create',
@@ -117,9 +130,18 @@ export class Spire {
     return `unix://${join(this.#directory, 'agent.sock')}`;
   }
 
+  /** The parent ID of this agent's entries. */
+  async agentId(): Promise<string> {
+    return /SPIFFE ID\s*: (\S+)/.exec(await this.server('agent', 'list'))?.[1] ?? '';
+  }
+
+  get serverSocket(): string {
+    return join(this.#directory, 'server.sock');
+  }
+
   /** One command of spire-server's. */
   server(...args: readonly string[]): Promise<string> {
-    const socket = ['-socketPath', join(this.#directory, 'server.sock')];
+    const socket = ['-socketPath', this.serverSocket];
     // The command's words come first: the first option ends them.
     const words = args.findIndex((arg) => arg.startsWith('-'));
     const [command, options] = words < 0 ? [args, []] : [args.slice(0, words), args.slice(words)];

@@ -1,0 +1,130 @@
+/** Runs docs/guides/attest-with-spire.md, as written, against real SPIRE and a real broker. */
+
+import { createHash, verify } from 'node:crypto';
+import { copyFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { delimiter, dirname, join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { connect } from '../../../broker/client/client.ts';
+import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import { Guide } from '../../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { counterpart, GCC, GO } from '../support.ts';
+import { buildSigner, buildSpire, IDENTITIES, Spire } from './spire.ts';
+
+const PAGE = 'docs/guides/attest-with-spire.md';
+const MESSAGE = 'a file to sign\n';
+/** The agent fetches its entries every five seconds. */
+const SYNC = { interval: 1000, timeout: 120_000 };
+const sha256 = (path) => createHash('sha256').update(readFileSync(path)).digest('hex');
+
+counterpart('an executable-hash selector of a real SPIRE', [GO, GCC], () => {
+  let spire: Spire;
+  let instance: RunningInstance;
+  let guide: Guide;
+  let cwd: string;
+  let socket: string;
+  let target: string;
+
+  beforeAll(async () => {
+    const programs = await buildSpire();
+    spire = await Spire.start(programs, new Guide(PAGE, { cwd: '.' }).take('1. Enable'));
+    socket = await spire.admit(roleUsers({}).workloadApi?.uid, IDENTITIES.broker);
+    instance = await startInstance();
+    await instance.end();
+    cwd = dirname(instance.directory);
+    symlinkSync(instance.directory, join(cwd, '.lastmile'));
+    writeFileSync(join(cwd, 'README.md'), MESSAGE);
+    copyFileSync(await buildSigner(), join(cwd, 'signer'));
+    mkdirSync(join(cwd, 'bin'));
+    writeFileSync(
+      join(cwd, 'bin/spire-server'),
+      `#!/bin/sh\nexec '${programs}/spire-server' "$@" -socketPath '${spire.serverSocket}'\n`,
+      { mode: 0o755 },
+    );
+    const env = { PATH: join(cwd, 'bin') + delimiter + process.env.PATH, SPIFFE_ENDPOINT_SOCKET: socket };
+    const fill = {
+      'spiffe://example.org/myagent': await spire.agentId(),
+      'unix:///tmp/spire-agent/public/api.sock': socket,
+    };
+
+    // The guide's prerequisite. Spire.start has created its entries, and the profiles need the new ports.
+    const serve = async () => {
+      instance = await instance.serveAgain();
+    };
+    const before = new Guide('docs/guides/workload-identity.md', {
+      cwd,
+      fill,
+      instead: { 'lastmile serve': serve },
+    });
+    before.take('2. Use SPIRE');
+    const profiles = before.take('2. Use SPIRE');
+    await before.next('2. Use SPIRE');
+    target = `127.0.0.1:${instance.workloadsPort}`;
+    await before.run(profiles.replace('127.0.0.1:7443', target).replace(':7444', `:${instance.controlPort}`));
+
+    guide = new Guide(PAGE, { cwd, env, fill: { ...fill, '127.0.0.1:7443': target } });
+    guide.take('1. Enable');
+  });
+
+  afterAll(async () => {
+    await instance?.stop();
+    await spire?.stop();
+  });
+
+  const sign = async (program, id = '$SIGNER_ID') =>
+    (await guide.run(`./${program} ${target} ${id} releases/firmware < README.md`)).printed;
+
+  test('lets the registered executable sign once a rule names it', async () => {
+    await guide.follow('2. Register');
+    await expect.poll(() => sign('signer'), SYNC).toContain('code = PermissionDenied');
+    await guide.follow('3. Allow');
+    const { printed } = await guide.run('lastmile keys show releases/firmware --json');
+    const key = JSON.parse(/"-----BEGIN PUBLIC KEY-----.*?"/.exec(printed)[0]);
+    const signature = readFileSync(join(cwd, 'readme.sig'));
+    expect(verify('sha256', Buffer.from(MESSAGE), { key, dsaEncoding: 'ieee-p1363' }, signature)).toBe(true);
+  });
+
+  test('refuses a changed executable, also under another identity that it has', async () => {
+    await guide.follow('4. Check');
+    expect(await sign('changed', IDENTITIES.payments)).toContain('code = PermissionDenied');
+    const denials = `lastmile audit query --decision deny --workload ${IDENTITIES.payments}`;
+    await expect.poll(async () => (await guide.run(denials)).printed).toContain('POLICY_DENIED');
+  });
+
+  test('depends on the content and not on the path', async () => {
+    await guide.run('mv signer original && cp changed signer');
+    expect(await sign('signer')).toContain('SPIRE issued no SVID');
+    expect(await sign('original')).not.toMatch(/SPIRE issued|rpc error/);
+    await guide.run('mv original signer');
+  });
+
+  test('finds the build in the audit log, and revokes it', async () => {
+    const id = `spiffe://example.org/signer/sha256/${sha256(join(cwd, 'signer'))}`;
+    expect(await guide.next('5. Audit')).toMatch(new RegExp(`${id}\\s+releases/firmware\\s+2\\b`));
+    await guide.next('5. Audit');
+    await expect.poll(() => sign('signer'), SYNC).toContain('SPIRE issued no SVID');
+  });
+
+  test('matches any script when the hash is that of an interpreter', async () => {
+    const spiffeId = 'spiffe://example.org/any-script';
+    const entry = ['-parentID', await spire.agentId(), '-spiffeID', spiffeId];
+    await spire.server('entry', 'create', ...entry, '-selector', `unix:sha256:${sha256(process.execPath)}`);
+    const profile = { target, brokerId: IDENTITIES.broker, workloadApi: socket, spiffeId };
+    writeFileSync(join(instance.directory, 'client/script.json'), JSON.stringify(profile));
+    // The pipe makes the command a process of its own.
+    const show = async () => (await guide.run('lastmile identity show --as script | cat')).code;
+    await expect.poll(show, SYNC).toBe(0);
+    await using client = await connect({
+      target,
+      brokerId: IDENTITIES.broker,
+      svid: { workloadApi: socket, spiffeId },
+    });
+    expect((await client.identity()).spiffeId).toBe(spiffeId);
+  });
+
+  test('leaves only the container examples of the guide unrun', () => {
+    expect(guide.take('Kubernetes')).toContain('k8s:container-image:');
+    expect(guide.take('Docker')).toContain('docker:image_id:');
+    expect(guide.left()).toEqual([]);
+  });
+});
