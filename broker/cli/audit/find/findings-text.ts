@@ -1,5 +1,6 @@
 /** Formats the results of `audit find` as text, a table or CSV. */
 
+import { citedApproval, countingPolicy } from '../../../approvals/audit/used-approval.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf, valuesOf } from '../../../audit/query/dimensions.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -105,6 +106,14 @@ function entryText(entry: Entry, generations: Generations): string {
         ? ''
         : `${build ?? 'not in the part of the log that you can read'} (entry ${entry.generation})`,
     ],
-    ['entry', `${entry.leaf}; ${lastmile`audit show ${String(entry.leaf)}`} proves it`],
+    ['entry', `${entry.leaf}; ${proofHint(entry)}`],
   ]);
+}
+
+/** Verifying an approval needs the policy, which an auditor's role usually may not read from the broker. */
+function proofHint(entry: Entry): string {
+  const cited = citedApproval(entry);
+  const policy = cited && countingPolicy(cited, { ...entry });
+  if (policy === undefined) return `${lastmile`audit show ${entry.leaf}`} proves it`;
+  return `${lastmile`audit show ${entry.leaf} --policy FILE`} proves it, with the file from an operator's ${lastmile`policy show --hash ${policy} --out FILE`}`;
 }
