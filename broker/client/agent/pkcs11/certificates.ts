@@ -3,8 +3,10 @@
 import { type KeyObject, X509Certificate } from 'node:crypto';
 import { readdir, readFile, stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { pemCertificates } from '../../../common/text/pem.ts';
+import { decodeText } from '../../../common/text/decode.ts';
+import { pastedPemBlocks } from '../../../common/text/pem.ts';
 
+const EXTENSIONS = /\.(pem|crt|cert?|der|p7[bc])$/i;
 const MAX_FILE_BYTES = 1024 * 1024;
 const MAX_CHAIN_LENGTH = 10;
 
@@ -17,16 +19,14 @@ export async function readCertificates(
   warn: (message: string) => void,
 ): Promise<X509Certificate[]> {
   const certificates: X509Certificate[] = [];
-  for (const name of (await readdir(folder)).filter((one) => /\.(pem|crt|cer|der)$/i.test(one)).sort()) {
+  for (const name of (await readdir(folder)).filter((one) => EXTENSIONS.test(one)).sort()) {
     const path = join(folder, name);
     try {
       const file = await stat(path);
       if (!file.isFile() || file.size > MAX_FILE_BYTES) throw new Error('it is not a file of at most 1 MiB');
-      const content = await readFile(path);
-      const { blocks, isCutOff } = pemCertificates([content.toString()]);
-      if (isCutOff) throw new Error('its last PEM block is incomplete');
-      if (blocks.length === 0 && content[0] !== 0x30) throw new Error('it has no certificate');
-      const parsed = (blocks.length > 0 ? blocks : [content]).map((block) => new X509Certificate(block));
+      if (/\.p7[bc]$/i.test(name))
+        throw new Error('it is PKCS#7: convert it to PEM with `openssl pkcs7 -print_certs`');
+      const parsed = derCertificates(await readFile(path)).map((der) => new X509Certificate(der));
       // Reading `publicKey` throws for an unknown algorithm, which must not fail a later search.
       certificates.push(...parsed.filter(({ publicKey }) => publicKey.type === 'public'));
     } catch (error) {
@@ -38,6 +38,17 @@ export async function readCertificates(
   const isValid = (one: X509Certificate): number =>
     Number(start(one) <= now && now <= Date.parse(one.validTo));
   return certificates.sort((one, other) => isValid(other) - isValid(one) || start(other) - start(one));
+}
+
+/** Accepts DER, PEM and bare base64. The folder grants no trust, so PEM is read leniently. */
+function derCertificates(content: Buffer): Buffer[] {
+  if (content[0] === 0x30 && content[1]! > 0x80) return [content];
+  const text = decodeText(content, 'it');
+  if (/^\s*MI[A-Za-z0-9+/=\s]+$/.test(text)) return [Buffer.from(text, 'base64')];
+  const blocks = pastedPemBlocks(text).filter(({ label }) => label.endsWith('CERTIFICATE'));
+  if (blocks.length === 0) throw new Error('it has no certificate');
+  if (blocks.some(({ body }) => body === undefined)) throw new Error('its last PEM block is incomplete');
+  return blocks.map(({ body }) => Buffer.from(body!, 'base64'));
 }
 
 /** Returns the key's first certificate followed by its issuers, or nothing if the key has no certificate. */

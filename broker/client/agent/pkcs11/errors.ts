@@ -51,6 +51,7 @@ export function returnValueOf(error: unknown): ReturnValue {
   if (error.reason === 'KEY_UNUSABLE') return 'KEY_FUNCTION_NOT_PERMITTED';
   if (error.reason === 'REQUEST_INVALID') return 'DATA_INVALID';
   const isRefusal =
-    error.code === 'PERMISSION_DENIED' || ['APPROVAL_REQUIRED', 'RATE_LIMITED'].includes(error.reason);
+    error.code === 'PERMISSION_DENIED' ||
+    ['APPROVAL_REQUIRED', 'RATE_LIMITED', 'CREDENTIAL_FROZEN'].includes(error.reason);
   return isRefusal ? 'FUNCTION_REJECTED' : 'DEVICE_ERROR';
 }
