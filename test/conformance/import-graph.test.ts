@@ -56,6 +56,9 @@ describe('the import graph', () => {
       // The agent runs chgrp and the user's command, in the workload's own environment.
       'broker/client/agent/core/sockets.ts',
       'broker/client/agent/run-services.ts',
+      // The SDK runs the user's evidence command and tpm2-tools, likewise.
+      'broker/client/identity/hardware.ts',
+      'broker/client/identity/tpm2-tools.ts',
       // Asks git for `lastmile version`, never in a broker.
       'broker/common/telemetry/version.ts',
       // The type alone.

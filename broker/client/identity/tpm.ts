@@ -19,7 +19,7 @@ interface Activation {
 }
 
 /** Holds nothing in the TPM, so it needs no closing and stays valid across a TPM reset. */
-export interface Tpm {
+interface Tpm {
   /** The EK certificates and the AK, for `GetChallengeRequest.tpm_keys`. */
   readonly keys: Buffer;
   /** Activates the credential and quotes the PCRs. `signal` defaults to that of `openTpm`. */
