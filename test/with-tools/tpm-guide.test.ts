@@ -1,0 +1,94 @@
+/** Runs docs/guides/attest-a-tpm.md against a real broker and swtpm, then uses its set-up from the SDK and the agent. */
+
+import { appendFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { parse } from 'yaml';
+import { pathWithAgent } from '../fakes/agent.ts';
+import { createTpmCa } from '../fakes/ek-certificate.ts';
+import { Guide } from '../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { PAYMENTS, refusal, workload } from '../fakes/instance-clients.ts';
+import { type Swtpm, startSwtpm } from '../fakes/swtpm.ts';
+
+let instance: RunningInstance;
+let tpm: Swtpm;
+let guide: Guide;
+
+beforeAll(async () => {
+  const ca = await createTpmCa();
+  tpm = await startSwtpm(ca);
+  instance = await startInstance();
+  const cwd = dirname(instance.directory);
+  symlinkSync(instance.directory, join(cwd, '.lastmile'));
+  writeFileSync(join(cwd, 'manufacturer.pem'), ca.rootPem);
+  writeFileSync(join(cwd, 'README.md'), 'a file to sign');
+  guide = new Guide('docs/guides/attest-a-tpm.md', {
+    cwd,
+    env: { PATH: pathWithAgent(), TPM2TOOLS_TCTI: tpm.tcti },
+    fill: { 'device:/dev/tpmrm0': tpm.tcti, EK_HEX: tpm.ek },
+  });
+});
+
+afterAll(async () => {
+  await instance?.stop();
+  await tpm?.stop();
+});
+
+it('the guide runs as written', async () => {
+  await guide.follow();
+  expect(guide.left()).toEqual([]);
+});
+
+it('`attest --explain --json` has the same rule, and none without hardware evidence', async () => {
+  const explain = async (name: string) =>
+    JSON.parse((await guide.run(`lastmile attest --as ${name} --explain --json`)).printed);
+  const { suggestedRule } = await explain('machine');
+  expect(parse(suggestedRule)[0].when).toContain(`claims.tpm.ek == "${tpm.ek}"`);
+  expect(readFileSync(join(instance.directory, 'policy.yaml'), 'utf8')).toContain(
+    suggestedRule.replace('your/key', 'payments/release'),
+  );
+  expect(await explain('payments')).not.toHaveProperty('suggestedRule');
+});
+
+it('the agent signs with TPM evidence from its YAML file', async () => {
+  const settings = `instance: .\nas: payments\ntimeout: 60s\nevidence: { from: tpm, tcti: "${tpm.tcti}" }\n`;
+  writeFileSync(join(instance.directory, 'agent.yaml'), settings);
+  const script = 'ssh-add -L | grep payments/release > key.pub && ssh-add -T key.pub';
+  const ended = await guide.run(
+    `lastmile-agent exec --config .lastmile/agent.yaml --only ssh -- sh -c '${script}'`,
+  );
+  expect(ended.code, ended.printed).toBe(0);
+});
+
+it("a client outlives a rule's max_age, and is denied once a PCR has changed", async () => {
+  const rule = `
+  - id: fresh-tpm
+    workloads: ["${PAYMENTS}"]
+    keys: [billing/invoices]
+    operations: [sign]
+    evidence: { has: [tpm], max_age: 4s }
+    when: 'claims.tpm.pcr7 == "${await tpm.pcr(7)}"'
+`;
+  appendFileSync(join(instance.directory, 'policy.yaml'), rule);
+  expect(await guide.run('lastmile policy reload')).toMatchObject({ code: 0 });
+  const evidence = { from: 'tpm', tcti: tpm.tcti } as const;
+  await using client = await workload(instance, 'payments', { evidence, deadlineMs: 60_000 });
+  const retried: unknown[] = [];
+  const sign = () =>
+    client.sign(
+      { key: 'billing/invoices', algorithm: 'ES256', message: Buffer.from('a message') },
+      { onRetry: (_, error) => retried.push(error) },
+    );
+  await sign();
+  await pause(4100);
+  await sign();
+  expect(retried).toContainEqual(expect.objectContaining({ metadata: { max_age: '4s' } }));
+  await tpm.extend(7, 'another boot loader');
+  await pause(4100);
+  expect(await refusal(sign())).toMatchObject({
+    reason: 'POLICY_DENIED',
+    message: expect.not.stringContaining('too old'),
+  });
+});
