@@ -103,6 +103,18 @@ describe('refusals', () => {
     expect(told.reduce((sum, [, count]) => sum + Number(count), 0)).toBe(400 - 2 - 4);
   });
 
+  it('logs the first denial of one credential for each set of measurements, up to the same cap', async () => {
+    await open();
+    const deny = (ek: string, digest: string) =>
+      log.appendRefusal(
+        refusal({ attested: { evidence: [{ strength: 'hardware-signed', claims: { ek }, digest }] } }),
+      );
+    for (const digest of ['first quote', 'second quote']) for (const ek of ['a', 'b']) await deny(ek, digest);
+    expect(log.size).toBe(1 + 2);
+    for (let i = 0; i < 20; i++) await deny(`other-${i}`, 'quote');
+    expect(log.size).toBe(1 + 1 + 4);
+  });
+
   it('a repeat that comes while the first is being written is not answered before it', async () => {
     await open();
     const { reached, release } = storage.holdSyncs();

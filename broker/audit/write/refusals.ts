@@ -25,7 +25,7 @@ interface RefusalCounterOptions {
 }
 
 const HOUR_MS = 3_600_000;
-/** Kinds per subject that differ only by certificate. The cap keeps denied replicas from exhausting the quota. */
+/** Kinds per subject that differ only by certificate or measurements. The cap keeps denied replicas from exhausting the quota. */
 const MAX_EXTRA_CREDENTIALS = 4;
 const OTHER = '+';
 
@@ -111,9 +111,10 @@ export class RefusalCounter {
     const name = kindOf(draft);
     const alike = kinds.get(name);
     if (alike === undefined) return hasRoom ? name : '*';
-    // Count other certificates separately, because only the certificate tells a thief from the owner.
-    if (alike.draft.credential === draft.credential) return name;
-    const own = `${OTHER}${draft.credential}${name}`;
+    // Count other certificates and machines separately, because only they tell a thief from the owner.
+    const holder = holderOf(draft);
+    if (holderOf(alike.draft) === holder) return name;
+    const own = `${OTHER}${holder}${name}`;
     if (kinds.has(own)) return own;
     const others = [...kinds.keys()].filter((kind) => kind.startsWith(OTHER)).length;
     return hasRoom && others < MAX_EXTRA_CREDENTIALS && !this.#options.isSpaceLow() ? own : name;
@@ -239,6 +240,13 @@ export class RefusalCounter {
 function count(kind: Kind, times: number, credential: string | undefined): void {
   kind.count += times;
   if (kind.credential !== credential) kind.credential = undefined;
+}
+
+/** A copied SVID has the same credential on every machine, so the measurements are part of the holder. */
+function holderOf({ credential, attested }: EntryDraft): string {
+  const evidence: readonly { strength?: unknown; claims?: unknown }[] = attested?.evidence ?? [];
+  const measured = evidence.filter(({ strength }) => strength === 'hardware-signed');
+  return `${credential}${measured.map(({ claims }) => JSON.stringify(claims))}`;
 }
 
 function kindOf({ operation, key, reason, detail }: EntryDraft): string {
