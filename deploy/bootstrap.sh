@@ -3,7 +3,7 @@
 # It is idempotent, and silent if nothing is missing. It changes only node_modules/ and, through apt-get, Debian or
 # Ubuntu packages. Without the rights to install those, it prints the commands and stops.
 #
-# Usage: bash deploy/bootstrap.sh [--all] [--tools] [--opensc] [--pyjwt] [--postgresql] [--fresh] [--build] [-- COMMAND ...]
+# Usage: bash deploy/bootstrap.sh [--all] [--tools] [--opensc] [--pyjwt] [--postgresql] [--tpm] [--fresh] [--build] [-- COMMAND ...]
 #   --all         for `npm run test:all`, add OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose,
 #                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
 #                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
@@ -13,6 +13,7 @@
 #   --opensc      for `npm run test:integration`, add pkcs11-tool
 #   --pyjwt       for `npm run rotate-all`, add Python's JWT library
 #   --postgresql  for `npm run demo:cluster`, add PostgreSQL
+#   --tpm         for `npm run demo:attestation`, add a software TPM and tpm2-tools
 #   --fresh       for `npm run test:fresh`, install only debootstrap
 #   --build       for the build, install only npm packages and libatomic1, without the add-on
 #   COMMAND       exec this command afterwards, so that signals reach it, with the bundled Node 26 first on the PATH
@@ -26,6 +27,7 @@ tools=false
 opensc=false
 pyjwt=false
 postgresql=false
+tpm=false
 fresh=false
 build=false
 command=()
@@ -36,10 +38,11 @@ while [ "$#" -gt 0 ]; do
     --opensc) opensc=true ;;
     --pyjwt) pyjwt=true ;;
     --postgresql) postgresql=true ;;
+    --tpm) tpm=true ;;
     --fresh) fresh=true ;;
     --build) build=true ;;
     --) shift; command=("$@"); break ;;
-    -h | --help) sed -n '2,20p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
+    -h | --help) sed -n '2,21p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
     *) echo "bootstrap: unknown argument $1 (try --help)" >&2; exit 2 ;;
   esac
   shift
@@ -172,6 +175,7 @@ missing_packages() {
   fi
   if { $all || $opensc; } && ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
   if $tools; then tool_packages | not_installed; fi
+  if $tpm && ! $all; then module_packages | grep -E '^(swtpm|tpm2-tools|libtss2-tcti-swtpm0) ' | not_installed; fi
   if $all; then
     if ! command -v curl >/dev/null; then echo curl; fi
     if ! debian_python_has grpc; then echo python3-grpcio; fi
