@@ -95,6 +95,9 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/identity/jwt/registered-claims.ts',
     'broker/identity/oidc/mapped-claims.ts',
   ],
+  // So is hardware evidence.
+  'broker/identity/tpm/': ['broker/identity/verifier/child/'],
+  'broker/identity/enclave/': ['broker/identity/verifier/child/'],
   // The broker process opens no outbound HTTP connection.
   'broker/common/http/connect.ts': [
     'broker/common/http/',
@@ -109,7 +112,9 @@ const IMPORTERS: Record<string, string[]> = {
   '@opentelemetry/': ['broker/common/telemetry/', 'broker/cli/shared/tracing.ts'],
   '@peculiar/asn1-': ['broker/identity/x509/', 'broker/keyuse/certificates/'],
   '@peculiar/x509': ['broker/server/dev/'],
+  '@phala/dcap-qvl': ['broker/identity/enclave/'],
   '@simplewebauthn/server': ['broker/approvals/signatures/'],
+  cborg: ['broker/identity/enclave/'],
   commander: ['broker/cli/'],
   'graphene-pk11': ['hsm-adapters/pkcs11/doctor/', 'hsm-adapters/pkcs11/worker/object-walk.ts'],
   jose: ['broker/identity/verifier/', 'broker/identity/proof/', 'broker/approvals/signatures/'],
