@@ -74,7 +74,8 @@ export class AttestingFixture extends KeyUseFixture {
         appraise: async ({ content }) =>
           this.#minted.get(String(Buffer.from(content))) ??
           Promise.reject(new Failure('EVIDENCE_UNTRUSTED', 'not minted here')),
-        isTrusted: (signer) => !this.removed.has(signer),
+        isTrusted: (signer) =>
+          !this.removed.has(signer) && [...this.#minted.values()].some((one) => one.signer === signer),
       },
       hardware: this.hardware,
       tls: this.tls,

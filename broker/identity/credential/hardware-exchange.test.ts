@@ -1,0 +1,219 @@
+import { createPublicKey, hash, randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
+import { AttestingFixture, type Party } from '../../../test/fakes/attesting-fixture.ts';
+import { createIntel, createNitro, nitroPcrs } from '../../../test/fakes/enclaves.ts';
+import { configWith, openIssuers } from '../../../test/fakes/issuers-fixture.ts';
+import { API } from '../../../test/fakes/key-use-fixture.ts';
+import { evidenceBinding } from '../../proto/hardware-evidence.ts';
+import { attestSigningInput, keyThumbprint, signWithKey } from '../../proto/key-signature.ts';
+import { HardwareAppraiser } from '../verifier/parent/hardware-appraiser.ts';
+
+const [nitro, foreign, sgx] = await Promise.all([createNitro(), createNitro(), createIntel('sgx')]);
+const directory = mkdtempSync(join(tmpdir(), 'hardware-'));
+const put = (name, text) => writeFileSync(join(directory, name), text, { mode: 0o600 });
+const PCR0 = '01'.repeat(48);
+const IMAGE = `spiffe://example.org/image/${PCR0}`;
+const NITRO = {
+  name: 'enclaves',
+  type: 'nitro',
+  roots: join(directory, 'nitro.pem'),
+  pcrs: [0, 1],
+  require: { pcr0: [PCR0] },
+  spiffe_id: 'spiffe://example.org/image/{pcr0}',
+};
+const SGX = {
+  name: 'sgx',
+  type: 'sgx',
+  roots: join(directory, 'sgx.pem'),
+  collateral: [join(directory, 'c.json')],
+};
+
+let sources: Awaited<ReturnType<typeof openIssuers>>;
+let broker: AttestingFixture;
+let job: Party;
+
+async function configure(...hardware) {
+  await (await sources.inForce.prepare(configWith({}, { hardware }))).commit();
+}
+
+/** `make` receives the binding and returns the evidence. */
+async function attest(party, make, { others = [], challenge = undefined, kind = 'nitro' } = {}) {
+  challenge ??= (await broker.call(party, 'GetChallenge')).challenge;
+  const content = make(evidenceBinding(challenge, keyThumbprint(createPublicKey(party.key))), challenge);
+  const request = { challenge, evidence: [{ kind, content }, ...others], bindToKey: false };
+  const keySignature = signWithKey(party.key, attestSigningInput(request));
+  return { ...(await broker.call(party, 'Attest', { ...request, keySignature })), challenge, content };
+}
+const genuine = (binding) => nitro.document(binding);
+const shown = async (party, { credential }) =>
+  (await broker.call(party, 'GetIdentity', {}, { credential })).reason;
+
+beforeAll(async () => {
+  sources = await openIssuers();
+});
+beforeEach(async () => {
+  put('nitro.pem', nitro.rootPem);
+  put('sgx.pem', sgx.rootPem);
+  put('c.json', JSON.stringify(await sgx.collateral()));
+  await configure(NITRO, SGX);
+  await sources.inForce.look();
+  broker = new AttestingFixture(['one']);
+  broker.hardware = sources.inForce.hardware;
+  job = await broker.start().connect();
+});
+afterEach(() => broker.close());
+afterAll(async () => {
+  await sources[Symbol.asyncDispose]();
+  rmSync(directory, { recursive: true });
+});
+
+test('a template names a self-signed client, and no TPM verifier runs', async () => {
+  const { identity, content } = await attest(job, genuine);
+  const claims = { pcr0: PCR0, pcr1: '02'.repeat(48) };
+  expect(identity).toMatchObject({
+    spiffeId: IMAGE,
+    evidence: [
+      {
+        kind: 'nitro',
+        strength: 'hardware-signed',
+        issuer: 'enclaves',
+        bearer: false,
+        claims,
+        digest: hash('sha256', content),
+      },
+    ],
+  });
+  expect(broker.hardware.verifiers.tpm.status).toBeUndefined();
+});
+
+test('beside an SVID or a JWT, the evidence only adds claims', async () => {
+  const withSvid = await attest(await broker.connect({ spiffeId: API }), genuine);
+  expect(withSvid.identity).toMatchObject({
+    spiffeId: API,
+    evidence: [{ kind: 'x509-svid' }, { kind: 'nitro' }],
+  });
+  const withJwt = await attest(job, genuine, { others: [broker.mint()] });
+  expect(withJwt.identity).toMatchObject({ spiffeId: API, evidence: [{ kind: 'oidc' }, { kind: 'nitro' }] });
+});
+
+test('a source without a template names no workload', async () => {
+  expect((await attest(job, sgx.quote, { kind: 'sgx' })).reason).toBe('EVIDENCE_INVALID');
+});
+
+test('evidence is valid for one challenge and one key', async () => {
+  const first = await attest(job, genuine);
+  const thief = await broker.connect();
+  const ofJob = (_, challenge) =>
+    genuine(evidenceBinding(challenge, keyThumbprint(createPublicKey(job.key))));
+  const answers = [
+    await attest(job, genuine, { challenge: first.challenge }),
+    await attest(job, genuine, { challenge: randomBytes(32) }),
+    await attest(job, () => first.content),
+    await attest(thief, ofJob),
+  ];
+  expect(answers.map(({ reason }) => reason)).toEqual(Array(4).fill('EVIDENCE_CHALLENGE_INVALID'));
+  expect(await shown(thief, first)).toBe('CREDENTIAL_WRONG_HOLDER');
+});
+
+test('bad input is refused, and the verifier keeps serving', async () => {
+  const second = { others: [{ kind: 'nitro', content: Buffer.of(1) }] };
+  for (const [make, reason, options] of [
+    [() => Buffer.alloc(0), 'INVALID'],
+    [(binding) => genuine(binding).subarray(0, 500), 'INVALID'],
+    [() => Buffer.alloc(60_000, 0x81), 'INVALID'],
+    [() => Buffer.alloc(65_537), 'INVALID'],
+    [genuine, 'INVALID', second],
+    [genuine, 'INVALID', { kind: 'sgx' }],
+    [genuine, 'UNTRUSTED', { kind: 'tdx' }],
+    [(binding) => foreign.document(binding), 'UNTRUSTED'],
+  ])
+    expect((await attest(job, make, options)).reason).toBe(`EVIDENCE_${reason}`);
+  expect((await attest(job, genuine)).reason).toBe('OK');
+  expect(broker.hardware.verifiers.enclave.status.restarts).toBe(0);
+});
+
+test('the next source is tried, and a refusal by `require` shows the measurements', async () => {
+  put('foreign.pem', foreign.rootPem);
+  await configure(
+    {
+      ...NITRO,
+      name: 'first',
+      roots: join(directory, 'foreign.pem'),
+      spiffe_id: 'spiffe://example.org/first',
+    },
+    NITRO,
+  );
+  expect((await attest(job, genuine)).identity.spiffeId).toBe(IMAGE);
+  const pcrs = nitroPcrs().set(0, Buffer.alloc(48, 0xee));
+  expect(await attest(job, (binding) => nitro.document(binding, { pcrs }))).toMatchObject({
+    reason: 'EVIDENCE_UNTRUSTED',
+    metadata: { issuer: 'enclaves', pcr0: 'ee'.repeat(48) },
+  });
+});
+
+test('changed roots, changed settings and removal revoke credentials', async () => {
+  const credential = await attest(job, genuine);
+  for (const change of [
+    () => configure({ ...NITRO, pcrs: [0] }),
+    () => configure(SGX),
+    () => put('nitro.pem', foreign.rootPem) ?? sources.inForce.look(),
+  ]) {
+    await configure(NITRO, SGX);
+    expect(await shown(job, credential)).toBe('OK');
+    await change();
+    expect(await shown(job, credential)).toBe('CREDENTIAL_REVOKED');
+  }
+});
+
+test('new collateral applies to new attestations and revokes nothing', async () => {
+  const party = await broker.connect({ spiffeId: API });
+  const credential = await attest(party, sgx.quote, { kind: 'sgx' });
+  put('c.json', JSON.stringify(await sgx.collateral({ status: 'OutOfDate' })));
+  await sources.inForce.look();
+  expect(await shown(party, credential)).toBe('OK');
+  expect((await attest(party, sgx.quote, { kind: 'sgx' })).reason).toBe('EVIDENCE_UNTRUSTED');
+});
+
+test('an unusable file keeps the previous content, and fails a reload that adds it', async () => {
+  put('nitro.pem', '');
+  await sources.inForce.look();
+  expect(sources.inForce.warnings()).toEqual([expect.stringMatching(/enclaves.*previous files.*no PEM/)]);
+  expect((await attest(job, genuine)).reason).toBe('OK');
+  await expect(configure({ ...NITRO, name: 'new' })).rejects.toThrow(/hardware\[new\]: .*no PEM/);
+});
+
+describe('with a scripted verifier', () => {
+  async function scripted(response) {
+    const asked = [];
+    const verifier = {
+      trust: async () => undefined,
+      ask: async (request) => asked.push(request) && response,
+    };
+    const appraiser = new HardwareAppraiser({ tpm: verifier, enclave: verifier });
+    await appraiser.trust(
+      [[7], [0, 7]].map((pcrs) => ({ name: `t${pcrs.length}`, type: 'tpm', require: {}, pcrs })),
+    );
+    broker.hardware = appraiser;
+    broker.start();
+    return asked;
+  }
+
+  test('each challenge has its own seed, and unused challenges limit the TPM step', async () => {
+    const asked = await scripted({ credentialBlob: 'AQ==', encryptedSecret: 'Ag==' });
+    const step = (tpmKeys = Buffer.from('{}')) => broker.call(job, 'GetChallenge', { tpmKeys });
+    expect((await step(Buffer.alloc(16_385))).reason).toBe('EVIDENCE_INVALID');
+    for (let count = 1; count < 128; count++) expect((await step()).tpmPcrs).toEqual([0, 7]);
+    expect((await step()).reason).toBe('BUSY');
+    expect(new Set(asked.map(({ seed }) => seed)).size).toBe(127);
+    expect(asked).toHaveLength(127);
+  });
+
+  test('a claim that the source does not have is not trusted', async () => {
+    await scripted({ sub: 'x', claims: { ek: 'x', repository: 'x' } });
+    const party = await broker.connect({ spiffeId: API });
+    expect((await attest(party, genuine, { kind: 'tpm' })).reason).toBe('INTERNAL');
+  });
+});

@@ -1,0 +1,69 @@
+import { expect, test } from 'vitest';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { evidenceSources } from '../wiring/evidence-sources.ts';
+import { changesBetween } from './changes.ts';
+import { parseConfig } from './config.ts';
+import { authenticationSettings, checkGovernedSettings } from './governed-settings.ts';
+
+const TPM = { name: 'fleet', type: 'tpm', roots: 'ek.pem' };
+const ISSUER = { name: 'ci', type: 'oidc', issuer: 'https://ci.example' };
+const id = (path) => `spiffe://example.org/${path}`;
+const parse = (...hardware) =>
+  parseConfig(
+    Buffer.from(`${SMALLEST_CONFIG.replace(/^administrators:.*\n( +-.*\n)*/m, '')}administrators: ["${id('staff/ann')}"]
+tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]
+attestation: ${JSON.stringify({ audience: 'https://a.example', issuers: [ISSUER], hardware })}`),
+    { file: '/nowhere/lastmile.yaml' },
+  );
+
+test('the policy loader sees each source with its claims', () => {
+  const sources = evidenceSources(parse({ ...TPM, pcrs: [7, 0, 7] }, { name: 'vms', type: 'tdx' }));
+  expect(sources.slice(-2)).toMatchObject([
+    { kind: 'tpm', issuer: 'fleet', strength: 'hardware-signed', claims: ['ek', 'pcr0', 'pcr7'] },
+    { kind: 'tdx', issuer: 'vms', claims: ['mrtd', 'rtmr0', 'rtmr1', 'rtmr2', 'rtmr3', 'tcb_status'] },
+  ]);
+});
+
+test.each([
+  [{ roots: undefined }, /needs `roots`/],
+  [{ name: 'ci' }, /already the name/],
+  [{ name: 'example' }, /already the name/, { name: 'example', type: 'nitro' }],
+  [{ pcrs: [24] }, /PCRs 0 to 23/],
+  [{ collateral: ['c.json'] }, /applies to sgx and tdx only/],
+  [{ type: 'sgx', tcb_statuses: ['Revoked'] }, /tcb_statuses/],
+  [{ require: { pcr9: ['00'.repeat(32)] } }, /pcr9.* is not a claim/],
+  [{ require: { ek: ['AB'.repeat(32)] } }, /lower-case hex/],
+  [{ spiffe_id: id('machine') }, /pin an EK or a measurement/],
+  [{ type: 'nitro', spiffe_id: id('enclave/{module_id}') }, /pin an EK or a measurement/],
+  [{ type: 'sgx', spiffe_id: id('enclave'), require: { isv_svn: ['7'] } }, /pin an EK or a measurement/],
+  [{ spiffe_id: id('machine/{mrtd}') }, /mrtd.* is not a claim/],
+  [{ spiffe_id: id('{ek}') }, /fixed segment/],
+  [{ spiffe_id: id('ci/{ek}') }, /same IDs as that of .ci/],
+  [
+    { spiffe_id: id('m/{ek}') },
+    /same IDs as that of .other/,
+    { name: 'other', type: 'tdx', spiffe_id: id('m/{mrtd}') },
+  ],
+  [{ spiffe_id: id('staff/{ek}') }, /administrator/],
+])('refuses %j', (change, message, ...earlier) => {
+  expect(() => parse(...earlier, { ...TPM, ...change })).toThrow(message);
+});
+
+test('`require` or a placeholder pins a template', () => {
+  for (const more of [
+    { spiffe_id: id('m/{ek}') },
+    { spiffe_id: id('m'), require: { ek: ['ab'.repeat(32)] } },
+  ])
+    expect(parse({ ...TPM, ...more }).attestation.hardware[0].spiffeId).toBe(more.spiffe_id);
+});
+
+test('a source reloads, but under governance it can only be removed', () => {
+  const [none, one, changed] = [parse(), parse(TPM), parse({ ...TPM, pcrs: [7] })];
+  expect(changesBetween(none.settings, one.settings)).toEqual([
+    { key: 'attestation.hardware[fleet]', change: 'added', needsRestart: '' },
+  ]);
+  const reasons = (from, to) => checkGovernedSettings(authenticationSettings(from), to).join();
+  expect(reasons(none, one)).toContain('attestation.hardware[fleet]');
+  expect(reasons(one, changed)).toContain('attestation.hardware[fleet]');
+  expect(reasons(one, none)).toBe('');
+});

@@ -1,0 +1,100 @@
+/** A hardware source in a running broker: checked, attested, audited and carried through an upgrade. */
+
+import { createPublicKey, hash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { expect, test } from 'vitest';
+import { Connection, GET_IDENTITY, newHolder } from '../../../bench/identity/attesting.ts';
+import { codec } from '../../../broker/proto/codec.ts';
+import { evidenceBinding } from '../../../broker/proto/hardware-evidence.ts';
+import { attestSigningInput, keyThumbprint, signWithKey } from '../../../broker/proto/key-signature.ts';
+import { createIntel, createNitro, nitroPcrs } from '../../fakes/enclaves.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { entries, operator, status } from '../../fakes/instance-clients.ts';
+import { editYaml, putFile } from '../../fakes/instance-config.ts';
+import { lastmile } from '../../fakes/instance-people.ts';
+
+test('the life of a hardware source', async () => {
+  await using stack = new AsyncDisposableStack();
+  const [nitro, tdx] = await Promise.all([createNitro(), createIntel('tdx')]);
+  const hardware = [
+    {
+      name: 'enclaves',
+      type: 'nitro',
+      roots: 'nitro.pem',
+      require: { pcr0: ['01'.repeat(48)] },
+      spiffe_id: 'spiffe://example.org/enclave',
+    },
+    {
+      name: 'vms',
+      type: 'tdx',
+      roots: 'tdx.pem',
+      collateral: ['tdx.json'],
+      spiffe_id: 'spiffe://example.org/vm/{mrtd}',
+    },
+  ];
+  const prepare = async (directory: string) => {
+    await putFile({ directory }, 'nitro.pem', nitro.rootPem);
+    await putFile({ directory }, 'tdx.pem', tdx.rootPem);
+    await putFile({ directory }, 'tdx.json', JSON.stringify(await tdx.collateral()));
+    await editYaml({ directory }, (yaml) => yaml.set('attestation', { self_signed: true, hardware }));
+  };
+  const instance = stack.adopt(
+    await startInstance({ prepare }),
+    async (running) => void (await running.stop()),
+  );
+  const admin = stack.use(await operator(instance));
+  const { key, secureContext } = await newHolder(instance);
+  const attest = async (kind: string, make: (binding: Buffer) => Buffer) => {
+    using connection = new Connection(instance.workloadsPort, secureContext);
+    const call = async (name: string, request: object) =>
+      codec(`lastmile.v1.${name}Response`).decode(
+        await connection.call(
+          `/lastmile.v1.Attestation/${name}`,
+          codec(`lastmile.v1.${name}Request`).encode(request),
+        ),
+      );
+    const { challenge } = await call('GetChallenge', {});
+    const content = make(evidenceBinding(challenge, keyThumbprint(createPublicKey(key))));
+    const request = { challenge, evidence: [{ kind, content }], bindToKey: false };
+    return {
+      content,
+      ...(await call('Attest', { ...request, keySignature: signWithKey(key, attestSigningInput(request)) })),
+    };
+  };
+
+  const { credential, content } = await attest('nitro', (binding) => nitro.document(binding));
+  expect((await attest('tdx', tdx.quote)).identity.spiffeId).toBe(
+    `spiffe://example.org/vm/${'d1'.repeat(48)}`,
+  );
+  const roles = (await status(admin)).processes.map(({ role }) => role);
+  expect(roles.filter((role) => role.endsWith('verifier'))).toEqual(['enclave-verifier']);
+  const kept = await lastmile(instance, ['audit', 'evidence', hash('sha256', content), '--json']);
+  expect(JSON.parse(kept.out)).toMatchObject({ kind: 'nitro', base64: content.toString('base64') });
+  const bundle = join(instance.directory, 'enclave.bundle');
+  const period = ['--workload', 'spiffe://example.org/enclave', '--from', '1h', '--out', bundle];
+  expect(await lastmile(instance, ['audit', 'bundle', ...period])).toMatchObject({ code: 0 });
+  expect(readFileSync(bundle, 'latin1')).toContain(content.toString('base64'));
+
+  for (const value of [0xee, 0xff]) {
+    const pcrs = nitroPcrs().set(0, Buffer.alloc(48, value));
+    await expect(attest('nitro', (binding) => nitro.document(binding, { pcrs }))).rejects.toThrow(
+      /`pcr0`.*enclaves/,
+    );
+  }
+  const all = await entries(admin, {});
+  const refused = all.filter(({ reason }) => reason === 'EVIDENCE_UNTRUSTED');
+  expect(refused.map(({ detail }) => detail.pcr0)).toEqual(['ff'.repeat(48), 'ee'.repeat(48)]);
+  const trusted = all.filter(({ operation }) => operation === 'renew-issuer-keys');
+  expect(trusted.map(({ detail }) => detail.issuer)).toEqual(['vms', 'enclaves']);
+
+  expect(await lastmile(instance, ['upgrade', '--reason', 'a test'])).toMatchObject({ code: 0 });
+  using connection = new Connection(instance.workloadsPort, secureContext);
+  expect(
+    String(await connection.call(GET_IDENTITY, undefined, { 'lastmile-credential': credential })),
+  ).toContain('enclaves');
+
+  await putFile(instance, 'tdx.json', '{');
+  const checked = await lastmile(instance, ['config', 'check']);
+  expect(checked.err).toMatch(/hardware\[1\]\.collateral\[0\]: .*not DCAP collateral/);
+}, 120_000);
