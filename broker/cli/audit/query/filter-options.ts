@@ -49,13 +49,13 @@ const OPTIONS: Readonly<Record<Field | DigestDimension, Row>> = {
   vote: ['--vote <leaf>', 'operations that used this vote'],
   artifact: [
     '--artifact <digest>',
-    "digest of a DSSE envelope's payload, or of a subject in its statement",
+    "digest of a DSSE envelope's payload, or of a subject in its statement; see also --artefact",
     asHex,
   ],
   contextTool: ['--tool, --context-tool <text>', 'tool that the caller named; * matches any characters'],
   contextArtefact: [
     '--artefact, --context-artefact <text>',
-    'artefact that the caller named; * matches any characters',
+    'artefact that the caller named; * matches any characters; for a DSSE digest, see --artifact',
   ],
   contextReason: ['--context-reason <text>', 'reason that the caller gave; * matches any characters'],
   contextTicket: [
@@ -101,7 +101,11 @@ export function filterFromOptions(command: Command): Filter {
   for (const { dimension, values } of conditionsOf(filter))
     for (const value of values) {
       const objection = checkDimensionValue(dimension, value);
-      if (objection !== undefined) throw new CliError(EXIT.usage, `\`${value}\`: ${objection}`);
+      if (objection === undefined) continue;
+      const advice = dimension === 'artifact' && {
+        advice: 'to match the name that a caller gave, use --artefact',
+      };
+      throw new CliError(EXIT.usage, `\`${value}\`: ${objection}`, { ...advice });
     }
   const { issuer: issuers, claim: claims } = command.opts<{
     issuer?: string[];
@@ -118,6 +122,14 @@ export function filterFromOptions(command: Command): Filter {
     ),
   );
   return { ...filter, anyOf };
+}
+
+/** For an empty result: --artifact and --artefact differ by one letter, and both accept a digest. */
+export function spellingHint(filter: Filter): string {
+  const isUsed = conditionsOf(filter).some(({ dimension }) => /^(artifact|contextArtefact)$/.test(dimension));
+  return isUsed
+    ? "--artefact matches the caller's context, and --artifact a digest in a DSSE envelope\n"
+    : '';
 }
 
 /** Parses `--count-by`: a comma-separated list of dimension names or filter option names. */

@@ -23,7 +23,7 @@ import { gapsOfLog, requireComplete } from './completeness.ts';
 import { countsText, namedRows, rowsOf, withDecision } from './counts.ts';
 import { CSV_HEADER, entryRecords, formatOption } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
-import { dimensionList, filterFromOptions, withFilterOptions } from './filter-options.ts';
+import { dimensionList, filterFromOptions, spellingHint, withFilterOptions } from './filter-options.ts';
 import { coverageText, withLogOptions, withQueryableLog } from './open-log.ts';
 import {
   printMergedCounts,
@@ -137,6 +137,7 @@ async function printEntries(
   const gaps = reachesLogStart(shown, flags) ? await gapsOfQuery(log, last!, flags) : [];
   if (flags.json === true) await write(stdout, pageJson(last!, gaps));
   else await write(stderr, pageText(shown, last!, oldestFirst) + coverageText(last!));
+  if (shown === 0 && flags.json !== true) await write(stderr, spellingHint(filter));
   requireComplete(gaps);
 }
 

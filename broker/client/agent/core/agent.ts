@@ -140,7 +140,12 @@ export async function openAgent(settings: Settings, tool: string): Promise<Agent
     proof: settings.text('proof') as ConnectOptions['proof'],
     deadlineMs: settings.durationMs('timeout'),
   };
-  return new Agent(new AgentClient(await openTransport(options, MAX_RESPONSE_BYTES)), settings, tool);
+  if (options.deadlineMs === 0) throw new UsageError('--timeout: give at least 1s');
+  const transport = await openTransport(options, MAX_RESPONSE_BYTES).catch((error: unknown) => {
+    const isWrongOption = error instanceof LastmileError && error.reason === 'REQUEST_INVALID';
+    throw isWrongOption ? new UsageError(error.message) : error;
+  });
+  return new Agent(new AgentClient(transport), settings, tool);
 }
 
 function certificateOptions(settings: Settings): Pick<ConnectOptions, 'svid' | 'selfSigned'> {

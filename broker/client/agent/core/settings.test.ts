@@ -36,6 +36,10 @@ test('reads a file that Windows saved', async () => {
   expect((await read(Buffer.from('\ufeffreason: a b\r\n', 'utf16le'))).text('reason')).toBe('a b');
 });
 
+test('a folded YAML value has no final newline, which the broker would refuse', async () => {
+  expect((await read('reason: >\n  nightly\n  release\n')).text('reason')).toBe('nightly release');
+});
+
 test('a profile that spells on_behalf_of with underscores still acts for the subject', async () => {
   writeFileSync(join(folder, 'client/d.json'), '{"on_behalf_of": {"from": "variable", "name": "T"}}');
   expect((await read('', '--as', 'd', '--instance', folder)).text('on-behalf-of')).toContain('"T"');
@@ -60,6 +64,8 @@ test.each([
     'either --workload-api or --certificate',
   ],
   ['target: a:1\nbroker_id: b\nworkload_api: true\ntimeout: soon', [], '--timeout: write it as'],
+  ['target: a:1\nbroker_id: b\nworkload_api: true\ntimeout: 0', [], '--timeout: give at least 1s'],
+  ['target: a:1\nbroker_id: b\nworkload_api: true\nproof: maybe', [], 'proof must be one of'],
 ])('refuses %j with %j', async (yaml, args, message) => {
   const error = await read(yaml, ...args)
     .then((settings) => openAgent(settings, 'test'))

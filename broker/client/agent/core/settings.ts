@@ -103,10 +103,11 @@ async function readConfig(file: string, specs: readonly OptionSpec[]): Promise<V
   const { parse } = await import('yaml');
   // Every scalar stays text, as on the command line: an ID such as 0123 is not a number.
   const entries = readMapping(file, (text) => parse(text, { schema: 'failsafe', logLevel: 'error' }));
+  // A block scalar ends with a newline, which no setting accepts.
   const named = entries.map(([key, value]) => {
     const name = key.replaceAll('_', '-');
     return specs.some((spec) => spec.name === name && name !== 'config')
-      ? [name, value]
+      ? [name, typeof value === 'string' ? value.trimEnd() : value]
       : fail(`${file}: unknown setting \`${key}\``);
   });
   return normalized(Object.fromEntries(named), specs, dirname(file), file);

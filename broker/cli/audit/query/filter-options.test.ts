@@ -1,0 +1,17 @@
+import { Command } from 'commander';
+import { expect, test } from 'vitest';
+import { filterFromOptions, withFilterOptions } from './filter-options.ts';
+
+const command = (...args: string[]) => withFilterOptions(new Command()).parse(args, { from: 'user' });
+
+test('the help of --artifact and of --artefact each names the other', () => {
+  const help = (flag: string) => command().options.find(({ flags }) => flags.startsWith(flag))!.description;
+  expect(help('--artifact')).toContain('--artefact');
+  expect(help('--artefact')).toContain('--artifact');
+});
+
+test('--artifact with a name suggests --artefact', () => {
+  expect(() => filterFromOptions(command('--artifact', 'app.jar'))).toThrow(
+    expect.objectContaining({ advice: expect.stringContaining('--artefact') }),
+  );
+});
