@@ -12,7 +12,7 @@ import type { HardwareAppraisal } from '../appraiser.ts';
 import type { HardwareRequest, HardwareResponse } from '../protocol.ts';
 import type { VerifierProcess } from './verifier-process.ts';
 
-export type HardwareVerifier = Pick<
+type HardwareVerifier = Pick<
   VerifierProcess<HardwareSource, HardwareRequest, HardwareResponse>,
   'trust' | 'ask' | 'status'
 >;
