@@ -75,8 +75,8 @@ describe.each(['sgx', 'tdx'] as const)('a quote of %s under a test root', async 
   });
 
   it.each([
-    ['another binding', intel.quote(Buffer.alloc(32)), /^EVIDENCE_CHALLENGE_INVALID/],
-    ['data after the binding', intel.quote(Buffer.alloc(33, 7)), /^EVIDENCE_CHALLENGE_INVALID/],
+    ['another binding', intel.quote(Buffer.alloc(32)), /^EVIDENCE_WRONG_HOLDER/],
+    ['data after the binding', intel.quote(Buffer.alloc(33, 7)), /^EVIDENCE_WRONG_HOLDER/],
     ['debug mode', intel.quote(binding, { isDebug: true }), /^EVIDENCE_INVALID.*debug/],
     ['another QE vendor', intel.quote(binding, { vendor: '00'.repeat(16) }), /^EVIDENCE_INVALID.*vendor/],
     ['another root', other.quote(binding), /^EVIDENCE_UNTRUSTED.*trusted root/],
@@ -180,7 +180,7 @@ describe.skipIf(!existsSync(VECTORS))(
           sub: quote.toString('hex', subAt, subAt + subBytes),
           claims: { tcb_status: status },
         });
-        expect(outcome(kind, quote, settings, { ...own, binding })).toMatch(/^EVIDENCE_CHALLENGE_INVALID/);
+        expect(outcome(kind, quote, settings, { ...own, binding })).toMatch(/^EVIDENCE_WRONG_HOLDER/);
         expect(outcome(kind, quote, settings, { ...own, now: Date.UTC(2025, 8) })).toMatch(
           /^EVIDENCE_EXPIRED/,
         );

@@ -122,7 +122,7 @@ function appraise({ content, binding, now }: HardwareEvidence, source: IntelSour
   const { reportData, sub, claims } = measure(report);
   if (!Buffer.concat([binding], REPORT_DATA_BYTES).equals(reportData))
     throw new Failure(
-      'EVIDENCE_CHALLENGE_INVALID',
+      'EVIDENCE_WRONG_HOLDER',
       "the quote's report data is not the binding of this challenge and key",
     );
   return { sub, claims: { ...claims, tcb_status: status } };

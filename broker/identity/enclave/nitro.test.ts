@@ -51,8 +51,8 @@ describe('a document under a test root', () => {
   });
 
   it.each([
-    ['another nonce', nitro.document(Buffer.alloc(32)), /^EVIDENCE_CHALLENGE_INVALID.*nonce/],
-    ['no nonce', nitro.document(null, { user_data: binding }), /^EVIDENCE_CHALLENGE_INVALID.*nonce/],
+    ['another nonce', nitro.document(Buffer.alloc(32)), /^EVIDENCE_WRONG_HOLDER.*nonce/],
+    ['no nonce', nitro.document(null, { user_data: binding }), /^EVIDENCE_WRONG_HOLDER.*nonce/],
     ['another root', other.document(binding), /^EVIDENCE_UNTRUSTED.*chain/],
     ['the signature of another enclave', other.seal(payload), /^EVIDENCE_INVALID.*invalid signature/],
     [
@@ -134,6 +134,6 @@ describe.skipIf(!existsSync(VECTORS))('documents from AWS (skipped when ../share
   });
 
   it('passes a document with an indefinite-length map up to the last check, because it has no nonce', () => {
-    expect(sample('valid-2026-indefinite-map.cose')).toMatch(/^EVIDENCE_CHALLENGE_INVALID.*nonce/);
+    expect(sample('valid-2026-indefinite-map.cose')).toMatch(/^EVIDENCE_WRONG_HOLDER.*nonce/);
   });
 });

@@ -56,7 +56,7 @@ export function appraiseNitro(
   const nonce = document.get('nonce');
   if (!isBytes(nonce) || !binding.equals(nonce))
     throw new Failure(
-      'EVIDENCE_CHALLENGE_INVALID',
+      'EVIDENCE_WRONG_HOLDER',
       "the Nitro document's nonce is not the binding of this challenge and key",
     );
   const claims = Object.fromEntries(source.pcrs.map((index) => [`pcr${index}`, pcr(index)]));
