@@ -26,6 +26,7 @@ import { type ByRole, FullPath } from './full-path.ts';
 import { GrpcEcho } from './grpc-echo.ts';
 import { exchangeRows } from './identity/exchange.ts';
 import { handshakeRows } from './identity/handshake.ts';
+import { hardwareRows } from './identity/hardware.ts';
 import { identitiesRows } from './identity/identities.ts';
 import { moduleSwapRows } from './module-swap.ts';
 import { networkHsmRows } from './network-hsm.ts';
@@ -55,7 +56,7 @@ Builds the source tree and measures the headline rows in under 5 minutes: a netw
 
   --all         run every benchmark, in about half an hour; --long and --entries imply it unless there is --only
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`
   --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\` and \`agent\`
   --rounds N    samples per scenario, default 3
@@ -130,6 +131,7 @@ const STANDALONE_PARTS: Readonly<
   handshake: handshakeRows,
   exchange: exchangeRows,
   identities: identitiesRows,
+  hardware: hardwareRows,
   ...AUDIT_PARTS,
 };
 

@@ -43,6 +43,7 @@ const APART = [
   'grant_rps_vs_no_quorum',
   'proof_cost_per_verify',
   'proof_forged_accepted',
+  'hardware_rule_cpu_vs_jwt',
   'trace_cost',
   'trace_cost_off',
   'approve_to_release_ms_p50',

@@ -39,6 +39,7 @@ export const TARGETS: readonly Target[] = [
   { measure: 'grant_rps_vs_no_quorum', relation: 'at least', bound: 0.8 },
   { measure: 'proof_cost_per_verify', relation: 'at most', bound: 1.8 },
   { measure: 'proof_forged_accepted', relation: 'at most', bound: 0 },
+  { measure: 'hardware_rule_cpu_vs_jwt', relation: 'at most', bound: 1.05 },
   { measure: 'trace_cost', relation: 'at most', bound: 1.05 },
   { measure: 'trace_cost_off', relation: 'at most', bound: 1.005 },
   { measure: 'approve_to_release_ms_p50', relation: 'at most', bound: 50 },

@@ -85,9 +85,14 @@ export class Connection implements Disposable {
   }
 
   /** @returns the credential */
-  async exchange(key: KeyObject, jwt: string): Promise<string> {
+  exchange(key: KeyObject, jwt: string): Promise<string> {
+    return this.attest(key, 'oidc', () => Buffer.from(jwt));
+  }
+
+  /** @returns the credential */
+  async attest(key: KeyObject, kind: string, contentFor: (challenge: Buffer) => Buffer): Promise<string> {
     const { challenge } = challengeOf(await this.call('/lastmile.v1.Attestation/GetChallenge'));
-    const request = { challenge, evidence: [{ kind: 'oidc', content: Buffer.from(jwt) }], bindToKey: false };
+    const request = { challenge, evidence: [{ kind, content: contentFor(challenge) }], bindToKey: false };
     const keySignature = signWithKey(key, attestSigningInput(request));
     return credentialOf(
       await this.call('/lastmile.v1.Attestation/Attest', encodeAttest({ ...request, keySignature })),

@@ -118,6 +118,14 @@ describe('an owner', () => {
     await change('bank');
   });
 
+  it('cannot freeze or unfreeze a claim, which may span tenants', async () => {
+    await open({});
+    for (const method of ['Freeze', 'Unfreeze']) {
+      const request = { kind: 'claim', subject: 'github:ref=shop/main', reason: 'drill' };
+      expect((await failureOf(asOwner(method, request))).reason).toBe('POLICY_DENIED');
+    }
+  });
+
   it('creates keys up to its limit', async () => {
     await open({ platform: { tenants: [tenant('shop', { limits: { keys: 1 } }), tenant('bank')] } });
     await keys.create('bank/k', 'ES256');

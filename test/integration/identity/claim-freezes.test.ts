@@ -1,0 +1,129 @@
+/** Follows an incident with a vulnerable enclave image on a real broker: explain, query, impact, freeze and restart. */
+
+import { appendFile, copyFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { createNitro, nitroPcrs } from '../../fakes/enclaves.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { BILLING, refusal, workload } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+const [BAD, GOOD] = ['ab', 'cd'].map((byte) => byte.repeat(48));
+const PASTED = `0x${BAD.toUpperCase()}`;
+const SIGN = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a release') };
+const RULE = `
+  - id: enclaves-sign
+    workloads: ["${BILLING}"]
+    keys: [payments/jwt]
+    operations: [sign]
+    evidence: { has: [nitro], max_age: 10m }
+    when: 'claims.enclaves.pcr0 in ["${BAD}", "${GOOD}"]'
+`;
+const clients = [];
+let nitro;
+let instance;
+
+beforeAll(async () => {
+  nitro = await createNitro();
+  instance = await startInstance({
+    async prepare(directory) {
+      await writeFile(join(directory, 'nitro.pem'), nitro.rootPem);
+      const hardware = [{ name: 'enclaves', type: 'nitro', roots: 'nitro.pem' }];
+      await editYaml({ directory }, (yaml) => yaml.set('attestation', { hardware }));
+      await appendFile(join(directory, 'policy.yaml'), RULE);
+      await copyFile(join(directory, 'state/state.db'), join(directory, 'older.db'));
+    },
+  });
+});
+
+afterAll(async () => {
+  for (const client of clients) client.close();
+  await instance?.stop();
+});
+
+async function running(image) {
+  const pcrs = image && nitroPcrs().set(0, Buffer.from(image, 'hex'));
+  const get = ({ binding }) => nitro.document(binding, { pcrs });
+  const client = await workload(
+    instance,
+    'billing',
+    image && { evidence: { from: 'callback', kind: 'nitro', get } },
+  );
+  clients.push(client);
+  return client;
+}
+
+const signAs = async (image) => (await running(image)).sign(SIGN);
+const run = (line, ...more) =>
+  typeIn(instance.directory, [...line.split(' '), ...more, '--instance', instance.directory]);
+
+async function lastmile(line) {
+  const { code, out, err } = await run(line);
+  expect(code, `${line}: ${err}`).toBe(0);
+  return out;
+}
+
+it('names the missing or old factor to the caller and in policy explain', async () => {
+  expect((await refusal(signAs(undefined))).message).toContain('evidence nitro is missing');
+  const identity = `evidence: [{kind: x509-svid}, {kind: nitro, issuer: enclaves, age: 11m, claims: {pcr0: ${GOOD}}}]`;
+  await writeFile(join(instance.directory, 'caller.yaml'), identity);
+  const { out, err } = await run(
+    `policy explain --workload ${BILLING} --key payments/jwt --operation sign --algorithm ES256 --identity caller.yaml`,
+  );
+  expect(out + err).toContain('evidence nitro is too old: issued 11m ago');
+});
+
+it('finds the uses of an image, and freezes its credentials, streams and attestations', async () => {
+  const [bad, good] = [await running(BAD), await running(GOOD)];
+  const stream = bad.signStream();
+  await Promise.all([stream.sign(SIGN), good.sign(SIGN)]);
+  const selected = `--issuer enclaves --claim pcr0=${PASTED}`;
+  expect(await lastmile(`audit impact ${selected}`)).toContain(`lastmile freeze claim enclaves:pcr0=${BAD}`);
+
+  await lastmile(`freeze claim enclaves:pcr0=${PASTED} --reason INC-1`);
+  for (const call of [() => stream.sign(SIGN), () => bad.sign(SIGN), () => signAs(BAD)])
+    expect((await refusal(call())).reason).toBe('CREDENTIAL_FROZEN');
+  await good.sign(SIGN);
+  await stream.end();
+  expect(await lastmile(`audit impact ${selected}`)).not.toContain('lastmile freeze');
+
+  const found = await lastmile(`audit query ${selected} --json`);
+  const entries = found
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line));
+  const outcomes = entries.map(({ operation, reason = 'ok' }) => `${operation} ${reason}`);
+  expect(new Set(outcomes)).toEqual(
+    new Set([
+      'Attestation.Attest ok',
+      'sign ok',
+      'sign CREDENTIAL_FROZEN',
+      'Attestation.Attest CREDENTIAL_FROZEN',
+    ]),
+  );
+  expect(await lastmile(`audit evidence ${entries[0].attested.evidence[1].digest}`)).toContain(
+    'nitro presented by',
+  );
+});
+
+it.each([
+  ['pcr0=ab', 'ISSUER:NAME=VALUE'],
+  [`fleet:pcr0=${BAD}`, 'attestation.hardware: enclaves'],
+  [`enclaves:pcr9=${BAD}`, 'does not record that claim'],
+  [`enclaves:pcr0=${BAD.slice(2)}`, '96 hex digits'],
+])('rejects the freeze of %s, which would block nothing', async (claim, words) => {
+  const { code, out, err } = await run(`freeze claim ${claim} --reason typo`);
+  expect([code === 0, out + err]).toEqual([false, expect.stringContaining(words)]);
+});
+
+it('keeps the freeze after a restart with an older state, until it is lifted', async () => {
+  await instance.end();
+  const state = join(instance.directory, 'state/state.db');
+  for (const suffix of ['-wal', '-shm']) await rm(state + suffix, { force: true });
+  await copyFile(join(instance.directory, 'older.db'), state);
+  instance = await instance.serveAgain();
+  expect((await refusal(signAs(BAD))).reason).toBe('CREDENTIAL_FROZEN');
+  await lastmile(`unfreeze claim enclaves:pcr0=${PASTED} --reason fixed`);
+  await signAs(BAD);
+});
