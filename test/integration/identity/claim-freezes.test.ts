@@ -4,7 +4,7 @@ import { appendFile, copyFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { createNitro, nitroPcrs } from '../../fakes/enclaves.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { BILLING, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { typeIn } from '../../fakes/terminal.ts';
@@ -21,8 +21,8 @@ const RULE = `
     when: 'claims.enclaves.pcr0 in ["${BAD}", "${GOOD}"]'
 `;
 const clients = [];
-let nitro;
-let instance;
+let nitro: Awaited<ReturnType<typeof createNitro>>;
+let instance: RunningInstance;
 
 beforeAll(async () => {
   nitro = await createNitro();
@@ -67,9 +67,9 @@ async function lastmile(line) {
 it('names the missing or old factor to the caller and in policy explain', async () => {
   expect((await refusal(signAs(undefined))).message).toContain('evidence nitro is missing');
   const identity = `evidence: [{kind: x509-svid}, {kind: nitro, issuer: enclaves, age: 11m, claims: {pcr0: ${GOOD}}}]`;
-  await writeFile(join(instance.directory, 'caller.yaml'), identity);
   const { out, err } = await run(
-    `policy explain --workload ${BILLING} --key payments/jwt --operation sign --algorithm ES256 --identity caller.yaml`,
+    `policy explain --workload ${BILLING} --key payments/jwt --operation sign --algorithm ES256 --identity`,
+    identity,
   );
   expect(out + err).toContain('evidence nitro is too old: issued 11m ago');
 });
