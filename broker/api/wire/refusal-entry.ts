@@ -6,6 +6,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { type ConnectedPeer, callerName } from '../../identity/caller.ts';
 import { callerFields } from '../../identity/caller-facts.ts';
 import { clientCertificateOf } from '../../identity/credential/holder.ts';
+import { MeasuredFailure } from '../../identity/hardware/measured-failure.ts';
 import { NonceNeeded } from '../../identity/proof/proofs.ts';
 import type { Method } from '../../proto/methods.ts';
 import { Unreadable } from './messages.ts';
@@ -33,6 +34,7 @@ export async function recordRefusal(
             peer: connected.peer,
           }
         : callerFields(connected)),
+      ...(failure instanceof MeasuredFailure && failure.attested && { attested: failure.attested }),
       operation: `${method.service}.${method.name}`,
       decision: 'deny',
       reason: failure.reason,

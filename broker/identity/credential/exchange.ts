@@ -22,6 +22,7 @@ import {
 import type { Caller, ConnectedPeer } from '../caller.ts';
 import { callerFields } from '../caller-facts.ts';
 import type { CallerValidator } from '../caller-validator.ts';
+import { MeasuredFailure } from '../hardware/measured-failure.ts';
 import type { WorkloadIdentity } from '../identity.ts';
 import type { Appraisal, Appraiser, HardwareAppraisal } from '../verifier/appraiser.ts';
 import type { HardwareAppraiser, TpmActivation } from '../verifier/parent/hardware-appraiser.ts';
@@ -141,7 +142,7 @@ export class CredentialExchange {
   #requireValidCaller(connected: ConnectedPeer, identity: WorkloadIdentity): void {
     const objection = this.#options.standing.objection({ ...connected, identity });
     if (objection !== undefined)
-      throw new Failure(objection.reason, objection.message, {
+      throw new MeasuredFailure(attestedOf(identity).evidence, objection.reason, objection.message, {
         metadata: { workload: identity.spiffeId.id },
       });
   }

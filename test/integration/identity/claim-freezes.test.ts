@@ -9,7 +9,7 @@ import { BILLING, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
-const [BAD, GOOD] = ['ab', 'cd'].map((byte) => byte.repeat(48));
+const [BAD, GOOD, UNKNOWN] = ['ab', 'cd', 'ef'].map((byte) => byte.repeat(48));
 const PASTED = `0x${BAD.toUpperCase()}`;
 const SIGN = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a release') };
 const RULE = `
@@ -29,12 +29,16 @@ beforeAll(async () => {
   instance = await startInstance({
     async prepare(directory) {
       await writeFile(join(directory, 'nitro.pem'), nitro.rootPem);
-      const hardware = [{ name: 'enclaves', type: 'nitro', roots: 'nitro.pem' }];
+      const hardware = [
+        { name: 'enclaves', type: 'nitro', roots: 'nitro.pem', require: { pcr0: [BAD, GOOD] } },
+      ];
       await editYaml({ directory }, (yaml) => yaml.set('attestation', { hardware }));
       await appendFile(join(directory, 'policy.yaml'), RULE);
-      await copyFile(join(directory, 'state/state.db'), join(directory, 'older.db'));
     },
   });
+  await instance.end();
+  await copyFile(join(instance.directory, 'state/state.db'), join(instance.directory, 'older.db'));
+  instance = await instance.serveAgain();
 });
 
 afterAll(async () => {
@@ -89,10 +93,7 @@ it('finds the uses of an image, and freezes its credentials, streams and attesta
   expect(await lastmile(`audit impact ${selected}`)).not.toContain('lastmile freeze');
 
   const found = await lastmile(`audit query ${selected} --json`);
-  const entries = found
-    .trim()
-    .split('\n')
-    .map((line) => JSON.parse(line));
+  const entries = JSON.parse(found).entries.map((one) => one.entry ?? one);
   const outcomes = entries.map(({ operation, reason = 'ok' }) => `${operation} ${reason}`);
   expect(new Set(outcomes)).toEqual(
     new Set([
@@ -102,8 +103,17 @@ it('finds the uses of an image, and freezes its credentials, streams and attesta
       'Attestation.Attest CREDENTIAL_FROZEN',
     ]),
   );
-  expect(await lastmile(`audit evidence ${entries[0].attested.evidence[1].digest}`)).toContain(
-    'nitro presented by',
+  expect(
+    await lastmile(
+      `audit evidence ${entries.find(({ operation }) => operation === 'sign').attested.evidence[1].digest}`,
+    ),
+  ).toContain('nitro presented by');
+});
+
+it('finds an attestation that `require` refused by its measurement', async () => {
+  expect((await refusal(signAs(UNKNOWN))).reason).toBe('EVIDENCE_UNTRUSTED');
+  expect(await lastmile(`audit query --issuer enclaves --claim pcr0=${UNKNOWN}`)).toContain(
+    'EVIDENCE_UNTRUSTED',
   );
 });
 

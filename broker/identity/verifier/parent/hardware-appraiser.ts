@@ -1,12 +1,14 @@
 /** Appraises hardware evidence. The verifiers parse it, and this class applies each source's `require` and template. */
 
 import { createHmac, hash, randomBytes } from 'node:crypto';
+import type { AppraisedEvidence } from '../../../../policy/names/attested.ts';
 import { parseSpiffeId } from '../../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { evidenceBinding, type HardwareKind } from '../../../proto/hardware-evidence.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { claimNames } from '../../hardware/claims.ts';
-import type { HardwareSource, Measurements } from '../../hardware/source.ts';
+import { MeasuredFailure } from '../../hardware/measured-failure.ts';
+import type { HardwareSource } from '../../hardware/source.ts';
 import { fillTemplate } from '../../oidc/id-template.ts';
 import type { HardwareAppraisal } from '../appraiser.ts';
 import type { HardwareRequest, HardwareResponse } from '../protocol.ts';
@@ -110,19 +112,20 @@ export class HardwareAppraiser {
           'EVIDENCE_UNVERIFIABLE',
           `${source.name} was changed during appraisal: attest again`,
         );
-      const spiffeId = mapMeasurements(response, source);
+      const evidence: AppraisedEvidence = {
+        kind,
+        strength: 'hardware-signed',
+        issuer: source.name,
+        sub: response.sub,
+        claims: response.claims,
+        issuedAt: Math.floor(now),
+        isBearer: false,
+        digest: hash('sha256', content),
+      };
+      const spiffeId = mapMeasurements(evidence, source);
       return {
         spiffeId: needsIdentity && spiffeId !== undefined ? parseSpiffeId(spiffeId) : undefined,
-        evidence: {
-          kind,
-          strength: 'hardware-signed',
-          issuer: source.name,
-          sub: response.sub,
-          claims: response.claims,
-          issuedAt: Math.floor(now),
-          isBearer: false,
-          digest: hash('sha256', content),
-        },
+        evidence,
         keptBytes: content,
         signer,
       };
@@ -170,9 +173,11 @@ async function firstTrusting<T>(
 }
 
 /** Checks `require` and fills the template. A refusal carries the measurements to the caller and the audit log. */
-function mapMeasurements({ claims }: Measurements, source: HardwareSource): string | undefined {
+function mapMeasurements(evidence: AppraisedEvidence, source: HardwareSource): string | undefined {
+  const { claims } = evidence;
   const refuse = (name: string): never => {
-    throw new Failure(
+    throw new MeasuredFailure(
+      [evidence],
       'EVIDENCE_UNTRUSTED',
       `the claim \`${name}\` does not have a value required for ${source.name}`,
       {
