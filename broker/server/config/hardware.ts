@@ -17,6 +17,8 @@ const TCB_STATUSES = [
   'ConfigurationAndSWHardeningNeeded',
   'OutOfDate',
   'OutOfDateConfigurationNeeded',
+  'TDRelaunchAdvised',
+  'TDRelaunchAdvisedConfigurationNeeded',
 ] as const;
 
 export const hardwareSchema = z.strictObject({
