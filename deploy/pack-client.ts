@@ -30,7 +30,9 @@ try {
     ['--declaration', 'false', '--removeComments', '--noCheck'],
   ])
     execFileSync(process.execPath, [compiler, ...project, ...options], { stdio: ['ignore', 2, 2] });
-  keepOnly(reachable(Object.values(ENTRY)));
+  const files = reachable(Object.values(ENTRY));
+  keepOnly(files);
+  for (const file of files) indentWithTabs(join(stage, file));
   for (const folder of ['lastmile', 'third-party']) {
     cpSync(join(ROOT, 'broker/proto', folder), join(stage, 'proto', folder), { recursive: true });
   }
@@ -72,6 +74,17 @@ function reachable(entries: readonly string[]): ReadonlySet<string> {
   };
   for (const entry of entries) visit(entry);
   return found;
+}
+
+/** tsc indents by four spaces, which is nearly a tenth of the package. */
+function indentWithTabs(file: string): void {
+  const text = readFileSync(file, 'utf8');
+  // An unpaired backtick may open a multi-line template literal, whose spaces are content.
+  if (text.split('\n').some((line) => line.split(/(?<!\\)`/).length % 2 === 0)) return;
+  writeFileSync(
+    file,
+    text.replace(/^(?: {4})+/gm, (spaces) => '\t'.repeat(spaces.length / 4)),
+  );
 }
 
 function keepOnly(files: ReadonlySet<string>): void {
