@@ -5,12 +5,16 @@ import { dirname, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse } from 'yaml';
+import { LastmileClient } from '../../broker/client/client.ts';
 import { pathWithAgent } from '../fakes/agent.ts';
 import { createTpmCa } from '../fakes/ek-certificate.ts';
+import { FakeAttestation } from '../fakes/fake-attestation.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { PAYMENTS, refusal, workload } from '../fakes/instance-clients.ts';
+import { SvidIssuer } from '../fakes/svid-files.ts';
 import { type Swtpm, startSwtpm } from '../fakes/swtpm.ts';
+import { TransportFixture } from '../fakes/transport-fixture.ts';
 
 let instance: RunningInstance;
 let tpm: Swtpm;
@@ -91,4 +95,16 @@ it("a client outlives a rule's max_age, and is denied once a PCR has changed", a
     reason: 'POLICY_DENIED',
     message: expect.not.stringContaining('too old'),
   });
+});
+
+it('a broker that ignores the TPM keys is reported as too old', async ({ onTestFinished }) => {
+  const fixture = await TransportFixture.start(await SvidIssuer.create());
+  onTestFinished(() => fixture.stop());
+  const older = new FakeAttestation(fixture.broker);
+  const transport = await fixture.open({ evidence: { from: 'tpm', tcti: tpm.tcti }, deadlineMs: 60_000 });
+  expect(await refusal(new LastmileClient(transport).generateRandom(1))).toMatchObject({
+    reason: 'PROTOCOL_MISMATCH',
+    message: expect.stringContaining('too old for hardware evidence'),
+  });
+  expect(older.attempts).toBe(0);
 });
