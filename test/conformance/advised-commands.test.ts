@@ -19,6 +19,9 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
   'broker/cli/init/systemd.ts': /^--now$/,
   'broker/client/agent/main.ts': /^--semi-space-growth-factor$/,
+  'broker/client/identity/tpm.ts': /^--policy-session$/,
+  'broker/client/identity/tpm2-tools.ts': /^--transient-object$/,
+  'broker/identity/enclave/nitro.ts': /^--debug-mode$/,
   'broker/common/telemetry/version.ts': /^--(always|dirty|abbrev|exclude)$/,
 };
 

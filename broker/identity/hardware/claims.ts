@@ -9,8 +9,16 @@ const FIXED_CLAIMS: Readonly<Record<HardwareKind, readonly string[]>> = {
   tdx: ['mrtd', 'rtmr0', 'rtmr1', 'rtmr2', 'rtmr3', 'tcb_status'],
 };
 
-/** The claims that identify a machine or its code. Anyone with the vendor's hardware can satisfy the others. */
-export const PINNING_CLAIM: RegExp = /^(ek|pcr\d+|mrenclave|mrsigner|mrtd|rtmr\d)$/;
+/**
+ * An identity template must pin one claim of each list. Anyone with such hardware can reproduce the other claims: a
+ * TPM's owner can extend its PCRs, firmware can extend any RTMR, and many VMs share an MRTD.
+ */
+export const PINS: Readonly<Record<HardwareKind, readonly (readonly string[])[]>> = {
+  tpm: [['ek']],
+  nitro: [['pcr0', 'pcr2', 'pcr3', 'pcr4', 'pcr8']],
+  sgx: [['mrenclave', 'mrsigner']],
+  tdx: [['mrtd'], ['rtmr1', 'rtmr2', 'rtmr3']],
+};
 
 export function claimNames(source: {
   readonly type: HardwareKind;

@@ -42,7 +42,7 @@ export function appraiseTpm(evidence: HardwareEvidence, seed: Buffer, source: Tp
   const quote = parseQuote(signed);
   checkSignature(signed, decode(json['signature'], 'signature'), keys.ak);
   if (!quote.extraData.equals(evidence.binding))
-    throw new Failure('EVIDENCE_CHALLENGE_INVALID', 'the quote is bound to another challenge or client key');
+    throw new Failure('EVIDENCE_WRONG_HOLDER', 'the quote is bound to another challenge or client key');
   const secret = decode(json['secret'], 'secret');
   const expected = activationSecret(seed, keys);
   if (secret.length !== expected.length || !timingSafeEqual(secret, expected))

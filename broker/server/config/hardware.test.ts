@@ -36,13 +36,17 @@ test.each([
   [{ spiffe_id: id('machine') }, /pin an EK or a measurement/],
   [{ type: 'nitro', spiffe_id: id('enclave/{module_id}') }, /pin an EK or a measurement/],
   [{ type: 'sgx', spiffe_id: id('enclave'), require: { isv_svn: ['7'] } }, /pin an EK or a measurement/],
+  [{ spiffe_id: id('machine/{pcr7}') }, /pin an EK or a measurement.*: ek$/m],
+  [{ type: 'nitro', pcrs: [16], spiffe_id: id('e/{pcr16}') }, /pin an EK or a measurement/],
+  [{ type: 'tdx', spiffe_id: id('vm/{mrtd}') }, /pin an EK or a measurement/],
+  [{ type: 'tdx', spiffe_id: id('vm/{rtmr1}') }, /pin an EK or a measurement/],
   [{ spiffe_id: id('machine/{mrtd}') }, /mrtd.* is not a claim/],
   [{ spiffe_id: id('{ek}') }, /fixed segment/],
   [{ spiffe_id: id('ci/{ek}') }, /same IDs as that of .ci/],
   [
     { spiffe_id: id('m/{ek}') },
     /same IDs as that of .other/,
-    { name: 'other', type: 'tdx', spiffe_id: id('m/{mrtd}') },
+    { name: 'other', type: 'tdx', spiffe_id: id('m/{mrtd}'), require: { rtmr1: ['00'.repeat(48)] } },
   ],
   [{ spiffe_id: id('staff/{ek}') }, /administrator/],
 ])('refuses %j', (change, message, ...earlier) => {

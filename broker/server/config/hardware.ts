@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { path } from '../../common/config/paths.ts';
-import { claimNames, PINNING_CLAIM } from '../../identity/hardware/claims.ts';
+import { claimNames, PINS } from '../../identity/hardware/claims.ts';
 import { checkIdTemplate, fillTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import type { Issuer } from '../../identity/oidc/issuer.ts';
 import { HARDWARE_KINDS, type HardwareKind } from '../../proto/hardware-evidence.ts';
@@ -88,6 +88,7 @@ export interface HardwareConfig {
 }
 
 const DEFAULT_PCRS = { tpm: [0, 1, 2, 3, 4, 5, 6, 7], nitro: [0, 1, 2, 3, 4, 8], sgx: [], tdx: [] };
+const DIGEST_CLAIM = /^(ek|pcr\d+|mrenclave|mrsigner|mrtd|rtmr\d)$/;
 const APPLIES_TO = {
   intermediates: ['tpm'],
   pcrs: ['tpm', 'nitro'],
@@ -143,15 +144,16 @@ export function checkHardware(all: readonly Written[], around: Surroundings, fin
     };
     for (const [claim, values] of Object.entries(source.require)) {
       use(claim, 'require');
-      if (PINNING_CLAIM.test(claim) && !values.every((value) => /^([0-9a-f]{64}|[0-9a-f]{96})$/.test(value)))
+      if (DIGEST_CLAIM.test(claim) && !values.every((value) => /^([0-9a-f]{64}|[0-9a-f]{96})$/.test(value)))
         add('each value must be 64 or 96 lower-case hex digits', 'require', claim);
     }
     if (spiffeId === undefined) continue;
     add(checkIdTemplate(spiffeId, around.trustDomain), 'spiffe_id');
     fillTemplate(spiffeId, (claim) => use(claim, 'spiffe_id'));
-    if (![...used].some((claim) => PINNING_CLAIM.test(claim)))
+    const unpinned = PINS[type].find((claims) => !claims.some((claim) => used.has(claim)));
+    if (unpinned !== undefined)
       add(
-        'would name anyone with such hardware: pin an EK or a measurement in `require` or as a {claim}',
+        `would name anyone with such hardware; pin an EK or a measurement in \`require\` or as a {claim}: ${unpinned.join(' or ')}`,
         'spiffe_id',
       );
     for (const other of others)
