@@ -114,7 +114,12 @@ test('evidence is valid for one challenge and one key', async () => {
     await attest(job, () => first.content),
     await attest(thief, ofJob),
   ];
-  expect(answers.map(({ reason }) => reason)).toEqual(Array(4).fill('EVIDENCE_CHALLENGE_INVALID'));
+  expect(answers.map(({ reason }) => reason)).toEqual([
+    'EVIDENCE_CHALLENGE_INVALID',
+    'EVIDENCE_CHALLENGE_INVALID',
+    'EVIDENCE_WRONG_HOLDER',
+    'EVIDENCE_WRONG_HOLDER',
+  ]);
   expect(await shown(thief, first)).toBe('CREDENTIAL_WRONG_HOLDER');
 });
 

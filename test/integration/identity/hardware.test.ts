@@ -30,7 +30,7 @@ test('the life of a hardware source', async () => {
       type: 'tdx',
       roots: 'tdx.pem',
       collateral: ['tdx.json'],
-      spiffe_id: 'spiffe://example.org/vm/{mrtd}',
+      spiffe_id: 'spiffe://example.org/vm/{mrtd}/{rtmr1}',
     },
   ];
   const prepare = async (directory: string) => {
@@ -65,7 +65,7 @@ test('the life of a hardware source', async () => {
 
   const { credential, content } = await attest('nitro', (binding) => nitro.document(binding));
   expect((await attest('tdx', tdx.quote)).identity.spiffeId).toBe(
-    `spiffe://example.org/vm/${'d1'.repeat(48)}`,
+    expect.stringMatching(`^spiffe://example.org/vm/${'d1'.repeat(48)}/[0-9a-f]{96}$`),
   );
   const roles = (await status(admin)).processes.map(({ role }) => role);
   expect(roles.filter((role) => role.endsWith('verifier'))).toEqual(['enclave-verifier']);

@@ -141,7 +141,7 @@ test('rejects a wrong challenge, a replayed quote, wrong PCRs and a wrong chain'
   const next = randomBytes(32);
   const now = Date.now();
   expect(() => appraiseTpm({ content, binding: next, now }, seed, source)).toThrow(
-    failure('CHALLENGE_INVALID', 'another challenge'),
+    failure('WRONG_HOLDER', 'another challenge'),
   );
   expect(() => appraiseTpm({ content, binding, now }, next, source)).toThrow(
     failure('INVALID', 'activation'),
