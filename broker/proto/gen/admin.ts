@@ -7,6 +7,8 @@ import type { AcceptClockRequest as _lastmile_v1_AcceptClockRequest, AcceptClock
 import type { AcceptClockResponse as _lastmile_v1_AcceptClockResponse, AcceptClockResponse__Output as _lastmile_v1_AcceptClockResponse__Output } from './lastmile/v1/AcceptClockResponse.ts';
 import type { AcceptTokenRequest as _lastmile_v1_AcceptTokenRequest, AcceptTokenRequest__Output as _lastmile_v1_AcceptTokenRequest__Output } from './lastmile/v1/AcceptTokenRequest.ts';
 import type { AcceptTokenResponse as _lastmile_v1_AcceptTokenResponse, AcceptTokenResponse__Output as _lastmile_v1_AcceptTokenResponse__Output } from './lastmile/v1/AcceptTokenResponse.ts';
+import type { AcknowledgeAnomaliesRequest as _lastmile_v1_AcknowledgeAnomaliesRequest, AcknowledgeAnomaliesRequest__Output as _lastmile_v1_AcknowledgeAnomaliesRequest__Output } from './lastmile/v1/AcknowledgeAnomaliesRequest.ts';
+import type { AcknowledgeAnomaliesResponse as _lastmile_v1_AcknowledgeAnomaliesResponse, AcknowledgeAnomaliesResponse__Output as _lastmile_v1_AcknowledgeAnomaliesResponse__Output } from './lastmile/v1/AcknowledgeAnomaliesResponse.ts';
 import type { AcknowledgeFindingsRequest as _lastmile_v1_AcknowledgeFindingsRequest, AcknowledgeFindingsRequest__Output as _lastmile_v1_AcknowledgeFindingsRequest__Output } from './lastmile/v1/AcknowledgeFindingsRequest.ts';
 import type { AcknowledgeFindingsResponse as _lastmile_v1_AcknowledgeFindingsResponse, AcknowledgeFindingsResponse__Output as _lastmile_v1_AcknowledgeFindingsResponse__Output } from './lastmile/v1/AcknowledgeFindingsResponse.ts';
 import type { ActivateKeyVersionRequest as _lastmile_v1_ActivateKeyVersionRequest, ActivateKeyVersionRequest__Output as _lastmile_v1_ActivateKeyVersionRequest__Output } from './lastmile/v1/ActivateKeyVersionRequest.ts';
@@ -210,6 +212,8 @@ export interface ProtoGrpcType {
       AcceptClockResponse: MessageTypeDefinition<_lastmile_v1_AcceptClockResponse, _lastmile_v1_AcceptClockResponse__Output>
       AcceptTokenRequest: MessageTypeDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenRequest__Output>
       AcceptTokenResponse: MessageTypeDefinition<_lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenResponse__Output>
+      AcknowledgeAnomaliesRequest: MessageTypeDefinition<_lastmile_v1_AcknowledgeAnomaliesRequest, _lastmile_v1_AcknowledgeAnomaliesRequest__Output>
+      AcknowledgeAnomaliesResponse: MessageTypeDefinition<_lastmile_v1_AcknowledgeAnomaliesResponse, _lastmile_v1_AcknowledgeAnomaliesResponse__Output>
       AcknowledgeFindingsRequest: MessageTypeDefinition<_lastmile_v1_AcknowledgeFindingsRequest, _lastmile_v1_AcknowledgeFindingsRequest__Output>
       AcknowledgeFindingsResponse: MessageTypeDefinition<_lastmile_v1_AcknowledgeFindingsResponse, _lastmile_v1_AcknowledgeFindingsResponse__Output>
       ActivateKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_ActivateKeyVersionRequest, _lastmile_v1_ActivateKeyVersionRequest__Output>

@@ -1,6 +1,7 @@
 import type * as grpc from '@grpc/grpc-js';
 import type { MessageTypeDefinition } from '@grpc/proto-loader';
 
+import type { AnomalyFinding as _lastmile_v1_AnomalyFinding, AnomalyFinding__Output as _lastmile_v1_AnomalyFinding__Output } from './lastmile/v1/AnomalyFinding.ts';
 import type { AuditClient as _lastmile_v1_AuditClient, AuditDefinition as _lastmile_v1_AuditDefinition } from './lastmile/v1/Audit.ts';
 import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
 import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
@@ -23,6 +24,8 @@ import type { GetEvidenceRequest as _lastmile_v1_GetEvidenceRequest, GetEvidence
 import type { GetEvidenceResponse as _lastmile_v1_GetEvidenceResponse, GetEvidenceResponse__Output as _lastmile_v1_GetEvidenceResponse__Output } from './lastmile/v1/GetEvidenceResponse.ts';
 import type { GetProofRequest as _lastmile_v1_GetProofRequest, GetProofRequest__Output as _lastmile_v1_GetProofRequest__Output } from './lastmile/v1/GetProofRequest.ts';
 import type { GetProofResponse as _lastmile_v1_GetProofResponse, GetProofResponse__Output as _lastmile_v1_GetProofResponse__Output } from './lastmile/v1/GetProofResponse.ts';
+import type { ListFindingsRequest as _lastmile_v1_ListFindingsRequest, ListFindingsRequest__Output as _lastmile_v1_ListFindingsRequest__Output } from './lastmile/v1/ListFindingsRequest.ts';
+import type { ListFindingsResponse as _lastmile_v1_ListFindingsResponse, ListFindingsResponse__Output as _lastmile_v1_ListFindingsResponse__Output } from './lastmile/v1/ListFindingsResponse.ts';
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
 import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from './lastmile/v1/LogStart.ts';
 import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from './lastmile/v1/LoggedEntry.ts';
@@ -50,6 +53,7 @@ type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> 
 export interface ProtoGrpcType {
   lastmile: {
     v1: {
+      AnomalyFinding: MessageTypeDefinition<_lastmile_v1_AnomalyFinding, _lastmile_v1_AnomalyFinding__Output>
       Audit: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AuditClient> & { service: _lastmile_v1_AuditDefinition }
       Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
       Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
@@ -72,6 +76,8 @@ export interface ProtoGrpcType {
       GetEvidenceResponse: MessageTypeDefinition<_lastmile_v1_GetEvidenceResponse, _lastmile_v1_GetEvidenceResponse__Output>
       GetProofRequest: MessageTypeDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofRequest__Output>
       GetProofResponse: MessageTypeDefinition<_lastmile_v1_GetProofResponse, _lastmile_v1_GetProofResponse__Output>
+      ListFindingsRequest: MessageTypeDefinition<_lastmile_v1_ListFindingsRequest, _lastmile_v1_ListFindingsRequest__Output>
+      ListFindingsResponse: MessageTypeDefinition<_lastmile_v1_ListFindingsResponse, _lastmile_v1_ListFindingsResponse__Output>
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
       LogStart: MessageTypeDefinition<_lastmile_v1_LogStart, _lastmile_v1_LogStart__Output>
       LoggedEntry: MessageTypeDefinition<_lastmile_v1_LoggedEntry, _lastmile_v1_LoggedEntry__Output>

@@ -8,6 +8,8 @@ import type { AcceptClockRequest as _lastmile_v1_AcceptClockRequest, AcceptClock
 import type { AcceptClockResponse as _lastmile_v1_AcceptClockResponse, AcceptClockResponse__Output as _lastmile_v1_AcceptClockResponse__Output } from '../../lastmile/v1/AcceptClockResponse.ts';
 import type { AcceptTokenRequest as _lastmile_v1_AcceptTokenRequest, AcceptTokenRequest__Output as _lastmile_v1_AcceptTokenRequest__Output } from '../../lastmile/v1/AcceptTokenRequest.ts';
 import type { AcceptTokenResponse as _lastmile_v1_AcceptTokenResponse, AcceptTokenResponse__Output as _lastmile_v1_AcceptTokenResponse__Output } from '../../lastmile/v1/AcceptTokenResponse.ts';
+import type { AcknowledgeAnomaliesRequest as _lastmile_v1_AcknowledgeAnomaliesRequest, AcknowledgeAnomaliesRequest__Output as _lastmile_v1_AcknowledgeAnomaliesRequest__Output } from '../../lastmile/v1/AcknowledgeAnomaliesRequest.ts';
+import type { AcknowledgeAnomaliesResponse as _lastmile_v1_AcknowledgeAnomaliesResponse, AcknowledgeAnomaliesResponse__Output as _lastmile_v1_AcknowledgeAnomaliesResponse__Output } from '../../lastmile/v1/AcknowledgeAnomaliesResponse.ts';
 import type { AcknowledgeFindingsRequest as _lastmile_v1_AcknowledgeFindingsRequest, AcknowledgeFindingsRequest__Output as _lastmile_v1_AcknowledgeFindingsRequest__Output } from '../../lastmile/v1/AcknowledgeFindingsRequest.ts';
 import type { AcknowledgeFindingsResponse as _lastmile_v1_AcknowledgeFindingsResponse, AcknowledgeFindingsResponse__Output as _lastmile_v1_AcknowledgeFindingsResponse__Output } from '../../lastmile/v1/AcknowledgeFindingsResponse.ts';
 import type { ActivateKeyVersionRequest as _lastmile_v1_ActivateKeyVersionRequest, ActivateKeyVersionRequest__Output as _lastmile_v1_ActivateKeyVersionRequest__Output } from '../../lastmile/v1/ActivateKeyVersionRequest.ts';
@@ -178,6 +180,15 @@ export interface AdminClient extends grpc.Client {
   acceptToken(argument: _lastmile_v1_AcceptTokenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcceptTokenResponse__Output>): grpc.ClientUnaryCall;
   acceptToken(argument: _lastmile_v1_AcceptTokenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptTokenResponse__Output>): grpc.ClientUnaryCall;
   acceptToken(argument: _lastmile_v1_AcceptTokenRequest, callback: grpc.requestCallback<_lastmile_v1_AcceptTokenResponse__Output>): grpc.ClientUnaryCall;
+  
+  AcknowledgeAnomalies(argument: _lastmile_v1_AcknowledgeAnomaliesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeAnomaliesResponse__Output>): grpc.ClientUnaryCall;
+  AcknowledgeAnomalies(argument: _lastmile_v1_AcknowledgeAnomaliesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeAnomaliesResponse__Output>): grpc.ClientUnaryCall;
+  AcknowledgeAnomalies(argument: _lastmile_v1_AcknowledgeAnomaliesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeAnomaliesResponse__Output>): grpc.ClientUnaryCall;
+  AcknowledgeAnomalies(argument: _lastmile_v1_AcknowledgeAnomaliesRequest, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeAnomaliesResponse__Output>): grpc.ClientUnaryCall;
+  acknowledgeAnomalies(argument: _lastmile_v1_AcknowledgeAnomaliesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeAnomaliesResponse__Output>): grpc.ClientUnaryCall;
+  acknowledgeAnomalies(argument: _lastmile_v1_AcknowledgeAnomaliesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeAnomaliesResponse__Output>): grpc.ClientUnaryCall;
+  acknowledgeAnomalies(argument: _lastmile_v1_AcknowledgeAnomaliesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeAnomaliesResponse__Output>): grpc.ClientUnaryCall;
+  acknowledgeAnomalies(argument: _lastmile_v1_AcknowledgeAnomaliesRequest, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeAnomaliesResponse__Output>): grpc.ClientUnaryCall;
   
   AcknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
   AcknowledgeFindings(argument: _lastmile_v1_AcknowledgeFindingsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcknowledgeFindingsResponse__Output>): grpc.ClientUnaryCall;
@@ -827,6 +838,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   AcceptToken: grpc.handleUnaryCall<_lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse>;
   
+  AcknowledgeAnomalies: grpc.handleUnaryCall<_lastmile_v1_AcknowledgeAnomaliesRequest__Output, _lastmile_v1_AcknowledgeAnomaliesResponse>;
+  
   AcknowledgeFindings: grpc.handleUnaryCall<_lastmile_v1_AcknowledgeFindingsRequest__Output, _lastmile_v1_AcknowledgeFindingsResponse>;
   
   ActivateKeyVersion: grpc.handleUnaryCall<_lastmile_v1_ActivateKeyVersionRequest__Output, _lastmile_v1_ActivateKeyVersionResponse>;
@@ -975,6 +988,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   AbortPolicyStage: MethodDefinition<_lastmile_v1_AbortPolicyStageRequest, _lastmile_v1_AbortPolicyStageResponse, _lastmile_v1_AbortPolicyStageRequest__Output, _lastmile_v1_AbortPolicyStageResponse__Output>
   AcceptClock: MethodDefinition<_lastmile_v1_AcceptClockRequest, _lastmile_v1_AcceptClockResponse, _lastmile_v1_AcceptClockRequest__Output, _lastmile_v1_AcceptClockResponse__Output>
   AcceptToken: MethodDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse__Output>
+  AcknowledgeAnomalies: MethodDefinition<_lastmile_v1_AcknowledgeAnomaliesRequest, _lastmile_v1_AcknowledgeAnomaliesResponse, _lastmile_v1_AcknowledgeAnomaliesRequest__Output, _lastmile_v1_AcknowledgeAnomaliesResponse__Output>
   AcknowledgeFindings: MethodDefinition<_lastmile_v1_AcknowledgeFindingsRequest, _lastmile_v1_AcknowledgeFindingsResponse, _lastmile_v1_AcknowledgeFindingsRequest__Output, _lastmile_v1_AcknowledgeFindingsResponse__Output>
   ActivateKeyVersion: MethodDefinition<_lastmile_v1_ActivateKeyVersionRequest, _lastmile_v1_ActivateKeyVersionResponse, _lastmile_v1_ActivateKeyVersionRequest__Output, _lastmile_v1_ActivateKeyVersionResponse__Output>
   ActivatePolicy: MethodDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse__Output>

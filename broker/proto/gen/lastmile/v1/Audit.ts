@@ -18,6 +18,8 @@ import type { GetEvidenceRequest as _lastmile_v1_GetEvidenceRequest, GetEvidence
 import type { GetEvidenceResponse as _lastmile_v1_GetEvidenceResponse, GetEvidenceResponse__Output as _lastmile_v1_GetEvidenceResponse__Output } from '../../lastmile/v1/GetEvidenceResponse.ts';
 import type { GetProofRequest as _lastmile_v1_GetProofRequest, GetProofRequest__Output as _lastmile_v1_GetProofRequest__Output } from '../../lastmile/v1/GetProofRequest.ts';
 import type { GetProofResponse as _lastmile_v1_GetProofResponse, GetProofResponse__Output as _lastmile_v1_GetProofResponse__Output } from '../../lastmile/v1/GetProofResponse.ts';
+import type { ListFindingsRequest as _lastmile_v1_ListFindingsRequest, ListFindingsRequest__Output as _lastmile_v1_ListFindingsRequest__Output } from '../../lastmile/v1/ListFindingsRequest.ts';
+import type { ListFindingsResponse as _lastmile_v1_ListFindingsResponse, ListFindingsResponse__Output as _lastmile_v1_ListFindingsResponse__Output } from '../../lastmile/v1/ListFindingsResponse.ts';
 import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as _lastmile_v1_QueryRequest__Output } from '../../lastmile/v1/QueryRequest.ts';
 import type { QueryResponse as _lastmile_v1_QueryResponse, QueryResponse__Output as _lastmile_v1_QueryResponse__Output } from '../../lastmile/v1/QueryResponse.ts';
 import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__Output as _lastmile_v1_ReadTileRequest__Output } from '../../lastmile/v1/ReadTileRequest.ts';
@@ -102,6 +104,15 @@ export interface AuditClient extends grpc.Client {
   getProof(argument: _lastmile_v1_GetProofRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_GetProofResponse__Output>): grpc.ClientUnaryCall;
   getProof(argument: _lastmile_v1_GetProofRequest, callback: grpc.requestCallback<_lastmile_v1_GetProofResponse__Output>): grpc.ClientUnaryCall;
   
+  ListFindings(argument: _lastmile_v1_ListFindingsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFindingsResponse__Output>): grpc.ClientUnaryCall;
+  ListFindings(argument: _lastmile_v1_ListFindingsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListFindingsResponse__Output>): grpc.ClientUnaryCall;
+  ListFindings(argument: _lastmile_v1_ListFindingsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFindingsResponse__Output>): grpc.ClientUnaryCall;
+  ListFindings(argument: _lastmile_v1_ListFindingsRequest, callback: grpc.requestCallback<_lastmile_v1_ListFindingsResponse__Output>): grpc.ClientUnaryCall;
+  listFindings(argument: _lastmile_v1_ListFindingsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFindingsResponse__Output>): grpc.ClientUnaryCall;
+  listFindings(argument: _lastmile_v1_ListFindingsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListFindingsResponse__Output>): grpc.ClientUnaryCall;
+  listFindings(argument: _lastmile_v1_ListFindingsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFindingsResponse__Output>): grpc.ClientUnaryCall;
+  listFindings(argument: _lastmile_v1_ListFindingsRequest, callback: grpc.requestCallback<_lastmile_v1_ListFindingsResponse__Output>): grpc.ClientUnaryCall;
+  
   Query(argument: _lastmile_v1_QueryRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_QueryResponse__Output>): grpc.ClientUnaryCall;
   Query(argument: _lastmile_v1_QueryRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_QueryResponse__Output>): grpc.ClientUnaryCall;
   Query(argument: _lastmile_v1_QueryRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_QueryResponse__Output>): grpc.ClientUnaryCall;
@@ -166,6 +177,8 @@ export interface AuditHandlers extends grpc.UntypedServiceImplementation {
   
   GetProof: grpc.handleUnaryCall<_lastmile_v1_GetProofRequest__Output, _lastmile_v1_GetProofResponse>;
   
+  ListFindings: grpc.handleUnaryCall<_lastmile_v1_ListFindingsRequest__Output, _lastmile_v1_ListFindingsResponse>;
+  
   Query: grpc.handleUnaryCall<_lastmile_v1_QueryRequest__Output, _lastmile_v1_QueryResponse>;
   
   ReadTile: grpc.handleUnaryCall<_lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse>;
@@ -187,6 +200,7 @@ export interface AuditDefinition extends grpc.ServiceDefinition {
   GetEntry: MethodDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryResponse, _lastmile_v1_GetEntryRequest__Output, _lastmile_v1_GetEntryResponse__Output>
   GetEvidence: MethodDefinition<_lastmile_v1_GetEvidenceRequest, _lastmile_v1_GetEvidenceResponse, _lastmile_v1_GetEvidenceRequest__Output, _lastmile_v1_GetEvidenceResponse__Output>
   GetProof: MethodDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofResponse, _lastmile_v1_GetProofRequest__Output, _lastmile_v1_GetProofResponse__Output>
+  ListFindings: MethodDefinition<_lastmile_v1_ListFindingsRequest, _lastmile_v1_ListFindingsResponse, _lastmile_v1_ListFindingsRequest__Output, _lastmile_v1_ListFindingsResponse__Output>
   Query: MethodDefinition<_lastmile_v1_QueryRequest, _lastmile_v1_QueryResponse, _lastmile_v1_QueryRequest__Output, _lastmile_v1_QueryResponse__Output>
   ReadTile: MethodDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileRequest__Output, _lastmile_v1_ReadTileResponse__Output>
   Reconcile: MethodDefinition<_lastmile_v1_ReconcileRequest, _lastmile_v1_ReconcileResponse, _lastmile_v1_ReconcileRequest__Output, _lastmile_v1_ReconcileResponse__Output>

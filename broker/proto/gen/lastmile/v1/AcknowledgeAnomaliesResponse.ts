@@ -1,0 +1,15 @@
+// Original file: broker/proto/lastmile/v1/admin.proto
+
+import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from '../../lastmile/v1/LogPosition.ts';
+
+export interface AcknowledgeAnomaliesResponse {
+  'ids'?: (string)[];
+  'frozenWorkloads'?: (string)[];
+  'log'?: (_lastmile_v1_LogPosition | null);
+}
+
+export interface AcknowledgeAnomaliesResponse__Output {
+  'ids': (string)[];
+  'frozenWorkloads': (string)[];
+  'log': (_lastmile_v1_LogPosition__Output | null);
+}
