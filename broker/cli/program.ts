@@ -9,6 +9,7 @@ import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
 import { deniedAs } from './shared/denied-request.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
+import { ProgressLine } from './shared/progress.ts';
 import { onIgnoredOptions } from './shared/unused-options.ts';
 
 export const EXIT_CODES = `
@@ -116,15 +117,21 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     const text = isJson ? json(report) : confirmations.text() + escapeQuotedLines(failure?.text ?? '', argv);
     await write(context.stderr, text);
   };
+  const progress = new ProgressLine(context);
   try {
     const verb = argv.find((word) => word !== 'help' && !word.startsWith('-')) ?? '';
-    const program = await buildProgram({ ...context, warn, onConfirmation: confirmations.hear }, verb, argv);
+    const hooks = { warn, onConfirmation: confirmations.hear, onProgress: progress.update };
+    const program = await buildProgram({ ...context, ...hooks }, verb, argv);
     let invoked: Command | undefined;
     program.hook('preAction', (_, command) => {
       invoked = command;
+      // The progress line would overwrite input that is typed for `-`.
+      if (context.stdin.isTTY === true && argv.includes('-')) return;
+      progress.start(`${command.parent === program ? '' : `${command.parent?.name()} `}${command.name()}`);
     });
     await program
       .parseAsync([...dropHelpAfterUnknownCommand(program, argv)], { from: 'user' })
+      .finally(() => progress.stop())
       .catch((error: unknown) => deniedAs(requestOf(invoked))(error));
     confirmations.requireAll();
     await end();

@@ -20,6 +20,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../common/fs/replace-file.ts';
 import { InputFileError } from '../../common/text/decode.ts';
 import type { CliContext } from '../shared/context.ts';
+import { positionText } from '../shared/progress.ts';
 import { isLogKeyFailure } from './verifier-key.ts';
 
 interface ReadableEntries extends PublishedLog {
@@ -96,6 +97,23 @@ export function logFromDirectory(context: CliContext, directory: string): Readab
       if (checkpoint === undefined)
         throw new CliError(EXIT.usage, `${directory} is not the directory of a log`);
       return sizeOf(Buffer.from(checkpoint).toString());
+    },
+  };
+}
+
+/** Reports the position of each entry bundle that is read from `log` as the command's progress. */
+export function withReadProgress({ onProgress }: CliContext, log: ReadableEntries): ReadableEntries {
+  let size = 0;
+  return {
+    ...log,
+    treeSize: async () => (size = await log.treeSize()),
+    async read(path) {
+      const index = /^tile\/entries\/([x\d/]+)/.exec(path)?.[1]?.replace(/\D/g, '');
+      if (index !== undefined) onProgress?.(positionText(Number(index) * TILE_WIDTH, size));
+      const bytes = await log.read(path);
+      if (bytes !== undefined && (path === 'treehead' || path === 'checkpoint'))
+        size = Math.max(size, Number(Buffer.from(bytes).toString().split('\n', 2)[1]) || 0);
+      return bytes;
     },
   };
 }

@@ -8,7 +8,7 @@ import type { LogStart } from '../../audit/query/queries.ts';
 import { requireComplete } from '../audit/query/completeness.ts';
 import { collect } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
-import { entriesSince, logFromBroker, logFromDirectory } from '../input/log-entries.ts';
+import { entriesSince, logFromBroker, logFromDirectory, withReadProgress } from '../input/log-entries.ts';
 import { policyOf } from '../input/policy-file.ts';
 import { timeOrAgo } from '../input/time.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
@@ -110,7 +110,7 @@ async function forEachEntry(
   const read = async (log: Parameters<typeof entriesSince>[0]): Promise<Gap[]> => {
     // If the period starts before a restore, the restore's own entry is in it and shows where the log has a gap.
     let start: LogStart | undefined;
-    for await (const entry of entriesSince(log, flags.since)) {
+    for await (const entry of entriesSince(withReadProgress(context, log), flags.since)) {
       start ??= restoreIn(entry ?? {});
       take(entry);
     }

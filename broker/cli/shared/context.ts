@@ -5,7 +5,7 @@ import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmat
 
 export interface CliContext {
   readonly stdout: Writable & { readonly isTTY?: boolean };
-  readonly stderr: Writable & { readonly isTTY?: boolean };
+  readonly stderr: Writable & { readonly isTTY?: boolean; readonly columns?: number };
   readonly stdin: Readable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly cwd: string;
@@ -13,4 +13,6 @@ export interface CliContext {
   readonly onConfirmation?: (confirmation: Confirmation__Output) => void;
   /** Set by `runCli`. Prints a warning on standard error, once; with `--json`, under `warnings` when the command ends. */
   readonly warn?: (warning: string) => void;
+  /** Set by `runCli`. Tells a terminal how far a long command is; progress.ts lists those commands. */
+  readonly onProgress?: (detail: string) => void;
 }

@@ -104,7 +104,7 @@ export function addReEncrypt(program: Command, context: CliContext): void {
 
 /** Processes one file and counts the outcome. A failure is reported, and does not stop the other files. */
 async function count(
-  { stderr }: CliContext,
+  { stderr, onProgress }: CliContext,
   counts: Counts,
   file: string,
   run: () => Promise<Outcome>,
@@ -123,8 +123,9 @@ async function count(
   }
   const { reEncrypted, upToDate, others, failed } = counts;
   const processed = reEncrypted + upToDate + others + failed;
-  if (processed % PROGRESS_EVERY === 0)
-    await write(stderr, `${processed} files, ${reEncrypted} re-encrypted\n`);
+  const progress = `${processed} files, ${reEncrypted} re-encrypted`;
+  if (stderr.isTTY === true) onProgress?.(progress);
+  else if (processed % PROGRESS_EVERY === 0) await write(stderr, `${progress}\n`);
 }
 
 /** A file to process, or a directory that could not be read. Entries that disappear during the scan are ignored. */

@@ -85,6 +85,7 @@ function withBrokers<T>(
 ): Promise<T> {
   const { workload } = flags;
   const connections = [flags, ...flags.also.map((name) => flagsForOtherBroker(flags, name))];
+  let received = 0;
   const connect = (brokers: readonly FetchTrailPage[]): Promise<T> => {
     const next = connections[brokers.length];
     if (next === undefined) return use(brokers);
@@ -94,6 +95,8 @@ function withBrokers<T>(
         async (question) => {
           const page = await client.audit('Export', { workload, ...question });
           if (page.start?.predecessor) predecessors.set(page.origin, page.start.predecessor);
+          received += page.content.length;
+          context.onProgress?.(`${(received / 1e6).toFixed(1)} MB received`);
           return page;
         },
       ]),

@@ -15,7 +15,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { readTextFile } from '../../input/files.ts';
-import { logFromBroker, logFromDirectory } from '../../input/log-entries.ts';
+import { logFromBroker, logFromDirectory, withReadProgress } from '../../input/log-entries.ts';
 import { originsKeyOption } from '../../input/origins.ts';
 import {
   earlierKeyOption,
@@ -109,7 +109,7 @@ async function verifyOnline(context: CliContext, flags: Flags): Promise<Verifica
   const before = await readStoredCheckpoints(context, flags);
   return await withControlClient(context, flags, async (client) => {
     const named = reportedVerifierKeys(await newestCheckpoint(client));
-    const log = logFromBroker(client);
+    const log = withReadProgress(context, logFromBroker(client));
     const report = await verifyLog({ ...log, verifierKeys: given ?? named, witnessPolicy, ...before });
     return { report, isKeyFromBroker: given === undefined, missingFileHint: log.missingFileHint };
   });
@@ -123,7 +123,7 @@ async function verifyDirectory(context: CliContext, flags: Flags, directory: str
     });
   }
   const before = await readStoredCheckpoints(context, flags);
-  const log = logFromDirectory(context, directory);
+  const log = withReadProgress(context, logFromDirectory(context, directory));
   await requireLogDirectory(log, directory);
   const report = await verifyLog({ ...log, verifierKeys, witnessPolicy, ...before });
   return { report, isKeyFromBroker: false, missingFileHint: log.missingFileHint };

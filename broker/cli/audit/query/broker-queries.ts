@@ -8,8 +8,12 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { EntryFilter } from '../../../proto/gen/lastmile/v1/EntryFilter.ts';
 import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import type { QueryResponse__Output } from '../../../proto/gen/lastmile/v1/QueryResponse.ts';
+import { positionText } from '../../shared/progress.ts';
 
-export function brokerQueries(client: Pick<ControlClient, 'audit'>): LogQueries {
+export function brokerQueries(
+  client: Pick<ControlClient, 'audit'>,
+  onProgress?: (detail: string) => void,
+): LogQueries {
   return {
     async page(filter, { limit = 0, oldestFirst = false, withTotal = false, ...range } = {}) {
       const answer = await client.audit('Query', {
@@ -30,6 +34,7 @@ export function brokerQueries(client: Pick<ControlClient, 'audit'>): LogQueries 
         );
       const entries = answer.entries.map(loggedEntry);
       const rest = before === 0 ? undefined : { from, before };
+      if (rest) onProgress?.(positionText(oldestFirst ? from : before, logSize));
       const coverage = { logSize, prunedBefore, scoped, ...othersOf(answer) };
       return { origin: answer.origin, entries, total, isTotalExact: answer.totalIsExact, rest, ...coverage };
     },
@@ -46,6 +51,7 @@ export function brokerQueries(client: Pick<ControlClient, 'audit'>): LogQueries 
         lastLeaf,
       }));
       const rest = before === 0 ? undefined : { from: range.from, before };
+      if (rest) onProgress?.(positionText(before, logSize));
       return { groups, total, rest, logSize, prunedBefore, scoped, ...othersOf(answer) };
     },
   };

@@ -11,7 +11,12 @@ import { readSegment, SEGMENTS, segmentGeneration } from '../../../audit/write/s
 import type { ControlClient } from '../../../client/control-client.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { logFromBroker, logFromDirectory, toLogReadError } from '../../input/log-entries.ts';
+import {
+  logFromBroker,
+  logFromDirectory,
+  toLogReadError,
+  withReadProgress,
+} from '../../input/log-entries.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
@@ -40,7 +45,7 @@ export async function withQueryableLog<T>(
   ask: (log: LogQueries, client: ControlClient | undefined) => Promise<T>,
 ): Promise<T> {
   return await withLog(context, flags, command, {
-    broker: (client) => ask(brokerQueries(client), client),
+    broker: (client) => ask(brokerQueries(client, context.onProgress), client),
     copy: ({ index, source }) => ask(new Search(index, source), undefined),
   });
 }
@@ -62,7 +67,7 @@ export async function withLog<T>(
     );
   }
   if (command !== undefined) rejectConnectionOptions(command, '--directory does not contact a broker');
-  const log = logFromDirectory(context, flags.directory);
+  const log = withReadProgress(context, logFromDirectory(context, flags.directory));
   const path = flags.index === undefined ? undefined : resolve(context.cwd, flags.index);
   const warn = (message: string, error: unknown) =>
     context.stderr.write(`${message}: ${printable(String(error))}\n`);

@@ -5,6 +5,7 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
+import { positionText } from '../../shared/progress.ts';
 import { type LogFlags, withLog, withLogOptions } from './open-log.ts';
 
 export function addAuditReindex(audit: Command, context: CliContext): void {
@@ -51,7 +52,8 @@ async function rebuildAtBroker(context: CliContext, client: ControlClient): Prom
   for (let fromLeaf = 0; ; ) {
     const { continueFrom, logSize } = await client.admin('RebuildAuditIndex', { fromLeaf });
     if (continueFrom === 0) return logSize;
-    await write(context.stderr, `${continueFrom} of ${logSize} entries\n`);
+    if (context.stderr.isTTY === true) context.onProgress?.(positionText(continueFrom, logSize));
+    else await write(context.stderr, `${continueFrom} of ${logSize} entries\n`);
     fromLeaf = continueFrom;
   }
 }

@@ -1,0 +1,59 @@
+import { PassThrough, Writable } from 'node:stream';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { ProgressLine, positionText } from './progress.ts';
+
+const CLEAR = '\r\x1b[K';
+
+function terminal({ isTTY = true, TERM = 'xterm', columns = 80 } = {}) {
+  const screen: string[] = [];
+  const stream = () =>
+    new Writable({
+      write(chunk, _, done) {
+        screen.push(String(chunk));
+        done();
+      },
+    });
+  const stderr = Object.assign(stream(), { isTTY, columns });
+  const context = { stdout: stream(), stderr, stdin: new PassThrough(), env: { TERM }, cwd: '/' };
+  return { ...context, screen, progress: new ProgressLine(context) };
+}
+
+beforeEach(() => void vi.useFakeTimers());
+afterEach(() => void vi.useRealTimers());
+
+it('appears after half a second, gives way to a warning, and ends with the result', () => {
+  const { progress, screen, stdout, stderr } = terminal();
+  progress.start('audit verify');
+  progress.update(positionText(1024, 20_000));
+  vi.advanceTimersByTime(400);
+  expect(screen).toEqual([]);
+  vi.advanceTimersByTime(100);
+  stderr.write('warning\n');
+  vi.advanceTimersByTime(100);
+  stdout.write('result\n');
+  vi.advanceTimersByTime(5000);
+  progress.stop();
+  const line = 'Verifying: entry 1,024 of 20,000 (0 s)';
+  expect(screen).toEqual([`${CLEAR}| ${line}`, CLEAR, 'warning\n', `${CLEAR}/ ${line}`, CLEAR, 'result\n']);
+});
+
+it('fits a narrow terminal, and is cleared at the end', () => {
+  const { progress, screen } = terminal({ columns: 8 });
+  progress.start('audit verify');
+  vi.advanceTimersByTime(500);
+  progress.stop();
+  expect(screen).toEqual([`${CLEAR}| Verif`, CLEAR]);
+});
+
+it.each([
+  ['a pipe', { isTTY: false }, 'audit verify'],
+  ['a dumb terminal', { TERM: 'dumb' }, 'audit verify'],
+  ['a command that never ends', {}, 'audit tail'],
+])('writes nothing for %s', (_, options, command) => {
+  const { progress, screen } = terminal(options);
+  progress.start(command);
+  vi.advanceTimersByTime(5000);
+  progress.update('entry 1');
+  progress.stop();
+  expect(screen).toEqual([]);
+});

@@ -1,0 +1,106 @@
+/** Shows the progress of a long command in one line of standard error, if that is a terminal. */
+
+import { fstatSync } from 'node:fs';
+import type { Writable } from 'node:stream';
+import type { CliContext } from './context.ts';
+
+/** The commands that can run long, each with its activity. Commands that prompt or never end do not belong here. */
+const ACTIVITIES: Readonly<Record<string, string>> = {
+  'audit access-review': 'Reviewing access',
+  'policy blast-radius': 'Reviewing access',
+  'audit bundle': 'Building the bundle',
+  'audit find': 'Searching the audit log',
+  'audit fsck': 'Checking the files of the audit log',
+  'audit impact': 'Assessing the impact',
+  'audit mine': 'Fetching entries',
+  'audit query': 'Querying the audit log',
+  'audit reindex': 'Rebuilding the index',
+  'audit relint': 'Linting certificates',
+  'audit report': 'Writing the report',
+  'audit restore': 'Restoring entries',
+  'audit verify': 'Verifying',
+  'backup create': 'Creating the backup',
+  'backup verify': 'Verifying the backup',
+  'incident report': 'Writing the report',
+  'keys dossier': 'Compiling the dossier',
+  'policy simulate': 'Replaying requests',
+  'policy suggest': 'Reading requests',
+  're-encrypt': 'Re-encrypting',
+};
+const QUIET_MS = 500;
+const REDRAW_MS = 100;
+const SPINNER = '|/-\\';
+const CLEAR_LINE = '\r\x1b[K';
+
+export class ProgressLine {
+  readonly #context: CliContext;
+  #activity: string | undefined;
+  #detail = '';
+  #startedAt = 0;
+  #drawAt = 0;
+  #frame = 0;
+  #draw: ((text: string) => void) | undefined;
+  #isShown = false;
+  #undo = new DisposableStack();
+
+  constructor(context: CliContext) {
+    this.#context = context;
+  }
+
+  /** Does nothing unless `command`, such as `audit verify`, can run long and standard error is a terminal. */
+  start(command: string): void {
+    const { stdout, stderr, env } = this.#context;
+    if (!Object.hasOwn(ACTIVITIES, command) || stderr.isTTY !== true || env.TERM === 'dumb') return;
+    this.#activity = ACTIVITIES[command];
+    this.#startedAt = Date.now();
+    this.#drawAt = this.#startedAt + QUIET_MS;
+    this.#draw = stderr.write.bind(stderr);
+    this.#beforeWrite(stderr, () => this.#clear());
+    // The result is on the screen from now on, perhaps through a pager, unless it goes to a file.
+    if (!isFile(stdout)) this.#beforeWrite(stdout, () => this.stop());
+    this.#undo.adopt(setInterval(() => this.update(this.#detail), REDRAW_MS).unref(), clearInterval);
+  }
+
+  /** Also redraws, because synchronous work keeps the timer from firing. `detail` must not contain users' text. */
+  readonly update = (detail: string): void => {
+    this.#detail = detail;
+    const now = Date.now();
+    if (this.#activity === undefined || now < this.#drawAt) return;
+    this.#drawAt = now + REDRAW_MS;
+    const seconds = Math.floor((now - this.#startedAt) / 1000);
+    const line = `${SPINNER[this.#frame++ % SPINNER.length]} ${this.#activity}${detail && `: ${detail}`} (${seconds} s)`;
+    // A line that wraps could not be cleared.
+    this.#draw?.(CLEAR_LINE + line.slice(0, (this.#context.stderr.columns || 80) - 1));
+    this.#isShown = true;
+  };
+
+  stop(): void {
+    this.#clear();
+    this.#activity = undefined;
+    this.#undo.dispose();
+  }
+
+  #clear(): void {
+    if (this.#isShown) this.#draw?.(CLEAR_LINE);
+    this.#isShown = false;
+  }
+
+  #beforeWrite(stream: Writable, run: () => void): void {
+    const { write } = stream;
+    stream.write = (...args: unknown[]) => {
+      run();
+      return Reflect.apply(write, stream, args);
+    };
+    this.#undo.defer(() => {
+      stream.write = write;
+    });
+  }
+}
+
+function isFile(stream: Writable): boolean {
+  return 'fd' in stream && typeof stream.fd === 'number' && fstatSync(stream.fd).isFile();
+}
+
+export function positionText(leaf: number, logSize: number): string {
+  return `entry ${leaf.toLocaleString('en-US')}${logSize > 0 ? ` of ${logSize.toLocaleString('en-US')}` : ''}`;
+}
