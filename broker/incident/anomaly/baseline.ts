@@ -1,0 +1,120 @@
+/** Counts one workload's requests in fixed windows and compares the counts with its learned peaks. */
+
+import type { Observation, Signal } from './signals.ts';
+
+export const HOUR_MS = 3_600_000;
+export const DAY_MS: number = 24 * HOUR_MS;
+const SHORT_MS = 300_000;
+
+/** A count is anomalous above `factor` times the baseline plus `margin`. */
+export interface Meter {
+  readonly index: number;
+  readonly signal: Signal;
+  readonly noun: string;
+  readonly windowMs: number;
+  readonly factor: number;
+  readonly margin: number;
+}
+
+const meter = (
+  index: number,
+  signal: Signal,
+  noun: string,
+  windowMs: number,
+  factor: number,
+  margin: number,
+) => ({
+  index,
+  signal,
+  noun,
+  windowMs,
+  factor,
+  margin,
+});
+
+export const USES: Meter = meter(0, 'unusual-rate', 'key uses', SHORT_MS, 4, 100);
+export const DECRYPTIONS: Meter = meter(1, 'decryption-spike', 'decryptions', SHORT_MS, 3, 50);
+export const HOURLY_DECRYPTIONS: Meter = meter(2, 'decryption-spike', 'decryptions', HOUR_MS, 3, 100);
+export const DENIALS: Meter = meter(3, 'denial-burst', 'denials', SHORT_MS, 3, 19);
+/** The last meter, because it has one slot for each UTC hour of the day. */
+export const HOURLY_USES: Meter = meter(4, 'unusual-rate', 'key uses', HOUR_MS, 4, 200);
+const FIRST_HOUR_SLOT = HOURLY_USES.index;
+
+/** Tolerates daylight saving time and late jobs. */
+export const NEARBY_HOURS = 2;
+/** Limits how fast an attacker can train the baseline. */
+const DAILY_GROWTH = 1.1;
+const DAILY_DECAY = 0.98;
+/** Hours count as regular once each was active on this many days, on average. */
+const REGULAR_DAYS = 3;
+
+/** Plain data, so that it can be stored as JSON. */
+export interface Baseline {
+  /** By meter: the current window's number, its count, and its first entry's leaf index and time. */
+  readonly windows: { number: number; count: number; leaf: number; time: number }[];
+  /** By slot: the learned peak, and the peak of the current UTC day. */
+  readonly peaks: number[];
+  readonly today: number[];
+  day: number;
+  activeHours: number;
+}
+
+export function emptyBaseline(): Baseline {
+  const slots = () => new Array<number>(FIRST_HOUR_SLOT + 24).fill(0);
+  return { windows: [], peaks: slots(), today: slots(), day: 0, activeHours: 0 };
+}
+
+export function slotOf(meter: Meter, time: number): number {
+  return meter === HOURLY_USES ? FIRST_HOUR_SLOT + (Math.floor(time / HOUR_MS) % 24) : meter.index;
+}
+
+/** Adds the observation to the meter's current window, and returns that window. */
+export function record(baseline: Baseline, meter: Meter, seen: Observation): Baseline['windows'][number] {
+  const number = Math.floor(seen.time / meter.windowMs);
+  let window = baseline.windows[meter.index];
+  if (window?.number !== number) {
+    window = { number, count: 0, leaf: seen.leaf, time: seen.time };
+    baseline.windows[meter.index] = window;
+    if (meter === HOURLY_USES) baseline.activeHours++;
+    startDay(baseline, Math.floor(seen.time / DAY_MS));
+  }
+  window.count += seen.count;
+  const slot = slotOf(meter, seen.time);
+  if (window.count > baseline.today[slot]!) baseline.today[slot] = window.count;
+  return window;
+}
+
+/** Moves each peak towards the finished day's. A peak of zero stays zero, so an unused hour is never learned gradually. */
+function startDay(baseline: Baseline, day: number): void {
+  if (day === baseline.day) return;
+  const { peaks, today } = baseline;
+  for (const [slot, peak] of peaks.entries())
+    peaks[slot] = Math.max(
+      Math.ceil(peak * DAILY_DECAY),
+      Math.min(today[slot]!, Math.ceil(peak * DAILY_GROWTH)),
+    );
+  today.fill(0);
+  baseline.day = day;
+}
+
+export function raisePeak({ peaks }: Baseline, slot: number, count: number): void {
+  if (count > peaks[slot]!) peaks[slot] = count;
+}
+
+/** Returns the slot's peak. For an hour of the day, returns the highest peak of the nearby hours. */
+export function peakAt({ peaks }: Baseline, slot: number): number {
+  if (slot < FIRST_HOUR_SLOT) return peaks[slot]!;
+  let peak = 0;
+  for (
+    let hour = slot - FIRST_HOUR_SLOT - NEARBY_HOURS;
+    hour <= slot - FIRST_HOUR_SLOT + NEARBY_HOURS;
+    hour++
+  )
+    peak = Math.max(peak, peaks[FIRST_HOUR_SLOT + ((hour + 24) % 24)]!);
+  return peak;
+}
+
+/** False for a workload that runs too rarely for any hour to be unusual. */
+export function hasRegularHours({ peaks, activeHours }: Baseline): boolean {
+  return activeHours > REGULAR_DAYS * peaks.slice(FIRST_HOUR_SLOT).filter((peak) => peak > 0).length;
+}

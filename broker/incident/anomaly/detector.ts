@@ -1,0 +1,329 @@
+/** Detects anomalous key use in a stream of audit entries. It does no I/O and reads no clock. */
+
+import {
+  type Baseline,
+  DAY_MS,
+  DECRYPTIONS,
+  DENIALS,
+  emptyBaseline,
+  HOUR_MS,
+  HOURLY_DECRYPTIONS,
+  HOURLY_USES,
+  hasRegularHours,
+  type Meter,
+  NEARBY_HOURS,
+  peakAt,
+  raisePeak,
+  record,
+  slotOf,
+  USES,
+} from './baseline.ts';
+import { type Changes, FindingSet } from './finding-set.ts';
+import { networkOf } from './network.ts';
+import type { Finding, Observation, Signal } from './signals.ts';
+
+interface DetectorOptions {
+  /** How long the broker, and then each new workload, is observed before it is judged. Default: 7 days. */
+  readonly learningMs?: number;
+  readonly maxWorkloads?: number;
+  /** Called for every entry that names a key. */
+  readonly isCanary?: (key: string) => boolean;
+}
+
+/** The signals that compare a value with those that the workload has used, and how many values they keep. */
+const NOVELTIES = {
+  'first-use': { noun: 'key', max: 256 },
+  'new-issuer': { noun: 'issuer', max: 32 },
+  'new-network': { noun: 'network', max: 32 },
+  'new-measurement': { noun: 'measurement', max: 32 },
+} as const;
+type Novelty = keyof typeof NOVELTIES;
+
+/** Over all workloads. */
+const MAX_VALUES = 1_000_000;
+const MAX_CACHED_PEERS = 65_536;
+/** Longer than the period of a monthly job. */
+const IDLE_MS = 35 * DAY_MS;
+const DECRYPTING = new Set(['decrypt', 'reencrypt']);
+
+interface Workload extends Baseline {
+  readonly id: string;
+  /** The time of the first allowed request. */
+  since: number | null;
+  lastAt: number;
+  /** Null if the workload had too many values to learn, which turns the signal off for it. */
+  readonly known: Record<Novelty, string[] | null>;
+}
+
+/** Survives JSON. It shares objects with the detector, so serialize it before the next `observe`. */
+export interface DetectorState {
+  readonly startedAt: number | null;
+  readonly workloads: readonly Workload[];
+  readonly findings: readonly Finding[];
+  readonly losses: Losses;
+}
+
+/** Counts what the memory bounds have cost. Detection is incomplete if any count is above zero. */
+interface Losses {
+  /** Idle workloads that were forgotten to make room. */
+  evictedWorkloads: number;
+  /** Entries that were checked only for canary keys, because there was no room for their workload. */
+  untrackedEntries: number;
+  /** Signals turned off for one workload each, because it had too many values to learn. */
+  saturatedSignals: number;
+  droppedFindings: number;
+}
+
+interface DetectorStatus extends Losses {
+  readonly workloads: number;
+  /** The end of the broker's learning period, or undefined before the first entry. */
+  readonly learningUntil: number | undefined;
+}
+
+export class AnomalyDetector {
+  readonly #learningMs: number;
+  readonly #maxWorkloads: number;
+  readonly #isCanary: (key: string) => boolean;
+  readonly #workloads = new Map<string, Workload>();
+  readonly #findings = new FindingSet();
+  readonly #networks = new Map<string, string>();
+  readonly #losses = { evictedWorkloads: 0, untrackedEntries: 0, saturatedSignals: 0 };
+  #startedAt: number | null = null;
+  #sweptAt = 0;
+  #values = 0;
+
+  /** @param state an earlier result of `exportState` */
+  constructor(options: DetectorOptions = {}, state?: DetectorState) {
+    this.#learningMs = options.learningMs ?? 7 * DAY_MS;
+    this.#maxWorkloads = options.maxWorkloads ?? 50_000;
+    this.#isCanary = options.isCanary ?? (() => false);
+    if (state === undefined) return;
+    const { droppedFindings, ...losses } = state.losses;
+    this.#startedAt = state.startedAt;
+    this.#losses = losses;
+    this.#findings.dropped = droppedFindings;
+    for (const finding of state.findings) this.#findings.add(finding);
+    for (const workload of state.workloads) {
+      this.#workloads.set(workload.id, workload);
+      this.#values += valueCount(workload);
+    }
+  }
+
+  /** Entries must arrive in log order. Their times are the detector's only clock. */
+  observe(seen: Observation): void {
+    const { key, time } = seen;
+    // A pruned row has no time.
+    if (!(time >= 0)) return;
+    this.#startedAt ??= time;
+    if (key !== '' && this.#isCanary(key) && !this.#merge('canary', key, seen)) {
+      const outcome = seen.isDenied ? 'denied' : 'allowed';
+      const text = `Requested ${seen.operation} with the canary key ${key}, which no workload should use. The request was ${outcome}.`;
+      this.#raise('canary', key, seen, text);
+    }
+    const workload = this.#workloads.get(seen.workload) ?? this.#admit(seen);
+    if (workload === undefined) return;
+    workload.lastAt = time;
+    const isBrokerLearning = time - this.#startedAt < this.#learningMs;
+    if (workload.since === null && !seen.isDenied) this.#start(workload, seen, isBrokerLearning);
+    const age = workload.since === null ? -1 : time - workload.since;
+    const isLearning = age < this.#learningMs;
+    // A denied request proves nothing about normal use, so it is judged but never learned.
+    if (!(isLearning && seen.isDenied)) {
+      this.#checkValue(workload, 'new-issuer', seen.issuer, seen, isLearning);
+      this.#checkValue(workload, 'new-network', this.#networkOf(seen.peer), seen, isLearning);
+      this.#checkValue(workload, 'new-measurement', seen.measurement, seen, isLearning);
+    }
+    if (seen.isDenied) {
+      // A new workload gets no time in which to probe the policy.
+      this.#checkCount(workload, DENIALS, seen, isBrokerLearning);
+      return;
+    }
+    this.#checkValue(workload, 'first-use', key, seen, isLearning);
+    this.#checkCount(workload, USES, seen, isLearning);
+    this.#checkCount(workload, HOURLY_USES, seen, isLearning || age < DAY_MS);
+    if (!DECRYPTING.has(seen.operation)) return;
+    this.#checkCount(workload, DECRYPTIONS, seen, isLearning);
+    this.#checkCount(workload, HOURLY_DECRYPTIONS, seen, isLearning);
+  }
+
+  /** Returns the findings raised or repeated since the last call. Later repeats update the same objects. */
+  takeChanges(): Changes {
+    return this.#findings.takeChanges();
+  }
+
+  /** Returns the open findings and the most recently acknowledged ones. */
+  findings(): Finding[] {
+    return this.#findings.all();
+  }
+
+  /**
+   * Closes an open finding, or returns undefined if there is none with this ID.
+   * @param isExpected adds the behaviour to the baseline. Pass false for real misuse, so that it is reported again.
+   */
+  acknowledge(id: string, isExpected = true): Finding | undefined {
+    const finding = this.#findings.acknowledge(id);
+    const workload = finding && this.#workloads.get(finding.workload);
+    if (finding === undefined || workload === undefined || !isExpected) return finding;
+    for (const [slot, count] of Object.entries(finding.peaks)) raisePeak(workload, Number(slot), count);
+    const signal = finding.signal as Novelty;
+    const known = workload.known[signal];
+    if (known && finding.value !== '' && !known.includes(finding.value)) {
+      if (known.push(finding.value) > NOVELTIES[signal].max) known.shift();
+      else this.#values++;
+    }
+    return finding;
+  }
+
+  status(): DetectorStatus {
+    const learningUntil = this.#startedAt === null ? undefined : this.#startedAt + this.#learningMs;
+    return { ...this.#allLosses(), workloads: this.#workloads.size, learningUntil };
+  }
+
+  exportState(): DetectorState {
+    const workloads = [...this.#workloads.values()];
+    return { startedAt: this.#startedAt, workloads, findings: this.findings(), losses: this.#allLosses() };
+  }
+
+  #allLosses(): Losses {
+    return { ...this.#losses, droppedFindings: this.#findings.dropped };
+  }
+
+  /** Never evicts an active workload, so a flood of new IDs cannot erase a baseline. */
+  #admit({ workload: id, time }: Observation): Workload | undefined {
+    if (this.#workloads.size >= this.#maxWorkloads) this.#evictIdle(time);
+    if (this.#workloads.size >= this.#maxWorkloads) {
+      this.#losses.untrackedEntries++;
+      return undefined;
+    }
+    const known = { 'first-use': [], 'new-issuer': [], 'new-network': [], 'new-measurement': [] };
+    const workload = Object.assign(emptyBaseline(), { id, since: null, lastAt: time, known });
+    this.#workloads.set(id, workload);
+    return workload;
+  }
+
+  #evictIdle(time: number): void {
+    if (Math.abs(time - this.#sweptAt) < 60_000) return;
+    this.#sweptAt = time;
+    for (const workload of this.#workloads.values()) {
+      const { id, since, lastAt } = workload;
+      const isShortLived = lastAt - (since ?? lastAt) < HOUR_MS;
+      if (time - lastAt <= (isShortLived ? HOUR_MS : IDLE_MS)) continue;
+      this.#workloads.delete(id);
+      this.#values -= valueCount(workload);
+      this.#losses.evictedWorkloads++;
+    }
+  }
+
+  /** Reports a new workload once, because its learning period would otherwise hide an attacker's fresh identity. */
+  #start(workload: Workload, seen: Observation, isBrokerLearning: boolean): void {
+    workload.since = seen.time;
+    if (isBrokerLearning || this.#learningMs === 0) return;
+    const until = new Date(seen.time + this.#learningMs).toISOString();
+    const text = `A new workload made its first request: ${seen.operation}${seen.key && ` with the key ${seen.key}`}. Its behaviour until ${until} becomes its baseline.`;
+    this.#raise('first-use', '', seen, text);
+  }
+
+  #networkOf(peer: string): string {
+    let network = this.#networks.get(peer);
+    if (network === undefined) {
+      if (this.#networks.size >= MAX_CACHED_PEERS) this.#networks.clear();
+      network = networkOf(peer);
+      this.#networks.set(peer, network);
+    }
+    return network;
+  }
+
+  #checkValue(
+    workload: Workload,
+    signal: Novelty,
+    value: string,
+    seen: Observation,
+    isLearning: boolean,
+  ): void {
+    if (value === '') return;
+    const known = workload.known[signal];
+    if (known === null || known.includes(value)) return;
+    const { noun, max } = NOVELTIES[signal];
+    if (!isLearning) {
+      if (this.#merge(signal, value, seen)) return;
+      const others = `${known.length} other ${noun}${known.length === 1 ? '' : 's'}`;
+      const text = `Used the ${noun} ${value} for the first time. In ${ageOf(workload, seen)} it has used ${others}.`;
+      this.#raise(signal, value, seen, text);
+    } else if (known.length < max && this.#values < MAX_VALUES) {
+      // Unlike `push`, `concat` reserves no spare capacity.
+      workload.known[signal] = known.concat(value);
+      this.#values++;
+    } else {
+      workload.known[signal] = null;
+      this.#values -= known.length;
+      this.#losses.saturatedSignals++;
+    }
+  }
+
+  #checkCount(workload: Workload, meter: Meter, seen: Observation, isLearning: boolean): void {
+    const window = record(workload, meter, seen);
+    const { count } = window;
+    const slot = slotOf(meter, seen.time);
+    if (count <= workload.peaks[slot]!) return;
+    const peak = peakAt(workload, slot);
+    const isNewHour = meter === HOURLY_USES && peak === 0;
+    if (isLearning || (isNewHour && !hasRegularHours(workload))) {
+      raisePeak(workload, slot, count);
+      return;
+    }
+    const threshold = meter.factor * peak + meter.margin;
+    if (!isNewHour && count <= threshold) return;
+    const signal = isNewHour ? 'unusual-hour' : meter.signal;
+    const finding = this.#merge(signal, '', seen) ?? this.#raise(signal, '', seen, '', window);
+    if (count <= (finding.peaks[slot] ?? 0)) return;
+    finding.peaks[slot] = count;
+    const hour = `${String(Math.floor(seen.time / HOUR_MS) % 24).padStart(2, '0')}:00 UTC`;
+    const period =
+      meter.windowMs === HOUR_MS ? `the hour from ${hour}` : `${meter.windowMs / 60_000} minutes`;
+    finding.text = isNewHour
+      ? `Made ${count} key use${count === 1 ? '' : 's'} in ${period}. In ${ageOf(workload, seen)} it made none within ${NEARBY_HOURS} hours of that time of day.`
+      : `Had ${count} ${meter.noun} in ${period}. Its usual peak${meter === HOURLY_USES ? ' at that time of day' : ''} is ${peak}, and the threshold is ${threshold}.`;
+  }
+
+  #merge(signal: Signal, value: string, seen: Observation): Finding | undefined {
+    const finding = this.#findings.match(signal, value, seen);
+    if (finding !== undefined) this.#findings.repeat(finding, seen);
+    return finding;
+  }
+
+  /** @param first the first entry that the finding covers, with the count of requests since then */
+  #raise(
+    signal: Signal,
+    value: string,
+    seen: Observation,
+    text: string,
+    first: Pick<Observation, 'leaf' | 'time' | 'count'> = seen,
+  ): Finding {
+    const finding: Finding = {
+      id: `${signal}-${seen.leaf}`,
+      signal,
+      workload: seen.workload,
+      key: seen.key,
+      value,
+      text,
+      count: first.count,
+      firstAt: first.time,
+      lastAt: seen.time,
+      leaves: [...new Set([first.leaf, seen.leaf])],
+      peaks: {},
+      isAcknowledged: false,
+    };
+    this.#findings.raise(finding);
+    return finding;
+  }
+}
+
+function valueCount({ known }: Workload): number {
+  return Object.values(known).reduce((sum, values) => sum + (values?.length ?? 0), 0);
+}
+
+function ageOf({ since }: Workload, { time }: Observation): string {
+  const ms = time - (since ?? time);
+  if (ms >= 2 * DAY_MS) return `${Math.floor(ms / DAY_MS)} days`;
+  return ms >= 2 * HOUR_MS ? `${Math.floor(ms / HOUR_MS)} hours` : `${Math.floor(ms / 1000)} seconds`;
+}

@@ -1,0 +1,59 @@
+/** Defines the anomaly detector's input and output. docs/concepts/anomaly-detection.md describes the signals. */
+
+export const SIGNALS = [
+  'first-use',
+  'new-issuer',
+  'new-network',
+  'new-measurement',
+  'denial-burst',
+  'unusual-rate',
+  'unusual-hour',
+  'decryption-spike',
+  'canary',
+] as const;
+
+export type Signal = (typeof SIGNALS)[number];
+
+/**
+ * One `key-use` or `refusals` entry, as the audit index stores it. An absent value is `''`.
+ * The detector keeps no reference to the record, so the caller may reuse one object.
+ */
+export interface Observation {
+  leaf: number;
+  /** Unix milliseconds. */
+  time: number;
+  workload: string;
+  key: string;
+  operation: string;
+  isDenied: boolean;
+  /** The number of requests: `detail.count` of a `refusals` entry, otherwise 1. */
+  count: number;
+  /** The issuers of the workload's evidence, joined in a stable order. */
+  issuer: string;
+  /** The IP address, without a port. */
+  peer: string;
+  /** The hardware measurements, joined in a stable order. */
+  measurement: string;
+}
+
+export interface Finding {
+  /** The signal and the leaf index that raised it, so a replay of the log yields the same ID. */
+  readonly id: string;
+  readonly signal: Signal;
+  readonly workload: string;
+  /** The key of the request that raised the finding. */
+  readonly key: string;
+  /** The new key, issuer, network or measurement, or the canary key. Empty for other findings. */
+  readonly value: string;
+  /** Contains the workload's own strings, unescaped. */
+  text: string;
+  /** The number of requests that the finding covers. */
+  count: number;
+  readonly firstAt: number;
+  lastAt: number;
+  /** The leaf indexes of the first few entries and of the latest. */
+  readonly leaves: number[];
+  /** The highest count for each exceeded baseline slot. Acknowledgement raises the baseline to it. */
+  readonly peaks: Record<number, number>;
+  isAcknowledged: boolean;
+}
