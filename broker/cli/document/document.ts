@@ -41,6 +41,22 @@ export interface Timeline {
   readonly markers?: readonly { readonly at: number; readonly label: string; readonly href?: string }[];
 }
 
+/** Shown only in the console. A form with a `file` field is posted, and submits itself when a file is dropped on it. */
+export interface Form {
+  readonly type: 'form';
+  readonly action: string;
+  readonly submit: string;
+  readonly fields: readonly {
+    readonly name: string;
+    readonly label: string;
+    readonly input?: 'text' | 'file' | 'hidden';
+    readonly value?: string | undefined;
+    readonly placeholder?: string;
+    /** Makes the field a menu. `''` is shown as "any". */
+    readonly options?: readonly string[];
+  }[];
+}
+
 export type Block =
   | { readonly type: 'text'; readonly text: Inline }
   /** A state that the reader must not miss, such as an incomplete answer. */
@@ -62,6 +78,7 @@ export type Block =
       readonly empty: string;
     }
   | Timeline
+  | Form
   /** A shell command to copy. Its words are already quoted. */
   | { readonly type: 'command'; readonly purpose: Inline; readonly command: string }
   /** Preformatted text that is collapsed at first, such as a receipt or an entry's JSON. */

@@ -1,0 +1,101 @@
+/** Runs the view for an address, and renders its document or its failure with the console's navigation. */
+
+import { EXIT } from '../../common/errors/cli-error.ts';
+import { brokerQueries } from '../audit/query/broker-queries.ts';
+import type { Document } from '../document/document.ts';
+import { renderHtml } from '../document/html.ts';
+import { viewLink } from '../document/links.ts';
+import { html, relative } from '../document/markup.ts';
+import { failureReportOf } from '../shared/failure.ts';
+import { periodChooser, periodOf, periodParameters } from './period.ts';
+import { readOnly } from './read-only.ts';
+import { ROUTES } from './routes.ts';
+import type { ReadClient } from './view.ts';
+
+export interface Backend {
+  /** Connects for one page, so a restarted broker or a renewed identity needs only a reload. */
+  withClient<T>(use: (client: ReadClient) => Promise<T>): Promise<T>;
+  /** Shell-quoted options for suggested commands, each with a leading space. */
+  readonly commandOptions: string;
+}
+
+export interface Page {
+  readonly status: number;
+  readonly body: string;
+}
+
+const NAVIGATION = { '/': 'Overview', '/findings': 'Findings', '/impact': 'Impact', '/search': 'Search' };
+const WITHOUT_PERIOD = ['/entry', '/finding'];
+
+/** Adds the two features that need a script: copying a command and dropping a file. */
+export const SCRIPT = `
+for (const button of document.querySelectorAll('.command button')) {
+  const command = button.previousElementSibling;
+  button.hidden = false;
+  button.onblur = () => { button.textContent = 'Copy'; };
+  button.onclick = () => navigator.clipboard.writeText(command.textContent).then(
+    () => { button.textContent = 'Copied'; }, () => getSelection().selectAllChildren(command));
+}
+for (const input of document.querySelectorAll('input[type=file]')) {
+  const { form } = input;
+  form.ondragover = (event) => { event.preventDefault(); form.classList.add('dragging'); };
+  form.ondragleave = () => form.classList.remove('dragging');
+  form.ondrop = (event) => {
+    event.preventDefault();
+    (event.target.closest('label.file')?.control ?? input).files = event.dataTransfer.files;
+    form.requestSubmit();
+  };
+}`;
+
+export async function renderPage(
+  backend: Backend,
+  path: string,
+  params: URLSearchParams,
+  form?: FormData,
+): Promise<Page> {
+  const link = (to: string, parameters = {}): string =>
+    viewLink(to, { ...periodParameters(params), ...parameters });
+  const page = (status: number, document: Document): Page => {
+    const tabs = Object.entries(NAVIGATION).map(
+      ([to, label]) =>
+        html`<a href="${relative(link(to))}"${to === path && html` aria-current="page"`}>${label}</a>`,
+    );
+    const navigation = html`<a class="skip" href="#content">Skip to content</a><nav aria-label="Views">${tabs}</nav><small>Read-only console</small>`;
+    const controls = html`${status !== 404 && !WITHOUT_PERIOD.includes(path) && periodChooser(path, params)}`;
+    return { status, body: renderHtml(document, { navigation, controls, script: SCRIPT }) };
+  };
+  const view = ROUTES.get(path);
+  if (view === undefined) return page(404, problem('Page not found', `The console has no view at ${path}.`));
+  try {
+    const period = periodOf(params, Date.now());
+    const command = (line: string): string => line + backend.commandOptions;
+    const document = await backend.withClient((full) => {
+      const client = readOnly(full);
+      return view({ client, log: brokerQueries(client), period, params, form, link, command });
+    });
+    return page(200, document);
+  } catch (error) {
+    const report = failureReportOf(error);
+    if (report === undefined) throw error;
+    const [status, title] = stateOf(report.exitCode, report.reason);
+    const message = report.reason === undefined ? report.message : `${report.reason}: ${report.message}`;
+    return page(status, problem(title, message, report.advice));
+  }
+}
+
+function stateOf(exitCode: number, reason = ''): [status: number, title: string] {
+  if (exitCode === EXIT.unreachable) return [503, 'The broker is not responding'];
+  if (reason === 'SVID_EXPIRED') return [403, 'Your identity has expired'];
+  if (reason === 'POLICY_DENIED') return [403, 'Your role does not allow this view'];
+  if (exitCode === EXIT.usage || reason === 'REQUEST_INVALID') return [400, 'The request is not valid'];
+  return [502, 'This view is not available'];
+}
+
+export function problem(title: string, message: string, advice?: string): Document {
+  const next = advice === undefined ? [] : [{ type: 'text' as const, text: `Next: ${advice}` }];
+  return {
+    title,
+    gaps: [],
+    sections: [{ blocks: [{ type: 'notice', tone: 'bad', text: message }, ...next] }],
+  };
+}

@@ -1,0 +1,37 @@
+/** Defines the input of a console view, and how a view shows a failure. */
+
+import type { LogQueries } from '../../audit/query/queries.ts';
+import type { ControlClient } from '../../client/control-client.ts';
+import { LastmileError } from '../../client/transport/errors.ts';
+import type { ClosedPeriod } from '../document/activity.ts';
+import type { Block, Document } from '../document/document.ts';
+
+export type ReadClient = Pick<ControlClient, 'admin' | 'audit'>;
+
+export interface ViewRequest {
+  /** Refuses every method that is not listed in read-only.ts. */
+  readonly client: ReadClient;
+  readonly log: LogQueries;
+  /** From `period=7d`, or `since` and `until`. Defaults to the last 24 hours. */
+  readonly period: ClosedPeriod;
+  readonly params: URLSearchParams;
+  /** The fields and files of a posted form. */
+  readonly form?: FormData | undefined;
+  /** Returns the address of another view for the same period: `link('/key', { name })`. */
+  link(path: string, parameters?: object): string;
+  /** Adds the options that select the console's broker to a command from `lastmileLine`. */
+  command(line: string): string;
+}
+
+/** A view may throw a `CliError` or `LastmileError`. The page then shows its message and hint. */
+export type View = (request: ViewRequest) => Promise<Document>;
+
+/** Returns a notice instead of a panel's content if the user's role lacks a method that the panel needs. */
+export async function panel(blocks: () => Promise<readonly Block[]>): Promise<readonly Block[]> {
+  try {
+    return await blocks();
+  } catch (error) {
+    if (!(error instanceof LastmileError && error.reason === 'POLICY_DENIED')) throw error;
+    return [{ type: 'notice', tone: 'warning', text: `Not available to your role: ${error.message}` }];
+  }
+}
