@@ -24,7 +24,7 @@ export function addConsole(program: Command, context: CliContext): void {
       };
       // Reports a wrong profile now. Every other failure is shown on the page, where a reload can clear it.
       await backend
-        .withClient(async () => {})
+        .withClient(async () => undefined)
         .catch((error: unknown) => {
           if (error instanceof CliError) throw error;
         });
