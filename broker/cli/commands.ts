@@ -113,6 +113,10 @@ export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
     { audit: 'query and verify the audit log' },
     async () => (await import('./audit/log/audit.ts')).addAudit,
   ),
+  operators(
+    { console: 'open a read-only web console' },
+    async () => (await import('./console/console.ts')).addConsole,
+  ),
   approvers(
     { approvals: 'review and approve requests' },
     async () => (await import('./approver/approvals.ts')).addApprovals,
