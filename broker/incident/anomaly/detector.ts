@@ -44,7 +44,7 @@ const MAX_VALUES = 1_000_000;
 const MAX_CACHED_PEERS = 65_536;
 /** Longer than the period of a monthly job. */
 const IDLE_MS = 35 * DAY_MS;
-const DECRYPTING = new Set(['decrypt', 'reencrypt']);
+const DECRYPTING = new Set(['decrypt', 're-encrypt']);
 
 interface Workload extends Baseline {
   readonly id: string;
