@@ -16,7 +16,7 @@ const sum = (values: readonly number[]): number => values.reduce((a, b) => a + b
 const percent = (fraction: number): string => `${(fraction * 100).toFixed(3)}%`;
 
 export function timelineChart(timeline: Timeline, link: Linker): Markup {
-  const { series, stepMs, intervals, markers = [] } = timeline;
+  const { series, stepMs, intervals, markers = [], markerName = 'Findings' } = timeline;
   const peak = Math.max(0, ...intervals.map(({ values }) => sum(values)));
   if (peak === 0 && markers.length === 0) return html`<p class="empty">No activity in this period.</p>`;
   const tick = tickFor(peak);
@@ -57,7 +57,7 @@ export function timelineChart(timeline: Timeline, link: Linker): Markup {
       : stepMs < 3_600_000
         ? `${stepMs / 60_000} min`
         : `${stepMs / 3_600_000} h`;
-  return html`<figure><figcaption>${legend}${pins.some(Boolean) && html`<span><i class="pin"></i>Events</span>`}<span class="unit">${step} per bar, times in UTC</span></figcaption>
+  return html`<figure><figcaption>${legend}${pins.some(Boolean) && html`<span><i class="pin"></i>${markerName}</span>`}<span class="unit">${step} per bar, times in UTC</span></figcaption>
 <svg class="chart" height="${BASE + 26}" role="group" aria-label="Bar chart from ${formatTime(first)}. ${describe(totals)}"><g class="axes" aria-hidden="true">${grid}${timeLabels(timeline)}</g>${bars}${pins}</svg></figure>`;
 }
 
