@@ -1,0 +1,58 @@
+/** Adds the `--format` and `--out` options of every report, and writes a report in the chosen format. */
+
+import { extname } from 'node:path';
+import { type Command, Option } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { Document } from '../document/document.ts';
+import { renderHtml } from '../document/html.ts';
+import { renderMarkdown } from '../document/markdown.ts';
+import { writeOutput } from '../input/files.ts';
+import type { CliContext } from '../shared/context.ts';
+import { json, printable, write } from '../shared/output.ts';
+
+const FORMATS = ['markdown', 'html', 'json'] as const;
+type Format = (typeof FORMATS)[number];
+
+const BY_EXTENSION: Readonly<Record<string, Format>> = { '.html': 'html', '.htm': 'html', '.json': 'json' };
+
+export interface ReportFlags {
+  readonly format?: Format;
+  readonly out?: string;
+  readonly json?: boolean;
+}
+
+/** `withConnection` or `withLogOptions` adds `--json`. */
+export function withReportOptions(command: Command): Command {
+  return command
+    .addOption(
+      new Option(
+        '--format <name>',
+        'report format; default: from the extension of --out, or markdown',
+      ).choices(FORMATS),
+    )
+    .option('--out <file>', 'write the report to this file instead of standard output')
+    .hook('preAction', () => {
+      const { json, format = 'json' } = command.opts<ReportFlags>();
+      if (json === true && format !== 'json')
+        throw new CliError(EXIT.usage, `--json conflicts with --format ${format}: give only one of them`);
+    });
+}
+
+/**
+ * Writes `data` as JSON, or else `document`. A new file is private, because a report quotes the audit log.
+ * @throws CliError with exit code 5, after writing, if the document has gaps
+ */
+export async function writeReport(
+  context: CliContext,
+  flags: ReportFlags,
+  data: object,
+  document: Document,
+): Promise<void> {
+  const { out = '-' } = flags;
+  const format = flags.json === true ? 'json' : (flags.format ?? BY_EXTENSION[extname(out).toLowerCase()]);
+  const text = format === 'json' ? json(data) : (format === 'html' ? renderHtml : renderMarkdown)(document);
+  await writeOutput(context, out, [Buffer.from(text)], 0o600);
+  if (out !== '-' && flags.json !== true) await write(context.stderr, `wrote ${printable(out)}\n`);
+  if (document.gaps.length > 0)
+    throw new CliError(EXIT.incomplete, `the report is incomplete: ${document.gaps.join('; ')}`);
+}
