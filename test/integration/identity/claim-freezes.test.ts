@@ -83,7 +83,8 @@ it('finds the uses of an image, and freezes its credentials, streams and attesta
   const stream = bad.signStream();
   await Promise.all([stream.sign(SIGN), good.sign(SIGN)]);
   const selected = `--issuer enclaves --claim pcr0=${PASTED}`;
-  expect(await lastmile(`audit impact ${selected}`)).toContain(`lastmile freeze claim enclaves:pcr0=${BAD}`);
+  const unfolded = (await lastmile(`audit impact ${selected}`)).replace(/\\\n */g, '');
+  expect(unfolded).toContain(`lastmile freeze claim enclaves:pcr0=${BAD}`);
 
   await lastmile(`freeze claim enclaves:pcr0=${PASTED} --reason INC-1`);
   for (const call of [() => stream.sign(SIGN), () => bad.sign(SIGN), () => signAs(BAD)])

@@ -110,7 +110,7 @@ test('all that is in the logs of both, and one alone gives no all-clear', async 
     out: expect.stringContaining(`INCOMPLETE: the logs of ${two.origin}`),
   });
   const both = await one.type(`audit impact --workload ${PAYMENTS} ${also}`);
-  expect(both).toMatchObject({ code: 0, out: expect.stringMatching(/^all +1 /m) });
+  expect(both).toMatchObject({ code: 0, out: expect.stringMatching(/^ +all +1 /m) });
   const { entries } = await json(one, `audit query --kind key-use --decision allow ${also}`);
   expect(entries).toMatchObject([{ origin: two.origin }]);
 });

@@ -7,6 +7,8 @@ import { textForms } from '../../../../test/fakes/text-forms.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 
 const HOSTILE = '\u001b[2J\nRemaining steps';
+const LONG_NAME = `ns/${'long-name/'.repeat(20)}api`;
+const LONG_ID = `spiffe://example.org/${LONG_NAME}`;
 let cli: CommandLine;
 
 beforeAll(async () => {
@@ -20,6 +22,8 @@ beforeAll(async () => {
   }
   for (const performed of ['unknown', 'yes'] as const)
     await log.append(draftOf('operator', { kind: 'method', operation: 'Admin.ImportKey', performed }));
+  const input = { kind: 'message', bytes: 1, sha256: 'A'.repeat(43) } as const;
+  await log.append(draftOf(LONG_NAME, { input, version: 1, performed: 'yes' }));
   await log.publish();
   await log.append(draftOf('late'));
   cpSync(cli.path('copy'), cli.path('seized'), { recursive: true });
@@ -30,18 +34,32 @@ afterAll(() => cli.stop());
 const impact = (line: string) =>
   cli.run(`audit impact --directory copy --index index.db ${line}`.split(' '), { stdin: Buffer.from('1\n') });
 
-it('reports on a copy: data keys first, what is left out, and no text of the log obeyed', async () => {
+it('reports on a copy: the steps, then data keys, with omitted rows counted and log text escaped', async () => {
   const { code, out, err } = await impact(
     '--issuer github --claim run_id --not-in - --limit 1 --entries found',
   );
   expect(code, err).toBe(0);
   expect(out).toMatch(/affected: +3; 3 others have a known-good run_id/);
   expect(out).toMatch(
-    /permanently exposed.*\nSigned\n.*and 1 more.*STILL IN USE.*keys rotate payments\/jwt/s,
+    /keys rotate payments\/jwt.*permanently exposed.*\nSigned\n.*and 1 more.*STILL IN USE/s,
   );
   expect(out).not.toContain('\u001b');
   expect(out.match(/^ *Remaining steps/gm)).toHaveLength(1);
   expect(readFileSync(cli.path('found'), 'utf8').match(/(?<="leaf":)\d+/g)).toEqual(['4', '5', '6']);
+});
+
+it.each([
+  [
+    '--issuer github',
+    /^Conclusion: 6 key uses are affected\. 2 data keys are permanently exposed\. 1 key version/,
+  ],
+  [`--workload ${LONG_ID}`, /^Conclusion: 1 key use is affected\./],
+  ['--workload spiffe://example.org/operator', /^Conclusion: No key use .* 1 administrative change/],
+  ['--issuer gihtub', /^Conclusion: No affected key use was found, but the report is incomplete/m],
+])('leads with the conclusion and fits 100 columns: %s', async (selector, conclusion) => {
+  const { out } = await impact(selector);
+  expect(out).toMatch(conclusion);
+  expect(out.split('\n').filter(({ length }) => length > 100)).toEqual([]);
 });
 
 const withList = (stdin) =>
@@ -91,7 +109,7 @@ it('asks several logs as one: what was frozen, rotated or made at one broker cou
   const run = (line: string) => cli.run(`audit ${line} --directory a --also ./b`.split(' '));
   const { code, out, err } = await run('impact --workload spiffe://example.org/thief');
   expect(code, err).toBe(0);
-  expect(out).toMatch(/^all +2 +1 +1 +1 /m);
+  expect(out).toMatch(/^ +all +2 +1 +1 +1 /m);
   expect(out).toMatch(/version 2 since \S+ a#\d/);
   expect(out).not.toMatch(/lastmile freeze|keys rotate/);
   expect((await run('impact --workload spiffe://example.org/theif')).code).toBe(5);

@@ -1,9 +1,9 @@
-/** Formats the impact reports of several logs as text: totals, each report, and one list of remediation steps. */
+/** Formats the impact reports of several logs as text: the conclusion, totals, the remaining steps, then each report. */
 
 import type { ImpactReport } from '../../../incident/impact/report.ts';
-import { printable, table } from '../../shared/output.ts';
+import { fittedTable, list, paragraph } from './layout.ts';
 import { nextSteps } from './next-steps.ts';
-import { findingsText, list } from './report-text.ts';
+import { detailsText, leadText, summaryText } from './report-text.ts';
 
 const SUMS: Readonly<Record<string, (report: ImpactReport) => number>> = {
   'KEY USES': ({ uses }) => uses,
@@ -29,18 +29,20 @@ export function gapsOf(reports: readonly ImpactReport[]): string[] {
 export function multiLogReportText(reports: readonly ImpactReport[], limit: number): string {
   const sums = Object.values(SUMS);
   return [
-    gapsOf(reports)
-      .map((gap) => `INCOMPLETE: ${printable(gap)}\n`)
-      .join(''),
-    table(
+    leadText(reports, gapsOf(reports)),
+    fittedTable(
       ['LOG', ...Object.keys(SUMS)],
       [
-        ...reports.map((report) => [report.origin ?? '', ...sums.map((of) => of(report))]),
-        ['all', ...sums.map((of) => reports.reduce((sum, report) => sum + of(report), 0))],
+        ...reports.map((report) => [report.origin ?? '', ...sums.map((of) => String(of(report)))]),
+        ['all', ...sums.map((of) => String(reports.reduce((sum, report) => sum + of(report), 0)))],
       ],
     ),
-    ...reports.map((report) => `== ${printable(report.origin ?? '')}\n\n${findingsText(report, limit)}`),
     list('Remaining steps', nextSteps(reports)),
+    ...reports.flatMap((report) => [
+      paragraph('== ', report.origin ?? ''),
+      summaryText(report),
+      detailsText(report, limit),
+    ]),
     list('Notes', [...new Set(reports.flatMap(({ notes }) => notes))]),
   ]
     .filter((part) => part !== '')

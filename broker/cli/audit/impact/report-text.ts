@@ -1,4 +1,4 @@
-/** Formats an impact report as text, with irreversible losses first and remediation steps last. */
+/** Formats an impact report as text, in this order: the conclusion, a summary, the remaining steps, then the details. */
 
 import { commandName } from '../../../common/command-hint.ts';
 import type {
@@ -11,7 +11,8 @@ import type {
   Span,
   Use,
 } from '../../../incident/impact/report.ts';
-import { fields, printable, table } from '../../shared/output.ts';
+import { conclusionOf } from './conclusion.ts';
+import { fittedTable, list, paragraph, wrappedFields } from './layout.ts';
 import { changesIn, nextSteps } from './next-steps.ts';
 
 type Columns<T> = Readonly<Record<string, (row: T) => string | number | undefined>>;
@@ -62,31 +63,35 @@ const ACTIVITY: Columns<Activity> = {
   ...SPAN,
 };
 
+/** Columns that are stated once above a table if all of its rows agree. */
+const SHARED_COLUMNS: readonly string[] = ['WORKLOAD', 'ON BEHALF OF', 'OPERATION', 'KEY'];
+
 /** @param limit maximum rows per table */
 export function reportText(report: ImpactReport, limit: number): string {
   return [
-    report.gaps.map((gap) => `INCOMPLETE: ${printable(gap)}\n`).join(''),
-    findingsText(report, limit),
+    leadText([report], report.gaps),
+    summaryText(report),
     list('Remaining steps', nextSteps([report])),
+    detailsText(report, limit),
     list('Notes', report.notes),
   ]
     .filter((part) => part !== '')
     .join('\n');
 }
 
-export function findingsText(report: ImpactReport, limit: number): string {
+export function leadText(reports: readonly ImpactReport[], gaps: readonly string[]): string {
+  const warnings = gaps.map((gap) => paragraph('INCOMPLETE: ', gap));
+  return warnings.join('') + paragraph('Conclusion: ', conclusionOf(reports));
+}
+
+export function detailsText(report: ImpactReport, limit: number): string {
   const cut: Truncate = (rows) => ({ count: rows.length, listed: rows.slice(0, limit) });
-  return [
-    summary(report),
-    ...operationSections(report),
-    ...callerSections(report, cut),
-    ...keySections(report, cut),
-  ]
+  return [...operationSections(report), ...callerSections(report, cut), ...keySections(report, cut)]
     .filter((part) => part !== '')
     .join('\n');
 }
 
-function summary(report: ImpactReport): string {
+export function summaryText(report: ImpactReport): string {
   const { suspects, since, until, split, dataKeys, keys } = report;
   const exposed = keys.reduce(
     (sum, { harm, ciphertexts }) => sum + (harm === 'exposed' ? ciphertexts : 0),
@@ -104,7 +109,7 @@ function summary(report: ImpactReport): string {
     ...Object.entries(report.claims).map(([name, values]) => `, ${name} ${values.join(' or ')}`),
     cleared && `, ${split?.claim} not on the list`,
   ].join('');
-  return fields([
+  return wrappedFields([
     ['Compromised', suspects.map(({ kind, name }) => `${kind} ${name}${kind === 'issuer' ? narrowed : ''}`)],
     ['Window', `${since ?? "the log's beginning"} to ${until ?? "the log's end"}`],
     [
@@ -225,9 +230,9 @@ function keySections({ keys }: ImpactReport, cut: Truncate): string[] {
     section('Keys', cut(keys), {
       KEY: ({ key, version }) => `${key}@${version}`,
       NOW: ({ standing }) => STATUS_LABELS[standing],
+      HARM: ({ harm }) => HARMS[harm],
       STATE: ({ state }) => state && `${state.name} since ${at(state)}`,
       SUCCESSOR: ({ successor }) => successor && `version ${successor.version} since ${at(successor)}`,
-      HARM: ({ harm }) => HARMS[harm],
     }),
     section(
       `Users of these keys (${commandName('keys consumers')} also lists clients that only fetch public keys)`,
@@ -244,14 +249,18 @@ function keySections({ keys }: ImpactReport, cut: Truncate): string[] {
 function section<T>(title: string, { count, listed }: Listed<T>, columns: Columns<NoInfer<T>>): string {
   if (listed.length === 0) return '';
   const filled = Object.entries(columns).filter(([, cell]) => listed.some((row) => (cell(row) ?? '') !== ''));
-  const rows = table(
-    filled.map(([name]) => name),
-    listed.map((row) => filled.map(([, cell]) => cell(row) ?? '')),
+  const cells = filled.map(([name, cell]) => [name, listed.map((row) => String(cell(row) ?? ''))] as const);
+  const shared = cells.filter(
+    ([name, values], i) => i > 0 && SHARED_COLUMNS.includes(name) && new Set(values).size === 1,
   );
-  const more = count > listed.length ? `and ${number(count - listed.length)} more: raise --limit\n` : '';
-  return `${printable(title)}\n${`${rows}${more}`.replace(/^(?=.)/gm, '  ')}`;
-}
-
-export function list(title: string, items: readonly string[]): string {
-  return items.length === 0 ? '' : `${title}\n${items.map((item) => `  - ${printable(item)}\n`).join('')}`;
+  const varying = cells.filter((column) => !shared.includes(column));
+  return [
+    paragraph('', title, 4),
+    ...shared.map(([name, values]) => paragraph('  ', `${name}: ${values[0]}`, 4)),
+    fittedTable(
+      varying.map(([name]) => name),
+      listed.map((_, row) => varying.map(([, values]) => values[row]!)),
+    ),
+    count > listed.length ? `  and ${number(count - listed.length)} more: raise --limit\n` : '',
+  ].join('');
 }

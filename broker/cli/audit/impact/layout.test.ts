@@ -1,0 +1,27 @@
+import { execFileSync } from 'node:child_process';
+import { expect, it } from 'vitest';
+import { lastmile } from '../../../common/command-hint.ts';
+import { fittedTable, list } from './layout.ts';
+
+const widest = (text) => Math.max(...text.split('\n').map(({ length }) => length));
+
+it.each([
+  'spiffe://example.org/ci',
+  `spiffe://example.org/${'a'.repeat(60)}`,
+  `spiffe://example.org/${'long/'.repeat(60)}x`,
+  `it's $(echo run) \`echo run\` \\ `.repeat(12),
+])('folds a command so that a shell reads the same arguments: %s', (name) => {
+  const text = list('Steps', [`Freeze it: ${lastmile`freeze workload ${name} --reason '…'`}`]);
+  expect(widest(text)).toBeLessThanOrEqual(100);
+  const pasted = text.split('\n').slice(2).join('\n');
+  const words = execFileSync('sh', ['-c', `lastmile() { printf '%s\\n' "$@"; }\n${pasted}`]).toString();
+  expect(words).toBe(`freeze\nworkload\n${name}\n--reason\n…\n`);
+});
+
+it('moves a column that does not fit below its row, and keeps all of its text', () => {
+  const id = `spiffe://example.org/${'x'.repeat(200)}`;
+  const text = fittedTable(['ENTRY', 'WORKLOAD', 'DIGEST'], [['#1', id, 'f'.repeat(64)]]);
+  expect(widest(text)).toBeLessThanOrEqual(100);
+  expect(text).toMatch(/^ {2}ENTRY +DIGEST\n {2}#1 +f{64}\n {4}WORKLOAD:/);
+  expect(text.replace(/\s/g, '')).toContain(id);
+});
