@@ -8,10 +8,11 @@ export class NetworkPath {
   readonly #sockets = new Set<Socket>();
   #state: 'whole' | 'cut' | 'black hole' = 'whole';
 
-  static async to(ports: readonly number[]): Promise<NetworkPath> {
+  /** @param localAddress the loopback address from which the ports see the client connect */
+  static async to(ports: readonly number[], localAddress = '127.0.0.1'): Promise<NetworkPath> {
     const path = new NetworkPath();
     for (const port of ports) {
-      const server = createServer({ noDelay: true }, (near) => path.#join(near, port));
+      const server = createServer({ noDelay: true }, (near) => path.#join(near, port, localAddress));
       path.#servers.push(server.listen(0, '127.0.0.1'));
       await once(server, 'listening');
     }
@@ -40,9 +41,9 @@ export class NetworkPath {
     this.#state = 'whole';
   }
 
-  #join(near: Socket, port: number): void {
+  #join(near: Socket, port: number, localAddress: string): void {
     if (this.#state === 'cut') return void near.destroy();
-    const far = connect({ port, host: '127.0.0.1', noDelay: true });
+    const far = connect({ port, host: '127.0.0.1', localAddress, noDelay: true });
     for (const [from, to] of [
       [near, far],
       [far, near],

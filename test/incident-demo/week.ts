@@ -19,14 +19,22 @@ import { backdate } from './backdate.ts';
 import { type Recording, syntheticEntries } from './week-entries.ts';
 import { type Ciphertexts, KEYS, RULES, WORKLOADS, type Workload } from './workloads.ts';
 
+const CARDS = 200;
+
+export interface WeekInstance extends RunningInstance {
+  readonly syntheticCount: number;
+  /** Real ciphertexts of `payments/data`, from the start of the week. */
+  readonly cards: readonly Uint8Array[];
+}
+
 interface WeekSettings {
   readonly seed?: number;
   /** Edits the instance's files before the broker starts in the present. */
   readonly prepare?: (directory: string) => Promise<unknown>;
 }
 
-/** The caller must stop the instance. `Date.now` of this process is backdated for a part of the call. */
-export async function startInstanceWithWeek({ seed = 1, prepare }: WeekSettings = {}) {
+/** The caller must stop the instance. The clock of this process is backdated for a part of the call. */
+export async function startInstanceWithWeek({ seed = 1, prepare }: WeekSettings = {}): Promise<WeekInstance> {
   const github = new FakeIssuer('github');
   const past = await startInstance({
     program: join(import.meta.dirname, 'lastmile-a-week-ago.ts'),
@@ -44,7 +52,8 @@ export async function startInstanceWithWeek({ seed = 1, prepare }: WeekSettings 
     const recorded = await record(past, github).finally(() => past.end());
     const syntheticCount = await append(directory, recorded, seed);
     await prepare?.(directory);
-    return { ...(await serveInstance({ parent: dirname(directory), directory })), syntheticCount };
+    const instance = await serveInstance({ parent: dirname(directory), directory });
+    return { ...instance, syntheticCount, cards: recorded.cards };
   } catch (error) {
     await rm(dirname(directory), { recursive: true, force: true });
     throw error;
@@ -89,8 +98,14 @@ async function record(instance: RunningInstance, github: FakeIssuer) {
       .reverse();
     recordings.push({ workload, entries });
   }
+  await using checkout = await connectWithSvid(instance, 'shop-checkout');
+  const cards: Uint8Array[] = [];
+  for (let n = 0; n < CARDS; n++) {
+    const plaintext = Buffer.from(`card record ${n}`);
+    cards.push((await checkout.encrypt({ key: 'payments/data', plaintext })).ciphertext);
+  }
   const { verifierKeys } = await admin.audit('GetCheckpoint', {});
-  return { recordings, verifierKeys };
+  return { recordings, verifierKeys, cards };
 }
 
 /** Appends the week to the stopped broker's log. The next broker signs it. */

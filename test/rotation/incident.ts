@@ -41,7 +41,7 @@ export async function incident(): Promise<IncidentReport> {
   try {
     const loads = new Loads(client, issuer);
     const running = loads.run();
-    const loot = await steal(thief, issuer);
+    const loot = await steal(thief, issuer, 'minted/es256');
 
     const alarm = performance.now();
     const steps: { what: string; atMs: number }[] = [];
@@ -55,12 +55,7 @@ export async function incident(): Promise<IncidentReport> {
     done(`the thief is refused: ${refused.reason}`);
     await lastmile('keys', 'compromise', ...LOST.map((key) => `${key}@1`), ...reason);
     done('the keys make nothing more, and others are in their place');
-    const keys = createRemoteJWKSet(new URL(`${issuer}/jwks.json`));
-    const verdict = await jwtVerify(loot.jwt, keys).then(
-      () => 'accepted',
-      (error: unknown) => (error instanceof errors.JWKSNoMatchingKey ? 'refused' : String(error)),
-    );
-    done(`what the thief minted is ${verdict} by a verifier`);
+    done(`what the thief minted is ${await verdictOn(loot.jwt, issuer)} by a verifier`);
     const list = await lastmile('audit', 'list', '--credential', credential, '--limit', '1000', '--json');
     const { entries } = JSON.parse(list) as { entries: { entry: { performed: string } }[] };
     done('it is known what was made with the stolen SVID');
@@ -81,10 +76,23 @@ export async function incident(): Promise<IncidentReport> {
   }
 }
 
-async function steal(thief: LastmileClient, iss: string): Promise<{ jwt: string; made: number }> {
+/** Returns `accepted` or `refused`, as a verifier that fetches the issuer's published keys decides. */
+export function verdictOn(jwt: string, issuer: string): Promise<string> {
+  return jwtVerify(jwt, createRemoteJWKSet(new URL(`${issuer}/jwks.json`))).then(
+    () => 'accepted',
+    (error: unknown) => (error instanceof errors.JWKSNoMatchingKey ? 'refused' : String(error)),
+  );
+}
+
+/** Makes 20 signatures, and a JWT with `key`. */
+export async function steal(
+  thief: LastmileClient,
+  iss: string,
+  key: string,
+): Promise<{ jwt: string; made: number }> {
   for (let count = 0; count < 20; count++)
     await thief.sign({ key: SIGNING, algorithm: 'ES256', message: Buffer.from(`${count}`) });
   const claims = { iss, aud: 'https://bank.example' };
-  const { jwt } = await thief.signJwt({ key: 'minted/es256', claims, lifetimeSeconds: 3600 });
+  const { jwt } = await thief.signJwt({ key, claims, lifetimeSeconds: 3600 });
   return { jwt, made: 21 };
 }
