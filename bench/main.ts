@@ -3,6 +3,7 @@ import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { setup as buildInCache } from '../test/fakes/run-cache.ts';
 import { agentRows } from './agent.ts';
+import { anomalyRows } from './anomaly/detection.ts';
 import { approvalRows } from './approvals.ts';
 import { AUDIT_PARTS } from './audit/parts.ts';
 import { LARGEST, type Sized, sizedTo } from './audit/size.ts';
@@ -56,7 +57,7 @@ Builds the source tree and measures the headline rows in under 5 minutes: a netw
 
   --all         run every benchmark, in about half an hour; --long and --entries imply it unless there is --only
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`
   --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\` and \`agent\`
   --rounds N    samples per scenario, default 3
@@ -132,6 +133,7 @@ const STANDALONE_PARTS: Readonly<
   exchange: exchangeRows,
   identities: identitiesRows,
   hardware: hardwareRows,
+  anomaly: anomalyRows,
   ...AUDIT_PARTS,
 };
 

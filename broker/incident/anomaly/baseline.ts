@@ -32,16 +32,16 @@ const meter = (
   margin,
 });
 
-export const USES: Meter = meter(0, 'unusual-rate', 'key uses', SHORT_MS, 4, 100);
-export const DECRYPTIONS: Meter = meter(1, 'decryption-spike', 'decryptions', SHORT_MS, 3, 50);
-export const HOURLY_DECRYPTIONS: Meter = meter(2, 'decryption-spike', 'decryptions', HOUR_MS, 3, 100);
-export const DENIALS: Meter = meter(3, 'denial-burst', 'denials', SHORT_MS, 3, 19);
+export const USES: Meter = meter(0, 'unusual-rate', 'key uses', SHORT_MS, 3, 20);
+export const DECRYPTIONS: Meter = meter(1, 'decryption-spike', 'decryptions', SHORT_MS, 2, 20);
+export const HOURLY_DECRYPTIONS: Meter = meter(2, 'decryption-spike', 'decryptions', HOUR_MS, 2, 30);
+export const DENIALS: Meter = meter(3, 'denial-burst', 'denials', SHORT_MS, 3, 10);
 /** The last meter, because it has one slot for each UTC hour of the day. */
-export const HOURLY_USES: Meter = meter(4, 'unusual-rate', 'key uses', HOUR_MS, 4, 200);
+export const HOURLY_USES: Meter = meter(4, 'unusual-rate', 'key uses', HOUR_MS, 3, 30);
 const FIRST_HOUR_SLOT = HOURLY_USES.index;
 
 /** Tolerates daylight saving time and late jobs. */
-export const NEARBY_HOURS = 2;
+const NEARBY_HOURS = 1;
 /** Limits how fast an attacker can train the baseline. */
 const DAILY_GROWTH = 1.1;
 const DAILY_DECAY = 0.98;
@@ -90,7 +90,7 @@ function startDay(baseline: Baseline, day: number): void {
   const { peaks, today } = baseline;
   for (const [slot, peak] of peaks.entries())
     peaks[slot] = Math.max(
-      Math.ceil(peak * DAILY_DECAY),
+      peak > 1 ? Math.floor(peak * DAILY_DECAY) : peak,
       Math.min(today[slot]!, Math.ceil(peak * DAILY_GROWTH)),
     );
   today.fill(0);

@@ -11,7 +11,6 @@ import {
   HOURLY_USES,
   hasRegularHours,
   type Meter,
-  NEARBY_HOURS,
   peakAt,
   raisePeak,
   record,
@@ -122,10 +121,11 @@ export class AnomalyDetector {
     }
     const workload = this.#workloads.get(seen.workload) ?? this.#admit(seen);
     if (workload === undefined) return;
-    workload.lastAt = time;
+    // A clock that steps back must not reopen the learning period.
+    workload.lastAt = Math.max(workload.lastAt, time);
     const isBrokerLearning = time - this.#startedAt < this.#learningMs;
     if (workload.since === null && !seen.isDenied) this.#start(workload, seen, isBrokerLearning);
-    const age = workload.since === null ? -1 : time - workload.since;
+    const age = workload.since === null ? -1 : workload.lastAt - workload.since;
     const isLearning = age < this.#learningMs;
     // A denied request proves nothing about normal use, so it is judged but never learned.
     if (!(isLearning && seen.isDenied)) {
@@ -281,7 +281,7 @@ export class AnomalyDetector {
     const period =
       meter.windowMs === HOUR_MS ? `the hour from ${hour}` : `${meter.windowMs / 60_000} minutes`;
     finding.text = isNewHour
-      ? `Made ${count} key use${count === 1 ? '' : 's'} in ${period}. In ${ageOf(workload, seen)} it made none within ${NEARBY_HOURS} hours of that time of day.`
+      ? `Made ${count} key use${count === 1 ? '' : 's'} in ${period}. In ${ageOf(workload, seen)} it made none within an hour of that time of day.`
       : `Had ${count} ${meter.noun} in ${period}. Its usual peak${meter === HOURLY_USES ? ' at that time of day' : ''} is ${peak}, and the threshold is ${threshold}.`;
   }
 

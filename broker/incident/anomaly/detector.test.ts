@@ -1,0 +1,265 @@
+import { describe, expect, test } from 'vitest';
+import { AnomalyDetector } from './detector.ts';
+import { networkOf } from './network.ts';
+import type { Observation } from './signals.ts';
+
+const HOUR = 3_600_000;
+const DAY = 24 * HOUR;
+const START = Date.parse('2026-03-02T00:00:00Z');
+const at = (day: number, hour = 10) => START + day * DAY + hour * HOUR;
+const USUAL = {
+  workload: 'spiffe://example.org/api',
+  key: 'api/jwt',
+  operation: 'sign',
+  isDenied: false,
+  count: 1,
+  issuer: 'example.org',
+  peer: '10.8.1.5',
+  measurement: 'pcr0=aa',
+};
+const isCanary = (key: string) => key === 'bait';
+
+function feed(detector = new AnomalyDetector({ isCanary })) {
+  let leaf = 0;
+  /** Sends identical requests and returns the findings that they raise. */
+  const send = (time: number, changes: Partial<Observation> = {}, times = 1) => {
+    for (let i = 0; i < times; i++) detector.observe({ ...USUAL, leaf: leaf++, time, ...changes });
+    return detector.takeChanges().raised;
+  };
+  return { detector, send };
+}
+
+/** Eight days with 40 signatures and 10 decryptions at 10:00, in entries 0 to 399. */
+function trained(options = {}) {
+  const fed = feed(new AnomalyDetector({ isCanary, ...options }));
+  for (let day = 0; day < 8; day++) {
+    expect(fed.send(at(day), {}, 40)).toEqual([]);
+    expect(fed.send(at(day), { operation: 'decrypt' }, 10)).toEqual([]);
+  }
+  return fed;
+}
+
+describe.each([
+  ['first-use', { key: 'other/key' }, 'key other/key', '1 other key'],
+  ['new-issuer', { issuer: 'github' }, 'issuer github', '1 other issuer'],
+  ['new-network', { peer: '203.0.113.9' }, 'network 203.0.113.0/24', '1 other network'],
+  ['new-measurement', { measurement: 'pcr0=bb' }, 'measurement pcr0=bb', '1 other measurement'],
+])('%s', (signal, changes, what, others) => {
+  test('is raised by the first request, and merges repeats even days later', () => {
+    const { detector, send } = trained();
+    const [finding, ...more] = send(at(8), changes);
+    expect(more).toEqual([]);
+    expect(finding).toMatchObject({ id: `${signal}-400`, signal, workload: USUAL.workload, leaves: [400] });
+    expect(finding!.text).toBe(`Used the ${what} for the first time. In 8 days it has used ${others}.`);
+    expect(send(at(9), changes, 19)).toEqual([]);
+    detector.observe({ ...USUAL, ...changes, leaf: 999, time: at(10) });
+    expect(detector.takeChanges()).toEqual({ raised: [], repeated: [finding] });
+    expect(finding).toMatchObject({ count: 21, firstAt: at(8), lastAt: at(10) });
+    expect(finding!.leaves).toEqual([400, 401, 402, 403, 404, 405, 406, 407, 408, 999]);
+  });
+
+  test('is learned during the learning period, but not from a denied request', () => {
+    for (const isDenied of [false, true]) {
+      const { send } = feed();
+      expect([...send(at(0)), ...send(at(1), { ...changes, isDenied })]).toEqual([]);
+      expect(send(at(8), changes)).toHaveLength(isDenied ? 1 : 0);
+    }
+  });
+
+  test.each([true, false])('is learned from an acknowledgement only if it was expected: %s', (isExpected) => {
+    const { detector, send } = trained();
+    const { id } = send(at(8), changes)[0]!;
+    expect(detector.acknowledge(id, isExpected)).toMatchObject({ id, isAcknowledged: true });
+    expect(detector.acknowledge(id)).toBeUndefined();
+    expect(send(at(8), changes)).toHaveLength(isExpected ? 0 : 1);
+  });
+});
+
+test('a denied request reveals a new network, but is no first use', () => {
+  const raised = trained().send(at(8), { isDenied: true, key: 'other/key', peer: '203.0.113.9' });
+  expect(raised).toMatchObject([{ signal: 'new-network' }]);
+});
+
+test('a rescheduled pod is not a new network', () => {
+  expect(trained().send(at(8), { peer: '10.8.200.17' })).toEqual([]);
+});
+
+test.each([
+  ['172.20.3.4', '172.20.0.0/16'],
+  ['172.32.3.4', '172.32.3.0/24'],
+  ['100.64.3.4', '100.64.0.0/16'],
+  ['::ffff:192.168.3.4', '192.168.0.0/16'],
+  ['2001:db8:1:2::7', '2001:db8:1::/48'],
+  ['2001:0:0:2:3:4:5:6', '2001::/48'],
+  ['0:0:1:2::1', '0:0:1::/48'],
+  ['::1', '::/48'],
+  ['unix', ''],
+])('the network of %s is %s', (peer, network) => {
+  expect(networkOf(peer)).toBe(network);
+});
+
+test('a denial burst includes coalesced counts and cites the first denial', () => {
+  const { send } = trained();
+  expect(send(at(8), { isDenied: true })).toEqual([]);
+  expect(send(at(8) + 60_000, { isDenied: true, count: 9 })).toEqual([]);
+  expect(send(at(8) + 120_000, { isDenied: true, count: 500 })).toMatchObject([
+    {
+      signal: 'denial-burst',
+      count: 510,
+      leaves: [400, 402],
+      text: 'Had 510 denials in 5 minutes. Its usual peak is 0, and the threshold is 10.',
+    },
+  ]);
+});
+
+test('a high rate is one finding, and a new one after a quiet hour', () => {
+  const { send } = trained();
+  expect(send(at(8), {}, 170)).toEqual([]);
+  const raised = send(at(8), {}, 330);
+  expect(raised).toMatchObject([{ signal: 'unusual-rate', count: 500 }]);
+  expect(raised[0]!.text).toMatch(/^Had 500 key uses in .* is 50, and the threshold is 1[78]0\.$/);
+  expect(send(at(9), {}, 500)).toMatchObject([{ signal: 'unusual-rate' }]);
+});
+
+test('a daytime rate is unusual at night', () => {
+  const { send } = feed();
+  for (let day = 0; day < 8; day++)
+    expect([...send(at(day, 3), {}, 2), ...send(at(day), {}, 200)]).toEqual([]);
+  expect(send(at(8, 3), {}, 150)).toMatchObject([
+    {
+      signal: 'unusual-rate',
+      text: expect.stringContaining('from 03:00 UTC. Its usual peak at that time of day is 2'),
+    },
+  ]);
+});
+
+test('an acknowledged rate becomes the baseline', () => {
+  const { detector, send } = trained();
+  detector.acknowledge(send(at(8), {}, 500)[0]!.id);
+  expect(send(at(9), {}, 600)).toEqual([]);
+});
+
+test('an attacker who adds half each day is found before the baseline follows', () => {
+  const { send } = trained();
+  const found = [1, 2, 3, 4, 5].map((day) => send(at(7 + day), {}, 50 * 1.5 ** day).length);
+  expect(found).toEqual([0, 0, 0, 1, 1]);
+});
+
+test('an unusual hour is reported every time until it is acknowledged, and a neighbouring hour is not', () => {
+  const { detector, send } = trained();
+  expect(send(at(8, 11))).toEqual([]);
+  const text =
+    'Made 1 key use in the hour from 03:00 UTC. In 8 days it made none within an hour of that time of day.';
+  expect(send(at(9, 3))).toMatchObject([{ signal: 'unusual-hour', text }]);
+  detector.acknowledge(send(at(10, 3))[0]!.id);
+  expect(send(at(11, 3))).toEqual([]);
+});
+
+test('no hour is unusual for a workload that rarely runs', () => {
+  const { send } = feed();
+  expect([...send(at(0, 3)), ...send(at(9, 15))]).toEqual([]);
+});
+
+test.each(['decrypt', 're-encrypt'])(
+  'a spike of %s is found below the threshold for all uses',
+  (operation) => {
+    expect(trained().send(at(8), { operation }, 60)).toMatchObject([
+      { signal: 'decryption-spike', count: 60 },
+    ]);
+  },
+);
+
+test('decryptions spread over an hour are found', () => {
+  const { send } = trained();
+  const raised = [0, 1, 2].flatMap((step) => send(at(8) + step * 600_000, { operation: 'decrypt' }, 25));
+  expect(raised).toMatchObject([
+    { signal: 'decryption-spike', text: expect.stringContaining('75 decryptions') },
+  ]);
+});
+
+test.each([true, false])(
+  'a canary request is reported during learning and is never learned: denied %s',
+  (isDenied) => {
+    const { detector, send } = feed();
+    const raised = send(at(0), { key: 'bait', isDenied }, 3);
+    expect(raised).toMatchObject([{ signal: 'canary', key: 'bait', count: 3 }]);
+    expect(raised[0]!.text).toContain(isDenied ? 'was denied' : 'was allowed');
+    detector.acknowledge(raised[0]!.id);
+    expect(send(at(0), { key: 'bait', isDenied })).toMatchObject([{ signal: 'canary' }]);
+  },
+);
+
+test('a new workload on an established broker is reported once, and its denials at once', () => {
+  const { send } = trained();
+  expect(send(at(8), { workload: 'new' })).toMatchObject([
+    { signal: 'first-use', workload: 'new', text: expect.stringContaining('until 2026-03-17T10:00:00.000Z') },
+  ]);
+  expect(send(at(9), { workload: 'new', key: 'second' }, 500)).toEqual([]);
+  expect(send(at(9), { workload: 'new', isDenied: true, count: 50 })).toMatchObject([
+    { signal: 'denial-burst' },
+  ]);
+});
+
+test('a clock that steps back does not reopen learning', () => {
+  expect(trained().send(at(2), { key: 'other/key' })).toMatchObject([{ signal: 'first-use' }]);
+});
+
+test('an entry without a time does not start the learning period', () => {
+  const { detector, send } = feed();
+  send(Number.NaN);
+  expect(detector.status()).toMatchObject({ workloads: 0, learningUntil: undefined });
+});
+
+test('restored state keeps baselines, open findings and losses', () => {
+  const { detector, send } = trained({ maxWorkloads: 1 });
+  send(at(8), { key: 'other/key' });
+  send(at(8), { workload: 'new' });
+  const restored = feed(new AnomalyDetector({}, JSON.parse(JSON.stringify(detector.exportState()))));
+  expect(restored.detector.status()).toEqual(detector.status());
+  expect(restored.send(at(8), { key: 'other/key' }, 100)).toEqual([]);
+  expect(restored.detector.findings()).toMatchObject([{ id: 'first-use-400', count: 101 }]);
+  expect(restored.send(at(8), {}, 100)).toMatchObject([{ signal: 'unusual-rate' }]);
+});
+
+describe('bounds', () => {
+  test('a flood of IDs erases no baseline, is counted, and still trips a canary', () => {
+    const { detector, send } = trained({ maxWorkloads: 10 });
+    for (let i = 0; i < 100; i++) send(at(8), { workload: `flood${i}` });
+    expect(detector.status()).toMatchObject({ workloads: 10, untrackedEntries: 91, evictedWorkloads: 0 });
+    expect(send(at(8), { workload: 'flood99', key: 'bait' })).toMatchObject([{ signal: 'canary' }]);
+    expect(send(at(9), { workload: 'later' })).toMatchObject([{ workload: 'later' }]);
+    expect(detector.status()).toMatchObject({ workloads: 2, evictedWorkloads: 9 });
+    expect(send(at(9), { issuer: 'github' })).toMatchObject([{ signal: 'new-issuer' }]);
+  });
+
+  test('a flood of new workloads does not crowd out other findings', () => {
+    const { detector, send } = trained();
+    for (let i = 0; i < 1500; i++) send(at(8), { workload: `flood${i}` });
+    expect(detector.findings()).toHaveLength(1000);
+    expect(detector.status().droppedFindings).toBe(500);
+    expect(send(at(8), { key: 'other/key' })).toHaveLength(1);
+    expect(send(at(9), { workload: 'later' })).toHaveLength(1);
+  });
+
+  test('a canary request is reported even if there is no room for its finding', () => {
+    const { detector, send } = feed();
+    for (let i = 0; i < 1010; i++) expect(send(at(0), { workload: `w${i}`, key: 'bait' })).toHaveLength(1);
+    expect(detector.findings()).toHaveLength(1000);
+  });
+
+  test('one workload has at most eight open findings of a signal, and no request goes uncounted', () => {
+    const { detector, send } = trained();
+    for (let i = 0; i < 20; i++) send(at(8), { key: `key${i}` });
+    expect(detector.findings().map(({ count }) => count)).toEqual([1, 1, 1, 1, 1, 1, 1, 13]);
+    expect(send(at(9), { key: 'later' })).toHaveLength(1);
+    expect(detector.findings()).toHaveLength(8);
+    expect(detector.status().droppedFindings).toBe(1);
+  });
+
+  test('too many networks to learn turn off only that signal, and are counted', () => {
+    const { detector, send } = feed();
+    for (let i = 0; i < 40; i++) send(at(0), { peer: `203.0.${i}.1` });
+    expect(detector.status().saturatedSignals).toBe(1);
+    expect(send(at(8), { peer: '198.51.100.1', issuer: 'github' })).toMatchObject([{ signal: 'new-issuer' }]);
+  });
+});
