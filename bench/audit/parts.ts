@@ -3,6 +3,7 @@
 import type { Row } from '../targets.ts';
 import { appendRows } from './append.ts';
 import { bundleRows } from './bundle.ts';
+import { consoleRows } from './console.ts';
 import { generatedLog } from './generated-log.ts';
 import { impactRows } from './impact.ts';
 import { monitorRows } from './monitor.ts';
@@ -19,6 +20,7 @@ export const AUDIT_PARTS: Readonly<
   'audit-query': queryRows,
   'audit-bundle': bundleRows,
   'audit-impact': impactRows,
+  'audit-console': consoleRows,
   'audit-append': appendRows,
   'audit-start': startRows,
 };

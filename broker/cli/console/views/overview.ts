@@ -79,7 +79,7 @@ function busiest({ link, period }: ViewRequest, dimension: 'workload' | 'key', {
 
 /** Zero looks good only if the detector is running and its answer is complete. */
 function findingStat(detector: ListFindingsResponse__Output | undefined): Omit<Stat, 'label'> {
-  if (detector === undefined) return { value: '–', note: 'not available to your role' };
+  if (detector === undefined) return { value: '–', note: 'not available' };
   const { findings, state, problems, scoped, otherOrigins } = detector;
   const note = `detection is ${state}`;
   if (findings.length > 0) return { value: findings.length, note, tone: 'bad' };

@@ -1,0 +1,104 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { countAll } from '../../../audit/query/queries.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
+import { viewLink } from '../../document/links.ts';
+import { renderMarkdown } from '../../document/markdown.ts';
+import { overview } from './overview.ts';
+
+const HOUR = 3_600_000;
+let fixture: AuditLogFixture;
+let log: Awaited<ReturnType<AuditLogFixture['open']>>;
+let answers = Object.create(null);
+
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  log = await fixture.open();
+  answers = {
+    ListFindings: { findings: [], state: 'running', problems: [], otherOrigins: [], learningUntil: '' },
+    ListTokens: { tokens: [] },
+    ListRotations: { rotations: [] },
+  };
+});
+afterEach(() => fixture.close());
+
+function show(coverage = {}, hours = 24) {
+  const queries = log.reader.questions({});
+  const call = async (name) =>
+    answers[name] ?? Promise.reject(new LastmileError('POLICY_DENIED', `no ${name}`, { performed: 'no' }));
+  const end = fixture.clock.now() + 1;
+  return overview({
+    client: { admin: call, audit: call },
+    log: { ...queries, count: async (...args) => ({ ...(await queries.count(...args)), ...coverage }) },
+    period: { since: new Date(end - hours * HOUR).toISOString(), until: new Date(end).toISOString() },
+    params: new URLSearchParams(),
+    link: viewLink,
+    command: (line) => line,
+  });
+}
+
+it('shows an empty log as empty', async () => {
+  const text = renderMarkdown(await show());
+  expect(text).toMatch(/No activity.*No open findings.*No key was used.*No rotation/s);
+  expect(text).not.toContain('incomplete');
+});
+
+it.each([24, 7 * 24, 90 * 24])('links each count of %i hours to exactly its entries', async (hours) => {
+  await log.append(draftOf('old'));
+  fixture.clock.jump((hours + 0.1) * HOUR);
+  for (const decision of ['allow', 'allow', 'deny', 'allow'] as const) {
+    fixture.clock.jump((hours / 5) * HOUR);
+    await log.append(draftOf('api', { decision }));
+    await log.append(draftOf('auditor', { kind: 'method', operation: 'Audit.Count' }));
+  }
+  const blocks = (await show({}, hours)).sections.flatMap((section) => section.blocks);
+  const counts = blocks.flatMap((block): { href?; value }[] => {
+    if (block.type === 'stats') return block.stats.slice(0, 2);
+    if (block.type === 'bars') return [...block.bars];
+    return block.type === 'timeline'
+      ? block.intervals.map(({ href, values }) => ({ href, value: values[0]! + values[1]! }))
+      : [];
+  });
+  expect(counts.map(({ value }) => value).filter(Boolean)).toEqual([3, 1, 1, 1, 1, 1, 3, 3]);
+  for (const { href, value } of counts) {
+    const filter = Object.fromEntries(new URLSearchParams(href.split('?')[1]));
+    expect((await countAll(log.reader.questions({}), filter, [])).total).toBe(value);
+  }
+});
+
+it.each([
+  [{ start: { prunedBefore: 9 } }, 'were pruned'],
+  [{ start: { restoredAt: '2999-01-01T00:00:00.000Z' } }, 'created by a restore'],
+  [{ scoped: true }, 'only part of the audit log'],
+  [{ otherOrigins: ['example.org/b'] }, 'example.org/b'],
+])('says that the answer is incomplete for %j', async (coverage, why) => {
+  expect((await show(coverage)).gaps).toEqual([expect.stringContaining(why)]);
+});
+
+it('confines a denied method to its panel', async () => {
+  answers = { ListRotations: answers.ListRotations };
+  expect(renderMarkdown(await show())).toMatch(
+    /findings:\*\* –.*role: no ListFindings.*role: no ListTokens.*No rotation/s,
+  );
+});
+
+it('does not show a detector that is off or behind as an all-clear', async () => {
+  answers.ListFindings.state = 'off';
+  expect(renderMarkdown(await show())).toMatch(/findings:\*\* –.*Anomaly detection is off/s);
+  Object.assign(answers.ListFindings, { state: 'stalled', problems: ['the detector is behind'] });
+  expect((await show()).gaps).toEqual(['the detector is behind']);
+});
+
+it('shows findings, token problems and paused rotations with their commands', async () => {
+  const at = new Date(fixture.clock.now()).toISOString();
+  answers.ListFindings.findings = [
+    { id: 'F-7', signal: 'canary', workload: 'w', text: 'why', firstAt: at, lastAt: at },
+  ];
+  answers.ListTokens.tokens = [
+    { name: 'a', state: 'down', model: 'm', advice: 'check the cable', unusableKeys: [] },
+  ];
+  answers.ListRotations.rotations = [{ key: 'a b', step: 'activate', paused: true }];
+  expect(renderMarkdown(await show())).toMatch(
+    /Open finding F-7.*lastmile findings show F-7.*check the cable.*lastmile tokens list.*rotation resume 'a b' --reason/s,
+  );
+});
