@@ -16,6 +16,7 @@ import { readFileBytes, writeOutput } from '../../input/files.ts';
 import { reportedVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
 import { readTrustOptions, type TrustFlags, witnessPolicyOption } from '../../input/witness-policy.ts';
 import { addAuditRotateKey } from '../../keys/audit-rotate-key.ts';
+import { addAuditReport } from '../../reports/commands.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
@@ -62,7 +63,7 @@ interface CheckpointFlags extends ConnectionFlags {
 /** The headings of `lastmile audit --help`. Commander orders headings and commands by registration, not by this table. */
 const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Read entries:': ['query', 'find', 'tail', 'show', 'evidence', 'mine'],
-  'Investigate and review:': ['impact', 'access-review', 'relint', 'reconcile', 'acknowledge'],
+  'Investigate and review:': ['impact', 'report', 'access-review', 'relint', 'reconcile', 'acknowledge'],
   'Export and verify:': ['bundle', 'verify', 'checkpoint', 'monitor', 'origins', 'verifier-key'],
   'Maintain the log:': ['reindex', 'rotate-key', 'fsck', 'restore', 'accept'],
 };
@@ -78,6 +79,7 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditTail(audit, context);
   addShow(audit, context);
   addAuditImpact(audit, context);
+  addAuditReport(audit, context);
   addAuditEvidence(audit, context);
   addAuditBundle(audit, context);
   addAuditMine(audit, context);

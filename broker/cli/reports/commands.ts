@@ -1,0 +1,96 @@
+/** Implements `lastmile incident report` and `lastmile audit report`. */
+
+import { type Command, InvalidArgumentError } from 'commander';
+import { withLogOptions } from '../audit/query/open-log.ts';
+import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../audit/query/several-logs.ts';
+import { requireRange, timeOrAgo } from '../input/time.ts';
+import { withControlClient } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { type ReportFlags, withReportOptions, writeReport } from './report-output.ts';
+
+interface Flags extends MultiLogFlags, ReportFlags {
+  readonly since?: string;
+  readonly until?: string;
+  readonly detectedAt?: string;
+}
+
+function reference(text: string): string {
+  if (/[\p{L}\p{N}]/u.test(text) && text.length <= 100) return text.trim();
+  throw new InvalidArgumentError(
+    'Give a reference such as INC-12: at most 100 characters, with a letter or digit.',
+  );
+}
+
+export function addIncident(program: Command, context: CliContext): void {
+  const command: Command = program
+    .command('incident')
+    .description('Report on an incident from the audit log.')
+    .command('report')
+    .summary('write the report of an incident')
+    .description(
+      "Write an incident's timeline, impact, actions taken and still open, and the times to freeze and to rotate. The report gathers the audit entries whose --reason contains the reference as a whole word. Exit code 5 if it may be incomplete.",
+    )
+    .argument('<reference>', 'the reference in the --reason of the commands, such as INC-12', reference)
+    .option(
+      '--since <time>',
+      'start of the compromise, for the impact: RFC 3339, or a time ago; default: the first related finding, or 7d before the first action',
+      timeOrAgo,
+    )
+    .option(
+      '--detected-at <time>',
+      'measure the response times from this time; default: the first related finding or action',
+      timeOrAgo,
+    )
+    .addOption(alsoOption())
+    .addHelpText(
+      'after',
+      '\nExamples:\n  lastmile incident report INC-12\n  lastmile incident report INC-12 --since 30d --out inc-12.html\n',
+    )
+    .action(async (name: string, flags: Flags) => {
+      const { gatherIncident } = await import('./incident.ts');
+      const { incidentDocument } = await import('./incident-document.ts');
+      const query = { reference: name, since: flags.since, detectedAt: flags.detectedAt };
+      const report = await withQueryableLogs(context, flags, command, (logs) =>
+        gatherIncident(logs, query, Date.now()),
+      );
+      await writeReport(context, flags, report, incidentDocument(report));
+    });
+  withLogOptions(withReportOptions(command), context);
+}
+
+export function addAuditReport(audit: Command, context: CliContext): void {
+  const command: Command = audit
+    .command('report')
+    .summary('summarize a period on one page')
+    .description(
+      'Summarize key use, refused requests, findings, overdue rotations and access changes, and compare them with the period before. Exit code 5 if the report may be incomplete.',
+    )
+    .option('--since <time>', 'start of the period: RFC 3339, or a time ago; default 30d', timeOrAgo)
+    .option('--until <time>', 'end of the period, exclusive; default now', timeOrAgo)
+    .addOption(alsoOption())
+    .addHelpText(
+      'after',
+      '\nExamples:\n  lastmile audit report --since 30d\n  lastmile audit report --since 2026-01-01 --until 2026-04-01 --out q1.html\n',
+    )
+    .action(async (flags: Flags) => {
+      const now = new Date().toISOString();
+      const period = {
+        since: flags.since ?? timeOrAgo('30d'),
+        until: flags.until && flags.until < now ? flags.until : now,
+      };
+      requireRange(period);
+      const { gatherPeriod, usesOverTime } = await import('./periodic.ts');
+      const { periodicDocument } = await import('./periodic-document.ts');
+      const { overdueRotations } = await import('./overdue-rotations.ts');
+      const [report, timeline] = await withQueryableLogs(context, flags, command, async (logs) => {
+        const { gaps, ...overdue } = await (flags.directory === undefined
+          ? withControlClient(context, flags, (client) => overdueRotations(context, logs, client))
+          : overdueRotations(context, logs, undefined));
+        const uses = await usesOverTime(logs, period);
+        const found = await gatherPeriod(logs, period);
+        return [{ ...found, overdueRotations: overdue, gaps: [...found.gaps, ...gaps] }, uses] as const;
+      });
+      await writeReport(context, flags, report, periodicDocument(report, timeline));
+    });
+  withLogOptions(withReportOptions(command), context);
+}
