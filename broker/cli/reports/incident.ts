@@ -105,7 +105,10 @@ export async function gatherIncident(
   const { reference } = query;
   const mentions = wordMatcher(reference);
   const changes = await changesOf(logs);
-  const own = changes.filter(({ reason }) => mentions(reason)).sort(byTime);
+  // The reason of an automatic freeze can quote text that a workload chose.
+  const own = changes
+    .filter((one) => mentions(one.reason) && !(isFreeze(one) && one.by === 'lastmile'))
+    .sort(byTime);
   const [first] = own;
   if (first === undefined) throw unknownReference(reference, await gapsOf(logs, {}));
   const done = changes.filter(({ outcome }) => outcome === 'done');

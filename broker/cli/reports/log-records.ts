@@ -105,12 +105,12 @@ export async function findingsOf(
   changes: readonly Change[],
   period: Period = {},
 ): Promise<Finding[]> {
-  const anyOf = [{ kind: 'anomaly' }, { operation: 'reconcile-finding', kind: 'token' }];
+  const filter = { ...period, kind: ['log', 'token'], operation: ['anomaly.finding', 'reconcile-finding'] };
   const closing = changes.filter(
     (one) => one.outcome === 'done' && one.operation.startsWith('Admin.Acknowledge'),
   );
-  return (await entriesOf(logs, { ...period, anyOf })).map(({ kind, key, detail = {}, ...entry }) => {
-    const isAnomaly = kind !== 'token';
+  return (await entriesOf(logs, filter)).map(({ kind, key, detail = {}, ...entry }) => {
+    const isAnomaly = kind === 'log';
     const id = isAnomaly ? `F-${entry.leaf}` : `token ${textOf(detail['name'])}`;
     const closed = closing.find(
       ({ origin, leaf, detail: { ids, token } }) =>
@@ -123,7 +123,7 @@ export async function findingsOf(
       id,
       signal: isAnomaly ? textOf(detail['signal']) : 'reconciliation',
       workload: textOf(detail['workload']),
-      key,
+      key: key ?? textOf(detail['key']),
       text: isAnomaly
         ? textOf(detail['text'])
         : `${textOf(detail['finding'])} on ${id}${key ? ` for ${key}` : ''}, count ${detail['count']}`,

@@ -12,7 +12,7 @@ import { formatTime } from '../document/format.ts';
 import type { CliContext } from '../shared/context.ts';
 import { changesOf } from './log-records.ts';
 
-/** As in automatic rotation, these do not count against `after-uses`. */
+/** As in automatic rotation, these do not count against `afterUses`. */
 const UNCOUNTED = [...operationsReturning('verdict', 'plaintext'), 'sign-csr', 'sign-crl'];
 
 export interface OverdueRotations {
@@ -70,7 +70,7 @@ export async function overdueRotations(
     );
   if (counted.length > 0 && each.some(({ prunedBefore, start }) => prunedBefore > 0 || start?.restoredAt))
     gaps.push(
-      'keys with `after-uses` may be overdue without being listed, because their earlier uses are not in this log',
+      'keys with `afterUses` may be overdue without being listed, because their earlier uses are not in this log',
     );
   const keys = limited.flatMap((key) => {
     const [active] = (versions.get(key) ?? [])

@@ -1,0 +1,328 @@
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { auditedChange } from '../../audit/entry/audited-change.ts';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import type { Coverage, LogQueries } from '../../audit/query/queries.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { renderHtml } from '../document/html.ts';
+import { renderMarkdown } from '../document/markdown.ts';
+import { gatherIncident } from './incident.ts';
+import { incidentDocument } from './incident-document.ts';
+import { describeChange } from './log-records.ts';
+import { gatherPeriod, usesOverTime } from './periodic.ts';
+import { periodicDocument } from './periodic-document.ts';
+
+const THIEF = 'spiffe://example.org/thief';
+const [MINUTE, DAY] = [60_000, 86_400_000];
+const MARKUP = '<script>alert(1)</script> | [x](http://example.org)\n# y';
+let fixture: AuditLogFixture;
+let log: Sequencer;
+
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  log = await fixture.open();
+});
+afterEach(() => fixture.close());
+
+const now = () => new Date(fixture.clock.now()).toISOString();
+const pass = (ms: number) => void fixture.clock.advance(ms);
+const use = async (who = 'thief', more: Partial<EntryDraft> = {}) =>
+  (await log.append(draftOf(who, { version: 1, performed: 'yes', ...more }))).leafIndex;
+const admin = async (
+  method: string,
+  detail: EntryDraft['detail'],
+  more: Partial<EntryDraft> = {},
+  run = () => {},
+) =>
+  (
+    await auditedChange(
+      log,
+      draftOf('operator', { kind: 'method', operation: `Admin.${method}`, detail, ...more }),
+      run,
+    )
+  ).leafIndex;
+const freeze = (why: string, more: Partial<EntryDraft> = {}, subject = { what: 'workload', whom: THIEF }) =>
+  admin('Freeze', { ...subject, why }, { kind: 'freeze', key: undefined, ...more });
+const unfreeze = (why: string) =>
+  admin('Unfreeze', { what: 'workload', whom: THIEF, why }, { kind: 'unfreeze', key: undefined });
+const acknowledge = (id: string, why: string) =>
+  admin('AcknowledgeAnomalies', { ids: [id], why }, { key: undefined });
+const activate = (why: string, version = 2) =>
+  admin('ActivateKeyVersion', { why, version, settings: { version, state: 'active' } });
+async function finding(workload = THIEF, text = 'first use', firstAt = now()) {
+  const detail = { signal: 'first-use', workload, text, firstAt, leaves: [0] };
+  const draft = { kind: 'log', subject: 'lastmile', operation: 'anomaly.finding', decision: 'allow', detail };
+  return `F-${(await log.append(draft as EntryDraft)).leafIndex}`;
+}
+
+function logs(coverage: Partial<Coverage> = {}) {
+  const whole = log.reader.questions();
+  const queries: LogQueries = {
+    page: async (...asked) => ({ ...(await whole.page(...asked)), ...coverage }),
+    count: async (...asked) => ({ ...(await whole.count(...asked)), ...coverage }),
+  };
+  return [{ origin: 'a', log: queries }];
+}
+const incident = (reference = 'INC-12', more = {}, from = logs()) =>
+  gatherIncident(from, { reference, ...more }, fixture.clock.now());
+const partial = (): [Partial<Coverage>, RegExp][] => [
+  [{ scoped: true }, /only part of the log/],
+  [{ prunedBefore: 1, start: { prunedBefore: 1, retainedSince: now() } }, /pruned/],
+  [{ start: { restoredAt: now(), predecessor: 'old' } }, /created by a restore/],
+  [{ otherOrigins: ['example.org/b'] }, /example.org\/b.*--also/],
+];
+
+describe('incident report', () => {
+  it('matches the reference as a whole word', async () => {
+    const matching = ['INC-1', 'see (inc-1).', 'INC-1: stolen', 'INC-7,INC-1', 'INC-1-followup'];
+    for (const why of [...matching, 'INC-12', 'ZINC-1', 'INC-1a', 'INC-1.2', 'INC-1-2', 'truncated INC-1…'])
+      await admin('DrainToken', { why });
+    expect((await incident('INC-1')).actions.map(({ reason }) => reason)).toEqual(matching);
+    await expect(incident('INC.1')).rejects.toThrow('no audit entry has `INC.1` in its reason');
+  });
+
+  it('counts neither failed commands, dry runs, denials nor claims of workloads as actions', async () => {
+    await admin('RotateKey', { why: 'INC-12' }, {}, () => {
+      throw new Failure('CONFLICT', 'busy');
+    }).catch(() => {});
+    await use('operator', {
+      kind: 'method',
+      operation: 'Admin.RevokeCertificates',
+      detail: { why: 'INC-12', dryRun: true },
+    });
+    await use('operator', {
+      kind: 'method',
+      operation: 'Admin.DrainToken',
+      performed: 'unknown',
+      detail: { why: 'INC-12', stage: 'begun' },
+    });
+    await use('thief', {
+      kind: 'method',
+      operation: 'Admin.Freeze',
+      decision: 'deny',
+      detail: { why: 'INC-12' },
+    });
+    await freeze('new issuer INC-123', { subject: 'lastmile' });
+    await use('thief', { callerContext: { ticket: 'INC-12' } });
+    await use('thief', { callerContext: { reason: 'INC-123' } });
+    const report = await incident();
+    expect(report).toMatchObject({ actions: [], rotations: [], impact: [], timeToFreeze: { ms: null } });
+    expect(report.attempts.map(({ outcome }) => outcome)).toEqual(['failed', 'no-effect', 'unknown']);
+    expect(report.claims).toMatchObject([{ workload: THIEF, text: 'INC-12', count: 1 }]);
+    expect(report.open).toEqual([expect.stringContaining('no outcome is recorded')]);
+    await expect(incident('INC-123')).rejects.toMatchObject({ exitCode: 1 });
+  });
+
+  it('includes related findings and the automatic freeze, and measures from the first sign', async () => {
+    await acknowledge(await finding(), 'a deployment');
+    await freeze('INC-3');
+    await unfreeze('INC-3');
+    await use();
+    pass(DAY);
+    const began = now();
+    await use();
+    pass(2000);
+    const related = await finding(THIEF, 'new network', began);
+    await finding('spiffe://example.org/other');
+    await freeze(related, { subject: 'lastmile' });
+    pass(MINUTE);
+    const closed = await finding();
+    await acknowledge(closed, 'INC-12');
+    const report = await incident();
+    expect(report.findings.map(({ id }) => id)).toEqual([related, closed]);
+    expect(report.actions.map(describeChange)).toEqual([
+      `Freeze workload ${THIEF}`,
+      `Acknowledge anomalies ${closed}`,
+    ]);
+    expect(report).toMatchObject({
+      start: { time: began },
+      timeToFreeze: { ms: 2000 },
+      impact: [{ uses: 1 }],
+      gaps: [],
+    });
+    expect(report.open.join('\n')).toContain(`lastmile findings acknowledge ${related} --reason INC-12`);
+    expect((await incident('INC-12', { since: new Date(0).toISOString() })).impact).toMatchObject([
+      { uses: 2 },
+    ]);
+  });
+
+  it('reports no time to freeze if the freeze is the first known event', async () => {
+    const detectedAt = now();
+    await use();
+    pass(MINUTE);
+    await freeze('INC-12');
+    expect((await incident()).timeToFreeze).toMatchObject({
+      ms: null,
+      text: expect.stringContaining('--detected-at'),
+    });
+    expect((await incident('INC-12', { detectedAt })).timeToFreeze.ms).toBe(MINUTE);
+  });
+
+  it('follows its rotations through steps with other reasons, but not into the next rotation', async () => {
+    await admin('StartRotationPlan', { why: 'INC-12', plan: 'p', keys: ['payments/jwt@1', 'b/key@1'] });
+    pass(MINUTE);
+    await activate('verifiers are ready');
+    const half = await incident();
+    expect(half.timeToRotate).toMatchObject({ ms: null, text: expect.stringContaining('1 of 2') });
+    expect(half.open).toEqual([expect.stringContaining('Finish the rotation of b/key')]);
+    pass(MINUTE);
+    await admin(
+      'ActivateKeyVersion',
+      { why: 'INC-12', by: 'operator', version: 2 },
+      { subject: 'lastmile', key: 'b/key' },
+    );
+    await admin('DeactivateKeyVersion', { why: 'tidy', version: 1 });
+    pass(DAY);
+    await admin('RotateKey', { why: 'yearly' });
+    await activate('yearly', 3);
+    const report = await incident();
+    expect(report.actions.map(({ reason }) => reason)).toEqual([
+      'INC-12',
+      'verifiers are ready',
+      'INC-12',
+      'tidy',
+    ]);
+    expect(report).toMatchObject({ timeToRotate: { ms: 2 * MINUTE }, open: [] });
+  });
+
+  it('does not count a rotation that was rolled back', async () => {
+    await admin('RotateKey', { why: 'INC-12' });
+    pass(MINUTE);
+    await activate('INC-12');
+    await admin('RollBackRotation', { why: 'callers fail' });
+    expect(await incident()).toMatchObject({
+      rotations: [{ state: 'rolled back' }],
+      timeToRotate: { ms: null },
+    });
+  });
+
+  it('ends the impact at the unfreeze, and does not treat a key that the workload used as stolen', async () => {
+    await use();
+    await use('other');
+    await freeze('INC-12');
+    await freeze('INC-12', {}, { what: 'key', whom: 'payments/jwt' });
+    expect((await incident()).open.join()).toContain(`unfreeze workload ${THIEF}`);
+    pass(MINUTE);
+    await unfreeze('redeployed');
+    pass(MINUTE);
+    await use();
+    const { impact, open } = await incident();
+    expect(impact).toMatchObject([{ uses: 1, keys: [{ harm: 'misused' }] }]);
+    expect(open.join()).not.toContain('freeze workload');
+  });
+
+  it('says when the log is partial, also for an unknown reference', async () => {
+    await use();
+    await freeze('INC-12');
+    for (const [coverage, text] of partial()) {
+      expect(incidentDocument(await incident('INC-12', {}, logs(coverage))).gaps.join()).toMatch(text);
+      await expect(incident('INC-9', {}, logs(coverage))).rejects.toMatchObject({
+        exitCode: 5,
+        message: expect.stringMatching(text),
+      });
+    }
+  });
+
+  it('combines several logs, and names the log of each entry', async () => {
+    await use();
+    const other = new AuditLogFixture();
+    const first = logs({ otherOrigins: ['b'] });
+    log = await other.open();
+    await freeze('INC-12');
+    const report = await incident('INC-12', {}, [...first, { origin: 'b', log: log.reader.questions() }]);
+    await other.close();
+    expect(report).toMatchObject({
+      gaps: [],
+      actions: [{ origin: 'b' }],
+      impact: [{ uses: 1 }, { uses: 0 }],
+    });
+  });
+});
+
+describe('audit report', () => {
+  const period = (days: number) => ({
+    since: new Date(fixture.clock.now() - days * DAY).toISOString(),
+    until: now(),
+  });
+  const markdown = async (from = logs(), render: typeof renderMarkdown = renderMarkdown) => {
+    const report = {
+      ...(await gatherPeriod(from, period(1))),
+      overdueRotations: { keys: [], stalled: null },
+    };
+    return render(periodicDocument(report, await usesOverTime(from, period(1))));
+  };
+
+  it('compares with the period before, and counts merged denials', async () => {
+    await use();
+    pass(DAY);
+    for (const who of ['a', 'a', 'b']) await use(who);
+    await use('thief', { decision: 'deny', reason: 'POLICY_DENIED' });
+    await use('thief', {
+      kind: 'refusals',
+      decision: 'deny',
+      reason: 'POLICY_DENIED',
+      detail: { count: 40 },
+    });
+    await use('x', { kind: 'policy', operation: 'activate', detail: { before: 'a', after: 'a' } });
+    await use('x', {
+      kind: 'policy',
+      operation: 'activate',
+      detail: { before: 'a', after: 'b', differences: ['rule r is added'] },
+    });
+    await finding();
+    await unfreeze('done');
+    pass(DAY);
+    const { totals, previous, refused } = await gatherPeriod(logs(), period(1));
+    expect(totals).toEqual({ uses: 3, workloads: 2, refused: 41, findings: 1, accessChanges: 2 });
+    expect(previous.totals).toEqual({ uses: 1, workloads: 1, refused: 0, findings: 0, accessChanges: 0 });
+    expect(refused).toMatchObject([{ workload: THIEF, count: 41 }]);
+    expect(await markdown()).toMatch(/Key uses:\*\* 3 \(up from 1\).*Admin.ListRotations.*rule r is added/s);
+  });
+
+  it('makes no comparison with a period that the log does not cover', async () => {
+    const retainedSince = now();
+    pass(1.5 * DAY);
+    expect(await markdown()).toMatch(/No comparison.*the log begins on/);
+    pass(0.5 * DAY);
+    expect(await markdown()).toContain('Compared with');
+    const pruned = await gatherPeriod(logs({ start: { prunedBefore: 1, retainedSince } }), period(1));
+    expect(pruned).toMatchObject({
+      gaps: [],
+      previous: { totals: null, gaps: [expect.stringContaining('pruned')] },
+    });
+  });
+
+  it('says when the log is empty or partial', async () => {
+    const [{ log: whole }] = logs() as [{ origin: string; log: LogQueries }];
+    const empty: LogQueries = {
+      page: () => whole.page({ anyOf: [] }),
+      count: () => whole.count({ anyOf: [] }, []),
+    };
+    expect(await markdown([{ origin: 'a', log: empty }])).toContain('the log has no entries');
+    for (const [coverage, text] of partial()) {
+      const page = await markdown(logs(coverage));
+      expect(page).toMatch(text);
+      expect(page).not.toContain('None in this period');
+    }
+  });
+
+  it('keeps markup as text, as the incident report does', async () => {
+    await use('thief', {
+      key: MARKUP,
+      decision: 'deny',
+      reason: 'POLICY_DENIED',
+      callerContext: { reason: `INC-12 ${MARKUP}` },
+    });
+    await finding(THIEF, MARKUP);
+    await freeze(`INC-12 ${MARKUP}`);
+    pass(MINUTE);
+    const document = incidentDocument(await incident());
+    for (const html of [renderHtml(document), await markdown(logs(), renderHtml)]) {
+      expect(html).toContain('alert(1)');
+      expect(html).not.toContain('<script');
+    }
+    for (const text of [renderMarkdown(document), await markdown()])
+      expect(text.replaceAll(/`[^`\n]+`/g, '')).not.toMatch(/(?<!\\)(<script|\[x)|^# y/m);
+  });
+});
