@@ -117,6 +117,10 @@ export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
     { console: 'open a read-only web console' },
     async () => (await import('./console/console.ts')).addConsole,
   ),
+  operators(
+    { incident: 'write the report of an incident' },
+    async () => (await import('./reports/commands.ts')).addIncident,
+  ),
   approvers(
     { approvals: 'review and approve requests' },
     async () => (await import('./approver/approvals.ts')).addApprovals,
