@@ -64,8 +64,8 @@ test('the life of a hardware source', async () => {
   };
 
   const { credential, content } = await attest('nitro', (binding) => nitro.document(binding));
-  expect((await attest('tdx', tdx.quote)).identity.spiffeId).toBe(
-    expect.stringMatching(`^spiffe://example.org/vm/${'d1'.repeat(48)}/[0-9a-f]{96}$`),
+  expect((await attest('tdx', tdx.quote)).identity.spiffeId).toMatch(
+    new RegExp(`^spiffe://example.org/vm/${'d1'.repeat(48)}/[0-9a-f]{96}$`),
   );
   const roles = (await status(admin)).processes.map(({ role }) => role);
   expect(roles.filter((role) => role.endsWith('verifier'))).toEqual(['enclave-verifier']);
