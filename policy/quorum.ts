@@ -60,6 +60,8 @@ export interface ApprovalPolicy {
    * `rule` can be a `lifecycle` rule or `governance`. Empty for an unknown rule, under which nothing can be approved.
    */
   authorityOf(rule: string, spiffeId: string, key: string): string;
+  /** Returns the `description` of a rule that has a quorum, or ''. Approvals are not bound to it. */
+  ruleDescription(rule: string): string;
   /** True if the SPIFFE ID is the approver's, which forbids approval. Also true for an unknown approver. */
   isOwnRequest(approver: string, spiffeId: string): boolean;
   /** If undefined, write access to the file is enough to change the policy. */

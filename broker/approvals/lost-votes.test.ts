@@ -59,7 +59,10 @@ it('every approval says once which vote it lost, keeps the others, and is comple
       isFrozen: () => false,
     });
   const page = () => desk().get({ ...alice.voter, peer: '' }, id);
-  expect(await page()).toMatchObject({ vote: 'none', lostVotes: [`alice ${lost}`] });
+  expect(await page()).toMatchObject({
+    vote: 'none',
+    votes: expect.arrayContaining([{ approver: 'alice', lost }]),
+  });
   await told(half).toEqual(['opened', 'vote-lost']);
   await fixture.restart();
   await fixture.service.tick();
@@ -81,7 +84,7 @@ it('every approval says once which vote it lost, keeps the others, and is comple
   await vote(id, renewed);
   await fixture.service.tick();
   await told(id).toEqual(['opened', 'approved', 'vote-lost', 'approved']);
-  expect((await page())?.lostVotes).toEqual([]);
+  expect((await page())?.votes.filter(({ lost }) => lost !== '')).toEqual([]);
   expect((await fixture.service.take(petition())).id).toBe(id);
 });
 

@@ -86,26 +86,33 @@ export interface ApprovalSummary {
   readonly approvalsNeeded: number;
   readonly vote: 'approve' | 'reject' | 'none';
   readonly isEmergency: boolean;
+  readonly state: string;
+  /** RFC 3339. */
+  readonly openedAt: string;
+  /** The requester's unverified reason, or empty. */
+  readonly claimedReason: string;
 }
 
 /** The response to `approvals`. */
 export interface ApprovalList extends SignedIn {
   readonly open: readonly ApprovalSummary[];
+  /** The latest requests that are no longer waiting for votes, newest first. */
+  readonly recent: readonly ApprovalSummary[];
 }
 
 /** The response to `approval`, whose request body is `{ id }`. */
 export interface ApprovalDetail extends ApprovalSummary {
-  readonly state: string;
   /** The requester's justification. Empty if none was given. */
   readonly why: string;
-  /** Names each approver whose vote no longer counts, with the reason. */
-  readonly lostVotes: readonly string[];
-  /** A readable summary, which the broker renders from `document`. */
-  readonly text: string;
+  /** From the active policy, or empty. */
+  readonly ruleDescription: string;
+  readonly groups: readonly string[];
+  /** One for each approver who approved. `lost` says why the vote no longer counts, or is empty. */
+  readonly votes: readonly { readonly approver: string; readonly lost: string }[];
+  readonly closedBy: string;
+  readonly closeReason: string;
   /** The canonical document. The passkey signs the SHA-256 of the domain separator and this text. */
   readonly document: string;
-  /** `document` for display, with invisible characters escaped. */
-  readonly documentText: string;
   readonly hasAttachment: boolean;
   readonly canApprove: boolean;
 }
@@ -114,8 +121,6 @@ export interface ApprovalDetail extends ApprovalSummary {
 export interface AttachedContent {
   /** base64. */
   readonly content: string;
-  /** The content for display. For binary content, only the first bytes. */
-  readonly text: string;
 }
 
 /** Answers `reject` (`{ id, reason }`) and `approve` (`id`, a `PasskeyAssertion` and any `contentProof`). */

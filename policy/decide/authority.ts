@@ -30,7 +30,7 @@ function authorityJson(policy: LoadedPolicy, rule: string, spiffeId: string, key
   // Approvers' keys and IDs are checked at each vote count. Roles, weights and publication do not affect key use.
   const { lifecycle: lifecycleRules, approvers: _votes, roles: _methods, weights: _shares, ...more } = others;
   // Tenants' rules are already in `rules`, and ownership does not affect decisions.
-  const { keys: _published, tenants, ruleOwners: _owners, ...about } = more;
+  const { keys: _published, tenants, ruleOwners: _owners, ruleDescriptions: _prose, ...about } = more;
   const { issues: _issues, warnings: _warnings, tolerated: _tolerated, ...unhandled } = about;
   unhandled satisfies Record<string, never>;
   const groups = (names: readonly string[]): Json =>

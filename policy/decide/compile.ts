@@ -311,6 +311,10 @@ class CompiledPolicy implements PolicySet {
     return authorityOf(this.#loaded, rule, spiffeId, key);
   }
 
+  ruleDescription(rule: string): string {
+    return this.#loaded.ruleDescriptions.get(rule) ?? '';
+  }
+
   lifecycleQuorum(method: string, key: string): ReturnType<PolicySet['lifecycleQuorum']> {
     return lifecycleQuorumOf(this.#loaded, method, key);
   }

@@ -68,6 +68,8 @@ export interface LoadedPolicy {
   readonly tenants: readonly Tenant[];
   /** Maps rule ids to `owner`, for the rules that set it. */
   readonly ruleOwners: ReadonlyMap<string, string>;
+  /** Maps rule ids to `description`, for the rules that approvers see. */
+  readonly ruleDescriptions: ReadonlyMap<string, string>;
   readonly maxClockDoubtMs: number;
 }
 
@@ -97,6 +99,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     keys: [],
     tenants: [],
     ruleOwners: new Map(),
+    ruleDescriptions: new Map(),
     maxClockDoubtMs: 0,
   });
   if (!composed.ok) return refused(composed.issues);
@@ -180,6 +183,11 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     tenants,
     ruleOwners: new Map(
       document.rules.flatMap(({ id, owner }) => (owner === undefined ? [] : [[id, owner]])),
+    ),
+    ruleDescriptions: new Map(
+      [...document.rules, ...document.lifecycle].flatMap(({ id, quorum, description }) =>
+        quorum === undefined || description === undefined ? [] : [[id, description]],
+      ),
     ),
     maxClockDoubtMs,
   };

@@ -121,6 +121,7 @@ export class ApprovalFixture {
       hash: `sha256:${++this.#reloads}`,
       approvers: this.approvers,
       groupMembers: (group) => this.groups.get(group) ?? new Set(),
+      ruleDescription: () => '',
       authorityOf: (rule) => this.meanings.get(rule) ?? '',
       isOwnRequest: (approver, spiffeId) => this.ownRequests(approver, spiffeId),
       governance: undefined,

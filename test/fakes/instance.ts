@@ -1,7 +1,7 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -44,6 +44,8 @@ export interface InstanceSettings {
   readonly serve?: readonly string[];
   /** What `lastmile serve` finds open from descriptor 3 on. */
   readonly inherited?: readonly ('ignore' | number)[];
+  /** Keeps the approvers' pages that `lastmile init` turns on. By default they are removed, for a faster start. */
+  readonly pages?: boolean;
   /** Called between the two, to edit the instance's files. */
   readonly prepare?: (directory: string) => Promise<void>;
 }
@@ -64,6 +66,9 @@ export async function startInstance(settings: InstanceSettings = {}): Promise<Ru
   const program = settings.program ?? MAIN;
   try {
     await initialise(directory, program);
+    const config = join(directory, 'lastmile.yaml');
+    if (!settings.pages)
+      await writeFile(config, (await readFile(config, 'utf8')).replace(/^ {2}pages: .*\n/m, ''));
     await settings.prepare?.(directory);
     const args = ['serve', '--instance', directory, ...(settings.serve ?? [])];
     return await serveInstance({ parent, directory, args, program, inherited: settings.inherited });

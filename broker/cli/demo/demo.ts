@@ -7,8 +7,10 @@ import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
 import { escapeHidden } from '../../../policy/names/display-text.ts';
 import { GatewayError } from '../../api/gateway/parent/listening-sockets.ts';
+import { httpsOrigin } from '../../api/gateway/protocol.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { loadConfig } from '../../server/config/config.ts';
 import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT, hasInstance } from '../../server/dev/instance.ts';
 import { waitForStopSignal } from '../../server/process/signals.ts';
 import { type Service, startService } from '../../server/serve.ts';
@@ -58,7 +60,7 @@ export async function runDemo(
       if (!isStopped) {
         stdout.write(hasPassed ? '\nAll steps passed.\n' : '\nA step failed: see FAIL above.\n');
         if (!options.once && hasPassed) {
-          stdout.write(nextSteps(shown));
+          stdout.write(nextSteps(shown, pagesLine(directory, shown)));
           await Promise.race([stopped, serving.ended]);
         }
       }
@@ -113,7 +115,13 @@ async function startOnFreePorts(
 
 const MAX_START_ATTEMPTS = 5;
 
-function nextSteps(directory: string): string {
+function pagesLine(directory: string, shown: string): string {
+  const { pages } = loadConfig(join(directory, 'lastmile.yaml')).listen;
+  if (pages === undefined) return `off; to turn it on, add listen.pages to ${shown}/lastmile.yaml`;
+  return httpsOrigin(pages.name, pages.publicPort ?? pages.address.port);
+}
+
+function nextSteps(directory: string, pages: string): string {
   const instance = directory === '.lastmile' ? '' : ` --instance ${directory}`;
   const run = (command: string, rest = ''): string => `  npx lastmile ${command}${instance}${rest}\n`;
   return [
@@ -126,6 +134,9 @@ function nextSteps(directory: string): string {
     run('audit verify --as auditor'),
     run('freeze workload spiffe://example.org/ns/payments/sa/api --reason "trying it"'),
     run('unfreeze workload spiffe://example.org/ns/payments/sa/api --reason "enough"'),
-    '\n',
+    '\nOpen the console, which shows key use, denials and findings in your browser:\n\n',
+    run('console'),
+    `\nApprovers' page: ${pages}\n`,
+    'Passkeys need a browser that trusts its certificate: see docs/guides/approvals.md.\n\n',
   ].join('');
 }

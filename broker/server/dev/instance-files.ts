@@ -13,6 +13,7 @@ import {
 interface InstanceTexts {
   readonly workloadsPort: number;
   readonly controlPort: number;
+  readonly pagesPort: number;
   readonly module: string;
   readonly tokens: readonly string[];
   readonly uidBase: number;
@@ -59,6 +60,8 @@ listen:
   control: 127.0.0.1:${texts.controlPort}
   # The number of gateway processes that share the port for workloads.
   gateways: 1
+  # The approvers' page. Passkeys work only if the browser trusts its certificate: see docs/guides/approvals.md.
+  pages: { address: "127.0.0.1:${texts.pagesPort}", name: localhost, certificate: pki/broker.crt, key: pki/broker.key }
 
 # Administrators can call every Admin and Audit method without a role, so they can repair a broken policy.
 # Give other operators and auditors a role in the policy.

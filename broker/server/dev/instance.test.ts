@@ -139,6 +139,8 @@ describe('createInstance', () => {
       listen: { workloads: { host: '127.0.0.1', port: 17443 }, control: { host: '127.0.0.1', port: 17444 } },
       isolation: { mode: 'auto', uidBase: 70000 },
     });
+    // Its own ports suggest a second instance, which must not compete for the default port of the pages.
+    expect(config.listen.pages).toMatchObject({ name: 'localhost', address: { host: '127.0.0.1', port: 0 } });
     expect(config.tokens).toMatchObject([
       {
         name: 'a',

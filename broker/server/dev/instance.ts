@@ -61,6 +61,7 @@ export interface InstanceOptions {
 
 export const DEFAULT_WORKLOADS_PORT = 7443;
 export const DEFAULT_CONTROL_PORT = 7444;
+export const DEFAULT_PAGES_PORT = 7445;
 export const DEFAULT_UID_BASE = 64000;
 
 /**
@@ -205,10 +206,14 @@ async function populate(
     workloadsPort: options.workloadsPort ?? DEFAULT_WORKLOADS_PORT,
     controlPort: options.controlPort ?? DEFAULT_CONTROL_PORT,
   };
+  // An instance with other ports usually runs beside another one, so the system picks a free port for its pages.
+  const isDefault =
+    ports.workloadsPort === DEFAULT_WORKLOADS_PORT && ports.controlPort === DEFAULT_CONTROL_PORT;
   await write(
     join(directory, 'lastmile.yaml'),
     lastmileYaml({
       ...ports,
+      pagesPort: isDefault ? DEFAULT_PAGES_PORT : 0,
       module,
       tokens: options.tokens.map((token) => token.name),
       uidBase: options.uidBase ?? DEFAULT_UID_BASE,

@@ -96,11 +96,16 @@ describe('npm start', () => {
   let kept: readonly number[];
 
   test('exits with npm when only npm is signalled, and prints and saves its ports', async () => {
-    await take(7443);
+    await take(7443, 7445);
     const { npm, whole, says } = npmStart();
     kept = portsOf(await says('Serving until Ctrl-C'));
     expect(Math.min(...kept)).toBeGreaterThan(7443);
     expect(configured()).toContain(`workloads: 127.0.0.1:${kept[0]}\n  control: 127.0.0.1:${kept[1]}\n`);
+    const said = await says('docs/guides/approvals.md');
+    expect(said).toContain('  npx lastmile console --instance ');
+    const pages = Number(/Approvers' page: https:\/\/localhost:(\d+)\n/.exec(said)?.[1]);
+    expect([7443, 7445, ...kept, Number.NaN]).not.toContain(pages);
+    expect(configured()).toContain(`pages: { address: "127.0.0.1:${pages}", name: localhost`);
     npm.kill('SIGTERM');
     // The output closes when the last process that has it is gone: the broker, had it stayed.
     expect(await whole).toMatch(/Stopped by SIGTERM\..*\n$/);
@@ -122,7 +127,10 @@ describe('npm start', () => {
       join(directory, 'lastmile.yaml'),
       configured().replace(`control: 127.0.0.1:${kept[1]}`, `control:   "127.0.0.1:${kept[1]}" # mine`),
     );
+    // Like an instance that an older version created.
+    writeFileSync(join(directory, 'lastmile.yaml'), configured().replace(/^ {2}pages: .*\n/m, ''));
     const { npm, whole, says } = npmStart();
+    await says("Approvers' page: off; to turn it on, add listen.pages");
     const [workloads, control] = portsOf(await says('Serving until Ctrl-C'));
     expect([workloads, control === kept[1]]).toEqual([kept[0], false]);
     expect(configured()).toContain(`control:   "127.0.0.1:${control}" # mine`);

@@ -1,4 +1,5 @@
 import { execFileSync } from 'node:child_process';
+import { generateKeyPairSync } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -10,7 +11,6 @@ import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {
   BILLING,
   entries,
-  issueSvid,
   operator,
   PAYMENTS,
   refusal,
@@ -19,6 +19,7 @@ import {
 } from '../../fakes/instance-clients.ts';
 import { approve, type InstancePerson, makePerson, reject } from '../../fakes/instance-people.ts';
 import { enrol, openBrowser, type Visitor } from '../console/browser.ts';
+import { fieldsOf, overflowing, savePictures } from '../console/request-page.ts';
 
 /**
  * Approvals in a browser on a whole broker: `lastmile serve` with its processes and tokens, Chromium with a passkey,
@@ -44,30 +45,60 @@ const policyText = (bobs: string, carols = '') => `
     workloads: ["${PAYMENTS}", "${BILLING}"]
     keys: ["treasury/*"]
     operations: [verify]
+  - id: releases
+    description: Release credentials need a second pair of eyes. Check the ticket before you approve.
+    workloads: ["${BILLING}"]
+    keys: [payments/statements, payments/ca]
+    operations: [sign-jwt, sign-dsse, sign-certificate]
+    quorum: { approvals: 1, of: treasury, within: 15m }
+  - id: root-logins
+    workloads: ["${BILLING}"]
+    keys: [payments/statements]
+    operations: [sign-ssh-certificate]
+    ssh: { principals: [root, deploy], maxLifetime: 1h, extensions: [permit-pty] }
+    quorum: { approvals: 1, of: treasury, within: 15m }
+  - id: nightly-batch
+    workloads: ["${BILLING}"]
+    keys: [payments/jwt]
+    operations: [sign]
+    quorum: { approvals: 1, of: treasury, within: 4h, uses: 500, covers: rule }
+  - id: break-glass
+    workloads: ["${BILLING}"]
+    keys: ["${KEY}"]
+    operations: [sign]
+    quorum: { approvals: 1, of: treasury, within: 10m, emergency: true }
+  - id: board-only
+    workloads: ["${BILLING}"]
+    keys: [payments/webhook]
+    operations: [mac]
+    quorum: { approvals: 1, of: board, within: 15m, uses: 2, covers: rule }
+lifecycle:
+  - id: new-root-keys
+    description: Root keys are created only in a key ceremony.
+    methods: [Admin.CreateKey]
+    keys: ["roots/*"]
+    quorum: { approvals: 1, of: treasury, within: 1h }
 approvers:
 ${bobs}${carols}
 groups:
+  board: [bob]
   treasury: [bob${carols === '' ? '' : ', carol'}]
 `;
 
 beforeAll(async () => {
   let base = '';
   instance = await startInstance({
+    pages: true,
     prepare: async (directory) => {
       bob = await makePerson(directory, 'bob');
       base = await readFile(join(directory, 'policy.yaml'), 'utf8');
       await appendFile(join(directory, 'policy.yaml'), policyText(bob.block));
-      await issueSvid({ directory }, 'pages', {
-        spiffeId: 'spiffe://example.org/lastmile/pages',
-        dnsNames: ['localhost'],
-      });
-      await listenOn(directory, 0);
     },
   });
   origin = `https://localhost:${instance.pagesPort ?? 0}`;
   // The browser remembers this origin: after a restart the pages are where they were.
   await listenOn(instance.directory, instance.pagesPort ?? 0);
-  browser = await openBrowser(readFileSync(join(instance.directory, 'pki', 'pages.crt'), 'utf8'));
+  browser = await openBrowser(readFileSync(join(instance.directory, 'pki', 'broker.crt'), 'utf8'));
   carol = await browser.visit('desktop');
   const { credentialId, publicKey } = await enrol(carol.page, origin, 'carol');
   const block = `  - { id: carol, keys: [{ method: webauthn, credentialId: ${credentialId}, publicKey: ${publicKey} }] }\n`;
@@ -88,9 +119,7 @@ afterEach(disconnect);
 
 async function listenOn(directory: string, port: number): Promise<void> {
   const file = join(directory, 'lastmile.yaml');
-  const text = (await readFile(file, 'utf8')).replace(/^ {2}pages: .*\n/m, '');
-  const pages = `  pages: { address: "127.0.0.1:${port}", name: localhost, certificate: pki/pages.crt, key: pki/pages.key }\n`;
-  await writeFile(file, text.replace('listen:\n', `listen:\n${pages}`));
+  await writeFile(file, (await readFile(file, 'utf8')).replace('"127.0.0.1:0"', `"127.0.0.1:${port}"`));
 }
 
 async function connect(): Promise<void> {
@@ -205,7 +234,7 @@ test('a CLI rejection closes the request in the browser and fails the waiting ca
   const id = await ask(text);
   await signIn(carol, `#${id}`);
   await press(carol.page, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
-  const link = carol.page.locator(`a[href="#${id}"]`);
+  const link = carol.page.locator(`#list a[href="#${id}"]`);
   await carol.page.goto(`${origin}/`);
   await link.waitFor();
   const waiting = refusal(client.sign(input(text), WAITING));
@@ -216,6 +245,99 @@ test('a CLI rejection closes the request in the browser and fails the waiting ca
   });
   await carol.page.getByRole('button', { name: 'Refresh' }).click();
   await link.waitFor({ state: 'detached' });
+});
+
+test('each kind of request can be judged on a phone, from the link in its error', async () => {
+  const { page } = carol;
+  await page.setViewportSize({ width: 390, height: 844 });
+  await signIn(carol, '');
+  const billing = await workload(instance, 'billing');
+  const context = { reason: 'Release 4.2 of the invoice service', ticket: 'REL-42' };
+  const review = async (name: string, call: Promise<unknown>, title: string) => {
+    const { metadata, message } = await refusal(call);
+    expect(metadata['link'], message).toBe(`${origin}/#${metadata['approval']}`);
+    await page.goto(metadata['link']!);
+    await page.getByRole('heading', { name: title, exact: true }).waitFor();
+    expect(await overflowing(page)).toEqual([]);
+    await savePictures(page, name);
+    return fieldsOf(page, '#approval-text');
+  };
+  try {
+    const key = 'payments/statements';
+    const jwt = billing.signJwt(
+      { key, claims: { sub: 'release', aud: ['bank', 'ledger'] }, lifetimeSeconds: 3600 },
+      { context },
+    );
+    expect(await review('jwt', jwt, `Sign a JWT with ${key}`)).toMatchObject({
+      Requester: BILLING,
+      Ticket: 'REL-42',
+      'Rule description': expect.stringContaining('second pair of eyes'),
+      sub: 'release',
+      lifetime: '1 hour',
+    });
+    const x509 = billing.signCertificate(
+      { key: 'payments/ca', profile: 'root', publicKey: 'self' },
+      { context },
+    );
+    expect(await review('x509', x509, 'Issue an X.509 certificate with payments/ca')).toMatchObject({
+      profile: 'root',
+    });
+    const raw = Buffer.from(
+      generateKeyPairSync('ed25519').publicKey.export({ format: 'jwk' }).x!,
+      'base64url',
+    );
+    const publicKey = `ssh-ed25519 ${Buffer.concat([Buffer.from('\0\0\0\vssh-ed25519\0\0\0 '), raw]).toString('base64')}`;
+    const ssh = billing.signSshCertificate(
+      { key, publicKey, principals: ['root'], lifetimeSeconds: 600 },
+      { context },
+    );
+    expect(await review('ssh', ssh, `Issue an SSH certificate with ${key}`)).toMatchObject({
+      principals: 'root',
+      lifetime: '10 minutes',
+    });
+    const payload = 'invoices 4.2\nbuilt from main';
+    const dsse = billing.signDsse({ key, payloadType: 'text/plain', payload }, { context });
+    expect(await review('dsse', dsse, `Sign a DSSE envelope with ${key}`)).toMatchObject({
+      payloadType: 'text/plain',
+    });
+    expect(await page.locator('.lines li').allTextContents()).toEqual(payload.split('\n'));
+    await review(
+      'grant',
+      billing.sign({ ...input('x'), key: 'payments/jwt' }),
+      'Standing grant for payments/jwt',
+    );
+    expect(await page.textContent('.signed .alert')).toContain('up to 500 requests');
+    await review('emergency', billing.sign(input('pay 5 to DE02'), { emergency: true }), `Sign with ${KEY}`);
+    expect(await page.textContent('#approval-status')).toContain('Emergency access');
+    const create = admin.admin('CreateKey', { key: 'roots/2027', purpose: 'sign', algorithms: ['ES256'] });
+    expect(await review('admin', create, 'Create key: roots/2027')).toMatchObject({
+      'Rule description': 'Root keys are created only in a key ceremony.',
+      purpose: 'sign',
+    });
+  } finally {
+    billing.close();
+  }
+}, 120_000);
+
+test('recent decisions show their votes, and only to the approvers of their rule', async () => {
+  const { page } = carol;
+  const billing = await workload(instance, 'billing');
+  const { metadata } = await refusal(
+    billing.mac({ key: 'payments/webhook', message: Buffer.from('x') }),
+  ).finally(() => billing.close());
+  expect(await reject(instance, bob, metadata['approval']!, 'no')).toMatchObject({ code: 0 });
+  await signIn(carol, '');
+  const recent = page.locator('#recent a');
+  await recent.first().waitFor();
+  await savePictures(page, 'list');
+  expect(await recent.locator('.badge').allTextContents()).toEqual(
+    ['Rejected', 'Used', 'Used'].flatMap((state) => [state, 'You approved']),
+  );
+  expect(await page.textContent('main')).not.toContain('webhook');
+  await recent.first().click();
+  await page.getByText('Rejected: twice').waitFor();
+  expect(await fieldsOf(page, '#approval-votes')).toEqual({ carol: 'Approved', bob: 'Rejected: twice' });
+  expect(await page.locator('#approve').isVisible()).toBe(false);
 });
 
 test('the pages speak to browsers, and the control listener to nobody without an X.509-SVID', async () => {

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { mkdirSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { ApproverPages } from '../../../broker/api/console/server/webauthn-pages.ts';
 import { SignIns } from '../../../broker/api/console/server/webauthn-sign-in.ts';
@@ -10,29 +10,26 @@ import {
   approvalDigest,
   approvalDocument,
   approvalId,
-  renderContent,
   type VoteSignature,
 } from '../../../broker/approvals/request/approval-request.ts';
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
 import type { ApprovalDetail } from '../../../broker/proto/page-calls.ts';
 import { readApproverKey } from '../../../policy/load/approver-key.ts';
+import { HIDDEN } from '../../../policy/names/display-text.ts';
 import type { ApprovalPolicy, Approver } from '../../../policy/quorum.ts';
 import { createTestPki } from '../../fakes/pki.ts';
 import { brokerSvid, type FakeBroker, startFakeBroker } from '../../integration/gateway/edge.ts';
 import { enrol, openBrowser, type Screen, type Visitor } from './browser.ts';
+import { fieldsOf, overflowing, savePictures } from './request-page.ts';
 
 // What functions for `evaluate` see in the page: the types of browsers are given to the pages alone.
 declare const window: object;
 declare const document: {
-  readonly documentElement: { readonly scrollWidth: number; readonly clientWidth: number };
   readonly activeElement: { readonly id: string } | null;
   readonly body: { append(element: object): void };
   readonly cookie: string;
   createElement(name: string): { textContent: string };
 };
-
-/** Pictures to look at are kept where this names a directory. */
-const PICTURES = process.env['LASTMILE_TEST_PICTURES'];
 
 let broker: FakeBroker;
 let browser: Awaited<ReturnType<typeof openBrowser>>;
@@ -55,7 +52,8 @@ beforeAll(async () => {
       party,
     }),
     desk: {
-      list: async () => [...open.values()],
+      list: async () => [...open.values()].filter(({ state }) => state === 'open'),
+      recent: async () => [...open.values()].filter(({ state }) => state !== 'open'),
       get: async (_person, id) => open.get(id),
       attachment: async (_person, id) => (open.get(id)?.hasAttachment === true ? attachment : undefined),
       approve: async ({ approver }, id, signature) => {
@@ -137,21 +135,17 @@ function ask(changes: Partial<ApprovalRequest> = {}, detail: Partial<ApprovalDet
     vote: 'none',
     isEmergency: false,
     state: 'open',
-    text: [
-      'sign with treasury/settlement, version 1, ES256',
-      `requested by ${act.requester}`,
-      'content, a message of 51 bytes:',
-      '',
-      '    pay 1,250,000.00 EUR to DE89 3704 0044 0532 0130 00',
-      '',
-      'once, until 2026-11-21T08:15:00Z',
-    ].join('\n'),
     document,
-    documentText: document,
+    openedAt: act.notBefore,
+    claimedReason: act.context?.reason ?? '',
+    ruleDescription: 'Settlement of the day’s payments.',
+    groups: ['treasury'],
+    closedBy: '',
+    closeReason: '',
     why: '',
     hasAttachment: false,
     canApprove: true,
-    lostVotes: [],
+    votes: [],
     ...detail,
   };
   open.set(made.id, made);
@@ -174,39 +168,166 @@ async function signIn(path = '/'): Promise<void> {
   await visitor.page.getByRole('button', { name: 'Sign in with a passkey' }).click();
 }
 
-async function picture(name: string): Promise<void> {
-  if (PICTURES === undefined) return;
-  mkdirSync(PICTURES, { recursive: true });
-  await visitor.page.screenshot({ path: `${PICTURES}/${name}.png`, fullPage: true });
+const sha256 = (text: string | Buffer) => createHash('sha256').update(text).digest('base64url');
+const message = (text: string) =>
+  ({ kind: 'message', text, sha256: sha256(text), bytes: Buffer.byteLength(text) }) as const;
+const typed = (type: string, text: string) => ({ kind: 'shown', type, text, sha256: sha256(text) }) as const;
+
+async function review({ id }: ApprovalDetail): Promise<void> {
+  await visitor.page.goto(`${origin}/#${id}`);
+  await visitor.page.locator('#approval-digest', { hasText: id }).waitFor({ state: 'attached' });
+  expect(await overflowing(visitor.page)).toEqual([]);
 }
+
+async function signInOnPhone(): Promise<void> {
+  await visitAsApprover('phone');
+  await visitor.page.setViewportSize({ width: 390, height: 844 });
+  await signIn();
+  await visitor.page.getByRole('heading', { name: 'Open approvals' }).waitFor();
+}
+
+describe('a request on a phone', () => {
+  test('shows every signed member from the document, and marks the rest as not signed', async () => {
+    await signInOnPhone();
+    const { page } = visitor;
+    const requester = `spiffe://example.org/ns/treasury/sa/${'settlement'.repeat(8)}`;
+    const text = `pay 1,250,000.00 EUR to DE89 3704 0044 0532 0130 00\nreference ${'7'.repeat(90)}`;
+    const detail = ask(
+      {
+        requester,
+        onBehalfOf: { subject: 'spiffe://example.org/human/dana', priorActors: ['spiffe://example.org/ci'] },
+        context: {
+          reason: 'Quarter-end settlement',
+          ticket: 'PAY-2291',
+          tool: 'settle 4.2',
+          artefact: 'batch-7.xml',
+        },
+        content: message(text),
+      },
+      {
+        ...{ requester: 'not from the document', key: 'not/signed', operation: 'verify', rule: 'not-signed' },
+        why: 'agreed by phone',
+        approvals: 1,
+        votes: [
+          { approver: 'bob', lost: '' },
+          { approver: 'carol', lost: 'is frozen' },
+        ],
+      },
+    );
+    await review(detail);
+    await savePictures(page, 'message');
+    expect(await page.textContent('#approval-title')).toBe('Sign with treasury/settlement');
+    expect(await fieldsOf(page, '.signed')).toEqual({
+      Requester: requester,
+      'Acting for': 'spiffe://example.org/human/dana',
+      Via: 'spiffe://example.org/ci',
+      Reason: 'Quarter-end settlement',
+      Ticket: 'PAY-2291',
+      Tool: 'settle 4.2',
+      Artefact: 'batch-7.xml',
+      'SHA-256': createHash('sha256').update(text).digest('hex'),
+      Operation: 'sign, ES256',
+      Key: 'treasury/settlement, version 1',
+      Rule: 'treasury-moves-funds',
+      Uses: 'Once',
+      'Valid from': expect.stringContaining('2026'),
+      'Valid until': expect.stringContaining('2026'),
+      Broker: 'example.org/lastmile/1',
+      'Rule and key digest': createHash('sha256').update('rule').digest('hex'),
+      Nonce: '00'.repeat(16),
+      'Format version': '1',
+    });
+    expect(await page.textContent('.claim')).toMatch(/^The requester’s own claim, not verifiedReason/);
+    expect(await page.locator('.lines li').allTextContents()).toEqual(text.split('\n'));
+    expect(await fieldsOf(page, '.unsigned')).toEqual({
+      'Rule description': 'Settlement of the day’s payments.',
+      'Requester’s note, not verified': 'agreed by phone',
+      bob: 'Approved',
+      carol: 'No longer counts: carol is frozen',
+    });
+  });
+
+  test('escapes invisible characters, and keeps wrapped text in its own field', async () => {
+    await signInOnPhone();
+    const { page } = visitor;
+    expect(readFileSync('broker/api/console/pages/request.ts', 'utf8')).toContain(String(HIDDEN));
+    const padded = `ok${' '.repeat(200)}Uses Once`;
+    await review(
+      ask(
+        { content: message(`to \u202e21ED\r${padded}`), context: { reason: padded } },
+        { ruleDescription: 'a\nb' },
+      ),
+    );
+    expect(await page.locator('.lines li').allTextContents()).toEqual([`to \\u{202e}21ED\\u{d}${padded}`]);
+    expect(await fieldsOf(page, 'main')).toMatchObject({ Reason: padded, 'Rule description': 'a\\u{a}b' });
+    const [name, value] = await Promise.all(
+      ['dt', 'dd'].map((cell) => page.locator(`.claim ${cell}`).boundingBox()),
+    );
+    expect(value!.x).toBeGreaterThan(name!.x + name!.width);
+  });
+
+  test('shows typed content without losing or confusing a value', async () => {
+    await signInOnPhone();
+    const { page } = visitor;
+    const claims = {
+      admin: 'true',
+      n: 5,
+      s: '5',
+      pad: ' x',
+      deep: { a: { b: { c: { d: 1 } } } },
+      lifetime: 60,
+    };
+    await review(ask({ content: typed('jwt', JSON.stringify({ claims })) }));
+    expect(await fieldsOf(page, '.typed')).toMatchObject({
+      admin: '"true"',
+      n: '5',
+      s: '"5"',
+      pad: '" x"',
+      b: '{"c":{"d":1}}',
+      lifetime: '60',
+    });
+    await review(ask({ content: typed('jwt', '{"sub":"a","sub":"b"}') }));
+    expect(await page.textContent('.lines')).toBe('{"sub":"a","sub":"b"}');
+    await review(ask({ content: typed('key', JSON.stringify({ wrapped: { blobSha256: sha256('x') } })) }));
+    expect(await fieldsOf(page, '.typed')).toMatchObject({
+      blobSha256: createHash('sha256').update('x').digest('hex'),
+    });
+    const change = 'in force: sha256:aa\nproposed: sha256:bb\n+ rule payments-signs\n';
+    await review(ask({ operation: 'policy.activate', key: '', content: typed('policy', change) }));
+    expect(await page.textContent('#approval-title')).toBe('Change the policy');
+    expect(await page.locator('.lines li').count()).toBe(3);
+    await review(ask({ content: { kind: 'not-shown', sha256: sha256('x'), bytes: 32 } }));
+    expect(await page.textContent('#approval-content .alert')).toContain('Content not shown');
+  });
+
+  test('refuses a document that is not the one its link names', async () => {
+    await signInOnPhone();
+    const { id } = ask({}, { document: ask({ uses: 9 }).document });
+    await visitor.page.goto(`${origin}/#${id}`);
+    await visitor.page.getByText('the document does not match the approval id').waitFor();
+    expect(await visitor.page.locator('#approve').isVisible()).toBe(false);
+  });
+});
 
 describe.each<Screen>(['phone', 'desktop'])('on a %s', (screen) => {
   test('an approver enrols, signs in, reads the request and approves it with the passkey', async () => {
     await visitAsApprover(screen);
-    await picture(`${screen}-1-enrol`);
     const detail = ask();
     ask({ key: 'treasury/vault', nonce: 'BAAAAAAAAAAAAAAAAAAAAA' }, { isEmergency: true, approvals: 1 });
 
     await visitor.page.goto(origin);
     await visitor.page.getByRole('heading', { name: 'Sign in' }).waitFor();
     expect(await visitor.page.textContent('body')).not.toContain('settlement');
-    await picture(`${screen}-2-sign-in`);
     await visitor.page.getByRole('button', { name: 'Sign in with a passkey' }).click();
     await visitor.page.getByRole('heading', { name: 'Open approvals' }).waitFor();
-    await picture(`${screen}-3-list`);
     await visitor.page.getByRole('link', { name: 'treasury/settlement' }).click();
     await visitor.page.getByRole('heading', { name: 'sign with treasury/settlement' }).waitFor();
-    expect(await visitor.page.textContent('#approval-text')).toBe(detail.text);
-    await picture(`${screen}-4-approval`);
-    // Nothing sticks out at the side.
-    expect(
-      await visitor.page.evaluate(
-        () => document.documentElement.scrollWidth - document.documentElement.clientWidth,
-      ),
-    ).toBe(0);
+    expect(await visitor.page.textContent('.lines')).toBe(
+      'pay 1,250,000.00 EUR to DE89 3704 0044 0532 0130 00',
+    );
+    expect(await overflowing(visitor.page)).toEqual([]);
     await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
     await visitor.page.getByText('Your approval is recorded').waitFor();
-    await picture(`${screen}-5-approved`);
 
     expect(votes).toHaveLength(1);
     const [vote] = votes;
@@ -249,11 +370,24 @@ describe('the page', () => {
   test('shows what is asked for as text, never as markup', async () => {
     await visitAsApprover();
     const text = '<img src=x onerror="document.title=1"><b>bold</b> & "quoted"';
-    ask({ requester: text }, { text });
+    ask(
+      { requester: text, context: { reason: text }, content: typed('jwt', JSON.stringify({ [text]: text })) },
+      {
+        why: text,
+        ruleDescription: text,
+        votes: [{ approver: text, lost: '' }],
+        closedBy: 'bob',
+        closeReason: text,
+      },
+    );
     await signIn();
     await visitor.page.getByRole('link').filter({ hasText: 'treasury/settlement' }).click();
     await visitor.page.locator('#approval-text', { hasText: 'quoted' }).waitFor();
-    expect(await visitor.page.textContent('#approval-text')).toBe(text);
+    expect(await fieldsOf(visitor.page, '.signed')).toMatchObject({
+      Requester: text,
+      Reason: text,
+      [text]: text,
+    });
     expect(await visitor.page.locator('main img, main b').count()).toBe(0);
     expect(await visitor.page.title()).toBe('Lastmile approvals');
   });
@@ -282,7 +416,7 @@ describe('the page', () => {
       bytes: bytes.length,
     });
     const fine = ask({ content: content(attachment) }, { hasAttachment: true });
-    const changed = ask({ content: content(Buffer.from('another')), nonce: 'C' }, { hasAttachment: true });
+    const changed = ask({ content: content(Buffer.from('another')) }, { hasAttachment: true });
     await signIn(`/#${fine.id}`);
     // The page blocks approval until it has shown the content.
     await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
@@ -290,7 +424,9 @@ describe('the page', () => {
     expect(votes).toEqual([]);
     await visitor.page.getByRole('button', { name: 'Fetch the content' }).click();
     await visitor.page.getByText('the SHA-256 matches the digest in the request').waitFor();
-    expect(await visitor.page.textContent('#attachment-text')).toBe(renderContent(attachment));
+    expect(`${(await visitor.page.locator('.lines li').allTextContents()).join('\n')}\n`).toBe(
+      String(attachment),
+    );
     const download = visitor.page.waitForEvent('download');
     await visitor.page.getByRole('link', { name: 'Save the content' }).click();
     expect((await download).suggestedFilename()).toBe(`content-of-${fine.id}.bin`);

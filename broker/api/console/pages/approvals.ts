@@ -1,9 +1,8 @@
 /**
  * Browser script for the approvals page, where approvers sign in, review requests and approve or reject them.
  *
- * The broker makes every decision. This script computes the WebAuthn challenge from the displayed document, so a
- * passkey can sign only the document that the page received. The page trusts the broker to render that document
- * faithfully, and a compromised control gateway can serve a fake page.
+ * The broker makes every decision. This script renders the request and computes the WebAuthn challenge from the same
+ * document, so a passkey signs what the page shows. A compromised control gateway can still serve a fake page.
  */
 
 import type {
@@ -16,6 +15,19 @@ import type {
   SignInChallenge,
   VoteResult,
 } from '../../../proto/page-calls.ts';
+import {
+  attachmentPart,
+  capitalised,
+  contentPart,
+  fields,
+  identity,
+  localTime,
+  node,
+  requesterPart,
+  type SignedRequest,
+  termsParts,
+  titleOf,
+} from './request.ts';
 import {
   callApi,
   element,
@@ -52,10 +64,13 @@ function show(view: keyof typeof views): void {
   element('person-name', HTMLElement).textContent = signedIn?.approver ?? '';
   // Move focus to the new view for keyboard and screen reader users.
   views[view].querySelector('h1')?.focus();
+  window.scrollTo(0, 0);
 }
 
 function showMessage(text: string): void {
   message.textContent = text;
+  // On a phone, the button that caused the message can be several screens below it.
+  if (text !== '') message.scrollIntoView({ block: 'nearest' });
 }
 
 async function runAction(work: () => Promise<void>): Promise<void> {
@@ -127,64 +142,92 @@ async function showList(): Promise<void> {
   current = undefined;
   element('list', HTMLUListElement).replaceChildren(...list.open.map(summaryItem));
   element('list-empty', HTMLElement).hidden = list.open.length > 0;
+  fill('recent', ...list.recent.map(summaryItem));
+  element('recent-view', HTMLElement).hidden = list.recent.length === 0;
   show('list');
 }
 
-function summaryItem(approval: ApprovalSummary): HTMLLIElement {
-  const item = document.createElement('li');
-  const link = document.createElement('a');
-  link.href = `#${approval.id}`;
-  link.append(text('strong', titleOf(approval)), text('span', `requested by ${approval.requester}`));
-  link.append(text('span', statusLine(approval)));
-  if (approval.isEmergency) {
-    link.className = 'emergency';
-    link.prepend(text('span', 'Emergency access', 'loud'));
-  }
-  item.append(link);
-  return item;
+function fill(id: string, ...children: readonly (Node | string)[]): void {
+  element(id, HTMLElement).replaceChildren(...node('div', '', ...children).childNodes);
 }
 
-function text(tag: string, content: string, className = ''): HTMLElement {
-  const element = document.createElement(tag);
-  element.textContent = content;
-  element.className = className;
-  return element;
+function summaryItem(approval: ApprovalSummary): HTMLElement {
+  const link = node(
+    'a',
+    approval.isEmergency ? 'card emergency' : 'card',
+    node('strong', '', titleOf(approval)),
+    identity(approval.requester),
+    approval.claimedReason &&
+      node('span', 'small', 'Requester’s claim: ', node('q', '', approval.claimedReason)),
+    node('span', 'status', ...statusOf(approval)),
+  );
+  link.setAttribute('href', `#${approval.id}`);
+  return node('li', '', link);
 }
 
-function titleOf({ operation, key }: ApprovalSummary): string {
-  return key === '' ? operation : `${operation} with ${key}`;
+function statusOf(approval: ApprovalSummary): (Node | string)[] {
+  const { state, vote, approvals, approvalsNeeded, notAfter, openedAt } = approval;
+  const isValid = state === 'open' || state === 'approved';
+  const label = state === 'open' ? `${approvals} of ${approvalsNeeded} approvals` : capitalised(state);
+  return [
+    approval.isEmergency ? node('span', 'badge rejected', 'Emergency access') : '',
+    node('span', `badge ${state}`, label),
+    vote === 'none' ? '' : node('span', 'badge', vote === 'approve' ? 'You approved' : 'You rejected'),
+    node('span', 'small', isValid ? `Expires ${localTime(notAfter)}` : `Requested ${localTime(openedAt)}`),
+  ];
 }
 
-function statusLine(approval: ApprovalSummary): string {
-  const until = new Date(approval.notAfter).toLocaleString(undefined, {
-    dateStyle: 'medium',
-    timeStyle: 'long',
-  });
-  const vote =
-    approval.vote === 'none' ? '' : ` · you have ${approval.vote === 'approve' ? 'approved' : 'rejected'} it`;
-  return `${approval.approvals} of ${approval.approvalsNeeded} approvals · until ${until} · rule ${approval.rule}${vote}`;
+function votesPart({ votes, state, closedBy, closeReason, groups, approvalsNeeded }: ApprovalDetail): Node[] {
+  const rows = votes.map(
+    ({ approver, lost }) =>
+      [approver, lost === '' ? 'Approved' : `No longer counts: ${approver} ${lost}`] as const,
+  );
+  const closing = `${capitalised(state)}${closeReason && `: ${closeReason}`}`;
+  const needed = `Needs ${approvalsNeeded} from ${groups.join(', ')}.`;
+  return [
+    node('p', 'small', votes.length === 0 && state === 'open' ? `No votes yet. ${needed}` : needed),
+    fields([...rows, closedBy !== '' && [closedBy, closing]]),
+  ];
 }
 
 async function showApproval(id: string): Promise<void> {
   const detail = await callApi<ApprovalDetail>('approval', { id });
-  current = detail;
-  contentProof = '';
-  element('approval-title', HTMLElement).textContent = titleOf(detail);
-  element('approval-facts', HTMLElement).textContent = `${detail.state} · ${statusLine(detail)}`;
-  element('approval-lost', HTMLElement).textContent =
-    detail.lostVotes.length === 0 ? '' : `Votes that no longer count: ${detail.lostVotes.join('; ')}.`;
-  element('approval-why', HTMLElement).textContent =
-    detail.why === '' ? '' : `Requester's reason: ${detail.why}`;
-  element('approval-text', HTMLElement).textContent = detail.text;
-  element('approval-document', HTMLElement).textContent = detail.documentText;
-  element('approval-digest', HTMLElement).textContent = toHex(await challengeOf(detail.document));
-  element('attachment', HTMLElement).hidden = !detail.hasAttachment;
-  element('attachment-digest', HTMLElement).textContent = '';
-  element('attachment-text', HTMLElement).hidden = true;
-  element('attachment-save', HTMLElement).replaceChildren();
+  const digest = toHex(await challengeOf(detail.document));
+  if (digest.slice(0, 32) !== id)
+    throw new Error(
+      'the document does not match the approval id: do not approve it, and tell your administrator',
+    );
+  // Nothing can be signed if rendering fails. There is no await between here and `current = detail`.
+  current = undefined;
+  const request = JSON.parse(detail.document) as SignedRequest;
+  const [terms, technical] = termsParts(request);
+  fill('approval-title', titleOf(request));
+  fill('approval-status', ...statusOf({ ...detail, notAfter: request.notAfter }));
+  fill('approval-requester', ...requesterPart(request));
+  fill('approval-content', ...contentPart(request));
+  fill('approval-terms', terms);
+  fill('approval-technical', technical);
+  fill('approval-document', detail.document);
+  fill('approval-digest', digest);
+  fill(
+    'approval-background',
+    detail.isEmergency
+      ? node('p', 'alert', 'This is an emergency rule. Each use is flagged in the audit log.')
+      : '',
+    fields([
+      ['Rule description', detail.ruleDescription || 'The current policy does not describe this rule.'],
+      detail.why !== '' && ['Requester’s note, not verified', detail.why],
+    ]),
+  );
+  fill('approval-votes', ...votesPart(detail));
+  element('attachment', HTMLElement).hidden = request.content.kind !== 'attached';
+  for (const part of ['digest', 'text', 'save']) fill(`attachment-${part}`);
   element('vote', HTMLElement).hidden = detail.state !== 'open' || detail.vote !== 'none';
   element('approve', HTMLButtonElement).hidden = !detail.canApprove;
+  element('cannot-approve', HTMLElement).hidden = detail.canApprove;
   element('reason', HTMLTextAreaElement).value = '';
+  contentProof = '';
+  current = detail;
   show('approval');
 }
 
@@ -194,7 +237,7 @@ function challengeOf(act: string): Promise<Uint8Array<ArrayBuffer>> {
 
 async function fetchAttachment(): Promise<void> {
   if (current === undefined) return;
-  const { content, text: readable } = await callApi<AttachedContent>('attachment', { id: current.id });
+  const { content } = await callApi<AttachedContent>('attachment', { id: current.id });
   const bytes = fromBase64(content);
   const digest = toBase64Url(await sha256(bytes));
   const inAct = (JSON.parse(current.document) as { content: { sha256?: string } }).content.sha256;
@@ -202,9 +245,7 @@ async function fetchAttachment(): Promise<void> {
     throw new Error('the fetched content does not match the digest in this request: do not approve it');
   element('attachment-digest', HTMLElement).textContent =
     `${bytes.length} bytes; the SHA-256 matches the digest in the request.`;
-  const view = element('attachment-text', HTMLElement);
-  view.textContent = readable;
-  view.hidden = false;
+  fill('attachment-text', ...attachmentPart(bytes));
   contentProof = await proofOf(current.id, bytes);
   const save = document.createElement('a');
   save.textContent = 'Save the content';

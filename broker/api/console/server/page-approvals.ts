@@ -1,9 +1,8 @@
 /** Adapts the approval service for the approvers' pages. The service decides what each approver may see and do. */
 
-import { escapeHidden } from '../../../../policy/names/display-text.ts';
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
-import { describeRequester, renderApprovalRequest } from '../../../approvals/request/approval-request.ts';
+import { describeRequester } from '../../../approvals/request/approval-request.ts';
 import { checkApproverEligibility, type IsFrozen } from '../../../approvals/signatures/tally.ts';
 import type { ApprovalView } from '../../../approvals/views/approval-view.ts';
 import type { Voter } from '../../../approvals/vote-handler.ts';
@@ -16,6 +15,10 @@ interface ApprovalDeskOptions {
   readonly isFrozen: IsFrozen;
 }
 
+const RECENT_DECISIONS = 10;
+/** Open requests are listed among the latest changes, so more are read than shown. */
+const RECENT_CHANGES = 100;
+
 export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskOptions): PageApprovals {
   const summary = (view: ApprovalView, approver: string): ApprovalSummary => ({
     id: view.id,
@@ -26,11 +29,16 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
     notAfter: view.act.notAfter,
     approvals: view.approvals,
     approvalsNeeded: view.quorum.approvals,
-    vote: view.votes.some((vote) => vote.approver === approver && vote.counts)
-      ? 'approve'
-      : view.state === 'rejected' && view.closedBy === approver
+    vote:
+      view.state === 'rejected' && view.closedBy === approver
         ? 'reject'
-        : 'none',
+        : // No vote counts once the request is closed.
+          view.votes.some((vote) => vote.approver === approver && (vote.counts || view.state !== 'open'))
+          ? 'approve'
+          : 'none',
+    state: view.state,
+    openedAt: view.openedAt,
+    claimedReason: view.act.context?.reason ?? view.why,
     isEmergency: view.quorum.emergency,
   });
   const mayApprove = ({ state, quorum, act }: ApprovalView, approver: string): boolean =>
@@ -47,17 +55,23 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
       (await service.list(approver))
         .filter(({ state }) => state === 'open')
         .map((view) => summary(view, approver)),
+    recent: async ({ approver }) =>
+      (await service.list(approver, { all: true, limit: RECENT_CHANGES }))
+        .filter(({ state }) => state !== 'open')
+        .slice(0, RECENT_DECISIONS)
+        .map((view) => summary(view, approver)),
     get: async ({ approver }, id): Promise<ApprovalDetail | undefined> => {
       const view = await service.get(id, { approver });
       return (
         view && {
           ...summary(view, approver),
-          state: view.state,
-          why: escapeHidden(view.why),
-          lostVotes: lostVotesOf(view),
-          text: renderApprovalRequest(view.act),
+          why: view.why,
+          ruleDescription: policy().ruleDescription(view.act.rule),
+          groups: view.quorum.groups,
+          votes: votesOf(view),
+          closedBy: view.closedBy,
+          closeReason: view.reason,
           document: view.document,
-          documentText: escapeHidden(view.document),
           hasAttachment: view.act.content.kind === 'attached',
           canApprove: mayApprove(view, approver),
         }
@@ -70,10 +84,11 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
   };
 }
 
-function lostVotesOf({ votes }: ApprovalView): readonly string[] {
-  return [...Map.groupBy(votes, ({ approver }) => approver)].flatMap(([approver, own]) =>
-    own.some(({ lost }) => lost === '') ? [] : `${approver} ${own.at(-1)!.lost}`,
-  );
+function votesOf({ votes }: ApprovalView): ApprovalDetail['votes'] {
+  return [...Map.groupBy(votes, ({ approver }) => approver)].map(([approver, own]) => ({
+    approver,
+    lost: own.some(({ lost }) => lost === '') ? '' : own.at(-1)!.lost,
+  }));
 }
 
 function voter({ approver, spiffeId, peer }: SignedInApprover): Voter {

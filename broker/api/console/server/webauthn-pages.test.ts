@@ -25,13 +25,17 @@ const DETAIL: ApprovalDetail = {
   vote: 'none',
   isEmergency: false,
   state: 'open',
-  text: 'pay 100 EUR',
+  openedAt: '2026-11-21T08:00:00Z',
+  claimedReason: '',
+  ruleDescription: '',
+  groups: ['treasury'],
+  closedBy: '',
+  closeReason: '',
   document: '{"v":1}',
-  documentText: '{"v":1}',
   why: '',
   hasAttachment: true,
   canApprove: true,
-  lostVotes: [],
+  votes: [],
 };
 
 let ann: Passkey;
@@ -67,6 +71,7 @@ beforeEach(() => {
   };
   const desk: PageApprovals = {
     list: ({ approver }) => noted([DETAIL], 'list', approver),
+    recent: async () => [],
     get: ({ approver }, id) => noted(id === 'a1' ? DETAIL : undefined, 'get', approver, id),
     attachment: ({ approver }, id) =>
       noted(id === 'a1' ? Buffer.from('content') : undefined, 'attachment', approver, id),
@@ -146,13 +151,14 @@ describe('a signed-in approver', () => {
         credentialIds: [bob.credentialId],
         signedInUntil: expect.stringMatching(/^2026-11-21T08:1[45]:/),
         open: [DETAIL],
+        recent: [],
       },
     });
     expect(await call('approval', { id: 'a1' }, secret)).toEqual({ ok: true, body: DETAIL });
     expect(await call('approval', { id: 'a2' }, secret)).toMatchObject({ reason: 'not-found' });
     expect(await call('attachment', { id: 'a1' }, secret)).toEqual({
       ok: true,
-      body: { content: Buffer.from('content').toString('base64'), text: '  | content' },
+      body: { content: Buffer.from('content').toString('base64') },
     });
     expect(asked.map(([, person]) => person)).toEqual(['bob', 'bob', 'bob', 'bob']);
   });

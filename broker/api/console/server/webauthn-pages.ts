@@ -1,7 +1,7 @@
 /** Handles the API calls of the approvers' pages: sign-in, listing approvals, and voting. */
 
 import type { Approver } from '../../../../policy/quorum.ts';
-import { renderContent, type VoteSignature } from '../../../approvals/request/approval-request.ts';
+import type { VoteSignature } from '../../../approvals/request/approval-request.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type {
@@ -28,6 +28,8 @@ export interface SignedInApprover {
 export interface PageApprovals {
   /** Returns the open approvals that this approver may vote on. */
   list(person: SignedInApprover): Promise<readonly ApprovalSummary[]>;
+  /** Returns the latest approvals that this approver could vote on and that are no longer open. */
+  recent(person: SignedInApprover): Promise<readonly ApprovalSummary[]>;
   /** Returns undefined if the approval does not exist or this approver may not see it. */
   get(person: SignedInApprover, id: string): Promise<ApprovalDetail | undefined>;
   attachment(person: SignedInApprover, id: string): Promise<Uint8Array | undefined>;
@@ -145,7 +147,11 @@ export class ApproverPages {
     const { id: approver, spiffeId } = signIn.approver;
     const person: SignedInApprover = { approver, spiffeId, peer };
     if (name === 'approvals')
-      return ok<ApprovalList>({ ...this.#signedIn(signIn), open: await desk.list(person) });
+      return ok<ApprovalList>({
+        ...this.#signedIn(signIn),
+        open: await desk.list(person),
+        recent: await desk.recent(person),
+      });
     const id = textField(body, 'id', 128);
     switch (name) {
       case 'approval': {
@@ -155,10 +161,7 @@ export class ApproverPages {
       case 'attachment': {
         const content = await desk.attachment(person, id);
         if (content === undefined) return notFound();
-        return ok<AttachedContent>({
-          content: Buffer.from(content).toString('base64'),
-          text: renderContent(content),
-        });
+        return ok<AttachedContent>({ content: Buffer.from(content).toString('base64') });
       }
       case 'approve': {
         const assertion = parseAssertion(body);

@@ -1,0 +1,227 @@
+/** Renders an approval request in the browser, using only the document that the passkey signs. */
+
+import { fromBase64, toHex } from './wire.ts';
+
+/** Mirrors `ApprovalRequest` in broker/approvals/request/approval-request.ts, which needs Node's types. */
+export interface SignedRequest {
+  readonly v: number;
+  readonly origin: string;
+  readonly requester: string;
+  readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
+  readonly context?: Readonly<Record<string, string>>;
+  readonly operation: string;
+  readonly key: string;
+  readonly version: number;
+  readonly algorithm: string;
+  readonly content:
+    | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }
+    | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
+    | { readonly kind: 'attached' | 'not-shown'; readonly sha256: string; readonly bytes: number }
+    | { readonly kind: 'any' };
+  readonly rule: string;
+  readonly authority: string;
+  readonly notBefore: string;
+  readonly notAfter: string;
+  readonly uses: number;
+  readonly nonce: string;
+}
+
+type Child = Node | string;
+type Row = readonly [name: string, value: Child];
+
+/** Must equal `HIDDEN` in policy/names/display-text.ts. A test compares them. */
+const HIDDEN = /(?! )[\p{C}\p{Default_Ignorable_Code_Point}\p{Z}\p{White_Space}\u{2800}\u{1d159}]/gu;
+const SHOWN_TEXT_BYTES = 64 * 1024;
+const SHOWN_BINARY_BYTES = 256;
+/** Deeper values are shown as JSON, because each level narrows the column. */
+const MAX_DEPTH = 3;
+
+const ACTIONS = new Map([
+  ['*', 'Standing grant'],
+  ['sign-jwt', 'Sign a JWT'],
+  ['sign-certificate', 'Issue an X.509 certificate'],
+  ['sign-ssh-certificate', 'Issue an SSH certificate'],
+  ['sign-dsse', 'Sign a DSSE envelope'],
+  ['mac', 'Compute a MAC'],
+  ['policy.activate', 'Change the policy'],
+]);
+
+/** Creates an element. Strings become text nodes, with invisible characters escaped. */
+export function node(tag: string, className: string, ...children: readonly Child[]): HTMLElement {
+  const element = document.createElement(tag);
+  element.className = className;
+  const visible = (text: string): string =>
+    text.replace(HIDDEN, (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`);
+  element.append(...children.map((child) => (typeof child === 'string' ? visible(child) : child)));
+  return element;
+}
+
+/** Lets a long name wrap after its slashes. */
+export function identity(name: string): HTMLElement {
+  const parts = name.split(/(?<=\/)(?!\/)/).flatMap((part) => [part, document.createElement('wbr')]);
+  return node('code', '', ...parts);
+}
+
+/** Each value has its own cell, so wrapped text cannot pose as another field. */
+export function fields(rows: readonly (Row | false)[], className = 'fields'): HTMLElement {
+  const row = ([name, value]: Row): HTMLElement =>
+    node('div', '', node('dt', '', name), node('dd', '', value));
+  return node('dl', className, ...rows.filter((one) => one !== false).map(row));
+}
+
+export function capitalised(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1);
+}
+
+export function titleOf({ operation, key }: Pick<SignedRequest, 'operation' | 'key'>): string {
+  const method = /^Admin\.(.+)/
+    .exec(operation)?.[1]
+    ?.replace(/\B[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+  const action = method ?? ACTIONS.get(operation) ?? capitalised(operation.replaceAll('-', ' '));
+  if (key === '') return action;
+  return `${action}${method !== undefined ? ':' : operation === '*' ? ' for' : ' with'} ${key}`;
+}
+
+export function localTime(time: string): string {
+  return new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'long' });
+}
+
+export function requesterPart({ requester, onBehalfOf, context }: SignedRequest): Child[] {
+  const claims = Object.entries(context ?? {})
+    .sort(([a], [b]) => Number(b === 'reason') - Number(a === 'reason'))
+    .map(([name, text]): Row => [capitalised(name), text]);
+  return [
+    fields([
+      ['Requester', identity(requester)],
+      onBehalfOf !== undefined && ['Acting for', identity(onBehalfOf.subject)],
+      ...(onBehalfOf?.priorActors ?? []).map((actor): Row => ['Via', identity(actor)]),
+    ]),
+    claims.length === 0
+      ? node('p', 'small', 'The request has no context, such as a reason or a ticket.')
+      : node('div', 'claim', node('p', '', 'The requester’s own claim, not verified'), fields(claims)),
+  ];
+}
+
+export function contentPart({ content, uses }: SignedRequest): Child[] {
+  if (content.kind === 'any') {
+    const limit = uses === 1 ? 'one request' : `up to ${uses} requests`;
+    return [node('p', 'alert', `You approve ${limit} that the rule allows, without seeing any content.`)];
+  }
+  const digest = fields([['SHA-256', hex(content.sha256)]]);
+  if (content.kind === 'shown') return [node('p', 'small', `Type: ${content.type}`), typed(content), digest];
+  if (content.kind === 'message')
+    return [node('p', 'small', `Text of ${content.bytes} bytes`), lines(content.text), digest];
+  return content.kind === 'attached'
+    ? [
+        node('p', '', `An attachment of ${content.bytes} bytes. Fetch and read it before you approve.`),
+        digest,
+      ]
+    : [
+        node('p', 'alert', `Content not shown: the requester sent only a digest of ${content.bytes} bytes.`),
+        digest,
+      ];
+}
+
+/** Returns the terms, and the technical members. A member that this page does not know is shown among the terms. */
+export function termsParts(request: SignedRequest): readonly [HTMLElement, HTMLElement] {
+  const { requester: _who, onBehalfOf: _for, context: _why, content: _what, ...terms } = request;
+  const { operation, key, version, algorithm, rule, uses, notBefore, notAfter, origin, ...technical } = terms;
+  const { v, authority, nonce, ...unknown } = technical;
+  const how = [operation === '*' ? 'Any that the rule allows' : operation, algorithm.replace(/^\*$/, '')];
+  return [
+    fields([
+      ['Operation', how.filter((part) => part !== '').join(', ')],
+      key !== '' && ['Key', `${key}, ${version === 0 ? 'the version active at use' : `version ${version}`}`],
+      ['Rule', rule],
+      ['Uses', uses === 1 ? 'Once' : `Up to ${uses}`],
+      ['Valid from', localTime(notBefore)],
+      ['Valid until', localTime(notAfter)],
+      ['Broker', identity(origin)],
+      ...Object.entries(unknown).map(([name, value]): Row => [name, JSON.stringify(value)]),
+    ]),
+    fields([
+      ['Rule and key digest', hex(authority)],
+      ['Nonce', hex(nonce)],
+      ['Format version', String(v)],
+    ]),
+  ];
+}
+
+/** Renders fetched content, after the caller has checked it against the document's digest. */
+export function attachmentPart(bytes: Uint8Array): Child[] {
+  const decoder = (): TextDecoder => new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+  const partial = (what: string, limit: number): Child =>
+    bytes.length > limit
+      ? node(
+          'p',
+          'alert',
+          `Only the first ${limit} bytes of this ${what} are shown. Save it and read all of it.`,
+        )
+      : '';
+  try {
+    decoder().decode(bytes);
+  } catch {
+    const start = toHex(bytes.subarray(0, SHOWN_BINARY_BYTES)).replace(/.{32}(?=.)/g, '$&\n');
+    return [node('p', 'small', 'Binary content, in hex'), partial('file', SHOWN_BINARY_BYTES), lines(start)];
+  }
+  // Stream mode omits a character that the cut splits.
+  const text = decoder().decode(bytes.subarray(0, SHOWN_TEXT_BYTES), { stream: true });
+  return [partial('text', SHOWN_TEXT_BYTES), lines(text), partial('text', SHOWN_TEXT_BYTES)];
+}
+
+function hex(base64url: string): HTMLElement {
+  return node('code', 'digest', toHex(fromBase64(base64url)));
+}
+
+/** Only a real line gets a number, so a wrapped line cannot pose as a new one. */
+function lines(text: string): HTMLElement {
+  const list = node('ol', 'lines');
+  for (const line of text.replace(/\n$/, '').split('\n'))
+    list.append(node('li', '', node('span', 'line-text', line)));
+  return list;
+}
+
+function typed({ type, text }: { readonly type: string; readonly text: string }): Child {
+  const value = parseJson(text);
+  // A different length means that parsing lost something, such as a duplicate member.
+  const isLossless = typeof value === 'object' && JSON.stringify(value).length === text.length;
+  if (!isLossless) return lines(text);
+  // The broker writes a wrapped key's digest in base64url. Other types hold the requester's text, which stays as it is.
+  const inHex = (name: string, item: string): string =>
+    name === 'blobSha256' ? toHex(fromBase64(item)) : item;
+  return node('div', 'typed', jsonValue(type === 'key' ? JSON.parse(text, inHex) : value, 0));
+}
+
+function jsonValue(value: unknown, depth: number): Child {
+  if (typeof value === 'string' && value.includes('\n')) return lines(value);
+  // A string keeps its quotes if it could be mistaken for another value, such as a number.
+  if (typeof value === 'string' && value !== '' && value === value.trim() && parseJson(value) === undefined)
+    return identity(value);
+  if (typeof value !== 'object' || value === null || Object.keys(value).length === 0 || depth > MAX_DEPTH)
+    return node('code', '', JSON.stringify(value));
+  if (Array.isArray(value))
+    return node('ul', '', ...value.map((item) => node('li', '', jsonValue(item, depth + 1))));
+  const member = ([name, item]: [string, unknown]): Row =>
+    depth === 0 && name === 'lifetime' && typeof item === 'number'
+      ? [name, duration(item)]
+      : [name, jsonValue(item, depth + 1)];
+  return fields(Object.entries(value).map(member), depth === 0 ? 'fields' : 'members');
+}
+
+function duration(seconds: number): string {
+  const units = [
+    ['day', 86_400],
+    ['hour', 3600],
+    ['minute', 60],
+  ] as const;
+  const [unit, size] = units.find(([, length]) => seconds % length === 0) ?? ['second', 1];
+  return (seconds / size).toLocaleString('en', { style: 'unit', unit, unitDisplay: 'long' });
+}
+
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
+  }
+}
