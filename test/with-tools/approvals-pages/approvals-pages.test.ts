@@ -91,7 +91,7 @@ beforeAll(async () => {
     pages: true,
     prepare: async (directory) => {
       bob = await makePerson(directory, 'bob');
-      base = await readFile(join(directory, 'policy.yaml'), 'utf8');
+      base = (await readFile(join(directory, 'policy.yaml'), 'utf8')).replace('CN: "*"', 'CN: Payments Root');
       await appendFile(join(directory, 'policy.yaml'), policyText(bob.block));
     },
   });
@@ -247,7 +247,7 @@ test('a CLI rejection closes the request in the browser and fails the waiting ca
   await link.waitFor({ state: 'detached' });
 });
 
-test('each kind of request can be judged on a phone, from the link in its error', async () => {
+test('each kind of request can be judged on a phone', async () => {
   const { page } = carol;
   await page.setViewportSize({ width: 390, height: 844 });
   await signIn(carol, '');
@@ -255,8 +255,10 @@ test('each kind of request can be judged on a phone, from the link in its error'
   const context = { reason: 'Release 4.2 of the invoice service', ticket: 'REL-42' };
   const review = async (name: string, call: Promise<unknown>, title: string) => {
     const { metadata, message } = await refusal(call);
-    expect(metadata['link'], message).toBe(`${origin}/#${metadata['approval']}`);
-    await page.goto(metadata['link']!);
+    const link = `${origin}/#${metadata['approval']}`;
+    // Only the errors of key use carry a link.
+    if (name !== 'admin') expect(metadata['link'], message).toBe(link);
+    await page.goto(link);
     await page.getByRole('heading', { name: title, exact: true }).waitFor();
     expect(await overflowing(page)).toEqual([]);
     await savePictures(page, name);

@@ -217,7 +217,7 @@ test('an approval shows the vote whose key was removed', async () => {
   await fixture.approve(id, 0);
   fixture.approvers.set('alice', { ...fixture.people[0].approver, keys: [] });
   await signIn(page, `${origin}/#${id}`);
-  expect(await page.getByText('Votes that no longer count').textContent()).toContain(
+  expect(await page.getByText('No longer counts').textContent()).toContain(
     'alice signs with a key that is not enrolled',
   );
 });

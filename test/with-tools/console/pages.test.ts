@@ -295,7 +295,7 @@ describe('a request on a phone', () => {
     const change = 'in force: sha256:aa\nproposed: sha256:bb\n+ rule payments-signs\n';
     await review(ask({ operation: 'policy.activate', key: '', content: typed('policy', change) }));
     expect(await page.textContent('#approval-title')).toBe('Change the policy');
-    expect(await page.locator('.lines li').count()).toBe(3);
+    expect(await page.locator('.lines li').allTextContents()).toEqual(change.split('\n'));
     await review(ask({ content: { kind: 'not-shown', sha256: sha256('x'), bytes: 32 } }));
     expect(await page.textContent('#approval-content .alert')).toContain('Content not shown');
   });
@@ -424,9 +424,7 @@ describe('the page', () => {
     expect(votes).toEqual([]);
     await visitor.page.getByRole('button', { name: 'Fetch the content' }).click();
     await visitor.page.getByText('the SHA-256 matches the digest in the request').waitFor();
-    expect(`${(await visitor.page.locator('.lines li').allTextContents()).join('\n')}\n`).toBe(
-      String(attachment),
-    );
+    expect((await visitor.page.locator('.lines li').allTextContents()).join('\n')).toBe(String(attachment));
     const download = visitor.page.waitForEvent('download');
     await visitor.page.getByRole('link', { name: 'Save the content' }).click();
     expect((await download).suggestedFilename()).toBe(`content-of-${fine.id}.bin`);

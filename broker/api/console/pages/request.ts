@@ -35,6 +35,7 @@ const SHOWN_TEXT_BYTES = 64 * 1024;
 const SHOWN_BINARY_BYTES = 256;
 /** Deeper values are shown as JSON, because each level narrows the column. */
 const MAX_DEPTH = 3;
+const LEADING_MEMBERS = ['subject', 'sub', 'dns', 'principals', 'key'];
 
 const ACTIONS = new Map([
   ['*', 'Standing grant'],
@@ -176,8 +177,7 @@ function hex(base64url: string): HTMLElement {
 /** Only a real line gets a number, so a wrapped line cannot pose as a new one. */
 function lines(text: string): HTMLElement {
   const list = node('ol', 'lines');
-  for (const line of text.replace(/\n$/, '').split('\n'))
-    list.append(node('li', '', node('span', 'line-text', line)));
+  for (const line of text.split('\n')) list.append(node('li', '', node('span', 'line-text', line)));
   return list;
 }
 
@@ -205,7 +205,15 @@ function jsonValue(value: unknown, depth: number): Child {
     depth === 0 && name === 'lifetime' && typeof item === 'number'
       ? [name, duration(item)]
       : [name, jsonValue(item, depth + 1)];
-  return fields(Object.entries(value).map(member), depth === 0 ? 'fields' : 'members');
+  // The document sorts members by name. An approver needs the subject first, and empty members last.
+  const rank = ([name, item]: [string, unknown]): number =>
+    ['[]', '{}', '""'].includes(JSON.stringify(item)) ? 2 : LEADING_MEMBERS.includes(name) ? 0 : 1;
+  return fields(
+    Object.entries(value)
+      .sort((a, b) => rank(a) - rank(b))
+      .map(member),
+    depth === 0 ? 'fields' : 'members',
+  );
 }
 
 function duration(seconds: number): string {
