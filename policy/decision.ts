@@ -199,6 +199,8 @@ export interface KeyPolicy {
   readonly destroyAfterMs?: number | undefined;
   /** True if ECDSA accepts a digest from another hash than the algorithm's. */
   readonly anyDigest?: boolean | undefined;
+  /** True for a decoy. Only anomaly detection reads this. */
+  readonly canary?: boolean | undefined;
   readonly owner?: string | undefined;
 }
 
@@ -251,6 +253,7 @@ export interface PolicySet extends ApprovalPolicy {
   lifecycleQuorum(method: string, key: string): Required<Pick<Allowance, 'rule' | 'quorum'>> | undefined;
   keyTerms(key: string): KeyPolicy | undefined;
   residencyOf(key: string): KeyPolicy['residency'];
+  isCanary(key: string): boolean;
   /** The `other-regions` of each rule that sets it, by rule id. */
   readonly otherRegions: ReadonlyMap<string, readonly string[]>;
   /** Every publication path, including those that have no keys yet. */

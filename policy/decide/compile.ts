@@ -98,6 +98,7 @@ class CompiledPolicy implements PolicySet {
   readonly keyTerms: PolicySet['keyTerms'];
   readonly ownership: PolicySet['ownership'];
   readonly residencyOf: PolicySet['residencyOf'];
+  readonly isCanary: PolicySet['isCanary'];
   readonly otherRegions: PolicySet['otherRegions'];
   readonly #loaded: LoadedPolicy;
   readonly #groups: ReadonlyMap<string, ReadonlySet<string>>;
@@ -154,6 +155,9 @@ class CompiledPolicy implements PolicySet {
     const pinned = loaded.keys.filter(({ residency }) => residency !== undefined);
     const termsOfPinned = termsByKey(pinned);
     this.residencyOf = (key) => (pinned.length === 0 ? undefined : termsOfPinned(key)?.residency);
+    const canaries = loaded.keys.filter(({ canary }) => canary);
+    const termsOfCanary = termsByKey(canaries);
+    this.isCanary = (key) => canaries.length > 0 && termsOfCanary(key) !== undefined;
     this.otherRegions = table.otherRegions;
     this.publications = loaded.keys.flatMap(({ publication }) => publication ?? []);
     this.certificateProfiles = loaded.certificateProfiles;

@@ -94,7 +94,7 @@ describe('keys', () => {
     [
       'an entry that says nothing',
       [{ id: 'a', keys: ['a'] }],
-      'add `publish`, `rotation`, `residency`, `destroyAfter`, `anyDigest` or `owner`',
+      'add `publish`, `rotation`, `residency`, `destroyAfter`, `anyDigest`, `canary` or `owner`',
     ],
     [
       'windows for no rotation',

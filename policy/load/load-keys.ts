@@ -29,11 +29,14 @@ const MAX_LOOKBACK_MS = 90 * DAY_MS;
 export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: RuleContext): LoadedKeyTerms[] {
   const { report } = context;
   const all = documents.map(
-    ({ id, keys, publish, rotation, residency, destroyAfter, anyDigest, owner }, i): LoadedKeyTerms => {
-      if ((publish ?? rotation ?? residency ?? destroyAfter ?? anyDigest ?? owner) === undefined)
+    (
+      { id, keys, publish, rotation, residency, destroyAfter, anyDigest, canary, owner },
+      i,
+    ): LoadedKeyTerms => {
+      if ((publish ?? rotation ?? residency ?? destroyAfter ?? anyDigest ?? canary ?? owner) === undefined)
         report.refuse(
           ['keys', i],
-          `\`${id}\` has no settings: add \`publish\`, \`rotation\`, \`residency\`, \`destroyAfter\`, \`anyDigest\` or \`owner\``,
+          `\`${id}\` has no settings: add \`publish\`, \`rotation\`, \`residency\`, \`destroyAfter\`, \`anyDigest\`, \`canary\` or \`owner\``,
         );
       const destroyAfterMs = milliseconds(destroyAfter);
       if (destroyAfterMs !== undefined && destroyAfterMs > LONGEST_WAIT_MS)
@@ -50,6 +53,7 @@ export function loadKeyTerms(documents: readonly KeyTermsDocument[], context: Ru
         residency,
         destroyAfterMs,
         ...(anyDigest === true ? { anyDigest } : {}),
+        ...(canary === true ? { canary } : {}),
         ...(owner === undefined ? {} : { owner }),
       };
     },

@@ -119,6 +119,12 @@ export const keyTerms = z
       .describe(
         "Lets ECDSA keys sign and verify SHA-256, SHA-384 and SHA-512 digests on any curve. By default a digest must come from the algorithm's own hash.",
       ),
+    canary: z
+      .boolean()
+      .optional()
+      .describe(
+        'Marks the keys as decoys: any audited request for one raises an anomaly finding. The keys need not exist, and no policy decision changes.',
+      ),
     owner,
     description: z.string().max(1024).optional().describe('A free-text description.'),
   })
