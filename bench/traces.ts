@@ -22,7 +22,7 @@ const WARM_UP_CALLS = 1500;
 const IN_FLIGHT = 64;
 const REQUEST = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a message') };
 
-async function sign(signer: Pick<LastmileClient, 'sign'>, calls: number): Promise<void> {
+export async function sign(signer: Pick<LastmileClient, 'sign'>, calls: number): Promise<void> {
   let left = calls;
   const lane = async (): Promise<void> => {
     while (left-- > 0) await signer.sign(REQUEST, { deadlineMs: 30_000 });
@@ -88,19 +88,24 @@ export async function traceRows(
     for (const state of round % 2 === 0 ? STATES : STATES.toReversed()) us[state] = await usOfOne(state);
     rounds.push(us);
   }
-  const ratioRows = (measure: string, state: State): Row[] => {
-    const ratios = rounds.map((us) => us[state] / us.none);
-    const value = median(ratios);
-    // The standard error of a median, from the median absolute deviation: 1.4826 × 1.2533 × MAD ÷ √n.
-    const error = (1.858 * median(ratios.map((ratio) => Math.abs(ratio - value)))) / Math.sqrt(ROUNDS);
-    return [
-      { measure, value, unit: 'ratio' },
-      { measure: `${measure}_standard_error`, value: error, unit: 'ratio' },
-    ];
-  };
+  const ratioRows = (measure: string, state: State): Row[] =>
+    medianRatioRows(
+      measure,
+      rounds.map((us) => us[state] / us.none),
+    );
   return [
     { measure: 'trace_none_us', value: median(rounds.map(({ none }) => none)), unit: 'µs' },
     ...ratioRows('trace_cost', 'on'),
     ...ratioRows('trace_cost_off', 'off'),
+  ];
+}
+
+export function medianRatioRows(measure: string, ratios: readonly number[]): Row[] {
+  const value = median(ratios);
+  // The standard error of a median, from the median absolute deviation: 1.4826 × 1.2533 × MAD ÷ √n.
+  const error = (1.858 * median(ratios.map((ratio) => Math.abs(ratio - value)))) / Math.sqrt(ratios.length);
+  return [
+    { measure, value, unit: 'ratio' },
+    { measure: `${measure}_standard_error`, value: error, unit: 'ratio' },
   ];
 }

@@ -1,7 +1,9 @@
 /** Assembles the handlers of the Admin and Audit services. */
 
+import type { AnomalyMonitor } from '../incident/findings/monitor.ts';
 import type { Reconciler } from '../incident/reconciliation/reconciler.ts';
 import { serveExport } from './control/audit/export-service.ts';
+import { serveFindings } from './control/audit/findings-service.ts';
 import { type QueryableLog, serveAuditQueries } from './control/audit/query-service.ts';
 import { serveReconciliation } from './control/audit/reconciliation-service.ts';
 import { type ReviewServices, serveReviews } from './control/audit/review-service.ts';
@@ -63,6 +65,7 @@ export interface OperatorServices
   /** Absent on a standalone broker. */
   readonly repairs?: Repairs | undefined;
   readonly reconciler?: Reconciler | undefined;
+  readonly anomalies?: AnomalyMonitor | undefined;
   /** Absent if no service is running, as in `lastmile init`. */
   readonly control?: BrokerControl | undefined;
 }
@@ -90,6 +93,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveWorkers(methods, services);
   serveReadmission(methods, services);
   if (services.reconciler !== undefined) serveReconciliation(methods, services.reconciler);
+  if (services.anomalies !== undefined) serveFindings(methods, services.anomalies, services);
   serveFreezes(methods, services);
   serveReviews(methods, services);
   servePolicies(methods, services.policies, services);

@@ -82,6 +82,7 @@ export async function beginServing(
   const all = publication === undefined ? gateways.all : [...gateways.all, publication.gateway];
   const watching = await metricsListener?.watch(core);
   core.registerGateways(watching === undefined ? all : [...all, watching]);
+  core.anomalies.start();
   const { configuration } = core;
   configuration.follow(
     ({ limits, listen, attestation, telemetry }) => ({

@@ -415,6 +415,32 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileReconciliationIncomplete",alertstate="firing"})'
         eval_time: 30m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileAnomalyDetected
+    interval: 1m
+    input_series:
+      - series: 'lastmile_anomaly_findings{signal="canary",job="lastmile",instance="bad"}'
+        values: "0 0 1x60"
+      - series: 'lastmile_anomaly_findings{signal="canary",job="lastmile",instance="near"}'
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileAnomalyDetected",alertstate="firing"})'
+        eval_time: 1m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileAnomalyDetected",alertstate="firing"})'
+        eval_time: 2m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileAnomalyDetectionStalled
+    interval: 1m
+    input_series:
+      - series: 'lastmile_anomaly_stalled{job="lastmile",instance="bad"}'
+        values: "1x60"
+      - series: 'lastmile_anomaly_stalled{job="lastmile",instance="near"}'
+        values: "1x4 0x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileAnomalyDetectionStalled",alertstate="firing"})'
+        eval_time: 4m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileAnomalyDetectionStalled",alertstate="firing"})'
+        eval_time: 5m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: LastmileWrongHolder
     interval: 1m
     input_series:

@@ -223,6 +223,19 @@ groups:
         annotations:
           summary: "A token's usage counter cannot be reconciled with the audit log"
           runbook: docs/runbooks/alerts.md#lastmilekeyusedaroundbroker
+      - alert: LastmileAnomalyDetected
+        expr: lastmile_anomaly_findings > 0
+        labels: { severity: warning }
+        annotations:
+          summary: "A workload behaved unusually: {{ $labels.signal }}"
+          runbook: docs/runbooks/alerts.md#lastmileanomalydetected
+      - alert: LastmileAnomalyDetectionStalled
+        expr: lastmile_anomaly_stalled > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Anomaly detection has stopped making progress"
+          runbook: docs/runbooks/alerts.md#lastmileanomalydetectionstalled
       - alert: LastmileWrongHolder
         expr: increase(lastmile_wrong_holders_total[1h]) > 0
         labels: { severity: critical }

@@ -27,6 +27,7 @@ export const sources: MetricSources = {
   isServing: () => true,
   sinks: () => [{ name: 's', state: 'behind', waiting: 9, lagSeconds: 61, queueBytes: 512 }],
   heads: () => ({ subjects: 3, newest: { leaf: 30 } }),
+  anomalies: () => ({ open: [['canary', 2]], isStalled: false }),
   reconciliation: () => ({ findings: 1, problems: 0 }),
   keys: () => ({ unusable: 1, short: 4 }),
   otlp: () => [{ signal: 'traces', exported: 12, dropped: { 'queue-full': 6, rejected: 0 } }],

@@ -12,6 +12,7 @@ export const NOTIFICATION_TYPES = [
   'rotation.stopped',
   'rotation.late',
   'reconciliation.finding',
+  'anomaly.finding',
 ] as const;
 export type NotificationType = (typeof NOTIFICATION_TYPES)[number];
 

@@ -5,6 +5,7 @@ import type { VersionUse, VersionUses } from '../entry/version-use.ts';
 import { joinSums, type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
 import type { PublishSchedule } from '../publish/publish-schedule.ts';
 import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
+import type { Block } from '../query/index/block.ts';
 import { Search, type SearchOptions } from '../query/index/search.ts';
 import type { LoggedEntry, LogQueries } from '../query/queries.ts';
 import { encodeBase64, TlogError } from '../tlog/hash.ts';
@@ -150,6 +151,11 @@ export class LogReader implements VersionUses {
       page: (filter, request) => mapMissingError(search.page(filter, request)),
       count: (filter, by, range) => mapMissingError(search.count(filter, by, range)),
     };
+  }
+
+  /** Returns an index block with every entry of it that is durable now. */
+  indexBlock(number: number): Promise<Block> {
+    return mapMissingError(this.#index.search.block(durableEntries(this.#publisher), number));
   }
 
   rebuildIndex(from: number, isOver: () => boolean): Promise<number | undefined> {

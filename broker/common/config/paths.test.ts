@@ -70,6 +70,7 @@ const NO_PATHS = [
   'reconciliation.interval',
   'reconciliation.tokens[].name',
   'reconciliation.tokens[].delay',
+  'anomaly_detection.learning_period',
   'cluster.name',
   'cluster.members[].origin',
   'cluster.members[].public_key',

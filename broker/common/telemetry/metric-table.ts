@@ -36,6 +36,10 @@ export interface MetricSources {
   readonly sinks: () => readonly SinkMetrics[];
   readonly heads: () => { readonly subjects: number; readonly newest: { readonly leaf: number } | undefined };
   readonly reconciliation: () => { readonly findings: number; readonly problems: number };
+  readonly anomalies: () => {
+    readonly open: readonly (readonly [signal: string, count: number])[];
+    readonly isStalled: boolean;
+  };
   /** Counts the key versions that no token can use, and those with fewer usable replicas than at creation. */
   readonly keys: () => { readonly unusable: number; readonly short: number };
   /** Responses of the publication gateway, by HTTP status. */
@@ -179,6 +183,14 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     'lastmile.reconciliation.problems',
     'Usage counts that reconciliation cannot fully compare, because they are unreadable or incomplete',
     () => [{ value: sources.reconciliation().problems }],
+  );
+  gauge('lastmile.anomaly.findings', 'Unacknowledged anomaly findings, by signal', () =>
+    sources.anomalies().open.map(([signal, value]) => ({ value, attributes: { signal } })),
+  );
+  gauge(
+    'lastmile.anomaly.stalled',
+    '1 while anomaly detection cannot read the audit log or record findings',
+    () => [{ value: Number(sources.anomalies().isStalled) }],
   );
   gauge('lastmile.token.state', '1 for the current state of a token, 0 for the other states', () =>
     [...sources.tokens()].flatMap(({ name, state: now, states }) =>

@@ -42,6 +42,8 @@ describe('the metrics', () => {
       'lastmile_handshakes_refused_total{reason="no-certificate"}': 3,
       lastmile_keys_unusable: 1,
       lastmile_keys_short: 4,
+      'lastmile_anomaly_findings{signal="canary"}': 2,
+      lastmile_anomaly_stalled: 0,
       lastmile_reconciliation_findings: 1,
       lastmile_reconciliation_problems: 0,
       'lastmile_token_restarts_total{token="a"}': 1,

@@ -18,6 +18,7 @@ import type { Egress } from '../../common/http/proxy.ts';
 import type { LogLevel } from '../../common/telemetry/log.ts';
 import { readBytesSync } from '../../common/text/read-file.ts';
 import { messageOf } from '../../common/unknown.ts';
+import type { AnomalyDetectionConfig } from '../../incident/findings/config.ts';
 import { type ReconciliationConfig, toReconciliation } from '../../incident/reconciliation/config.ts';
 import { type AttestationConfig, toAttestation } from './attestation.ts';
 import type { Settings } from './changes.ts';
@@ -96,6 +97,7 @@ export interface LastmileConfig {
   };
   readonly tokens: readonly TokenConfig[];
   readonly reconciliation: ReconciliationConfig;
+  readonly anomalyDetection: AnomalyDetectionConfig;
   readonly cluster?: ClusterConfig | undefined;
   readonly isolation: {
     /** With `users`, the broker refuses to start unless it can give each process its own user. */
@@ -295,6 +297,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       ...(token.overrides === undefined ? {} : { overrides: toOverrides(token.overrides) }),
     })),
     reconciliation: toReconciliation(document, at),
+    anomalyDetection: document.anomaly_detection,
     cluster: toCluster(document, at),
     isolation: {
       mode: isolation.mode ?? (document.profile === 'production' ? 'users' : 'auto'),

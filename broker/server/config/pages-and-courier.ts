@@ -30,8 +30,9 @@ export const destinationSchema = z.strictObject({
     .array(z.enum(NOTIFICATION_TYPES))
     .min(1)
     .max(NOTIFICATION_TYPES.length)
-    .default([...NOTIFICATION_TYPES])
-    .describe('The event types to deliver.'),
+    // Receivers that predate `anomaly.finding` may reject it, and their retries would fill the queue.
+    .default(NOTIFICATION_TYPES.filter((type) => type !== 'anomaly.finding'))
+    .describe('The event types to deliver. `anomaly.finding` is delivered only if it is listed.'),
   webhook: z
     .strictObject({
       url: z

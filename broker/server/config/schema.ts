@@ -9,6 +9,7 @@ import { PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { credential, markAsPath, path, program } from '../../common/config/paths.ts';
 import { duration, listenAddress, logOrigin, network, region, size } from '../../common/config/values.ts';
+import { anomalyDetectionSchema } from '../../incident/findings/config.ts';
 import { reconciliationSchema } from '../../incident/reconciliation/config.ts';
 import { attestationSchema } from './attestation.ts';
 import { clusterSchema } from './cluster.ts';
@@ -341,6 +342,7 @@ export const configSchema = z.strictObject({
     .max(64)
     .describe('The HSM tokens that hold keys. Each has its own worker process.'),
   reconciliation: reconciliationSchema,
+  anomaly_detection: anomalyDetectionSchema,
   cluster: clusterSchema,
   isolation: z
     .strictObject({

@@ -41,6 +41,7 @@ import { RefusedHandshakeLogger } from '../status/handshake-logger.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import { notServingReasons } from '../status/serving.ts';
 import { claimLogFormat } from '../upgrade/log-format.ts';
+import { openAnomalyMonitor } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
 import { openAttestation } from './attestation.ts';
 import { type Core, createCore } from './core.ts';
@@ -325,6 +326,9 @@ export async function openCore(
     rotations,
     plans,
     reconciling,
+    anomalies: opened.use(
+      openAnomalyMonitor({ configuration, signedLog, policy, freezes, pagesAndCourier, log }),
+    ),
     destructions,
     sharedUses,
     consumers,

@@ -8,6 +8,7 @@ import type { Sequencer } from '../../audit/sequencer.ts';
 import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
+import type { AnomalyMonitor } from '../../incident/findings/monitor.ts';
 import type { SharedUses } from '../../keys/cluster/shared-uses.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { Destructions } from '../../keys/destruction/destructions.ts';
@@ -81,6 +82,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly rotations: Rotations;
   readonly plans: RotationPlans;
   readonly reconciling: ReconciliationService;
+  readonly anomalies: AnomalyMonitor;
   readonly destructions: Destructions;
   readonly sharedUses: SharedUses | undefined;
   readonly minDecrypt: MinDecryptVersions;

@@ -80,6 +80,7 @@ export function createRouter(
         ...trails,
         status: () => report.status(),
         reconciler: parts.reconciling.reconciler,
+        anomalies: parts.anomalies,
         unblockToken: (name) => tokens.unblock(name),
         acceptToken: (name, serial) => tokens.accept(name, serial),
         drainToken: (name, check) => tokens.drain(name, check),

@@ -18,6 +18,7 @@ import { quorumWarnings } from '../status/quorums.ts';
 import { rotationWarnings } from '../status/rotations.ts';
 import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
 import { wrongHolderWarnings } from '../status/wrong-holders.ts';
+import { anomalyWarnings } from './anomalies.ts';
 import { egressWarnings } from './pages-and-egress.ts';
 import type { BrokerComponents } from './parts.ts';
 
@@ -69,7 +70,7 @@ export class StatusReport {
     }
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
     found.push(...residencyWarnings(catalog, keys), ...this.#parts.administration.warnings());
-    found.push(...this.#parts.reconciling.warnings());
+    found.push(...this.#parts.reconciling.warnings(), ...anomalyWarnings(this.#parts.anomalies));
     const held = (custody: Custody): string =>
       tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
     const [software, unknown] = [held('software'), held('unknown')];

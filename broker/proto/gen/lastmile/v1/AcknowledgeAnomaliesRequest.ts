@@ -4,9 +4,11 @@
 export interface AcknowledgeAnomaliesRequest {
   'ids'?: (string)[];
   'reason'?: (string);
+  'misuse'?: (boolean);
 }
 
 export interface AcknowledgeAnomaliesRequest__Output {
   'ids': (string)[];
   'reason': (string);
+  'misuse': (boolean);
 }

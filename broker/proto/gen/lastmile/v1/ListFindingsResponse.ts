@@ -14,6 +14,7 @@ export interface ListFindingsResponse {
   'origin'?: (string);
   'otherOrigins'?: (string)[];
   'start'?: (_lastmile_v1_LogStart | null);
+  'detectingSince'?: (string);
 }
 
 export interface ListFindingsResponse__Output {
@@ -26,4 +27,5 @@ export interface ListFindingsResponse__Output {
   'origin': (string);
   'otherOrigins': (string)[];
   'start': (_lastmile_v1_LogStart__Output | null);
+  'detectingSince': (string);
 }

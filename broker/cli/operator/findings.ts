@@ -1,0 +1,154 @@
+/** Implements `lastmile findings`, which lists, shows and acknowledges the anomaly detector's findings. */
+
+import type { Command } from 'commander';
+import { lastmile, lastmileLine } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { AnomalyFinding__Output } from '../../proto/gen/lastmile/v1/AnomalyFinding.ts';
+import type { ListFindingsResponse__Output } from '../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { fields, json, printable, write } from '../shared/output.ts';
+
+const WIDTH = 100;
+
+export function addFindings(program: Command, context: CliContext): void {
+  const findings = program.command('findings').description('Review the anomalies that the broker detected.');
+
+  const list = findings
+    .command('list')
+    .description(
+      'List open findings, newest first. Exit code 5 if findings may be missing, as in a cluster, where each broker has its own. For auditors and operators.',
+    )
+    .option('--workload <id>', 'only findings about this SPIFFE ID')
+    .option('--all', 'include acknowledged findings')
+    .addHelpText('after', '\nExample:\n  lastmile findings list --all\n')
+    .action(async (flags: ConnectionFlags & { readonly workload?: string; readonly all?: boolean }) => {
+      const request = { workload: flags.workload ?? '', includeAcknowledged: flags.all === true };
+      const answer = await withControlClient(context, flags, (client) =>
+        client.audit('ListFindings', request),
+      );
+      const none = flags.all === true ? 'No findings.\n' : 'No open findings.\n';
+      const text = `${answer.findings.map(summary).join('\n') || none}\n${wrapped(coverage(answer))}`;
+      await write(context.stdout, flags.json === true ? json(answer) : text);
+      requireComplete(answer);
+    });
+  withConnection(list, context);
+
+  const show = findings
+    .command('show')
+    .description('Show one finding, with its entries and the next steps. For auditors and operators.')
+    .argument('<id>', 'id of the finding')
+    .addHelpText('after', '\nExample:\n  lastmile findings show canary-1234\n')
+    .action(async (id: string, flags: ConnectionFlags) => {
+      if (!/^[a-z-]+-\d+$/.test(id)) throw new CliError(EXIT.usage, 'a finding id looks like canary-1234');
+      const answer = await withControlClient(context, flags, (client) =>
+        client.audit('ListFindings', { id }),
+      );
+      const [finding] = answer.findings;
+      if (finding === undefined) {
+        requireComplete(answer, `${id} was not found, but findings may be missing`);
+        throw new CliError(EXIT.failed, `there is no finding ${id}${answer.scoped ? ' in your scope' : ''}`, {
+          advice: `list the findings with ${lastmile`findings list --all`}`,
+        });
+      }
+      await write(context.stdout, flags.json === true ? json(finding) : details(finding, answer.origin));
+    });
+  withConnection(show, context);
+
+  const acknowledge = findings
+    .command('acknowledge')
+    .description('Close findings. They stay in the audit log, and no freeze is lifted. For operators.')
+    .argument('<id...>', 'ids of the findings')
+    .requiredOption('--reason <text>', 'explanation, recorded in the audit log')
+    .option('--misuse', 'do not learn the behaviour as normal, and report it again')
+    .addHelpText(
+      'after',
+      '\nExample:\n  lastmile findings acknowledge first-use-1234 --reason "planned, CHG-12"\n',
+    )
+    .action(
+      async (
+        ids: string[],
+        flags: ConnectionFlags & { readonly reason: string; readonly misuse?: boolean },
+      ) => {
+        const answer = await withControlClient(context, flags, (client) =>
+          client.admin('AcknowledgeAnomalies', { ids, reason: flags.reason, misuse: flags.misuse === true }),
+        );
+        const closed =
+          answer.ids.length === 0 ? 'already acknowledged' : `acknowledged ${answer.ids.join(', ')}`;
+        const text = wrapped([
+          `${closed}; log entry ${answer.log?.leafIndex}`,
+          ...answer.frozenWorkloads.map((id) => `${id} is still frozen: see ${lastmile`freezes`}`),
+        ]);
+        await write(context.stdout, flags.json === true ? json(answer) : text);
+      },
+    );
+  withConnection(acknowledge, context);
+}
+
+function summary(finding: AnomalyFinding__Output): string {
+  const { id, signal, lastAt, count, frozen, acknowledged, workload, text } = finding;
+  const marks = [
+    count > 1 && `${count} times`,
+    frozen && 'froze the workload',
+    acknowledged && 'acknowledged',
+  ];
+  return (
+    wrapped([[id, signal, lastAt, ...marks].filter(Boolean).join('  ')]) + wrapped([workload, text], '  ')
+  );
+}
+
+function details(finding: AnomalyFinding__Output, origin: string): string {
+  const { id, workload, firstAt, leaves, frozen, acknowledged } = finding;
+  const column = (text: string): string[] => wrap(text, WIDTH - 'acknowledged: '.length);
+  const closed = `${finding.acknowledgedAt} by ${finding.acknowledgedBy}: ${finding.acknowledgedReason}`;
+  const steps = [
+    lastmileLine`audit show ${leaves[0] ?? finding.leafIndex}`,
+    lastmileLine`audit impact --workload ${workload}`,
+    frozen
+      ? lastmileLine`unfreeze workload ${workload} --reason '…'`
+      : lastmileLine`freeze workload ${workload} --reason ${id}`,
+    lastmileLine`findings acknowledge ${id} --reason '…'`,
+  ];
+  const described = fields([
+    ['finding', `${id} (${acknowledged ? 'acknowledged' : 'open'})`],
+    ['signal', finding.signal],
+    ['workload', column(workload)],
+    ['key', column(finding.key)],
+    ['explanation', column(finding.text)],
+    ['seen', finding.count > 1 ? `${finding.count} times, from ${firstAt} to ${finding.lastAt}` : firstAt],
+    ['entries', column(leaves.map((leaf) => `#${leaf}`).join(', '))],
+    ['log', column(origin)],
+    ['action', frozen ? 'froze the workload' : 'notified'],
+    ['acknowledged', acknowledged ? column(closed) : undefined],
+  ]);
+  // Commands are not wrapped, so that they can be copied.
+  return `${described}${acknowledged ? '' : `\nNext steps:\n${steps.map((step) => `  ${printable(step)}\n`).join('')}`}`;
+}
+
+function coverage(answer: ListFindingsResponse__Output): string[] {
+  const { state, learningUntil, origin, detectingSince, scoped, otherOrigins, problems } = answer;
+  return [
+    `Detector: ${state}${learningUntil && ` until ${learningUntil}`}, on ${origin}.`,
+    ...(detectingSince && state !== 'off' ? [`Entries before ${detectingSince} were only learnt from.`] : []),
+    ...(scoped ? ['Only findings within the scope of your role are listed.'] : []),
+    ...(otherOrigins.length > 0
+      ? [`Detection is per broker. Findings of ${otherOrigins.join(', ')} are not listed: ask those brokers.`]
+      : []),
+    ...problems.map((problem) => `warning: ${problem}`),
+  ];
+}
+
+function requireComplete(answer: ListFindingsResponse__Output, text = 'findings may be missing'): void {
+  if (answer.problems.length > 0 || answer.otherOrigins.length > 0) throw new CliError(EXIT.incomplete, text);
+}
+
+function wrapped(texts: readonly string[], indent = ''): string {
+  return texts
+    .flatMap((text) => wrap(text, WIDTH - indent.length).map((line) => `${indent}${line}\n`))
+    .join('');
+}
+
+/** Breaks at spaces, or inside a word that is longer than a line. */
+function wrap(text: string, width: number): string[] {
+  return printable(text).match(new RegExp(`\\S.{0,${width - 1}}(?= |$)|\\S{${width}}`, 'gu')) ?? [];
+}

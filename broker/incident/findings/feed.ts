@@ -1,0 +1,101 @@
+/** Turns rows of the audit index into the detector's observations. It parses only the rare entries that need it. */
+
+import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
+import { BLOCK_ROWS, type Column, valuesAt } from '../../audit/query/index/block.ts';
+import type { LogReader } from '../../audit/reader/log-reader.ts';
+import type { Observation } from '../anomaly/signals.ts';
+import { ACKNOWLEDGE } from './records.ts';
+
+export interface FeedTarget {
+  observe(seen: Observation): void;
+  acknowledge(entry: Entry): void;
+}
+
+/** These denials do not prove that the caller is the workload, so they must not count against it. */
+const UNAUTHENTICATED = /^(?:SVID|CREDENTIAL|EVIDENCE|PROOF)_/;
+const NOT_KEY_USE = /^(?:Admin|Audit|Approvals|Attestation)\./;
+const MAX_DENIED_WORKLOADS = 50_000;
+
+export class IndexFeed {
+  /** The leaf index of the next entry to read. */
+  next = 0;
+  readonly #reader: Pick<LogReader, 'indexBlock' | 'getEntry'>;
+  /** Workloads whose latest denial was authenticated. A count of mixed denials has no reason of its own. */
+  readonly #denied = new Set<string>();
+
+  constructor(reader: Pick<LogReader, 'indexBlock' | 'getEntry'>) {
+    this.#reader = reader;
+  }
+
+  /**
+   * Reads up to `before` or the end of the index block. No row is delivered twice, even after an error.
+   * @param measurements the claim dimensions that hold hardware measurements
+   */
+  async read(before: number, measurements: readonly string[], target: FeedTarget): Promise<void> {
+    const block = await this.#reader.indexBlock(Math.floor(this.next / BLOCK_ROWS));
+    const end = Math.min(before, block.firstLeaf + BLOCK_ROWS);
+    const [kinds, workloads, keys, operations, decisions, reasons, peers, issuers] = [
+      block.column('kind'),
+      block.column('workload'),
+      block.column('key'),
+      block.column('operation'),
+      block.column('decision'),
+      block.column('reason'),
+      block.column('peer'),
+      block.column('issuer'),
+    ];
+    const claims = measurements
+      .map((name) => ({ label: name.slice('claim:'.length), column: block.column(name) }))
+      .filter(({ column }) => column.values.length > 1);
+    const times = block.times();
+    const issuerByCode = ['x509-svid'];
+    while (this.next < end) {
+      const leaf = this.next++;
+      const row = leaf - block.firstLeaf;
+      const kind = at(kinds, row);
+      const operation = at(operations, row);
+      if (kind === 'method' && operation === ACKNOWLEDGE) target.acknowledge(await this.#entry(leaf));
+      const workload = at(workloads, row);
+      const isSummary = kind === 'refusals';
+      if ((kind !== 'key-use' && !isSummary) || !workload.startsWith('spiffe://')) continue;
+      const isDenied = at(decisions, row) === 'deny';
+      if (isDenied && !this.#isOwnDenial(workload, operation, at(reasons, row))) continue;
+      const code = issuers.codes[row]!;
+      issuerByCode[code] ??= valuesAt(issuers, row).sort().join(' + ');
+      let measurement = '';
+      for (const { label, column } of claims)
+        if (column.codes[row] !== 0) measurement += `${measurement && ' '}${label}=${at(column, row)}`;
+      target.observe({
+        leaf,
+        time: times[row]!,
+        workload,
+        key: at(keys, row),
+        operation,
+        isDenied,
+        count: isSummary ? Number((await this.#entry(leaf)).detail?.['count']) || 1 : 1,
+        issuer: isSummary ? '' : issuerByCode[code],
+        peer: at(peers, row),
+        measurement,
+      });
+    }
+  }
+
+  #isOwnDenial(workload: string, operation: string, reason: string): boolean {
+    if (operation === '*') return this.#denied.has(workload);
+    if (NOT_KEY_USE.test(operation)) return false;
+    if (this.#denied.size >= MAX_DENIED_WORKLOADS) this.#denied.clear();
+    if (UNAUTHENTICATED.test(reason)) this.#denied.delete(workload);
+    else this.#denied.add(workload);
+    return this.#denied.has(workload);
+  }
+
+  async #entry(leaf: number): Promise<Entry> {
+    const bytes = await this.#reader.getEntry(leaf);
+    if (bytes === undefined) throw new Error(`entry ${leaf} is missing`);
+    return parseEntry(bytes);
+  }
+}
+
+function at({ values, codes }: Column, row: number): string {
+  return values[codes[row]!]!;
+}

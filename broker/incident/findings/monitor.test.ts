@@ -1,0 +1,266 @@
+import { copyFileSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, test, vi } from 'vitest';
+import { compilePolicy } from '../../../policy/decide/compile.ts';
+import { AgedLog, DAY_MS } from '../../../test/fakes/aged-log.ts';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import { id, withTenants } from '../../../test/fakes/tenant-policy.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { Freezes } from '../../state/freezes.ts';
+import { RestrictionWrites } from '../../state/restriction-writes.ts';
+import { type AnomalyDetectionConfig, anomalyDetectionSchema } from './config.ts';
+import { freezeWorkload } from './freeze.ts';
+import { AnomalyMonitor } from './monitor.ts';
+
+const policy = compilePolicy(
+  withTenants({
+    platform: {
+      roles: [{ id: 'auditors', members: [id('human/bob')], allow: { methods: ['Audit.Query'] } }],
+      keys: [{ id: 'decoys', keys: ['decoy/*'], canary: true }],
+    },
+    shop: { keys: [{ id: 'shop.decoy', keys: ['shop/decoy'], canary: true }] },
+  }),
+  { hash: 'h', administrators: [id('human/alice')] },
+);
+const CANARY = { key: 'decoy/root', decision: 'deny', reason: 'POLICY_DENIED' };
+let fixture: AuditLogFixture;
+let audit: Sequencer;
+let directory: string;
+let settings: AnomalyDetectionConfig;
+let freezes: Freezes;
+let notified: string[];
+
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  audit = await fixture.open();
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-findings-'));
+  freezes = new Freezes(
+    { put: async () => undefined, remove: async () => undefined },
+    new RestrictionWrites(),
+    [],
+  );
+  notified = [];
+  configure({});
+});
+afterEach(async () => {
+  await fixture.close();
+  rmSync(directory, { recursive: true });
+});
+
+function configure(signals, more = {}) {
+  settings = anomalyDetectionSchema.parse({ learning_period: '1h', signals, ...more });
+}
+
+async function start(more = {}) {
+  const monitor = new AnomalyMonitor({
+    audit,
+    snapshotFile: join(directory, 'snapshot'),
+    settings: () => settings,
+    isCanary: (key) => policy.isCanary(key),
+    measurements: () => ['claim:fleet:pcr7'],
+    isClustered: false,
+    freeze: (finding) => freezeWorkload(finding, policy, freezes, audit),
+    onFinding: (record) => notified.push(record.id),
+    now: () => fixture.clock.now(),
+    log: () => undefined,
+    ...more,
+  });
+  expect(monitor.status().state).toBe(settings.enabled ? 'starting' : 'off');
+  await monitor.check();
+  return monitor;
+}
+
+const use = async (more = {}, workload = 'api') => (await audit.append(draftOf(workload, more))).leafIndex;
+const signalsOf = (monitor) => monitor.findings().map(({ signal }) => signal);
+const logged = () => audit.reader.query({ operation: 'anomaly.finding' });
+
+async function learnt(more = {}) {
+  const monitor = await start();
+  await use(more);
+  fixture.clock.jump(3_700_000);
+  return monitor;
+}
+
+async function acknowledge(monitor, more = {}) {
+  const detail = { ids: monitor.findings().map((one) => one.id), why: 'planned', ...more };
+  const operation = 'Admin.AcknowledgeAnomalies';
+  await monitor.acknowledged(
+    await use({ kind: 'method', operation, performed: 'yes', detail }, 'human/alice'),
+  );
+}
+
+test('an empty log is learning and complete', async () => {
+  const monitor = await start();
+  expect(monitor.status()).toMatchObject({ state: 'learning', behind: 0, problems: [] });
+  expect(monitor.findings()).toEqual([]);
+});
+
+test('reads the key, issuer, address and measurement from the index without reading entries', async () => {
+  const from = (issuer, pcr7) => ({ evidence: [{ issuer, claims: { pcr7 } }] });
+  const monitor = await learnt({ peer: '10.1.0.1:1', attested: from('fleet', 'aa') });
+  const reads = vi.spyOn(audit.reader, 'getEntry');
+  await Promise.all(Array.from({ length: 4200 }, () => use({ kind: 'method' })));
+  await use({ key: 'other', peer: '10.1.0.2:2', attested: from('fleet', 'bb') });
+  await use({ peer: '192.0.2.1:3' });
+  await monitor.check();
+  expect(signalsOf(monitor).sort()).toEqual(['first-use', 'new-issuer', 'new-measurement', 'new-network']);
+  expect(reads).not.toHaveBeenCalled();
+});
+
+test('counts summarized denials, but none whose caller failed authentication', async () => {
+  configure({ 'denial-burst': 'freeze', canary: 'freeze' });
+  const monitor = await learnt();
+  const denials = { kind: 'refusals', decision: 'deny', detail: { count: 500 } };
+  await use({ ...CANARY, subject: 'unauthenticated' });
+  await use({ ...CANARY, reason: 'CREDENTIAL_WRONG_HOLDER' });
+  await use({ ...denials, reason: 'SVID_EXPIRED' });
+  await use({ ...denials, operation: '*' });
+  await monitor.check();
+  expect([monitor.findings(), freezes.list()]).toEqual([[], []]);
+  await use({ ...denials, reason: 'POLICY_DENIED' });
+  await monitor.check();
+  expect(monitor.findings()).toMatchObject([{ signal: 'denial-burst', count: 500, frozen: true }]);
+});
+
+test('freezes only the requester, once, and a restart does not undo the unfreeze', async () => {
+  configure({ canary: 'freeze' });
+  const monitor = await start();
+  const leaf = await use(CANARY);
+  await monitor.check();
+  expect(freezes.list()).toMatchObject([{ subject: id('api'), reason: `anomaly finding canary-${leaf}` }]);
+  await freezes.lift(freezes.list()[0]);
+  await use(CANARY);
+  await monitor.check();
+  const restarted = await start();
+  expect(freezes.list()).toEqual([]);
+  expect(restarted.findings()).toEqual(monitor.findings());
+  expect(restarted.findings()).toMatchObject([{ count: 2, frozen: true }]);
+  expect([notified.length, (await logged()).length]).toEqual([1, 1]);
+});
+
+test.each([
+  ['an administrator', 'human/alice', 'decoy/root'],
+  ['an auditor', 'human/bob', 'decoy/root'],
+  ["the requester of a tenant's canary", 'api', 'shop/decoy'],
+])('never freezes %s', async (_name, workload, key) => {
+  configure({ canary: 'freeze' });
+  const monitor = await start();
+  await use({ ...CANARY, key }, workload);
+  await monitor.check();
+  expect([monitor.findings(), freezes.list()]).toMatchObject([[{ signal: 'canary', frozen: false }], []]);
+});
+
+test('only learns from history, and from entries written while detection was off', async () => {
+  configure({ canary: 'freeze', 'first-use': 'freeze' });
+  await use();
+  fixture.clock.jump(3_700_000);
+  await use({ key: 'second' });
+  await use(CANARY);
+  const monitor = await start();
+  configure({}, { enabled: false });
+  await monitor.check();
+  expect(monitor.status()).toMatchObject({ state: 'off', problems: [expect.stringContaining('is off')] });
+  await use(CANARY);
+  configure({ canary: 'freeze', 'first-use': 'freeze' });
+  const restarted = await start();
+  await use({ key: 'second' });
+  await restarted.check();
+  expect([restarted.findings(), freezes.list(), restarted.status().state]).toEqual([[], [], 'running']);
+});
+
+test('a signal that is off raises nothing', async () => {
+  configure({ canary: 'off' });
+  const monitor = await start();
+  await use(CANARY);
+  await monitor.check();
+  expect(await logged()).toEqual([]);
+});
+
+test.each([
+  [undefined, 1],
+  [true, 2],
+])('an acknowledgement with misuse %s survives a restart', async (misuse, findings) => {
+  const monitor = await learnt();
+  await use({ key: 'second' });
+  await monitor.check();
+  await acknowledge(monitor, { misuse });
+  const restarted = await start();
+  await use({ key: 'second' });
+  await restarted.check();
+  expect(restarted.findings()).toHaveLength(findings);
+  expect(restarted.findings()[0]).toMatchObject({
+    acknowledgedBy: id('human/alice'),
+    acknowledgedReason: 'planned',
+  });
+});
+
+test.each([
+  ['lost', (file) => rmSync(file), /rebuilt from the audit log/],
+  ['damaged', (file) => writeFileSync(file, '{}\n1'), /discarded, because it is damaged/],
+])('a %s snapshot is rebuilt from the log, and says so for a week', async (_name, damage, problem) => {
+  const monitor = await start();
+  await use(CANARY);
+  await monitor.check();
+  damage(join(directory, 'snapshot'));
+  const restarted = await start();
+  expect(restarted.findings()).toEqual(monitor.findings());
+  expect((await start()).status().problems.join()).toMatch(problem);
+  fixture.clock.jump(8 * DAY_MS);
+  expect(restarted.status().problems).toEqual([]);
+});
+
+test('baselines outlive pruning in the snapshot; without it the pruned part is reported', async () => {
+  await fixture.close();
+  fixture = new AgedLog();
+  audit = await fixture.begin();
+  const monitor = await start();
+  configure({}, { learning_period: '2h' });
+  await monitor.check();
+  copyFileSync(join(directory, 'snapshot'), join(directory, 'kept'));
+  audit.retention.start(async () => ({}));
+  await vi.waitFor(async () => {
+    await audit.retention.run();
+    expect(audit.reader.prunedBefore).toBe(256);
+  });
+  rmSync(join(directory, 'snapshot'));
+  expect((await start()).status().problems).toEqual([expect.stringContaining('before #256 were pruned')]);
+  const restarted = await start({ snapshotFile: join(directory, 'kept') });
+  await use({ key: 'second' }, 'old');
+  await restarted.check();
+  expect(restarted.status().problems).toEqual([]);
+  expect(restarted.findings().map(({ text }) => text)).toContainEqual(
+    expect.stringContaining('key second for'),
+  );
+});
+
+test("a restored log is reported, and its predecessor's snapshot is discarded", async () => {
+  await use();
+  const monitor = await start();
+  configure({ canary: 'off' });
+  await monitor.check();
+  await fixture.close();
+  fixture = new AuditLogFixture();
+  audit = await fixture.open();
+  await use({ kind: 'log', operation: 'log.restore', subject: 'lastmile' });
+  expect((await start()).status().problems.join()).toMatch(/another audit log.*was restored at/);
+});
+
+test('a failing index or log stalls detection, which resumes without losing or repeating a finding', async () => {
+  const monitor = await start({ isClustered: true });
+  await use(CANARY);
+  vi.spyOn(audit.reader, 'indexBlock').mockRejectedValueOnce(new Error('disk I/O error'));
+  await monitor.check();
+  expect(monitor.status()).toMatchObject({
+    state: 'stalled',
+    problems: [expect.stringContaining('disk I/O')],
+  });
+  vi.spyOn(audit, 'append').mockRejectedValueOnce(new Error('disk full'));
+  await monitor.check();
+  expect(monitor.status().state).toBe('stalled');
+  await monitor.check();
+  expect(monitor.status().problems).toEqual([]);
+  expect(await logged()).toMatchObject([
+    { entry: { subject: 'lastmile', detail: { count: 1, text: expect.stringContaining('per broker') } } },
+  ]);
+});

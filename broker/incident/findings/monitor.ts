@@ -1,0 +1,313 @@
+/**
+ * Runs the anomaly detector behind the audit index and records its findings. The audit log is authoritative: a start
+ * replays the entries after the snapshot, and the detector's deterministic ids keep findings from being logged twice.
+ */
+
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { isDeepStrictEqual } from 'node:util';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import { parseEntry } from '../../audit/entry/entry-format.ts';
+import { logStartOf } from '../../audit/query/completeness.ts';
+import { allEntries } from '../../audit/query/queries.ts';
+import type { LogReader } from '../../audit/reader/log-reader.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
+import { AnomalyDetector, type DetectorState } from '../anomaly/detector.ts';
+import type { Finding } from '../anomaly/signals.ts';
+import type { AnomalyDetectionConfig } from './config.ts';
+import { type FeedTarget, IndexFeed } from './feed.ts';
+import {
+  acknowledgedIn,
+  type FindingDetail,
+  type FindingRecord,
+  FindingRecords,
+  findingEntry,
+  RECORD_ENTRIES,
+} from './records.ts';
+import { loadSnapshot, type Snapshot, saveSnapshot } from './snapshot.ts';
+
+interface MonitorOptions {
+  readonly audit: Pick<AuditLog, 'append'> & { readonly reader: LogReader };
+  readonly snapshotFile: string;
+  readonly settings: () => AnomalyDetectionConfig;
+  readonly isCanary: (key: string) => boolean;
+  readonly measurements: () => readonly string[];
+  readonly isClustered: boolean;
+  /** Resolves to true if the workload is now frozen for this finding. */
+  readonly freeze: (finding: FindingDetail) => Promise<boolean>;
+  readonly onFinding: (record: FindingRecord) => void;
+  readonly now: () => number;
+  readonly log: Log;
+}
+
+const CHECK_INTERVAL_MS = 1000;
+const SAVE_INTERVAL_MS = 600_000;
+const STALLED_AFTER_MS = 60_000;
+const GAP_SHOWN_MS = 7 * 86_400_000;
+/** Limits how long a first start reads history before it detects anything. */
+const MAX_HISTORY_ENTRIES = 10_000_000;
+/** Older requests only notify. The limit is shorter for a replay, because the settings may have changed since. */
+const MAX_FREEZE_AGE_MS = { live: 3_600_000, replayed: 60_000 };
+const PER_BROKER = ' Detection is per broker: this covers only the requests to one broker of the cluster.';
+
+export class AnomalyMonitor implements AsyncDisposable {
+  readonly #options: MonitorOptions;
+  readonly #reader: LogReader;
+  readonly #feed: IndexFeed;
+  readonly #sizeAtStart: number;
+  readonly #ended = new AbortController();
+  /** Raised or repeated findings that are not recorded yet. They wait here while the log is unwritable. */
+  readonly #pending = new Set<Finding>();
+  #records = new FindingRecords([], () => undefined);
+  #detector = new AnomalyDetector();
+  #settings: AnomalyDetectionConfig | undefined;
+  #detecting: Snapshot['detecting'];
+  #gaps: Record<string, number> = {};
+  #losses = 0;
+  #failure: string | undefined;
+  #progressAt = performance.now();
+  #saved = { next: -1, at: Number.NEGATIVE_INFINITY };
+  #checking: Promise<void> | undefined;
+  #timer: NodeJS.Timeout | undefined;
+
+  /** Create it before the first request, because the entries that exist now may be history. */
+  constructor(options: MonitorOptions) {
+    this.#options = options;
+    this.#reader = options.audit.reader;
+    this.#feed = new IndexFeed(this.#reader);
+    this.#sizeAtStart = this.#reader.size;
+  }
+
+  start(): void {
+    this.#timer ??= setInterval(() => void (this.#checking ?? this.check()), CHECK_INTERVAL_MS).unref();
+    void this.check();
+  }
+
+  /** Reads the entries that are durable now. Never rejects: a failure shows in `status` and is retried. */
+  async check(): Promise<void> {
+    await this.#checking;
+    this.#checking ??= this.#check().finally(() => {
+      this.#checking = undefined;
+    });
+    await this.#checking;
+  }
+
+  /** Saves nothing, so that it cannot delay an upgrade. The next start replays what the snapshot lacks. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    clearInterval(this.#timer);
+    this.#ended.abort();
+    await this.#checking;
+  }
+
+  /** Oldest first. */
+  findings(): FindingRecord[] {
+    return this.#records.all();
+  }
+
+  /** Closes the findings that this entry acknowledges, even while the detector is off or behind. */
+  async acknowledged(leafIndex: number): Promise<void> {
+    this.#records.apply(parseEntry((await this.#reader.getEntry(leafIndex))!));
+  }
+
+  /** Returns the detector's part of `ListFindingsResponse`. */
+  status(): {
+    state: string;
+    learningUntil: string;
+    detectingSince: string;
+    behind: number;
+    problems: string[];
+  } {
+    const now = this.#options.now();
+    const isOff = !this.#options.settings().enabled;
+    const behind = isOff ? 0 : this.#reader.size - this.#feed.next;
+    const isHung = this.#checking !== undefined && performance.now() - this.#progressAt > STALLED_AFTER_MS;
+    const failure = this.#failure ?? (isHung ? 'it makes no progress' : undefined);
+    const { learningUntil = now + this.#options.settings().learning_period } = this.#detector.status();
+    const problems = Object.keys(this.#gaps).filter((gap) => this.#gaps[gap]! > now);
+    let state = learningUntil > now ? 'learning' : 'running';
+    if (failure !== undefined) {
+      state = 'stalled';
+      problems.unshift(`anomaly detection is stalled, ${behind} entries behind: ${failure}`);
+    } else if (isOff) {
+      state = 'off';
+      problems.unshift('anomaly detection is off: set `anomaly_detection.enabled` in lastmile.yaml');
+    } else if (
+      this.#detecting === undefined ||
+      this.#feed.next < Math.max(this.#sizeAtStart, this.#detecting.leaf)
+    ) {
+      state = 'starting';
+      problems.unshift(`anomaly detection is starting, and has ${behind} entries left to read`);
+    }
+    return {
+      state,
+      learningUntil: state === 'learning' ? new Date(learningUntil).toISOString() : '',
+      detectingSince: this.#detecting?.since ?? '',
+      behind,
+      problems,
+    };
+  }
+
+  async #check(): Promise<void> {
+    if (this.#ended.signal.aborted) return;
+    this.#progressAt = performance.now();
+    try {
+      const settings = this.#options.settings();
+      if (this.#settings === undefined) await this.#load(settings);
+      else if (!isDeepStrictEqual(settings, this.#settings)) this.#reconfigure(settings);
+      await this.#recordPending(settings);
+      await this.#saveIfDue();
+      for (const size = this.#reader.size; this.#detecting !== undefined && this.#feed.next < size; ) {
+        this.#ended.signal.throwIfAborted();
+        await this.#readBlock(size, this.#detecting.leaf);
+        await this.#recordPending(settings);
+        this.#progressAt = performance.now();
+        await nextTurn();
+      }
+      this.#failure = undefined;
+    } catch (error) {
+      if (this.#ended.signal.aborted) return;
+      if (this.#failure === undefined)
+        this.#options.log('error', 'anomaly detection is stalled', { error: messageOf(error) });
+      this.#failure = messageOf(error);
+    }
+  }
+
+  async #load(settings: AnomalyDetectionConfig): Promise<void> {
+    const reader = this.#reader;
+    const snapshot = await loadSnapshot(this.#options.snapshotFile, reader).catch((error: unknown) => {
+      this.#noteGap(
+        `the anomaly snapshot was discarded, because ${messageOf(error)}: recent entries were only learnt from`,
+      );
+      return undefined;
+    });
+    const records = new FindingRecords(snapshot?.records ?? [], () =>
+      this.#noteGap('too many findings are open: the oldest are only in the audit log'),
+    );
+    const log = reader.questions({ signal: this.#ended.signal });
+    for await (const { entry } of allEntries(log, RECORD_ENTRIES, {
+      from: snapshot?.next,
+      oldestFirst: true,
+    })) {
+      records.apply(entry);
+      this.#progressAt = performance.now();
+    }
+    if (snapshot === undefined) {
+      const { restoredAt, prunedBefore } = await logStartOf(log, reader);
+      if (restoredAt)
+        this.#noteGap(`the audit log was restored at ${restoredAt}: earlier findings are in its predecessor`);
+      if (prunedBefore)
+        this.#noteGap(`entries before #${prunedBefore} were pruned: findings among them are not listed`);
+      if (records.all().length > 0)
+        this.#noteGap(
+          'anomaly baselines were rebuilt from the audit log: recent findings and repeats may be missing',
+        );
+    }
+    this.#records = records;
+    this.#gaps = { ...snapshot?.gaps, ...this.#gaps };
+    this.#feed.next =
+      snapshot?.next ?? Math.max(reader.prunedBefore, this.#sizeAtStart - MAX_HISTORY_ENTRIES);
+    this.#detecting = snapshot?.detecting;
+    this.#configure(settings, snapshot?.detector, this.#sizeAtStart);
+    this.#losses = this.#countLosses();
+  }
+
+  #reconfigure(settings: AnomalyDetectionConfig): void {
+    this.#configure(settings, this.#detector.exportState(), this.#reader.size);
+  }
+
+  /** @param firstLeaf where detection starts if it has been off */
+  #configure(settings: AnomalyDetectionConfig, state: DetectorState | undefined, firstLeaf: number): void {
+    const { isCanary, now } = this.#options;
+    this.#detector = new AnomalyDetector({ learningMs: settings.learning_period, isCanary }, state);
+    this.#settings = settings;
+    this.#detecting ??= { leaf: firstLeaf, since: new Date(now()).toISOString() };
+    if (!settings.enabled) this.#detecting = undefined;
+    this.#saved = { next: -1, at: Number.NEGATIVE_INFINITY };
+  }
+
+  async #readBlock(size: number, firstDetected: number): Promise<void> {
+    const [feed, detector, { prunedBefore }] = [this.#feed, this.#detector, this.#reader];
+    if (Math.max(feed.next, firstDetected) < prunedBefore)
+      this.#noteGap(`entries before #${prunedBefore} were pruned before the anomaly detector read them`);
+    feed.next = Math.max(feed.next, prunedBefore);
+    if (feed.next >= size) return;
+    const isHistory = feed.next < firstDetected;
+    const target: FeedTarget = {
+      observe: (seen) => detector.observe(seen),
+      acknowledge: (entry) => {
+        this.#records.apply(entry);
+        for (const id of acknowledgedIn(entry)) detector.acknowledge(id, entry.detail?.['misuse'] !== true);
+      },
+    };
+    try {
+      await feed.read(isHistory ? firstDetected : size, this.#options.measurements(), target);
+    } finally {
+      const { raised, repeated } = detector.takeChanges();
+      for (const finding of [...raised, ...repeated]) {
+        const isSilent = isHistory || this.#settings?.signals[finding.signal] === 'off';
+        if (!isSilent) this.#pending.add(finding);
+        else if (this.#records.get(finding.id) === undefined) detector.acknowledge(finding.id);
+      }
+      const losses = this.#countLosses();
+      if (losses > this.#losses && !isHistory)
+        this.#noteGap('the anomaly detector reached a memory limit, and did not check every request');
+      this.#losses = losses;
+    }
+  }
+
+  async #recordPending({ signals }: AnomalyDetectionConfig): Promise<void> {
+    const results = await Promise.allSettled(
+      [...this.#pending].map((finding) => this.#record(finding, signals[finding.signal] === 'freeze')),
+    );
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
+  }
+
+  async #record(finding: Finding, isFreezing: boolean): Promise<void> {
+    const { audit, freeze, onFinding, isClustered, now } = this.#options;
+    const { id, signal, workload, key, count, firstAt, lastAt, leaves } = finding;
+    const known = this.#records.get(id);
+    const detail = {
+      ...{ id, signal, workload, key, count, leaves: [...leaves] },
+      text: `${finding.text}${isClustered ? PER_BROKER : ''}`,
+      firstAt: new Date(firstAt).toISOString(),
+      lastAt: new Date(lastAt).toISOString(),
+      frozen: known?.frozen ?? false,
+    };
+    const isReplayed = leaves.at(-1)! < this.#sizeAtStart;
+    // A finding freezes at most once, and never in a replay of itself, so that a lifted freeze stays lifted.
+    const isDecided = known !== undefined && (known.frozen || known.acknowledged || isReplayed);
+    if (isFreezing && !isDecided && now() - lastAt < MAX_FREEZE_AGE_MS[isReplayed ? 'replayed' : 'live'])
+      detail.frozen = await freeze(detail);
+    if (known === undefined)
+      this.#records.add({ ...detail, leafIndex: (await audit.append(findingEntry(detail))).leafIndex });
+    else this.#records.update(id, detail);
+    this.#pending.delete(finding);
+    if (known?.frozen !== detail.frozen) onFinding(this.#records.get(id) ?? { ...detail, leafIndex: 0 });
+  }
+
+  /** A failure only makes the next start slower. */
+  async #saveIfDue(): Promise<void> {
+    const { snapshotFile, now, log } = this.#options;
+    const { next } = this.#feed;
+    if (next === this.#saved.next || performance.now() - this.#saved.at < SAVE_INTERVAL_MS) return;
+    this.#saved = { next, at: performance.now() };
+    await saveSnapshot(snapshotFile, this.#reader, {
+      next,
+      detecting: this.#detecting,
+      gaps: Object.fromEntries(Object.entries(this.#gaps).filter(([, until]) => until > now())),
+      records: this.#records.all(),
+      detector: this.#detector.exportState(),
+    }).catch((error: unknown) =>
+      log('warn', 'cannot save the anomaly snapshot', { error: messageOf(error) }),
+    );
+  }
+
+  #countLosses(): number {
+    const { untrackedEntries, saturatedSignals, droppedFindings } = this.#detector.status();
+    return untrackedEntries + saturatedSignals + droppedFindings;
+  }
+
+  #noteGap(text: string): void {
+    this.#gaps[text] = this.#options.now() + GAP_SHOWN_MS;
+  }
+}

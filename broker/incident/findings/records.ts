@@ -1,0 +1,103 @@
+/** Defines the audit entries of findings, and keeps the findings that those entries describe. */
+
+import type { EntryDraft } from '../../audit/entry/entry.ts';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+
+export const FINDING = { kind: 'log', operation: 'anomaly.finding' } as const;
+export const FREEZE = { kind: 'freeze', operation: 'anomaly.freeze' } as const;
+export const ACKNOWLEDGE = 'Admin.AcknowledgeAnomalies';
+export const RECORD_ENTRIES: Filter = {
+  anyOf: [FINDING, FREEZE, { kind: 'method', operation: ACKNOWLEDGE }],
+};
+
+const MAX_RECORDS = 10_000;
+
+/** The `detail` of a finding's entry. Times are RFC 3339. */
+export type FindingDetail = {
+  readonly id: string;
+  readonly signal: string;
+  readonly workload: string;
+  readonly key: string;
+  readonly text: string;
+  readonly count: number;
+  readonly firstAt: string;
+  readonly lastAt: string;
+  readonly leaves: readonly number[];
+  readonly frozen: boolean;
+};
+
+/** `AnomalyFinding` in audit.proto. */
+export interface FindingRecord extends FindingDetail {
+  readonly leafIndex: number;
+  readonly acknowledged?: true;
+  readonly acknowledgedBy?: string;
+  readonly acknowledgedAt?: string;
+  readonly acknowledgedReason?: string;
+}
+
+/** The key by which a role's scope applies. The other signals' figures cover all of the workload's keys. */
+export function scopedKeyOf({ signal, key }: FindingDetail): string | undefined {
+  return key !== '' && (signal === 'canary' || signal === 'first-use') ? key : undefined;
+}
+
+/** The subject is the broker, so the workload's own trail never reveals a finding or a canary. */
+export function findingEntry(detail: FindingDetail): EntryDraft {
+  return { ...FINDING, subject: 'lastmile', decision: 'allow', key: scopedKeyOf(detail), detail };
+}
+
+/** Returns the findings that the entry closed. */
+export function acknowledgedIn({ operation, performed, detail }: Entry): readonly string[] {
+  const ids = detail?.['ids'];
+  return operation === ACKNOWLEDGE && performed === 'yes' && Array.isArray(ids) ? ids : [];
+}
+
+export class FindingRecords {
+  /** Oldest first. */
+  readonly #byId: Map<string, FindingRecord>;
+  readonly #onDropped: () => void;
+
+  /** @param onDropped called when an open finding is dropped for lack of room */
+  constructor(records: readonly FindingRecord[], onDropped: () => void) {
+    this.#byId = new Map(records.map((record) => [record.id, record]));
+    this.#onDropped = onDropped;
+  }
+
+  all(): FindingRecord[] {
+    return [...this.#byId.values()];
+  }
+
+  get(id: string): FindingRecord | undefined {
+    return this.#byId.get(id);
+  }
+
+  add(record: FindingRecord): void {
+    if (this.#byId.has(record.id)) return;
+    this.#byId.set(record.id, record);
+    if (this.#byId.size <= MAX_RECORDS) return;
+    const all = this.all();
+    const dropped =
+      all.find(({ acknowledged }) => acknowledged) ?? all.find(({ frozen }) => !frozen) ?? all[0]!;
+    this.#byId.delete(dropped.id);
+    if (!dropped.acknowledged) this.#onDropped();
+  }
+
+  update(id: string, change: Partial<FindingRecord>): void {
+    const record = this.#byId.get(id);
+    if (record !== undefined) this.#byId.set(id, { ...record, ...change });
+  }
+
+  /** Applies an entry that matches `RECORD_ENTRIES`. Idempotent. */
+  apply(entry: Entry): void {
+    const { operation, detail = {}, subject, time } = entry;
+    if (operation === FINDING.operation) this.add({ ...(detail as FindingDetail), leafIndex: entry.leaf });
+    if (operation === FREEZE.operation) this.update(String(detail['finding']), { frozen: true });
+    for (const id of acknowledgedIn(entry).filter((one) => !this.get(one)?.acknowledged))
+      this.update(id, {
+        acknowledged: true,
+        acknowledgedBy: subject,
+        acknowledgedAt: time,
+        acknowledgedReason: String(detail['why']),
+      });
+  }
+}
