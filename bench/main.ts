@@ -4,6 +4,7 @@ import { parseArgs } from 'node:util';
 import { setup as buildInCache } from '../test/fakes/run-cache.ts';
 import { agentRows } from './agent.ts';
 import { anomalyRows } from './anomaly/detection.ts';
+import { detectionRows } from './anomaly/signing-cost.ts';
 import { approvalRows } from './approvals.ts';
 import { AUDIT_PARTS } from './audit/parts.ts';
 import { LARGEST, type Sized, sizedTo } from './audit/size.ts';
@@ -57,7 +58,7 @@ Builds the source tree and measures the headline rows in under 5 minutes: a netw
 
   --all         run every benchmark, in about half an hour; --long and --entries imply it unless there is --only
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`detection-cost\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`
   --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\` and \`agent\`
   --rounds N    samples per scenario, default 3
@@ -134,6 +135,7 @@ const STANDALONE_PARTS: Readonly<
   identities: identitiesRows,
   hardware: hardwareRows,
   anomaly: anomalyRows,
+  'detection-cost': detectionRows,
   ...AUDIT_PARTS,
 };
 

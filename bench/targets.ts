@@ -40,6 +40,7 @@ export const TARGETS: readonly Target[] = [
   { measure: 'proof_cost_per_verify', relation: 'at most', bound: 1.8 },
   { measure: 'proof_forged_accepted', relation: 'at most', bound: 0 },
   { measure: 'hardware_rule_cpu_vs_jwt', relation: 'at most', bound: 1.05 },
+  { measure: 'detection_cost', relation: 'at most', bound: 1.03 },
   { measure: 'anomaly_found', relation: 'at least', bound: 0.95 },
   { measure: 'anomaly_hard_delay_s_max', relation: 'at most', bound: 60 },
   { measure: 'anomaly_false_alarms', relation: 'at most', bound: 1 },

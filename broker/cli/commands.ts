@@ -94,6 +94,10 @@ export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
     async () => (await import('./operator/freeze.ts')).addFreeze,
   ),
   operators(
+    { findings: 'review and acknowledge detected anomalies' },
+    async () => (await import('./operator/findings.ts')).addFindings,
+  ),
+  operators(
     { policy: 'check, test, compare, simulate and activate the policy' },
     async () => (await import('./policy/policy.ts')).addPolicy,
   ),
