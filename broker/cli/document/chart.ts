@@ -61,10 +61,10 @@ export function timelineChart(timeline: Timeline, link: Linker): Markup {
 <svg class="chart" height="${BASE + 26}" role="group" aria-label="Bar chart from ${formatTime(first)}. ${describe(totals)}"><g class="axes" aria-hidden="true">${grid}${timeLabels(timeline)}</g>${bars}${pins}</svg></figure>`;
 }
 
-/** Returns 1, 2 or 5 times a power of ten, for at most five grid lines. */
+/** Returns 1, 2 or 5 times a power of ten, for at most six grid lines. */
 function tickFor(peak: number): number {
-  const power = 10 ** Math.max(0, Math.floor(Math.log10(peak / 5)));
-  return [1, 2, 5, 10].find((factor) => factor * power * 5 >= peak)! * power;
+  const power = 10 ** Math.max(0, Math.floor(Math.log10(peak / 6)));
+  return [1, 2, 5, 10].find((factor) => factor * power * 6 >= peak)! * power;
 }
 
 /** Labels at most about eight round times. A narrow screen hides every second one. */

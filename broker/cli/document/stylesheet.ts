@@ -43,7 +43,7 @@ h1 { font-size: 24px; line-height: 1.25; letter-spacing: -.015em; } h2 { font-si
 .badge { display: inline-block; padding: 1px 9px; border-radius: 11px; color: var(--tone); font-size: 12.5px; font-weight: 600; }
 .table { overflow-x: auto; } table { width: 100%; border-collapse: collapse; } th { font-size: 12.5px; font-weight: 600; overflow-wrap: normal; }
 th, td { padding: 8px 16px 8px 0; text-align: left; vertical-align: baseline; } td { border-top: 1px solid var(--line); }
-tr > :last-child { padding-right: 2px; } .number { text-align: right; } td.number, td.short { white-space: nowrap; }
+th { padding-top: 0; } tr > :last-child { padding-right: 2px; } .number { text-align: right; } td.number, td.short { white-space: nowrap; }
 .bars { list-style: none; padding: 0; } .bars li { display: grid; grid-template-columns: 1fr auto; gap: 3px 16px; } .bars li + li { margin-top: 10px; }
 .bars svg { grid-column: 1 / -1; width: 100%; border-radius: 3px; background: var(--page); } .bars a { color: inherit; }
 figcaption { display: flex; flex-wrap: wrap; gap: 2px 16px; margin-bottom: 8px; font-size: 12.5px; } .unit { margin-left: auto; }
@@ -61,9 +61,10 @@ form button { padding-inline: 18px; background: var(--link); border-color: var(-
 label.file { padding: 20px; border: 1.5px dashed var(--muted); border-radius: 10px; } .file input { border: 0; padding: 0; width: 100%; } .dragging label.file { background: var(--page); border-color: var(--link); }
 @media screen and (max-width: 860px) { main > .half { grid-column: 1 / -1; } }
 @media screen and (max-width: 640px) {
-  header > div, main { padding-inline: 12px; } header > div { gap: 0 8px; } header nav a { padding-inline: 8px; } header small, .minor { display: none; }
+  header > div, main { padding-inline: 12px; } header > div { gap: 0; justify-content: space-between; } header nav a { padding-inline: 6px; font-size: 13px; } header small, .minor { display: none; }
   main, .stats { gap: 10px; } .card { padding: 14px; } h1 { font-size: 20px; } .unit { margin-left: 0; } .period > a, .period summary { padding-inline: 9px; }
-  td.short { white-space: normal; } .fields { grid-template-columns: 1fr; gap: 0; } .fields dd { margin-bottom: 8px; }
+  .stats { grid-template-columns: 1fr 1fr; } .stats > div { padding: 10px 14px; } .stats > :last-child:nth-child(odd) { grid-column: 1 / -1; }
+  td.short { white-space: normal; overflow-wrap: break-word; } .fields { grid-template-columns: 1fr; gap: 0; } .fields dd { margin-bottom: 8px; }
   .wide thead { display: none; } .wide tr { display: block; padding: 8px 0; border-top: 1px solid var(--line); }
   .wide td { display: grid; grid-template-columns: 88px 1fr; gap: 8px; padding: 2px 0; border: 0; text-align: left; }
   .wide td::before { content: attr(data-label); color: var(--muted); } .wide td:has(> :empty) { display: none; }

@@ -10,6 +10,7 @@ import { searchLink } from '../../document/links.ts';
 import { panel, type ViewRequest } from '../view.ts';
 
 const USES = { kind: 'key-use', decision: 'allow' };
+const PERCENT = new Intl.NumberFormat('en-US', { style: 'percent', maximumSignificantDigits: 2 });
 const TOP = 5;
 const MAX_FINDINGS = 3;
 
@@ -29,14 +30,14 @@ export async function overview(request: ViewRequest): Promise<Document> {
       panel(() => rotationBlocks(request)),
     ],
   );
-  const share = denials === 0 ? '0' : ((100 * denials) / (uses + denials)).toPrecision(3);
+  const share = PERCENT.format(denials / Math.max(1, uses + denials));
   const usesLink = searchLink(USES, period);
   const stats: Stat[] = [
     { label: 'Key uses', value: uses, note: 'allowed by the policy', href: usesLink },
     {
       label: 'Denials',
       value: denials,
-      note: `${share}% of requests`,
+      note: `${share} of requests`,
       href: searchLink({ ...USES, decision: 'deny' }, period),
     },
     { label: 'Active workloads', value: workloads.groups.length, note: 'used a key', href: usesLink },
