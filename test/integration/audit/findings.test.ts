@@ -1,0 +1,120 @@
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { dirname, join } from 'node:path';
+import { json } from 'node:stream/consumers';
+import { afterAll, beforeAll, expect, test, vi } from 'vitest';
+import { Guide } from '../../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { BILLING, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+
+const received = [];
+const receiver = createServer(async (request, response) => {
+  received.push({ path: request.url, ...(await json(request)) });
+  response.end();
+});
+let instance: RunningInstance;
+let guide: Guide;
+
+beforeAll(async () => {
+  await new Promise((resolve) => receiver.listen(0, '127.0.0.1', resolve));
+  const webhook = (path) => ({
+    url: `http://127.0.0.1:${receiver.address().port}/${path}`,
+    secret: { file: 'secret' },
+  });
+  instance = await startInstance({
+    prepare: async (directory) => {
+      writeFileSync(join(directory, 'secret'), 'a secret of more than 24 bytes', { mode: 0o600 });
+      const destinations = [
+        { name: 'old', webhook: webhook('old') },
+        { name: 'security', events: ['anomaly.finding'], webhook: webhook('security') },
+      ];
+      await editYaml({ directory }, (yaml) => {
+        yaml.set('courier', { destinations });
+        yaml.set('telemetry', { metrics_file: 'metrics.prom', interval: '1s' });
+      });
+    },
+  });
+  const cwd = dirname(instance.directory);
+  symlinkSync(instance.directory, join(cwd, '.lastmile'));
+  guide = new Guide('docs/guides/detect-anomalies.md', { cwd });
+});
+afterAll(async () => {
+  await instance?.stop();
+  receiver.close();
+});
+
+async function findings(request = {}, name = 'operator') {
+  await using client = await operator(instance, name);
+  return await client.audit('ListFindings', request);
+}
+
+test('the guide runs as written, and the finding reaches status, metrics and webhooks', async () => {
+  await guide.follow('Plant a canary key');
+  await guide.follow('Choose the actions');
+  await guide.next('Review a finding');
+  const [finding] = (await findings()).findings;
+  expect(finding).toMatchObject({
+    signal: 'canary',
+    workload: PAYMENTS,
+    key: 'payments/master',
+    frozen: true,
+  });
+  const fill = { 'canary-ID': finding.id };
+  const printed = await guide.follow('Review a finding', fill);
+  expect(printed.split('\n').filter((line) => line.length > 100)).toEqual([]);
+
+  const message = { algorithm: 'ES256', message: 'm' };
+  await using payments = await workload(instance, 'payments');
+  expect((await refusal(payments.sign({ ...message, key: 'payments/jwt' }))).reason).toBe(
+    'CREDENTIAL_FROZEN',
+  );
+  expect(await guide.run('lastmile status --as operator')).toMatchObject({
+    code: 0,
+    printed: expect.stringContaining('warning: open anomaly findings on this broker: 1'),
+  });
+  await vi.waitFor(() => {
+    expect(received).toMatchObject([{ path: '/security', data: { finding: finding.id, frozen: true } }]);
+    expect(readFileSync(join(instance.directory, 'metrics.prom'), 'utf8')).toMatch(
+      /anomaly_findings\{signal="canary".*\} 1/,
+    );
+  }, 30_000);
+
+  const acknowledge = (words) => guide.run(`lastmile findings acknowledge ${finding.id} ${words}`);
+  expect((await acknowledge('--reason " " --as operator')).printed).toContain('a reason is required');
+  expect((await acknowledge('--reason x --as auditor')).printed).toContain('POLICY_DENIED');
+  expect((await acknowledge('canary-1 --reason x --as operator')).printed).toContain('none was acknowledged');
+  expect(await guide.follow('Acknowledge it', fill)).toContain('is still frozen');
+  expect(guide.left()).toEqual([]);
+  await payments.sign({ ...message, key: 'payments/jwt' });
+  expect((await guide.run('lastmile audit mine --from 1h --out trail.txt --as payments')).code).toBe(0);
+  expect(readFileSync(join(instance.directory, '../trail.txt'), 'utf8')).not.toMatch(/canary|anomaly|master/);
+});
+
+test('findings survive a crash and an upgrade, and a scoped auditor sees only its own', async () => {
+  await using billing = await workload(instance, 'billing');
+  await refusal(billing.sign({ key: 'payments/master', algorithm: 'ES256', message: 'm' }));
+  const before = await findings({ includeAcknowledged: true });
+  expect(before.findings.map(({ acknowledged }) => acknowledged)).toEqual([false, true]);
+  await instance.end('SIGKILL');
+  expect((await guide.run('lastmile findings list --as auditor')).code).toBe(3);
+  await editYaml(
+    instance,
+    (yaml) => yaml.setIn(['roles', 0, 'allow', 'scope'], { workloads: [BILLING] }),
+    'policy.yaml',
+  );
+  instance = await instance.serveAgain();
+  expect(await guide.run('lastmile upgrade --reason test --as operator')).toMatchObject({ code: 0 });
+  await vi.waitFor(async () => {
+    expect(await findings({ includeAcknowledged: true })).toMatchObject({
+      findings: before.findings,
+      problems: [],
+    });
+  }, 30_000);
+  expect(await findings({ includeAcknowledged: true }, 'auditor')).toMatchObject({
+    scoped: true,
+    findings: [{ workload: BILLING }],
+  });
+  const hidden = await guide.run(`lastmile findings show ${before.findings[1].id} --as auditor`);
+  expect(hidden).toMatchObject({ code: 1, printed: expect.stringContaining('in your scope') });
+});
