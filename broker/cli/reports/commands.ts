@@ -6,7 +6,7 @@ import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../audit/quer
 import { requireRange, timeOrAgo } from '../input/time.ts';
 import { withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { type ReportFlags, withReportOptions, writeReport } from './report-output.ts';
+import { formatOf, type ReportFlags, withReportOptions, writeReport } from './report-output.ts';
 
 interface Flags extends MultiLogFlags, ReportFlags {
   readonly since?: string;
@@ -86,7 +86,8 @@ export function addAuditReport(audit: Command, context: CliContext): void {
         const { gaps, ...overdue } = await (flags.directory === undefined
           ? withControlClient(context, flags, (client) => overdueRotations(context, logs, client))
           : overdueRotations(context, logs, undefined));
-        const uses = await usesOverTime(logs, period);
+        // As a Markdown table, the chart alone would fill the page.
+        const uses = formatOf(flags) === 'html' ? await usesOverTime(logs, period) : undefined;
         const found = await gatherPeriod(logs, period);
         return [{ ...found, overdueRotations: overdue, gaps: [...found.gaps, ...gaps] }, uses] as const;
       });

@@ -167,7 +167,7 @@ function impactBlocks({ impact, impactBasis }: IncidentReport): Block[] {
   return [
     {
       type: 'text',
-      text: `The assessment starts at ${impactBasis}. It includes legitimate uses by the same subjects.`,
+      text: `The assessment starts ${impactBasis}. It includes legitimate uses by the same subjects.`,
     },
     ...impact.flatMap(assessmentBlocks),
     ...(notes.size > 0 ? [{ type: 'list' as const, items: [...notes].map((note) => `Note: ${note}.`) }] : []),

@@ -21,7 +21,7 @@ import {
   findingsOf,
   gapsOf,
   listOf,
-  textOf,
+  ROTATION_START,
 } from './log-records.ts';
 
 const DAY_MS = 86_400_000;
@@ -29,7 +29,6 @@ const DAY_MS = 86_400_000;
 const LOOKBACK_MS = 7 * DAY_MS;
 const EXAMPLES = 10;
 
-const ROTATION_START = /^Admin\.(RotateKey|StartRotationPlan)$/;
 const ROTATION_STEP = /^Admin\.((Prepare|Activate|Deactivate)KeyVersion|(Pause|Resume|RollBack)Rotation)$/;
 
 export interface IncidentQuery {
@@ -181,9 +180,9 @@ export async function gatherIncident(
     ...found,
     open: openSteps(found).map((step) => step.replaceAll("'…'", () => shellWord(reference))),
     impactBasis: query.since
-      ? 'the time given with --since'
+      ? 'at the time given with --since'
       : sign
-        ? 'the first sign of misuse; if the compromise began earlier, give --since'
+        ? 'at the first sign of misuse; if the compromise began earlier, give --since'
         : '7 days before the first entry with the reference, because no finding dates the compromise; set it with --since',
     claims: await claimsOf(logs, reference, mentions),
   };
@@ -265,7 +264,7 @@ function responseTimes(
   const until = (end: Citation, text: string): Elapsed =>
     end.time < start.time || (end.leaf === start.leaf && end.origin === start.origin)
       ? {
-          ...none(`not measurable, because ${text} is not after the start; give --detected-at`),
+          ...none(`not measurable without an earlier --detected-at, because nothing precedes ${text}`),
           to: citationOf(end),
         }
       : { ms: Date.parse(end.time) - Date.parse(start.time), to: citationOf(end), text: `to ${text}` };
@@ -360,7 +359,7 @@ function openSteps(
       .filter(({ acknowledged }) => acknowledged === undefined)
       .map(({ id, signal }) =>
         signal === 'reconciliation'
-          ? `Acknowledge the findings of ${id}: ${lastmile`audit acknowledge ${textOf(id.split(' ')[1])} --reason '…'`}`
+          ? `Acknowledge the findings of ${id}: ${lastmile`audit acknowledge ${id.slice('token '.length)} --reason '…'`}`
           : `Acknowledge finding ${id}: ${lastmile`findings acknowledge ${id} --reason '…'`}`,
       ),
     // A stolen credential stays frozen.

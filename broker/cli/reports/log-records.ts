@@ -23,6 +23,8 @@ const CHANGES: Filter = {
   },
 };
 
+export const ROTATION_START: RegExp = /^Admin\.(RotateKey|StartRotationPlan)$/;
+
 export interface Change extends Citation {
   readonly operation: string;
   readonly kind: string;
@@ -71,9 +73,14 @@ export function byTime(one: { readonly time: string }, other: { readonly time: s
 /** Returns one record per change. A start entry counts only if its outcome entry is missing. */
 export async function changesOf(logs: readonly NamedLog[], filter: Filter = {}): Promise<Change[]> {
   const entries = await entriesOf(logs, { allOf: [CHANGES, filter] });
-  const ended = new Set(entries.map(({ origin, detail }) => `${origin} ${detail?.['begun']}`));
+  const outcomes = new Map(entries.map((one) => [`${one.origin} ${one.detail?.['begun']}`, one]));
   return entries
-    .filter(({ origin, leaf }) => !ended.has(`${origin} ${leaf}`))
+    .flatMap((one) => {
+      const outcome = outcomes.get(`${one.origin} ${one.leaf}`);
+      if (!ROTATION_START.test(one.operation)) return outcome === undefined ? one : [];
+      // A rotation's first steps precede its outcome entry, so it is placed at its start entry.
+      return one.detail?.['begun'] === undefined ? { ...(outcome ?? one), ...citationOf(one) } : [];
+    })
     .map(({ operation, kind, key, subject, detail = {}, ...entry }) => ({
       ...citationOf(entry),
       // A restore copies active freezes, and a restrictive change can be logged late.

@@ -15,7 +15,7 @@ const LABELS = {
   accessChanges: 'Access changes',
 } as const;
 
-export function periodicDocument(report: PeriodicReport, timeline: Timeline): Document {
+export function periodicDocument(report: PeriodicReport, timeline?: Timeline): Document {
   const { totals, previous, overdueRotations: overdue } = report;
   const none =
     report.gaps.length > 0 ? 'None was found, but the report is incomplete.' : 'None in this period.';
@@ -55,7 +55,7 @@ export function periodicDocument(report: PeriodicReport, timeline: Timeline): Do
           ...report.notes.map(notice),
         ],
       },
-      { title: 'Use', blocks: [timeline] },
+      ...(timeline ? [{ title: 'Use', blocks: [timeline] }] : []),
       { title: 'Busiest workloads', half: true, blocks: bars(report.workloads) },
       { title: 'Busiest keys', half: true, blocks: bars(report.keys) },
       {

@@ -38,6 +38,10 @@ export function withReportOptions(command: Command): Command {
     });
 }
 
+export function formatOf({ json, format, out = '' }: ReportFlags): Format {
+  return json === true ? 'json' : (format ?? BY_EXTENSION[extname(out).toLowerCase()] ?? 'markdown');
+}
+
 /**
  * Writes `data` as JSON, or else `document`. A new file is private, because a report quotes the audit log.
  * @throws CliError with exit code 5, after writing, if the document has gaps
@@ -49,7 +53,7 @@ export async function writeReport(
   document: Document,
 ): Promise<void> {
   const { out = '-' } = flags;
-  const format = flags.json === true ? 'json' : (flags.format ?? BY_EXTENSION[extname(out).toLowerCase()]);
+  const format = formatOf(flags);
   const text = format === 'json' ? json(data) : (format === 'html' ? renderHtml : renderMarkdown)(document);
   await writeOutput(context, out, [Buffer.from(text)], 0o600);
   if (out !== '-' && flags.json !== true) await write(context.stderr, `wrote ${printable(out)}\n`);

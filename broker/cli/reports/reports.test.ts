@@ -33,7 +33,7 @@ const admin = async (
   method: string,
   detail: EntryDraft['detail'],
   more: Partial<EntryDraft> = {},
-  run = () => {},
+  run: () => unknown = () => undefined,
 ) =>
   (
     await auditedChange(
@@ -85,7 +85,7 @@ describe('incident report', () => {
   it('counts neither failed commands, dry runs, denials nor claims of workloads as actions', async () => {
     await admin('RotateKey', { why: 'INC-12' }, {}, () => {
       throw new Failure('CONFLICT', 'busy');
-    }).catch(() => {});
+    }).catch(() => undefined);
     await use('operator', {
       kind: 'method',
       operation: 'Admin.RevokeCertificates',
@@ -186,10 +186,9 @@ describe('incident report', () => {
     expect(report).toMatchObject({ timeToRotate: { ms: 2 * MINUTE }, open: [] });
   });
 
-  it('does not count a rotation that was rolled back', async () => {
-    await admin('RotateKey', { why: 'INC-12' });
-    pass(MINUTE);
-    await activate('INC-12');
+  it('counts a rotation that ends within its command once, and not after a rollback', async () => {
+    await admin('RotateKey', { why: 'INC-12' }, {}, () => activate('INC-12'));
+    expect((await incident()).rotations).toMatchObject([{ state: 'activated' }]);
     await admin('RollBackRotation', { why: 'callers fail' });
     expect(await incident()).toMatchObject({
       rotations: [{ state: 'rolled back' }],
