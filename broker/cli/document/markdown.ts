@@ -1,7 +1,7 @@
 /** Renders a document as GitHub-flavoured Markdown. */
 
 import { escapeHidden } from '../../../policy/names/display-text.ts';
-import type { Block, Document, Inline } from './document.ts';
+import type { Block, Citation, Document, Inline, Link } from './document.ts';
 import { formatCount, formatTime } from './format.ts';
 
 export function renderMarkdown({ title, subtitle, gaps, sections }: Document): string {
@@ -87,10 +87,9 @@ function paragraph(text: Inline): string {
 }
 
 function inline(content: Inline): string {
-  const parts = [content].flat(Infinity as 1) as Exclude<Inline, readonly Inline[]>[];
   // Adjacent text is escaped as a whole, and adjacent code spans are kept apart, so parts cannot combine into syntax.
   let [result, text] = ['', ''];
-  for (const part of parts.flatMap((one) => (typeof one === 'string' ? splitCommands(one) : [one]))) {
+  for (const part of partsOf(content)) {
     if (typeof part === 'string') text += part;
     else if ('leaf' in part) text += `#${part.leaf}`;
     else if (!part.code || part.text === '') text += part.text;
@@ -99,8 +98,11 @@ function inline(content: Inline): string {
   return result + escapeText(text);
 }
 
-function splitCommands(text: string): (string | { text: string; code: true })[] {
-  return text.split(/`(lastmile [^`]+)`/).map((part, i) => (i % 2 === 0 ? part : { text: part, code: true }));
+/** Flattens `content`, and turns the commands that hints suggest into code. */
+function partsOf(content: Inline): (string | Link | Citation)[] {
+  if (typeof content === 'string')
+    return content.split(/`(lastmile [^`]+)`/).map((text, i) => (i % 2 === 0 ? text : { text, code: true }));
+  return 'leaf' in content || 'text' in content ? [content] : content.flatMap(partsOf);
 }
 
 /** Escapes inline syntax and automatic links. An underscore inside a word is not syntax. */
