@@ -44,6 +44,7 @@ const APART = [
   'proof_cost_per_verify',
   'proof_forged_accepted',
   'hardware_rule_cpu_vs_jwt',
+  'detection_cost',
   'anomaly_found',
   'anomaly_hard_delay_s_max',
   'anomaly_false_alarms',
