@@ -4,7 +4,7 @@ import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 
-export const FINDING = { kind: 'log', operation: 'anomaly.finding' } as const;
+const FINDING = { kind: 'log', operation: 'anomaly.finding' } as const;
 export const FREEZE = { kind: 'freeze', operation: 'anomaly.freeze' } as const;
 export const ACKNOWLEDGE = 'Admin.AcknowledgeAnomalies';
 export const RECORD_ENTRIES: Filter = {
