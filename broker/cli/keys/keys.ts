@@ -8,6 +8,7 @@ import type { KeyVersion__Output } from '../../proto/gen/lastmile/v1/KeyVersion.
 import type { Replica__Output } from '../../proto/gen/lastmile/v1/Replica.ts';
 import { collect, positiveInteger } from '../input/arguments.ts';
 import { readFileBytes, readTextFile } from '../input/files.ts';
+import { addKeyDossier } from '../reports/dossier/dossier.ts';
 import {
   type ConnectionFlags,
   withConnection,
@@ -62,6 +63,7 @@ export function addKeys(program: Command, context: CliContext): void {
   addKeyWatch(keys, context);
   addShow(keys, context);
   addKeyConsumers(keys, context);
+  addKeyDossier(keys, context);
   addCreate(keys, context);
   addImport(keys, context);
   addKeyRotation(keys, context);

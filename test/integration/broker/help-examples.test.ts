@@ -197,6 +197,10 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     copyLiveLog(join(cwd, '.lastmile/audit'), join(cwd, 'evidence'));
     here.set('/mnt/evidence/log', 'evidence');
   },
+  'lastmile audit verify --dossier': async () => {
+    const dossier = await runPatiently(['keys', 'dossier', 'payments/jwt', '--out', 'dossier.html']);
+    expect(dossier).toMatchObject({ code: 0 });
+  },
   'lastmile approvals list': async () => {
     expect(
       await runPatiently(['keys', 'create', KEY, '--purpose', 'sign', '--algorithm', 'ES256']),

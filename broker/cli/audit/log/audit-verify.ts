@@ -25,6 +25,7 @@ import {
   verifierKeyOption,
 } from '../../input/verifier-key.ts';
 import { readTrustOptions, witnessPolicyOption } from '../../input/witness-policy.ts';
+import { verifyDossier } from '../../reports/dossier/receipts.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
@@ -35,6 +36,7 @@ const MAX_CHECKPOINT_BYTES = 1024 * 1024;
 
 interface Flags extends ConnectionFlags, BundleFlags {
   readonly directory?: string;
+  readonly dossier?: string;
   readonly earlierKey: readonly string[];
   readonly checkpoint: readonly string[];
 }
@@ -54,6 +56,7 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
     )
     .argument('[bundle]', 'verify this audit bundle offline instead, and report the limits of its proof')
     .option('--directory <dir>', "a copy of the log, or the broker's audit directory")
+    .option('--dossier <file>', 'verify the receipts in this key dossier offline instead')
     .addOption(
       verifierKeyOption(
         'verifier key of the log, or @FILE; key lists are followed from it; required without a broker',
@@ -72,9 +75,19 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
     )
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile audit verify\n  lastmile audit verify payments.bundle --verifier-key @log.vkey\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey --checkpoint kept/checkpoint.2026-11-01\n',
+      '\nExamples:\n  lastmile audit verify\n  lastmile audit verify payments.bundle --verifier-key @log.vkey\n  lastmile audit verify --dossier dossier.html --verifier-key @log.vkey\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey --checkpoint kept/checkpoint.2026-11-01\n',
     )
     .action(async (bundle: string | undefined, flags: Flags, asGiven: Command) => {
+      if (flags.dossier !== undefined) {
+        if (bundle !== undefined) throw new CliError(EXIT.usage, 'give either a bundle or --dossier');
+        rejectConnectionOptions(asGiven, 'a dossier is verified without a broker');
+        rejectUnusedOptions(
+          asGiven,
+          ['directory', 'checkpoint', 'earlierKey', 'originsKey'],
+          'it does not apply to a dossier',
+        );
+        return await verifyDossier(context, flags.dossier, flags);
+      }
       if (bundle !== undefined) return await verifyBundleCommand(context, bundle, flags, asGiven);
       rejectUnusedOptions(asGiven, ['originsKey'], 'it applies only to a bundle');
       if (flags.directory !== undefined)

@@ -1,0 +1,58 @@
+import { expect, it } from 'vitest';
+import { assess } from './assess.ts';
+
+const replica = { serial: 's', state: 'live', unverifiedAttributes: [] };
+const version = { version: 1, state: 'active', provenance: 'created', extraUsages: [], replicas: [replica] };
+const creation = { leaf: 3, version: 1, operation: 'Admin.CreateKey', outcome: 'done', state: 'active' };
+const selfTest = { version: 1, serial: 's', passed: true, custody: 'hardware', firstAt: '2026-02-01' };
+const counted = { serial: 's', records: 9, uncounted: 0, countedSince: '2026-01-01' };
+const PROTECTED = {
+  gaps: [],
+  tokens: [{ serial: 's', name: 'hsm' }],
+  versions: [version],
+  events: [creation],
+  selfTests: [selfTest],
+  reconciliation: [counted],
+  findings: [],
+};
+const withVersion = (more) => ({ versions: [{ ...version, ...more }] });
+const withReplica = (more) => withVersion({ replicas: [{ ...replica, ...more }] });
+
+it('calls a key protected if it was generated in hardware whose calls were always counted', () => {
+  expect(assess(PROTECTED as never)).toMatchObject({ verdict: 'protected', concerns: [], unproven: [] });
+  expect(assess({ ...PROTECTED, gaps: ['pruned'] } as never).verdict).toBe('incomplete');
+});
+
+it.each([
+  ['existed before', withVersion({ provenance: 'imported' })],
+  ['existed before', withVersion({ provenance: 'bound' })],
+  ['wrapped form', withVersion({ provenance: 'replicated' })],
+  ['can also unwrap', withVersion({ extraUsages: ['unwrap'] })],
+  ['unverified attributes on token hsm', withReplica({ unverifiedAttributes: ['CKA_COPYABLE'] })],
+  ['no longer checks', withReplica({ state: 'taken-off' })],
+  ['no passed self-test', withReplica({ serial: 'other' })],
+  ['records its creation', { events: [] }],
+  ['is unknown', { events: [creation, { ...creation, outcome: 'unknown' }] }],
+  ['software token', { selfTests: [{ ...selfTest, custody: 'software' }] }],
+  ['not known to keep', { selfTests: [{ ...selfTest, custody: 'unknown' }] }],
+  ['no usage count', { reconciliation: [{ ...counted, countedSince: undefined }] }],
+  ['starts only at', { reconciliation: [{ ...counted, countedSince: '2026-03-01' }] }],
+  ['2 of 9', { reconciliation: [{ ...counted, uncounted: 2 }] }],
+])('states what it cannot prove: %s', (text, change) => {
+  expect(assess({ ...PROTECTED, ...change } as never)).toMatchObject({
+    verdict: 'unproven',
+    unproven: [expect.stringContaining(text)],
+  });
+});
+
+it.each([
+  ['marked compromised', withVersion({ state: 'compromised' })],
+  ['marked compromised', { events: [creation, { ...creation, state: 'compromised' }] }],
+  ['(acknowledged): bypass', { findings: [{ leaf: 7, text: 'bypass', acknowledgedLeaf: 8 }] }],
+  ['failed a self-test', { selfTests: [selfTest, { ...selfTest, passed: false }] }],
+])('reports a concern, even in an incomplete dossier: %s', (text, change) => {
+  expect(assess({ ...PROTECTED, ...change, gaps: ['pruned'] } as never)).toMatchObject({
+    verdict: 'concerns',
+    concerns: [{ text: expect.stringContaining(text) }],
+  });
+});

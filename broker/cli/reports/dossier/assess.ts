@@ -1,0 +1,115 @@
+/** Judges whether the facts show that a key was protected through its whole life, and lists what they cannot prove. */
+
+import type { KeyEvent, KeyFacts } from './collect.ts';
+
+export interface Assessment {
+  readonly verdict: 'concerns' | 'incomplete' | 'unproven' | 'protected';
+  /** Evidence that the key may have been exposed. */
+  readonly concerns: readonly { readonly text: string; readonly leaf?: number | undefined }[];
+  /** Parts of this key's life for which there is no evidence either way. */
+  readonly unproven: readonly string[];
+  /** Applies to every dossier. */
+  readonly limits: readonly string[];
+}
+
+const CREATIONS = ['init', 'Admin.CreateKey', 'Admin.ImportKey', 'Admin.PrepareKeyVersion'];
+const LIMITS = [
+  "Attributes, hardware custody and usage counts are the tokens' own reports. Lastmile does not check a vendor's key attestation.",
+  "Backups and clones made with the HSM vendor's tools leave no entry in the audit log.",
+  "Origin, attributes and current state come from the broker's catalog, and no receipt covers them.",
+  'A receipt proves that an entry is in the log. It does not prove the totals, or that this dossier omits no entry.',
+];
+
+export function creationOf({ events }: KeyFacts, version: number): KeyEvent | undefined {
+  return events.find(
+    (one) => one.version === version && one.outcome === 'done' && CREATIONS.includes(one.operation),
+  );
+}
+
+export function tokenName({ tokens }: KeyFacts, serial: string): string {
+  return tokens.find((token) => token.serial === serial)?.name ?? serial;
+}
+
+export function assess(facts: KeyFacts): Assessment {
+  const { versions, events, selfTests, findings, reconciliation } = facts;
+  const name = (serial: string): string => tokenName(facts, serial);
+  // A destroyed version no longer shows that it was compromised, and pruning can remove the entry that does.
+  const compromised = new Map([
+    ...versions
+      .filter(({ state }) => state === 'compromised')
+      .map(({ version }) => [version, undefined] as const),
+    ...events
+      .filter(({ state }) => state === 'compromised')
+      .map(({ version, leaf }) => [version, leaf] as const),
+  ]);
+  const concerns = [
+    ...[...compromised].map(([version, leaf]) => ({
+      text: `Version ${version} was marked compromised.`,
+      leaf,
+    })),
+    ...findings.map(({ text, leaf, acknowledgedLeaf }) => ({
+      text: `Reconciliation finding (${acknowledgedLeaf === undefined ? 'open' : 'acknowledged'}): ${text}.`,
+      leaf,
+    })),
+    ...selfTests
+      .filter(({ passed }) => !passed)
+      .map(({ version, serial, finding, lastLeaf }) => ({
+        text: `Version ${version} failed a self-test on token ${name(serial)}: ${finding}.`,
+        leaf: lastLeaf,
+      })),
+  ];
+
+  const unproven = new Set<string>();
+  for (const { version, provenance, extraUsages, replicas } of versions) {
+    const add = (text: string) => unproven.add(`Version ${version} ${text}`);
+    if (provenance === 'replicated')
+      add(
+        'was copied to its tokens in wrapped form, so they cannot confirm that it was never extractable. The broker is trusted to have kept no other copy.',
+      );
+    else if (provenance !== 'created')
+      add('existed before Lastmile managed it. Its generation, earlier use and other copies are unknown.');
+    if (creationOf(facts, version) === undefined) add('has no entry in this log that records its creation.');
+    if (extraUsages.length > 0) add(`can also ${extraUsages.join(', ')} for anyone with the token's PIN.`);
+    for (const { serial, state, unverifiedAttributes } of replicas) {
+      if (unverifiedAttributes.length > 0)
+        add(`has unverified attributes on token ${name(serial)}: ${unverifiedAttributes.join(', ')}.`);
+      if (state === 'gone' || state === 'taken-off')
+        add(`may still exist on token ${name(serial)}, which the broker no longer checks.`);
+      if (!selfTests.some((test) => test.passed && test.version === version && test.serial === serial))
+        add(`has no passed self-test on token ${name(serial)} in this log.`);
+    }
+  }
+  for (const { serial, custody } of selfTests.filter(({ passed }) => passed)) {
+    if (custody === 'software')
+      unproven.add(
+        `Token ${name(serial)} is a software token. Anyone with its files and PIN, or its memory, can copy the key.`,
+      );
+    else if (custody !== 'hardware')
+      unproven.add(`Token ${name(serial)} is not known to keep keys in hardware.`);
+  }
+  for (const { serial, records, uncounted, countedSince } of reconciliation) {
+    const add = (text: string) =>
+      unproven.add(
+        `Direct use of token ${name(serial)}, bypassing the broker, cannot be ruled out: ${text}.`,
+      );
+    const heldSince =
+      selfTests
+        .filter((test) => test.serial === serial)
+        .map(({ firstAt }) => firstAt)
+        .sort()[0] ?? '';
+    if (countedSince === undefined) add('the log has no usage count from it');
+    else if (countedSince > heldSince) add(`its usage count starts only at ${countedSince}`);
+    else if (uncounted > 0)
+      add(`${uncounted} of ${records} reconciliation records lack a complete usage count`);
+  }
+  for (const { operation, leaf } of events.filter(({ outcome }) => outcome === 'unknown'))
+    unproven.add(`The outcome of ${operation} at entry ${leaf} is unknown.`);
+
+  const withoutConcerns = facts.gaps.length > 0 ? 'incomplete' : unproven.size > 0 ? 'unproven' : 'protected';
+  return {
+    verdict: concerns.length > 0 ? 'concerns' : withoutConcerns,
+    concerns,
+    unproven: [...unproven],
+    limits: LIMITS,
+  };
+}

@@ -1,0 +1,41 @@
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { CommandLine } from '../../../../test/fakes/command-line.ts';
+
+let cli: CommandLine;
+beforeAll(async () => {
+  cli = await CommandLine.start();
+});
+afterAll(() => cli.stop());
+
+const LATER = '2026-06-01T00:00:00.000Z';
+
+async function dossierWith(coverage) {
+  cli.answers('GetKey', { versions: [{ version: 1, createdAt: '2026-01-01T00:00:00.000Z' }] });
+  cli.answers('ListTokens', {});
+  cli.answers('Query', { start: {}, ...coverage });
+  cli.answers('Count', {});
+  const { code, out, err } = await cli.run('keys dossier payments/jwt --json'.split(' '));
+  expect(out, err).not.toBe('');
+  return { code, ...JSON.parse(out) };
+}
+
+it.each([
+  ['were pruned', { start: { prunedBefore: 256, retainedSince: LATER } }],
+  ['created by a restore', { start: { restoredAt: LATER, predecessor: 'old' } }],
+  ['the logs of other', { otherOrigins: ['other'] }],
+])('is incomplete and says: %s', async (gap, coverage) => {
+  expect(await dossierWith(coverage)).toMatchObject({
+    code: 5,
+    verdict: 'incomplete',
+    gaps: [expect.stringContaining(gap)],
+  });
+});
+
+it('is complete if the pruned entries are older than the key', async () => {
+  const start = { prunedBefore: 256, retainedSince: '2025-01-01T00:00:00.000Z' };
+  expect(await dossierWith({ start })).toMatchObject({ code: 0, gaps: [] });
+});
+
+it('proves nothing from an empty log', async () => {
+  expect(await dossierWith({})).toMatchObject({ verdict: 'unproven', events: [], receipts: [] });
+});

@@ -1,0 +1,46 @@
+/** Defines `lastmile keys dossier`, which reports how a key was protected through its life. */
+
+import { basename } from 'node:path';
+import type { Command } from 'commander';
+import { isKeyName } from '../../../../policy/names/key-name.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { type ReportFlags, withReportOptions, writeReport } from '../report-output.ts';
+import { assess } from './assess.ts';
+import { collectFacts } from './collect.ts';
+import { type Dossier, dossierDocument } from './dossier-document.ts';
+import { fetchReceipts } from './receipts.ts';
+
+export function addKeyDossier(keys: Command, context: CliContext): void {
+  const command = keys
+    .command('dossier')
+    .description(
+      'Report how a key was protected through its life. Covers the origin, attributes, tokens, custody, lifecycle, users and reconciliation of all versions, with receipts that verify offline, and states what it cannot prove. Exit code 5 if the dossier is incomplete.',
+    )
+    .argument('<key>', 'key name')
+    .addHelpText(
+      'after',
+      '\nExamples:\n  lastmile keys dossier payments/jwt\n  lastmile keys dossier payments/jwt --out dossier.html\n',
+    )
+    .action(async (key: string, flags: ConnectionFlags & ReportFlags) => {
+      if (!isKeyName(key))
+        throw new CliError(EXIT.usage, `\`${key}\` is not a key name`, {
+          advice: 'give a name such as payments/jwt, without a version',
+        });
+      const dossier = await withControlClient(context, flags, async (client): Promise<Dossier> => {
+        const collected = await collectFacts(client, key, context.onProgress);
+        const { receipts, gaps } = await fetchReceipts(context, client, collected);
+        const facts = { ...collected, gaps: [...collected.gaps, ...gaps] };
+        return { createdAt: new Date().toISOString(), ...assess(facts), ...facts, receipts };
+      });
+      const { out = '-' } = flags;
+      await writeReport(
+        context,
+        flags,
+        dossier,
+        dossierDocument(dossier, out === '-' ? 'FILE' : basename(out)),
+      );
+    });
+  withConnection(withReportOptions(command), context, 30);
+}

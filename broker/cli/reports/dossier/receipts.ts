@@ -1,0 +1,132 @@
+/** Fetches the receipts of a dossier, embeds them in it, and verifies them offline. */
+
+import { parseEntry } from '../../../audit/entry/entry-format.ts';
+import { leafHash } from '../../../audit/tlog/hash.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { readTextFile } from '../../input/files.ts';
+import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { json, table, write } from '../../shared/output.ts';
+import { checkReceipt, checkReceiptWitnesses } from '../../workload/receipt.ts';
+import type { KeyFacts } from './collect.ts';
+
+export interface Receipt {
+  readonly leaf: number;
+  /** Exactly as logged. */
+  readonly entry: string;
+  /** c2sp.org/tlog-proof@v1. */
+  readonly receipt: string;
+}
+
+/** Each request for a receipt writes an audit entry. */
+const MAX_RECEIPTS = 1000;
+const MAX_FILE_BYTES = 256 * 1024 * 1024;
+const BEGIN = '-----BEGIN LASTMILE RECEIPTS-----';
+const END = '-----END LASTMILE RECEIPTS-----';
+
+/** Fetches a receipt for each entry that the dossier cites, those about custody first. */
+export async function fetchReceipts(
+  { onProgress }: CliContext,
+  client: ControlClient,
+  { events, findings, selfTests, reconciliation, users, denials }: KeyFacts,
+): Promise<{ readonly receipts: Receipt[]; readonly gaps: string[] }> {
+  const cited = new Set([
+    ...events.flatMap(({ leaf, approvers }) => [leaf, ...approvers.map((vote) => vote.leaf)]),
+    ...findings.flatMap(({ leaf, acknowledgedLeaf }) => [leaf, acknowledgedLeaf ?? leaf]),
+    ...reconciliation.flatMap(({ lastLeaf }) => lastLeaf ?? []),
+    ...[...selfTests, ...users, ...denials].flatMap(({ firstLeaf, lastLeaf }) => [firstLeaf, lastLeaf]),
+  ]);
+  const receipts: Receipt[] = [];
+  let why = `a dossier holds at most ${MAX_RECEIPTS}`;
+  for (const leaf of [...cited].slice(0, MAX_RECEIPTS)) {
+    onProgress?.(`receipt ${receipts.length + 1} of ${cited.size}`);
+    try {
+      const { entry, receipt } = await client.audit('GetEntry', { leafIndex: leaf });
+      if (entry && receipt !== '')
+        receipts.push({ leaf, entry: Buffer.from(entry.entry).toString(), receipt });
+      else why = 'no signed checkpoint covers them';
+    } catch (error) {
+      if (!(error instanceof LastmileError) || !['POLICY_DENIED', 'REQUEST_INVALID'].includes(error.reason))
+        throw error;
+      why = error.message;
+      if (error.reason === 'POLICY_DENIED') break;
+    }
+  }
+  const missing = cited.size - receipts.length;
+  return {
+    receipts: receipts.sort((a, b) => a.leaf - b.leaf),
+    gaps: missing > 0 ? [`${missing} cited entries have no receipt: ${why}`] : [],
+  };
+}
+
+/** Encodes the receipts as text that neither Markdown nor HTML needs to escape. */
+export function armour(receipts: readonly Receipt[]): string {
+  const lines =
+    Buffer.from(JSON.stringify({ receipts }))
+      .toString('base64')
+      .match(/.{1,96}/g) ?? [];
+  return [BEGIN, ...lines, END].join('\n');
+}
+
+function receiptsIn(text: string, file: string): Receipt[] {
+  const isJson = text.trimStart().startsWith('{');
+  // The receipts are the last part of a dossier. An earlier marker could be a user's text.
+  const start = text.lastIndexOf(BEGIN);
+  if (!isJson && start < 0)
+    throw new CliError(EXIT.usage, `\`${file}\` is not a key dossier: it has no receipts`);
+  try {
+    const armoured = text.slice(start + BEGIN.length, text.indexOf(END, start));
+    const { receipts } = JSON.parse(isJson ? text : Buffer.from(armoured, 'base64').toString()) as {
+      receipts: Receipt[];
+    };
+    return receipts.map(({ leaf, entry, receipt }) => ({
+      leaf,
+      entry: String(entry),
+      receipt: String(receipt),
+    }));
+  } catch (cause) {
+    throw new CliError(EXIT.unverified, `the receipts in \`${file}\` are missing or damaged`, {
+      advice: 'get an unchanged copy of the dossier',
+      cause,
+    });
+  }
+}
+
+/** Implements `audit verify --dossier`. Prints the proven entries, because the rest of a dossier is not signed. */
+export async function verifyDossier(
+  context: CliContext,
+  file: string,
+  flags: TrustFlags & { readonly json?: boolean },
+): Promise<void> {
+  const { verifierKeys, witnessPolicy } = await readTrustOptions(context, flags);
+  if (verifierKeys === undefined)
+    throw new CliError(EXIT.usage, 'a dossier can only be verified with a key from a trusted source', {
+      advice: `give --verifier-key with the key that you kept from ${lastmile`audit verifier-key`}, not one that came with the dossier`,
+    });
+  const entries = receiptsIn(await readTextFile(context, file, MAX_FILE_BYTES), file).map(
+    ({ leaf, entry, receipt }) => {
+      const bytes = Buffer.from(entry);
+      checkReceipt(receipt, leafHash(bytes), leaf, verifierKeys);
+      checkReceiptWitnesses(receipt, witnessPolicy);
+      return parseEntry(bytes);
+    },
+  );
+  if (entries.length === 0)
+    throw new CliError(EXIT.incomplete, `\`${file}\` has no receipts, so nothing was verified`);
+  const rows = entries.map(({ leaf, time, operation, key = '', reason, decision, subject }) => [
+    leaf,
+    time,
+    operation,
+    key,
+    reason ?? decision,
+    subject,
+  ]);
+  const text = `${table(['ENTRY', 'TIME', 'OPERATION', 'KEY', 'RESULT', 'SUBJECT'], rows)}
+${entries.length} receipts are valid: these entries are in the signed audit log.
+The dossier's text is not signed. Compare it with these entries, which --json prints in full.
+`;
+  await write(context.stdout, flags.json === true ? json({ entries }) : text);
+}
