@@ -102,6 +102,7 @@ describe('help', async () => {
       'keys watch',
       'keys show',
       'keys consumers',
+      'keys dossier',
       'keys create',
       'keys import',
       'keys rotate',
