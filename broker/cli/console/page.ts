@@ -10,6 +10,7 @@ import { failureReportOf } from '../shared/failure.ts';
 import { periodChooser, periodOf, periodParameters } from './period.ts';
 import { readOnly } from './read-only.ts';
 import { ROUTES } from './routes.ts';
+import type { Upload } from './upload.ts';
 import type { ReadClient } from './view.ts';
 
 export interface Backend {
@@ -24,8 +25,15 @@ export interface Page {
   readonly body: string;
 }
 
-const NAVIGATION = { '/': 'Overview', '/findings': 'Findings', '/impact': 'Impact', '/search': 'Search' };
-const WITHOUT_PERIOD = ['/entry', '/finding'];
+const NAVIGATION = {
+  '/': 'Overview',
+  '/workload': 'Workloads',
+  '/key': 'Keys',
+  '/findings': 'Findings',
+  '/impact': 'Impact',
+  '/search': 'Search',
+};
+const WITHOUT_PERIOD = ['/entry', '/finding', '/find'];
 
 /** Adds the two features that need a script: copying a command and dropping a file. */
 export const SCRIPT = `
@@ -51,7 +59,7 @@ export async function renderPage(
   backend: Backend,
   path: string,
   params: URLSearchParams,
-  form?: FormData,
+  upload?: Upload,
 ): Promise<Page> {
   const link = (to: string, parameters = {}): string =>
     viewLink(to, { ...periodParameters(params), ...parameters });
@@ -71,7 +79,7 @@ export async function renderPage(
     const command = (line: string): string => line + backend.commandOptions;
     const document = await backend.withClient((full) => {
       const client = readOnly(full);
-      return view({ client, log: brokerQueries(client), period, params, form, link, command });
+      return view({ client, log: brokerQueries(client), period, params, upload, link, command });
     });
     return page(200, document);
   } catch (error) {

@@ -1,6 +1,23 @@
 /** Maps the console's addresses to its views. */
 
 import type { View } from './view.ts';
+import { entry } from './views/entry.ts';
+import { find } from './views/find.ts';
+import { finding, findings } from './views/findings.ts';
+import { impact } from './views/impact.ts';
+import { key } from './views/key.ts';
 import { overview } from './views/overview.ts';
+import { search } from './views/search.ts';
+import { workload } from './views/workload.ts';
 
-export const ROUTES: ReadonlyMap<string, View> = new Map([['/', overview]]);
+export const ROUTES: ReadonlyMap<string, View> = new Map([
+  ['/', overview],
+  ['/workload', workload],
+  ['/key', key],
+  ['/findings', findings],
+  ['/finding', finding],
+  ['/impact', impact],
+  ['/search', search],
+  ['/find', find],
+  ['/entry', entry],
+]);

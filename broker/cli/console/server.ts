@@ -8,13 +8,12 @@ import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer, type IncomingMessage } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import { buffer } from 'node:stream/consumers';
 import { lastmile } from '../../common/command-hint.ts';
 import { contentSecurityPolicy, renderHtml } from '../document/html.ts';
 import { type Backend, type Page, problem, renderPage, SCRIPT } from './page.ts';
+import { readUpload } from './upload.ts';
 
 const HOST = '127.0.0.1';
-const MAX_BODY_MIB = 64;
 const HEADERS = {
   'content-type': 'text/html; charset=utf-8',
   'content-security-policy': `${contentSecurityPolicy(SCRIPT)}; frame-ancestors 'none'`,
@@ -84,18 +83,15 @@ export async function serveConsole(
         `if it was already used, ${NEW_ADDRESS}`,
       );
     if (method === 'GET') return await renderPage(backend, path.slice(base.length), params);
-    // Node.js reads no more than the declared length.
-    if (!(Number(headers['content-length']) <= MAX_BODY_MIB * 2 ** 20))
+    const upload = await readUpload(request, headers['content-type']).catch(() => undefined);
+    if (upload === undefined)
       return refusal(
-        413,
-        'The upload is too large',
-        `An upload must declare a length of at most ${MAX_BODY_MIB} MiB.`,
-        `search for the file with ${lastmile`audit find FILE`}`,
+        400,
+        'The upload is not valid',
+        'The request is not a complete form with one file.',
+        'upload one file at a time',
       );
-    const form = await readForm(request).catch(() => undefined);
-    if (form === undefined)
-      return refusal(400, 'The upload is not valid', 'The request does not contain a complete form.');
-    return await renderPage(backend, path.slice(base.length), params, form);
+    return await renderPage(backend, path.slice(base.length), params, upload);
   }
 
   const server = createServer(async (request, response) => {
@@ -118,11 +114,6 @@ export async function serveConsole(
       await once(server, 'close');
     },
   };
-}
-
-async function readForm(request: IncomingMessage): Promise<FormData> {
-  const headers = { 'content-type': request.headers['content-type'] ?? '' };
-  return await new Response(await buffer(request), { headers }).formData();
 }
 
 function randomToken(): string {

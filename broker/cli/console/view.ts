@@ -5,6 +5,7 @@ import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { ClosedPeriod } from '../document/activity.ts';
 import type { Block, Document } from '../document/document.ts';
+import type { Upload } from './upload.ts';
 
 export type ReadClient = Pick<ControlClient, 'admin' | 'audit'>;
 
@@ -15,8 +16,8 @@ export interface ViewRequest {
   /** From `period=7d`, or `since` and `until`. Defaults to the last 24 hours. */
   readonly period: ClosedPeriod;
   readonly params: URLSearchParams;
-  /** The fields and files of a posted form. */
-  readonly form?: FormData | undefined;
+  /** The file of a posted form. */
+  readonly upload?: Upload | undefined;
   /** Returns the address of another view for the same period: `link('/key', { name })`. */
   link(path: string, parameters?: object): string;
   /** Adds the options that select the console's broker to a command from `lastmileLine`. */

@@ -19,7 +19,7 @@ header > div, main { max-width: 1240px; margin: auto; padding: 0 24px; }
 header > div { display: flex; flex-wrap: wrap; align-items: center; gap: 0 28px; }
 .brand { display: flex; align-items: center; gap: 9px; height: 52px; font-size: 16px; font-weight: 700; }
 .brand rect { fill: #4574d9; } .brand path { fill: none; stroke: #fff; stroke-width: 2.4; stroke-linecap: round; stroke-linejoin: round; }
-header nav { display: flex; } header nav a { padding: 15px 12px 13px; color: #b9c4d8; border-bottom: 3px solid transparent; outline-offset: -4px; }
+header nav { display: flex; flex-wrap: wrap; } header nav a { padding: 15px 12px 13px; color: #b9c4d8; border-bottom: 3px solid transparent; outline-offset: -4px; }
 header nav a:hover, header nav [aria-current] { color: #fff; text-decoration: none; } header nav [aria-current] { border-color: #6f9bf5; }
 header small { margin-left: auto; color: #b9c4d8; } .skip:not(:focus) { position: absolute; top: -99px; }
 main { display: grid; grid-template-columns: 1fr 1fr; gap: 16px; padding-block: 24px 48px; }

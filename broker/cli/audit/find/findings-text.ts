@@ -18,7 +18,7 @@ export const VERDICT_LABELS: Readonly<Record<Verdict, string>> = {
   'not-found': 'NOT FOUND',
 };
 
-const EXPLANATIONS: Readonly<Record<Verdict, string>> = {
+export const EXPLANATIONS: Readonly<Record<Verdict, string>> = {
   made: '',
   'other-content': ": this broker produced the signature, but not over the file's content",
   attempted: ': a token may have signed this content, but the broker released no signature',

@@ -27,8 +27,9 @@ export interface SearchItemFlags extends ListFlags {
   readonly digests?: readonly string[];
 }
 
-const HASHES = ['sha256', 'sha384', 'sha512'];
+export const HASHES: readonly string[] = ['sha256', 'sha384', 'sha512'];
 const MIB = 1024 * 1024;
+export const MAX_SIGNATURE_FILE_BYTES: number = 4 * MIB;
 
 /** @throws CliError with exit code 2 for invalid input, or if no item is given */
 export async function readSearchItems(context: CliContext, flags: SearchItemFlags): Promise<SearchItem[]> {
@@ -52,7 +53,7 @@ function asInput(digest: Buffer): string {
   return digest.length === 32 ? digest.toString('base64url') : sha256Text(digest);
 }
 
-function ofDigests(name: string, digests: readonly Buffer[]): SearchItem {
+export function ofDigests(name: string, digests: readonly Buffer[]): SearchItem {
   const input = digests.map(asInput);
   return {
     name,
@@ -65,14 +66,19 @@ function ofDigests(name: string, digests: readonly Buffer[]): SearchItem {
 
 async function ofSignatures(context: CliContext, file: string): Promise<SearchItem[]> {
   const leftOut: string[] = [];
-  const bytes = await readInput(context, file, 4 * MIB);
-  const signatures = signaturesIn(bytes, inputName(file), (item) => leftOut.push(item));
+  const bytes = await readInput(context, file, MAX_SIGNATURE_FILE_BYTES);
+  const signatures = signatureItems(bytes, file, (item) => leftOut.push(item));
   if (signatures.length === 0)
     throw new CliError(EXIT.usage, `${file} is not a signature, JWS, DSSE envelope, certificate or CRL`, {
       advice: 'for a file that was signed, give --file',
     });
   for (const item of leftOut)
     await write(context.stderr, `warning: ${printable(file)}: ${item} has no signature and is skipped\n`);
+  return signatures;
+}
+
+export function signatureItems(bytes: Buffer, file: string, onLeftOut: (item: string) => void): SearchItem[] {
+  const signatures = signaturesIn(bytes, inputName(file), onLeftOut);
   return signatures.map(({ digests, content }, i) => ({
     name: signatures.length === 1 ? file : `${file}, signature ${i + 1}`,
     isSignature: true,

@@ -18,13 +18,13 @@ import { changesIn, nextSteps } from './next-steps.ts';
 type Columns<T> = Readonly<Record<string, (row: T) => string | number | undefined>>;
 type Truncate = <T>(rows: readonly T[]) => Listed<T>;
 
-const HARMS: Readonly<Record<AffectedKey['harm'], string>> = {
+export const HARMS: Readonly<Record<AffectedKey['harm'], string>> = {
   exposed: 'the key may be stolen: rotate it',
   misused: 'forgeries verify until it is withdrawn: rotate it',
   issued: 'it signed JWTs or certificates, which expire',
   'data-lost': 'data was disclosed; the key is safe',
 };
-const STATUS_LABELS: Readonly<Record<AffectedKey['standing'], string>> = {
+export const STATUS_LABELS: Readonly<Record<AffectedKey['standing'], string>> = {
   'in-use': 'STILL IN USE',
   replaced: 'replaced, STILL ACCEPTED',
   retired: 'deactivated, STILL ACCEPTED',

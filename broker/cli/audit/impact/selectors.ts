@@ -114,11 +114,18 @@ export async function parseImpactQuery(context: CliContext, flags: SelectorFlags
   return { suspects, since, until, limit, ...(await claimsOf(context, flags)) };
 }
 
-async function suspectsOf(context: CliContext, kind: SuspectKind, text: string): Promise<Suspect[]> {
+/** Never reads a file. @throws CliError for a name that no entry could contain */
+export function suspectNamed(kind: SuspectKind, text: string): Suspect {
   const [, description, parse] = OPTIONS[kind];
   const name = parse(text);
-  if (name !== undefined) return [{ kind, name }];
-  if (kind !== 'ca' && kind !== 'credential') throw usage(`--${kind} takes ${description}, not \`${text}\``);
+  if (name !== undefined) return { kind, name };
+  throw usage(
+    `--${kind} takes ${kind === 'ca' || kind === 'credential' ? 'a SHA-256 in hex' : description}, not \`${text}\``,
+  );
+}
+
+async function suspectsOf(context: CliContext, kind: SuspectKind, text: string): Promise<Suspect[]> {
+  if ((kind !== 'ca' && kind !== 'credential') || sha256(text)) return [suspectNamed(kind, text)];
   const bytes = await readFileBytes(context, text, MAX_FILE_BYTES);
   const pem = textIn(bytes, text);
   const file = pem?.includes('-----BEGIN ') ? Buffer.from(pem) : bytes;

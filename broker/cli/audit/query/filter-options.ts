@@ -84,6 +84,14 @@ export function withFilterOptions(command: Command): Command {
   );
 }
 
+/** Accepts the same spellings as the dimension's option. @throws CliError for a value that no entry can have */
+export function normaliseFilterValue(dimension: Dimension, text: string): string {
+  const value = OPTIONS[dimension as Field]?.[2]?.(text) ?? text;
+  const objection = checkDimensionValue(dimension, value);
+  if (objection !== undefined) throw new CliError(EXIT.usage, `\`${text}\`: ${objection}`);
+  return value;
+}
+
 function claim(text: string, earlier: ReadonlyMap<string, readonly string[]> = new Map()) {
   const [, name, value] = /^([^=\n]{1,255})=(.+)$/s.exec(text) ?? [];
   if (name === undefined) throw new InvalidArgumentError('Give NAME=VALUE, such as run_id=4711.');

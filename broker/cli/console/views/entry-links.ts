@@ -1,0 +1,92 @@
+/** Converts between filters and the search view's parameters, so that a number and its link select the same entries. */
+
+import { z } from 'zod';
+import { isDimension } from '../../../audit/query/dimensions.ts';
+import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { normaliseFilterValue } from '../../audit/query/filter-options.ts';
+import type { Link } from '../../document/document.ts';
+import { formatCount } from '../../document/format.ts';
+import { viewLink } from '../../document/links.ts';
+
+const value = z.union([z.string(), z.number()]);
+const filterSchema: z.ZodType = z.lazy(() =>
+  z
+    .object({
+      since: z.string(),
+      until: z.string(),
+      allOf: z.array(filterSchema),
+      anyOf: z.array(filterSchema),
+      not: filterSchema,
+    })
+    .partial()
+    .catchall(z.union([value, z.array(value)]))
+    .refine((filter) => Object.keys(filter).every((name) => isDimension(name) || OPERATORS.includes(name))),
+);
+const OPERATORS = ['since', 'until', 'allOf', 'anyOf', 'not'];
+const CONTROLS = ['period', 'since', 'until', 'before', 'where', 'field', 'value'];
+
+/** An empty parameter is an unused form field, so `''` (no value) and nested filters go into `where` as JSON. */
+export function entriesHref({ since, until, ...filter }: Filter): string {
+  const { flat = [], nested = [] } = Object.groupBy(
+    Object.entries(filter).filter(([, values]) => values !== undefined),
+    ([name, values]) => {
+      const list = [values].flat();
+      return isDimension(name) && list.length > 0 && !list.includes('') ? 'flat' : 'nested';
+    },
+  );
+  const where = nested.length === 0 ? undefined : JSON.stringify(Object.fromEntries(nested));
+  return viewLink('/search', { ...Object.fromEntries(flat), where, since, until });
+}
+
+export function countLink(count: number, filter: Filter): Link {
+  return { text: formatCount(count), href: entriesHref(filter) };
+}
+
+/** Returns the non-empty conditions of an address, with the form's `field` and `value` as one more. */
+export function conditionsIn(params: URLSearchParams): [name: string, value: string][] {
+  const pairs = [...params].filter(([name]) => !CONTROLS.includes(name));
+  pairs.push([params.get('field') ?? '', params.get('value') ?? '']);
+  return pairs.filter(([, text]) => text.trim() !== '');
+}
+
+/** @throws CliError for an unknown parameter, because ignoring it would show more entries than were asked for */
+export function filterIn(params: URLSearchParams): Filter {
+  const filter: Record<string, string[]> = {};
+  for (const [name, text] of conditionsIn(params)) {
+    if (!isDimension(name)) throw new CliError(EXIT.usage, `\`${name}\` is not a field of audit entries`);
+    filter[name] = [...(filter[name] ?? []), normaliseFilterValue(name, text)];
+  }
+  const where = params.get('where');
+  if (!where) return filter;
+  try {
+    const nested = filterSchema.parse(JSON.parse(where)) as Filter;
+    return { ...filter, allOf: [nested] };
+  } catch (cause) {
+    throw new CliError(EXIT.usage, '`where` is not a valid filter', { advice: 'start a new search', cause });
+  }
+}
+
+/** Describes a nested filter, such as `kind = key-use and (reason = none or performed = yes)`. */
+export function filterText(filter: Filter): string {
+  const { since, until, allOf = [], anyOf, not } = filter;
+  return [
+    ...conditionsOf(filter).map(
+      ({ dimension, values }) => `${dimension} = ${values.map((one) => one || '(none)').join(' | ')}`,
+    ),
+    since && `time from ${since}`,
+    until && `time before ${until}`,
+    ...allOf.map(filterText),
+    anyOf && `(${anyOf.map(filterText).join(' or ')})`,
+    not && `not (${filterText(not)})`,
+  ]
+    .filter(Boolean)
+    .join(' and ');
+}
+
+/** @throws CliError unless the parameter is a leaf index */
+export function leafIn(params: URLSearchParams, name: string): number {
+  const text = params.get(name) ?? '';
+  if (/^\d{1,15}$/.test(text)) return Number(text);
+  throw new CliError(EXIT.usage, `\`${name}\` must be a leaf index, not \`${text}\``);
+}

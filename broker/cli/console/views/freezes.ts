@@ -1,0 +1,53 @@
+/** Shows whether a workload or key is frozen, with the command that changes it. */
+
+import { lastmileLine } from '../../../common/command-hint.ts';
+import type { Block, Stat } from '../../document/document.ts';
+import { formatTime } from '../../document/format.ts';
+import type { ViewRequest } from '../view.ts';
+import { code, commandBlock, ifAllowed } from './parts.ts';
+
+interface Freeze {
+  readonly kind: string;
+  readonly subject: string;
+  readonly reason?: string;
+  readonly by?: string;
+  readonly since?: string;
+}
+
+/** Returns the active freezes, or undefined if the role cannot read them. An auditor gets them without details. */
+export async function activeFreezes({ client }: ViewRequest): Promise<readonly Freeze[] | undefined> {
+  const listed = await ifAllowed(client.admin('ListFreezes', {}));
+  return listed?.freezes ?? (await ifAllowed(client.audit('GetAccess', {})))?.frozen;
+}
+
+/** `related` names other subjects whose freeze also blocks some of its requests, as `KIND SUBJECT`. */
+export async function freezeState(
+  request: ViewRequest,
+  kind: 'workload' | 'key',
+  name: string,
+  related: readonly string[] = [],
+): Promise<{ readonly stat: Stat; readonly notices: Block[]; readonly action: Block }> {
+  const all = await activeFreezes(request);
+  const subjects = new Set([`${kind} ${name}`, ...related]);
+  const freezes = all?.filter((one) => subjects.has(`${one.kind} ${one.subject}`)) ?? [];
+  const isFrozen = freezes.some((one) => one.kind === kind);
+  const value = isFrozen ? 'Frozen' : freezes.length > 0 ? 'Restricted' : 'Not frozen';
+  return {
+    stat:
+      all === undefined
+        ? { label: 'State', value: 'Unknown', note: 'Your role cannot read freezes' }
+        : { label: 'State', value, tone: freezes.length > 0 ? 'bad' : undefined },
+    notices: freezes.map(({ kind, subject, since, by, reason }) => ({
+      type: 'notice',
+      tone: 'bad',
+      text: [
+        `The ${kind} `,
+        code(subject),
+        since ? ` has been frozen since ${formatTime(since)} by ${by}: ${reason}` : ' is frozen.',
+      ],
+    })),
+    action: isFrozen
+      ? commandBlock(request, 'Lift the freeze', lastmileLine`unfreeze ${kind} ${name} --reason '…'`)
+      : commandBlock(request, `Freeze the ${kind}`, lastmileLine`freeze ${kind} ${name} --reason '…'`),
+  };
+}

@@ -1,0 +1,89 @@
+/** The Search view: the period's entries that match a filter, in pages. */
+
+import { ENTRY_KINDS } from '../../../audit/entry/entry-format.ts';
+import { DIMENSIONS } from '../../../audit/query/dimensions.ts';
+import { countAll, firstEntries } from '../../../audit/query/queries.ts';
+import { coverageGaps } from '../../document/activity.ts';
+import type { Block, Document, Form, Inline } from '../../document/document.ts';
+import { formatCount, formatTime } from '../../document/format.ts';
+import { periodParameters } from '../period.ts';
+import type { ViewRequest } from '../view.ts';
+import { conditionsIn, filterIn, filterText, leafIn } from './entry-links.ts';
+import { UPLOAD_FORM } from './find.ts';
+import { code, entryTable } from './parts.ts';
+
+const FIELDS: Form['fields'] = [
+  { name: 'workload', label: 'Workload', placeholder: 'spiffe://example.org/ns/payments/**' },
+  { name: 'key', label: 'Key', placeholder: 'payments/*' },
+  { name: 'kind', label: 'Kind', options: ['', ...ENTRY_KINDS] },
+  { name: 'decision', label: 'Decision', options: ['', 'allow', 'deny'] },
+];
+const OTHER_FIELDS = DIMENSIONS.filter((name) => !FIELDS.some((field) => field.name === name));
+
+export async function search(request: ViewRequest): Promise<Document> {
+  const { log, period } = request;
+  // Without a filter, the newest entries would be the console's own queries.
+  const isBlank = [...request.params.keys()].every((name) => name in periodParameters(request.params));
+  const params = new URLSearchParams(isBlank ? `${request.params}&kind=key-use` : request.params);
+  const filter = { ...filterIn(params), ...period };
+  const before = params.has('before') ? leafIn(params, 'before') : undefined;
+  const [counts, { entries, rest }] = await Promise.all([
+    countAll(log, filter, []),
+    firstEntries(log, filter, { before }),
+  ]);
+  const where = params.get('where');
+  const conditions = [...conditionsIn(params), ...(where ? [['where', where] as [string, string]] : [])];
+  const href = (kept: readonly [string, string][], more: Record<string, string>): string =>
+    `/search?${new URLSearchParams([...kept, ...Object.entries(more)])}`;
+  // Conditions without a field of their own stay in the form as hidden fields.
+  const shown = FIELDS.map(({ name }) => conditions.find(([other]) => other === name));
+  const others = conditions.filter((condition) => !shown.includes(condition));
+  const fields: Form['fields'] = [
+    ...FIELDS.map((field, i) => ({ ...field, value: shown[i]?.[1] })),
+    { name: 'field', label: 'Another field', options: OTHER_FIELDS, value: 'operation' },
+    { name: 'value', label: 'Its value' },
+    ...[...others, ...Object.entries(periodParameters(params))].map(([name, value]) => ({
+      name,
+      value,
+      label: name,
+      input: 'hidden' as const,
+    })),
+  ];
+  const removable = others.map((condition): Block => {
+    const [name, value] = condition;
+    const remove = href(
+      conditions.filter((other) => other !== condition),
+      periodParameters(params),
+    );
+    const text = name === 'where' ? filterText({ allOf: filter.allOf }) : `${name} = ${value}`;
+    return { type: 'text', text: [code(text), ' ', { text: 'Remove', href: remove }] };
+  });
+  // Fix the period, so that it does not move from page to page.
+  const pages: Inline[] = [
+    before === undefined ? '' : [{ text: 'Newest entries', href: href(conditions, { ...period }) }, ' '],
+    rest === undefined
+      ? ''
+      : { text: 'Older entries', href: href(conditions, { ...period, before: `${rest.before}` }) },
+  ];
+  const results = entryTable(
+    request,
+    entries.map(({ entry }) => entry),
+    'No entry matches in this period.',
+  );
+  return {
+    title: 'Search',
+    subtitle: `${formatTime(period.since)} to ${formatTime(period.until)}`,
+    gaps: await coverageGaps(log, counts, period),
+    sections: [
+      ...(isBlank ? [UPLOAD_FORM] : []),
+      {
+        title: 'Filter',
+        blocks: [{ type: 'form', action: '/search', submit: 'Search', fields }, ...removable],
+      },
+      {
+        title: `${formatCount(counts.total)} matching ${counts.total === 1 ? 'entry' : 'entries'}`,
+        blocks: [...results, { type: 'text', text: pages }],
+      },
+    ],
+  };
+}
