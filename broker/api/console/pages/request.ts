@@ -128,11 +128,13 @@ export function termsParts(request: SignedRequest): readonly [HTMLElement, HTMLE
   const { requester: _who, onBehalfOf: _for, context: _why, content: _what, ...terms } = request;
   const { operation, key, version, algorithm, rule, uses, notBefore, notAfter, origin, ...technical } = terms;
   const { v, authority, nonce, ...unknown } = technical;
+  // An Admin request names its version, if any, in its content.
+  const unpinned = operation.startsWith('Admin.') ? '' : ', the version active at use';
   const how = [operation === '*' ? 'Any that the rule allows' : operation, algorithm.replace(/^\*$/, '')];
   return [
     fields([
       ['Operation', how.filter((part) => part !== '').join(', ')],
-      key !== '' && ['Key', `${key}, ${version === 0 ? 'the version active at use' : `version ${version}`}`],
+      key !== '' && ['Key', `${key}${version === 0 ? unpinned : `, version ${version}`}`],
       ['Rule', rule],
       ['Uses', uses === 1 ? 'Once' : `Up to ${uses}`],
       ['Valid from', localTime(notBefore)],
