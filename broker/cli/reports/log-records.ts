@@ -118,7 +118,7 @@ export async function findingsOf(
   );
   return (await entriesOf(logs, filter)).map(({ kind, key, detail = {}, ...entry }) => {
     const isAnomaly = kind === 'log';
-    const id = isAnomaly ? `F-${entry.leaf}` : `token ${textOf(detail['name'])}`;
+    const id = isAnomaly ? textOf(detail['id']) : `token ${textOf(detail['name'])}`;
     const closed = closing.find(
       ({ origin, leaf, detail: { ids, token } }) =>
         origin === entry.origin &&

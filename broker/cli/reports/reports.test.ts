@@ -51,9 +51,10 @@ const acknowledge = (id: string, why: string) =>
 const activate = (why: string, version = 2) =>
   admin('ActivateKeyVersion', { why, version, settings: { version, state: 'active' } });
 async function finding(workload = THIEF, text = 'first use', firstAt = now()) {
-  const detail = { signal: 'first-use', workload, text, firstAt, leaves: [0] };
+  const detail = { id: `first-use-${log.size}`, signal: 'first-use', workload, text, firstAt, leaves: [0] };
   const draft = { kind: 'log', subject: 'lastmile', operation: 'anomaly.finding', decision: 'allow', detail };
-  return `F-${(await log.append(draft as EntryDraft)).leafIndex}`;
+  await log.append(draft as EntryDraft);
+  return detail.id;
 }
 
 function logs(coverage: Partial<Coverage> = {}) {

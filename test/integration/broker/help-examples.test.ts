@@ -21,6 +21,8 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'tokens unblock': 'needs a refused PIN',
   'tokens change-pin': 'needs a next PIN',
   'tokens accept': 'needs another token under a known label',
+  'findings show': 'needs a finding',
+  'findings acknowledge': 'needs a finding',
   'policy propose': 'needs governance',
   'policy stage': 'needs a cluster',
   'policy abort': 'needs a cluster',
