@@ -1,0 +1,223 @@
+import { hash } from 'node:crypto';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { BILLING, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { startInstanceWithWeek, type WeekInstance } from '../../incident-demo/week.ts';
+import { openConsole } from './console-fixture.ts';
+
+const MARKUP = '<img src=x onerror=alert(1)>"</dd>';
+const JOB = 'spiffe://example.org/github/65/74';
+const LARGE = Buffer.alloc(80 * 2 ** 20, 'release');
+let instance: WeekInstance;
+let opened: Awaited<ReturnType<typeof openConsole>>;
+let jwt: string;
+const requests: string[] = [];
+
+const section = (name) =>
+  opened.page.locator('section', { has: opened.page.getByRole('heading', { name, exact: true }) });
+const textOf = (name) => section(name).textContent();
+const main = () => opened.page.textContent('main');
+
+beforeAll(async () => {
+  const scoped = { methods: ['Audit.*'], scope: { keys: ['billing/*'] } };
+  instance = await startInstanceWithWeek({
+    prepare: (directory) =>
+      editYaml(
+        { directory },
+        (yaml) => {
+          yaml.setIn(['roles', 0, 'allow'], yaml.createNode(scoped));
+          yaml.set('keys', [
+            ...(yaml.toJS().keys ?? []),
+            { id: 'decoys', keys: ['decoy/root'], canary: true },
+          ]);
+        },
+        'policy.yaml',
+      ),
+  });
+  await using payments = await workload(instance, 'payments');
+  const digest = hash('sha256', LARGE, 'buffer');
+  await payments.sign({ key: 'payments/jwt', algorithm: 'ES256', digest }, { context: { reason: MARKUP } });
+  ({ jwt } = await payments.signJwt({ key: 'payments/statements', claims: {}, lifetimeSeconds: 900 }));
+  await using billing = await workload(instance, 'billing');
+  await refusal(billing.sign({ key: 'decoy/root', algorithm: 'ES256', digest }));
+  await using admin = await operator(instance);
+  await admin.admin('Freeze', { kind: 'workload', subject: BILLING, reason: MARKUP });
+  opened = await openConsole(instance);
+  opened.page.on('request', (request) => requests.push(request.url()));
+}, 240_000);
+afterAll(async () => {
+  const ended = await opened?.close();
+  await instance?.stop();
+  expect(ended).toEqual({ code: 0, errors: '' });
+});
+afterEach(async () => {
+  const { page, complaints } = opened;
+  // Chromium logs the status of an error page.
+  expect(complaints.splice(0).filter((text) => !/status of (400|503)/.test(text))).toEqual([]);
+  expect(requests.splice(0).filter((url) => !url.startsWith(new URL(page.url()).origin))).toEqual([]);
+  expect(await page.locator('img').count()).toBe(0);
+});
+
+/** Checks the layouts, then follows the first number in each table, ranking and group of figures. */
+async function check(name: string) {
+  const { page, checkLayouts } = opened;
+  await checkLayouts(name);
+  const links: [string, string][] = [];
+  for (const block of await page.locator('table, .bars, .stats').all()) {
+    const [link] = await block.locator('a[href^="./search"]', { hasText: /^[\d,]+$/ }).all();
+    if (link) links.push([(await link.textContent())!, (await link.getAttribute('href'))!]);
+  }
+  expect(links).not.toEqual([]);
+  for (const [number, href] of links) {
+    await opened.go(href.slice(1));
+    expect(await page.locator('h2').last().textContent(), href).toMatch(new RegExp(`^${number} matching`));
+  }
+}
+
+test('lists workloads, and shows one with its freeze, denials and finding', async () => {
+  const { page, go } = opened;
+  await page.getByRole('link', { name: 'Workloads', exact: true }).click();
+  expect(await page.locator('tr', { hasText: BILLING }).textContent()).toContain('frozen');
+  await check('workloads');
+  await go(`/workload?id=${BILLING}&period=7d`);
+  expect(await main()).toContain(MARKUP);
+  expect(await textOf('Denials')).toMatch(/POLICY_DENIED.*decoy\/root/s);
+  expect(await textOf('Open findings')).toContain('canary');
+  expect(await textOf('Actions')).toContain(`lastmile unfreeze workload ${BILLING}`);
+  await check('workload');
+});
+
+test("leads from a workload's evidence to the impact of a claim", async () => {
+  const { page, go, checkLayouts } = opened;
+  await go(`/workload?id=${JOB}&period=7d`);
+  await checkLayouts('evidence');
+  await section('Evidence').getByRole('link', { name: 'acme/payments', exact: true }).click();
+  expect(await textOf('What to do')).toContain('lastmile freeze claim github:repository=acme/payments');
+  expect(await page.locator('h2').first().textContent()).toBe('What to do');
+  await check('impact-claim');
+});
+
+test('lists keys, and shows one with its users, versions, tokens and rules', async () => {
+  await opened.go('/key');
+  await check('keys');
+  await opened.go('/key?name=payments/data');
+  expect(await textOf('Who uses it')).toContain('shop/sa/checkout');
+  expect(await textOf('Versions')).toMatch(/v1active.*live/);
+  expect(await textOf('Rules')).toContain('checkout-encrypts-cards');
+  expect(await textOf('Rules')).not.toContain('ci-signs-images');
+  await check('key');
+  await opened.go('/key?name=decoy/root');
+  expect(await main()).toMatch(/no key with this name.*No rule names this key/s);
+});
+
+test('shows a finding on its timeline with its entries', async () => {
+  const { page, go, checkLayouts } = opened;
+  await go('/findings');
+  await checkLayouts('findings');
+  await page.locator('tr', { hasText: 'canary' }).getByRole('link').first().click();
+  expect(await textOf('Cited entries')).toContain('decoy/root');
+  expect(await textOf('Actions')).toContain('lastmile findings acknowledge canary-');
+  expect(await page.locator('.marker').count()).toBe(1);
+  await checkLayouts('finding');
+});
+
+test('assesses a workload and a key from the form', async () => {
+  const { page, go } = opened;
+  for (const [kind, name, step] of [
+    ['workload', PAYMENTS, `freeze workload ${PAYMENTS}`],
+    ['key', 'payments/data', 'keys rotate payments/data'],
+  ]) {
+    await go('/impact');
+    await page.getByLabel('Compromised item').selectOption(kind!);
+    await page.getByLabel('Its name').fill(name!);
+    await page.keyboard.press('Enter');
+    expect(await textOf('What to do')).toContain(step);
+    await check(`impact-${kind}`);
+  }
+});
+
+test('searches by keyboard, pages, and shows an entry with its markup as text', async () => {
+  const { page, go, checkLayouts } = opened;
+  await go('/search');
+  await checkLayouts('search');
+  await page.getByLabel('Key', { exact: true }).fill('payments/*');
+  await page.keyboard.press('Enter');
+  await page.waitForURL(/key=payments/);
+  const newest = await page.locator('.leaf').first().textContent();
+  await page.getByRole('link', { name: 'Older entries' }).press('Enter');
+  await page.getByRole('link', { name: 'Newest entries' }).waitFor();
+  expect(await page.locator('.leaf').allTextContents()).not.toContain(newest);
+  await page.getByLabel('Another field').selectOption('contextReason');
+  await page.getByLabel('Its value').fill(MARKUP);
+  await page.keyboard.press('Enter');
+  expect(await textOf('1 matching entry')).toContain('payments/jwt');
+  expect(await textOf('Filter')).toContain(MARKUP);
+  await page.locator('.leaf').click();
+  expect(await main()).toMatch(/<img src=x.*lastmile audit show \d+/s);
+  await checkLayouts('entry');
+});
+
+test('finds the signer of a large file that is chosen by keyboard, and of a dropped JWT', async () => {
+  const { page, go, checkLayouts } = opened;
+  const file = join(instance.directory, 'release.tar');
+  await writeFile(file, LARGE);
+  await go('/search');
+  const chooser = page.waitForEvent('filechooser');
+  await page.getByLabel('Drop or choose').press('Enter');
+  await (await chooser).setFiles(file);
+  await page.getByRole('button', { name: 'Find the signer' }).press('Enter');
+  expect(await textOf('release.tar')).toMatch(/Made here.*payments\/sa\/api/s);
+  await checkLayouts('signer');
+  for (const [name, content, result] of [
+    ['<img src=x>.jwt', jwt, /Made here.*payments\/statements/s],
+    ['unknown.txt', 'never signed', /has no record/],
+  ] as const) {
+    const dataTransfer = await page.evaluateHandle(
+      `{ const one = new DataTransfer(); one.items.add(new File(['${content}'], '${name}')); one }`,
+    );
+    await page.locator('label.file').dispatchEvent('drop', { dataTransfer });
+    expect(await textOf(name)).toMatch(result);
+  }
+});
+
+test('shows an invalid address as text', async () => {
+  for (const path of ['/workload?id=', '/key?name=', '/finding?id=', '/impact?key=', '/search?kind=']) {
+    expect((await opened.go(path + encodeURIComponent(MARKUP)))!.status(), path).toBe(400);
+    expect(await main()).toContain(MARKUP);
+  }
+});
+
+const VIEWS = [
+  '/workload',
+  `/workload?id=${PAYMENTS}`,
+  '/key',
+  '/key?name=billing/invoices',
+  '/findings',
+  `/impact?workload=${PAYMENTS}`,
+  '/search',
+];
+
+test('tells a scoped auditor that each view is incomplete', async () => {
+  const auditor = await openConsole(instance, ['--as', 'auditor']);
+  try {
+    for (const path of VIEWS) {
+      await auditor.go(path);
+      expect(await auditor.page.getByRole('alert').textContent(), path).toContain('only part of the');
+      expect(await auditor.page.textContent('main')).not.toContain('payments/data');
+    }
+  } finally {
+    await auditor.close();
+  }
+});
+
+test('each view says that the broker has stopped', async () => {
+  await instance.end();
+  const pages = [...VIEWS, '/finding?id=F-1', '/entry?leaf=1'].map(async (path) => {
+    const page = await opened.context.newPage();
+    await page.goto(new URL(`.${path}`, opened.page.url()).href);
+    expect(await page.textContent('h1'), path).toBe('The broker is not responding');
+  });
+  await Promise.all(pages);
+});
