@@ -2,7 +2,6 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { MAIN } from '../fakes/instance.ts';
 import { prepareForTheft, respondToTheft } from './theft.ts';
@@ -27,7 +26,7 @@ try {
   );
   transcript.say('From here on, every request, finding and command is real.');
   transcript.say(`Each command also gets: --instance ${instance.directory} --as operator`);
-  await respondToTheft(instance, transcript, resolve(values.out));
+  await respondToTheft(instance, transcript, values.out);
   if (process.stdout.isTTY && values.once !== true) await serveConsole(instance.directory);
 } catch (error) {
   process.exitCode = interrupted.signal.aborted ? 130 : 1;
@@ -36,8 +35,8 @@ try {
 
 async function serveConsole(directory: string): Promise<void> {
   transcript.step('Explore the week and the incident. Ctrl-C also removes the instance');
-  transcript.say('$ lastmile console --as auditor');
-  const args = [MAIN, 'console', '--instance', directory, '--as', 'auditor'];
+  transcript.say('$ lastmile console --as operator');
+  const args = [MAIN, 'console', '--instance', directory, '--as', 'operator'];
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'inherit', 'inherit'] });
   interrupted.signal.addEventListener('abort', () => child.kill());
   const [code] = await once(child, 'close');

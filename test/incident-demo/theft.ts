@@ -2,7 +2,7 @@
 
 import { equal, ok } from 'node:assert/strict';
 import { mkdir } from 'node:fs/promises';
-import { join, relative } from 'node:path';
+import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { table } from '../../broker/cli/shared/output.ts';
 import { fingerprint, issueSvid, operator, PAYMENTS, refusal } from '../fakes/instance-clients.ts';
@@ -105,21 +105,12 @@ export async function respondToTheft(instance: WeekInstance, transcript: Transcr
     all.every(({ workload }) => workload === PAYMENTS),
     'the detector reported an innocent workload',
   );
-  await lastmile(
-    'findings',
-    'acknowledge',
-    ...all.filter(({ signal }) => signal === 'canary').map(({ id }) => id),
-    ...because('the thief'),
-  );
+  // The other findings stay open, so that the report and the console show both states.
+  const canaries = all.filter(({ signal }) => signal === 'canary').map(({ id }) => id);
+  await lastmile('findings', 'acknowledge', ...canaries, '--misuse', ...because('the thief tried the decoy'));
   await mkdir(out, { recursive: true });
   for (const extension of ['md', 'html'])
-    await lastmile(
-      'incident',
-      'report',
-      REFERENCE,
-      '--out',
-      relative('', join(out, `${REFERENCE}.${extension}`)),
-    );
+    await lastmile('incident', 'report', REFERENCE, '--out', join(out, `${REFERENCE}.${extension}`));
   await lastmile('audit', 'verify');
   transcript.say(`\nOpen the report: ${pathToFileURL(join(out, `${REFERENCE}.html`))}`);
 }
