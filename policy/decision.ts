@@ -254,6 +254,8 @@ export interface PolicySet extends ApprovalPolicy {
   keyTerms(key: string): KeyPolicy | undefined;
   residencyOf(key: string): KeyPolicy['residency'];
   isCanary(key: string): boolean;
+  /** The claim values that the rule's `when` lists, as `SOURCE:CLAIM=VALUE`. Searches all rules. */
+  pinsOf(rule: string): readonly string[];
   /** The `other-regions` of each rule that sets it, by rule id. */
   readonly otherRegions: ReadonlyMap<string, readonly string[]>;
   /** Every publication path, including those that have no keys yet. */

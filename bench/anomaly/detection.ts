@@ -10,12 +10,14 @@ import type { Row } from '../targets.ts';
 import { CANARY, DAY, DAYS, type Incident, MINUTE_MS, Month, START, WORKLOADS } from './month.ts';
 
 /** The thresholds were tuned on seed 1. Do not tune on these. */
-const REPORTED_SEEDS = [101, 102, 103];
+const REPORTED_SEEDS = [201, 202, 203];
 const LEARNING_DAYS = 7;
 const ACKNOWLEDGED_AFTER_MINUTES = 240;
 /** The count of an incident's last denials is logged after it ends. */
 const GRACE_MINUTES = 2;
 const HARD: readonly Signal[] = ['first-use', 'new-issuer', 'new-network', 'new-measurement', 'canary'];
+/** Reported again with `acknowledge_pinned`. */
+const PINNED_MEASURES = /^anomaly_(?:new_measurement_)?(?:found|false_alarms|recorded_only)$/;
 const MANY_WORKLOADS = 50_000;
 
 interface Outcome {
@@ -23,17 +25,22 @@ interface Outcome {
   readonly delays: Map<Incident, number>;
   /** Every finding that no planted incident caused, even if it reports a real change. */
   readonly falseAlarms: Finding[];
+  /** The number of findings that the detector acknowledged itself. */
+  readonly recorded: number;
   readonly entries: number;
   readonly detectorMs: number;
 }
 
-function runMonth(seed: number): Outcome {
+function runMonth(seed: number, isPinned: boolean): Outcome {
   const month = new Month(seed);
-  const detector = new AnomalyDetector({ isCanary: (key) => key === CANARY });
+  const detector = new AnomalyDetector({
+    isCanary: (key) => key === CANARY,
+    pinsOf: isPinned ? (rule) => month.pinsOf(rule) : undefined,
+  });
   const delays = new Map(month.incidents.map((incident) => [incident, Number.POSITIVE_INFINITY]));
   const falseAlarms: Finding[] = [];
   const due = new Map<number, { id: string; isExpected: boolean }[]>();
-  let [entries, detectorMs] = [0, 0];
+  let [entries, recorded, detectorMs] = [0, 0, 0];
   for (let minute = 0; minute < DAYS * DAY; minute++) {
     const batch = month.entries(minute);
     const began = performance.now();
@@ -41,7 +48,10 @@ function runMonth(seed: number): Outcome {
     const { raised } = detector.takeChanges();
     detectorMs += performance.now() - began;
     entries += batch.length;
-    const verdicts = raised.map((finding) => {
+    // A finding that is only recorded alerts no one, so it is neither a detection nor a false alarm.
+    const alerts = raised.filter(({ expected }) => expected === undefined);
+    recorded += raised.length - alerts.length;
+    const verdicts = alerts.map((finding) => {
       const incident = month.incidents.find(
         ({ workload, from, until }) =>
           workload === finding.workload && from <= minute && minute < until + GRACE_MINUTES,
@@ -54,17 +64,22 @@ function runMonth(seed: number): Outcome {
     if (verdicts.length > 0) due.set(minute + ACKNOWLEDGED_AFTER_MINUTES, verdicts);
     for (const { id, isExpected } of due.get(minute) ?? []) detector.acknowledge(id, isExpected);
   }
-  return { delays, falseAlarms, entries, detectorMs };
+  return { delays, falseAlarms, recorded, entries, detectorMs };
 }
 
 export async function anomalyRows(interrupted: AbortSignal): Promise<readonly Row[]> {
   const outcomes: Outcome[] = [];
+  const pinned: Outcome[] = [];
   for (const seed of REPORTED_SEEDS) {
-    outcomes.push(runMonth(seed));
+    outcomes.push(runMonth(seed, false));
+    pinned.push(runMonth(seed, true));
     await setImmediate();
     interrupted.throwIfAborted();
   }
-  return [...qualityRows(outcomes), ...memoryRows()];
+  const pinnedRows = qualityRows(pinned)
+    .filter(({ measure }) => PINNED_MEASURES.test(measure))
+    .map((row) => ({ ...row, measure: `${row.measure}_pinned` }));
+  return [...qualityRows(outcomes), ...pinnedRows, ...memoryRows()];
 }
 
 function qualityRows(outcomes: readonly Outcome[]): Row[] {
@@ -93,6 +108,11 @@ function qualityRows(outcomes: readonly Outcome[]): Row[] {
       measure: 'anomaly_entries_per_month',
       value: median(outcomes.map(({ entries }) => entries)),
       unit: '1',
+    },
+    {
+      measure: 'anomaly_recorded_only',
+      value: outcomes.reduce((sum, { recorded }) => sum + recorded, 0) / hundredWorkloadDays,
+      unit: '1/day',
     },
     { measure: 'anomaly_observe_us', value: median(perEntry), unit: 'us' },
   ];

@@ -23,6 +23,9 @@ const EVERY = {
   offScheduleRun: 60,
 };
 const SHARE = { attested: 0.08, decrypting: 0.35, arriving: 0.03, deniedRequests: 0.002 };
+/** Three in four attested workloads have a rule that pins each image. One in ten modified images is pinned by an insider. */
+const ONE_IN = { unpinnedWorkloads: 4, insiderPins: 10 };
+const MODIFIED = 'pcr0=modified';
 const KINDS = { service: 9, steady: 3, office: 4, nightly: 3, weekly: 1 };
 
 interface Workload {
@@ -124,6 +127,16 @@ export class Month {
     return entries;
   }
 
+  /** Returns the measurements that a workload's rule pins now. Each rule has its workload's ID. */
+  pinsOf(rule: string): string[] {
+    const index = this.#workloads.findIndex(({ id }) => id === rule);
+    const pins = index % ONE_IN.unpinnedWorkloads === 0 ? [] : [this.#workloads[index]!.measurement];
+    const isInsider = this.incidents.some(
+      ({ workload, from }) => workload === rule && from % ONE_IN.insiderPins === 0,
+    );
+    return isInsider ? [...pins, MODIFIED] : pins;
+  }
+
   #workload(index: number): Workload {
     const kinds = Object.entries(KINDS).flatMap(([kind, weight]) => new Array(weight).fill(kind));
     const kind: Workload['kind'] = this.#pick(kinds);
@@ -206,6 +219,7 @@ export class Month {
       issuer,
       peer: this.#pick(peers),
       measurement,
+      rule: id,
     };
   }
 
@@ -282,7 +296,7 @@ function symptomOf({ signal, from }: Incident): Partial<Observation> {
     'first-use': { key: 'payments/release' },
     'new-issuer': { issuer: 'partner-idp' },
     'new-network': { peer: from % 3 === 0 ? '10.200.4.7' : `203.0.113.${from % 256}` },
-    'new-measurement': { measurement: 'pcr0=modified' },
+    'new-measurement': { measurement: MODIFIED },
     'denial-burst': { isDenied: true },
     'decryption-spike': { operation: 'decrypt' },
     canary: { key: CANARY, isDenied: from % 4 !== 0 },

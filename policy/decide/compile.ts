@@ -22,6 +22,7 @@ import { RecentCache } from '../names/recent-cache.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS, type Operation } from '../operations.ts';
 import { matchesPattern, type Pattern, parseSpiffeIdPattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
+import { pinnedClaims } from '../rule/pinned-claims.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { DEFAULT_WEIGHT } from '../schema/schema.ts';
 import { roleMethodMatches } from '../schema/vocabulary.ts';
@@ -165,6 +166,10 @@ class CompiledPolicy implements PolicySet {
     for (const [i, role] of this.#roles.entries()) {
       for (const pattern of role.members) this.#byMember.add(pattern, i);
     }
+  }
+
+  pinsOf(rule: string): readonly string[] {
+    return pinnedClaims(this.#loaded.rules.find(({ id }) => id === rule)?.dynamic?.when ?? '');
   }
 
   decide(question: KeyUseQuery): Decision {

@@ -136,7 +136,9 @@ export async function findingsOf(
         : `${textOf(detail['finding'])} on ${id}${key ? ` for ${key}` : ''}, count ${detail['count']}`,
       firstAt: textOf(detail['firstAt']) || entry.time,
       leaves: listOf(detail['leaves']).map(Number),
-      acknowledged: closed && { ...citationOf(closed), reason: closed.reason },
+      acknowledged: detail['expected']
+        ? { ...citationOf(entry), reason: textOf(detail['expected']) }
+        : closed && { ...citationOf(closed), reason: closed.reason },
     };
   });
 }

@@ -80,6 +80,18 @@ test('a denied request reveals a new network, but is no first use', () => {
   expect(raised).toMatchObject([{ signal: 'new-network' }]);
 });
 
+test.each([
+  ['a new pinned value', { measurement: 'pcr0=bb pcr2=cc' }, 'the rule r or lastmile.yaml pins pcr0=bb'],
+  ['a value that is not pinned', { measurement: 'pcr0=cc' }, undefined],
+  ['a change beside an old pinned value', { measurement: 'pcr0=aa pcr2=cc' }, undefined],
+  ['a denied request', { measurement: 'pcr0=bb', isDenied: true }, undefined],
+  ['a pin in another rule', { measurement: 'pcr0=bb', rule: 'other' }, undefined],
+])('only a new pin in the allowing rule explains a measurement: %s', (_, changes, expected) => {
+  const { send } = trained({ pinsOf: (rule) => (rule === 'r' ? ['pcr0=aa', 'pcr0=bb'] : []) });
+  const raised = send(at(8), { rule: 'r', ...changes }, 2);
+  expect(raised.map((one) => [one.isAcknowledged, one.expected])).toEqual([[!!expected, expected]]);
+});
+
 test('a rescheduled pod is not a new network', () => {
   expect(trained().send(at(8), { peer: '10.8.200.17' })).toEqual([]);
 });

@@ -27,6 +27,8 @@ interface DetectorOptions {
   readonly maxWorkloads?: number;
   /** Called for every entry that names a key. */
   readonly isCanary?: (key: string) => boolean;
+  /** Returns the measurements that a rule or the configuration lists. Called only when a measurement is new. */
+  readonly pinsOf?: ((rule: string) => readonly string[]) | undefined;
 }
 
 /** The signals that compare a value with those that the workload has used, and how many values they keep. */
@@ -83,6 +85,7 @@ export class AnomalyDetector {
   readonly #learningMs: number;
   readonly #maxWorkloads: number;
   readonly #isCanary: (key: string) => boolean;
+  readonly #pinsOf: DetectorOptions['pinsOf'];
   readonly #workloads = new Map<string, Workload>();
   readonly #findings = new FindingSet();
   readonly #networks = new Map<string, string>();
@@ -96,6 +99,7 @@ export class AnomalyDetector {
     this.#learningMs = options.learningMs ?? 7 * DAY_MS;
     this.#maxWorkloads = options.maxWorkloads ?? 50_000;
     this.#isCanary = options.isCanary ?? (() => false);
+    this.#pinsOf = options.pinsOf;
     if (state === undefined) return;
     const { droppedFindings, ...losses } = state.losses;
     this.#startedAt = state.startedAt;
@@ -248,7 +252,8 @@ export class AnomalyDetector {
       if (this.#merge(signal, value, seen)) return;
       const others = `${known.length} other ${noun}${known.length === 1 ? '' : 's'}`;
       const text = `Used the ${noun} ${value} for the first time. In ${ageOf(workload, seen)} it has used ${others}.`;
-      this.#raise(signal, value, seen, text);
+      const finding = this.#raise(signal, value, seen, text);
+      if (signal === 'new-measurement') this.#acknowledgeIfPinned(finding, known, seen);
     } else if (known.length < max && this.#values < MAX_VALUES) {
       // Unlike `push`, `concat` reserves no spare capacity.
       workload.known[signal] = known.concat(value);
@@ -258,6 +263,16 @@ export class AnomalyDetector {
       this.#values -= known.length;
       this.#losses.saturatedSignals++;
     }
+  }
+
+  /** The pin must itself be new to the workload: an old pin on one register does not explain a change in another. */
+  #acknowledgeIfPinned(finding: Finding, known: readonly string[], { rule, isDenied }: Observation): void {
+    if (isDenied || !rule) return;
+    const earlier = new Set(known.flatMap((measurement) => measurement.split(' ')));
+    const pins = this.#pinsOf?.(rule) ?? [];
+    const pin = finding.value.split(' ').find((claim) => !earlier.has(claim) && pins.includes(claim));
+    if (pin !== undefined && this.acknowledge(finding.id))
+      finding.expected = `the rule ${rule} or lastmile.yaml pins ${pin}`;
   }
 
   #checkCount(workload: Workload, meter: Meter, seen: Observation, isLearning: boolean): void {

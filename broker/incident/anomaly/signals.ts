@@ -32,8 +32,10 @@ export interface Observation {
   issuer: string;
   /** The IP address, without a port. */
   peer: string;
-  /** The hardware measurements, joined in a stable order. */
+  /** The hardware measurements, as `SOURCE:CLAIM=VALUE`, joined by spaces in a stable order. */
   measurement: string;
+  /** The rule that decided the request. */
+  rule?: string;
 }
 
 export interface Finding {
@@ -56,4 +58,6 @@ export interface Finding {
   /** The highest count for each exceeded baseline slot. Acknowledgement raises the baseline to it. */
   readonly peaks: Record<number, number>;
   isAcknowledged: boolean;
+  /** Why the detector acknowledged the finding as it raised it. Such a finding is only recorded. */
+  expected?: string;
 }

@@ -14,6 +14,10 @@ export const anomalyDetectionSchema = z
       .describe(
         'How long the broker, and then each new workload, is observed first. Canary keys need no learning.',
       ),
+    acknowledge_pinned: z
+      .boolean()
+      .default(false)
+      .describe('Records a new measurement that an operator has pinned, without notifying or freezing.'),
     signals: z
       .strictObject({
         'first-use': action('A workload uses a key for the first time, or a new workload appears.'),

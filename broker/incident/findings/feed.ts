@@ -47,6 +47,7 @@ export class IndexFeed {
     const claims = measurements
       .map((name) => ({ label: name.slice('claim:'.length), column: block.column(name) }))
       .filter(({ column }) => column.values.length > 1);
+    const rules = block.column('rule');
     const times = block.times();
     const issuerByCode = ['x509-svid'];
     while (this.next < end) {
@@ -76,6 +77,7 @@ export class IndexFeed {
         issuer: isSummary ? '' : issuerByCode[code],
         peer: at(peers, row),
         measurement,
+        rule: at(rules, row),
       });
     }
   }

@@ -108,6 +108,27 @@ test('reads the key, issuer, address and measurement from the index without read
   expect(reads).not.toHaveBeenCalled();
 });
 
+test('a pinned measurement is logged as acknowledged, without a freeze or notification', async () => {
+  configure({ 'new-measurement': 'freeze' }, { acknowledge_pinned: true });
+  const from = (pcr7) => ({ rule: 'r', attested: { evidence: [{ issuer: 'fleet', claims: { pcr7 } }] } });
+  const monitor = await start({ pinsOf: (rule) => (rule === 'r' ? ['fleet:pcr7=bb', 'fleet:pcr7=dd'] : []) });
+  await use(from('aa'));
+  fixture.clock.jump(3_700_000);
+  await use(from('bb'));
+  await monitor.check();
+  const closed = [{ signal: 'new-measurement', acknowledged: true, acknowledgedBy: 'lastmile' }];
+  expect(monitor.findings()).toMatchObject(closed);
+  expect([notified, freezes.list()]).toEqual([[], []]);
+  expect((await start()).findings()).toMatchObject(closed);
+  await use(from('cc'));
+  await monitor.check();
+  expect(monitor.findings()).toMatchObject([...closed, { frozen: true }]);
+  configure({});
+  await use(from('dd'));
+  await monitor.check();
+  expect(notified).toHaveLength(2);
+});
+
 test('counts summarized denials, but none whose caller failed authentication', async () => {
   configure({ 'denial-burst': 'freeze', canary: 'freeze' });
   const monitor = await learnt();

@@ -31,6 +31,7 @@ interface MonitorOptions {
   readonly snapshotFile: string;
   readonly settings: () => AnomalyDetectionConfig;
   readonly isCanary: (key: string) => boolean;
+  readonly pinsOf?: (rule: string) => readonly string[];
   readonly measurements: () => readonly string[];
   readonly isClustered: boolean;
   /** Resolves to true if the workload is now frozen for this finding. */
@@ -218,7 +219,8 @@ export class AnomalyMonitor implements AsyncDisposable {
   /** @param firstLeaf where detection starts if it has been off */
   #configure(settings: AnomalyDetectionConfig, state: DetectorState | undefined, firstLeaf: number): void {
     const { isCanary, now } = this.#options;
-    this.#detector = new AnomalyDetector({ learningMs: settings.learning_period, isCanary }, state);
+    const pinsOf = settings.acknowledge_pinned ? this.#options.pinsOf : undefined;
+    this.#detector = new AnomalyDetector({ learningMs: settings.learning_period, isCanary, pinsOf }, state);
     this.#settings = settings;
     this.#detecting ??= { leaf: firstLeaf, since: new Date(now()).toISOString() };
     if (!settings.enabled) this.#detecting = undefined;
@@ -264,7 +266,7 @@ export class AnomalyMonitor implements AsyncDisposable {
 
   async #record(finding: Finding, isFreezing: boolean): Promise<void> {
     const { audit, freeze, onFinding, isClustered, now } = this.#options;
-    const { id, signal, workload, key, count, firstAt, lastAt, leaves } = finding;
+    const { id, signal, workload, key, count, firstAt, lastAt, leaves, expected } = finding;
     const known = this.#records.get(id);
     const detail = {
       ...{ id, signal, workload, key, count, leaves: [...leaves] },
@@ -272,17 +274,24 @@ export class AnomalyMonitor implements AsyncDisposable {
       firstAt: new Date(firstAt).toISOString(),
       lastAt: new Date(lastAt).toISOString(),
       frozen: known?.frozen ?? false,
+      ...(expected !== undefined && { expected }),
     };
     const isReplayed = leaves.at(-1)! < this.#sizeAtStart;
     // A finding freezes at most once, and never in a replay of itself, so that a lifted freeze stays lifted.
     const isDecided = known !== undefined && (known.frozen || known.acknowledged || isReplayed);
-    if (isFreezing && !isDecided && now() - lastAt < MAX_FREEZE_AGE_MS[isReplayed ? 'replayed' : 'live'])
+    if (
+      isFreezing &&
+      !expected &&
+      !isDecided &&
+      now() - lastAt < MAX_FREEZE_AGE_MS[isReplayed ? 'replayed' : 'live']
+    )
       detail.frozen = await freeze(detail);
     if (known === undefined)
       this.#records.add({ ...detail, leafIndex: (await audit.append(findingEntry(detail))).leafIndex });
     else this.#records.update(id, detail);
     this.#pending.delete(finding);
-    if (known?.frozen !== detail.frozen) onFinding(this.#records.get(id) ?? { ...detail, leafIndex: 0 });
+    if (!expected && known?.frozen !== detail.frozen)
+      onFinding(this.#records.get(id) ?? { ...detail, leafIndex: 0 });
   }
 
   /** A failure only makes the next start slower. */

@@ -25,6 +25,8 @@ export type FindingDetail = {
   readonly lastAt: string;
   readonly leaves: readonly number[];
   readonly frozen: boolean;
+  /** Why the broker acknowledged the finding itself. */
+  readonly expected?: string;
 };
 
 /** `AnomalyFinding` in audit.proto. */
@@ -73,7 +75,15 @@ export class FindingRecords {
 
   add(record: FindingRecord): void {
     if (this.#byId.has(record.id)) return;
-    this.#byId.set(record.id, record);
+    const { id, expected, firstAt } = record;
+    this.#byId.set(id, record);
+    if (expected !== undefined)
+      this.update(id, {
+        acknowledged: true,
+        acknowledgedBy: 'lastmile',
+        acknowledgedAt: firstAt,
+        acknowledgedReason: expected,
+      });
     if (this.#byId.size <= MAX_RECORDS) return;
     const all = this.all();
     const dropped =

@@ -185,6 +185,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'reconciliation.tokens[].without_other_brokers': LIVE,
   'anomaly_detection.enabled': LIVE,
   'anomaly_detection.learning_period': LIVE,
+  'anomaly_detection.acknowledge_pinned': LIVE,
   'anomaly_detection.signals.first-use': LIVE,
   'anomaly_detection.signals.new-issuer': LIVE,
   'anomaly_detection.signals.new-network': LIVE,

@@ -29,6 +29,14 @@ export function openAnomalyMonitor(
     snapshotFile: join(configuration.current.state, 'anomalies.snapshot'),
     settings: () => configuration.current.anomalyDetection,
     isCanary: (key) => policy.current.isCanary(key),
+    pinsOf: (rule) => [
+      ...policy.current.pinsOf(rule),
+      ...configuration.current.attestation.hardware.flatMap((source) =>
+        Object.entries(source.require).flatMap(([claim, values]) =>
+          values.map((value) => `${source.name}:${claim}=${value}`),
+        ),
+      ),
+    ],
     measurements: () =>
       evidenceSources(configuration.current)
         .filter(({ kind }) => isHardware(kind))

@@ -1,0 +1,14 @@
+import { expect, onTestFinished, test } from 'vitest';
+import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { type FindingDetail, findingEntry } from '../../incident/findings/records.ts';
+import { findingsOf } from './log-records.ts';
+
+test('a finding that the broker acknowledged itself is not reported as open', async () => {
+  const fixture = new AuditLogFixture();
+  onTestFinished(() => fixture.close());
+  const log = await fixture.open();
+  for (const more of [{ id: 'a', expected: 'pinned' }, { id: 'b' }])
+    await log.append(findingEntry({ signal: 'new-measurement', key: '', ...more } as FindingDetail));
+  const findings = await findingsOf([{ origin: 'a', log: log.reader.questions() }], []);
+  expect(findings.map(({ acknowledged }) => acknowledged?.reason).sort()).toEqual(['pinned', undefined]);
+});
