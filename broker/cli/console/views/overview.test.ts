@@ -75,6 +75,20 @@ it.each([
   expect((await show(coverage)).gaps).toEqual([expect.stringContaining(why)]);
 });
 
+it('adds repeated denials of key use, but not those of its own queries', async () => {
+  const denied = { decision: 'deny' } as const;
+  await log.append(draftOf('api', denied));
+  await log.append(draftOf('api', { ...denied, kind: 'refusals', detail: { count: 99 } }));
+  await log.append(
+    draftOf('auditor', { ...denied, kind: 'refusals', operation: 'Admin.ListTokens', detail: { count: 5 } }),
+  );
+  const document = await show();
+  expect(renderMarkdown(document)).toMatch(/Denials:\*\* 100 .*\| 0 \| 100 \|/s);
+  expect(decodeURIComponent(JSON.stringify(document))).toContain(
+    'kind=key-use&kind=refusals&where={"not":{"operation":["Admin.ListTokens"]}}&decision=deny',
+  );
+});
+
 it('confines a denied method to its panel', async () => {
   answers = { ListRotations: answers.ListRotations };
   expect(renderMarkdown(await show())).toMatch(

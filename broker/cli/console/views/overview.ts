@@ -17,8 +17,8 @@ const MAX_FINDINGS = 3;
 export async function overview(request: ViewRequest): Promise<Document> {
   const { client, log, period, link } = request;
   let detector: ListFindingsResponse__Output | undefined;
-  const [{ uses, denials, timeline, gaps }, workloads, keys, findings, tokens, rotations] = await Promise.all(
-    [
+  const [{ uses, denials, denialsLink, timeline, gaps }, workloads, keys, findings, tokens, rotations] =
+    await Promise.all([
       activity(log, {}, period),
       countAll(log, { ...USES, ...period }, ['workload']),
       countAll(log, { ...USES, ...period, not: { key: '' } }, ['key']),
@@ -28,8 +28,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
       }),
       panel(() => tokenBlocks(request)),
       panel(() => rotationBlocks(request)),
-    ],
-  );
+    ]);
   const share = PERCENT.format(denials / Math.max(1, uses + denials));
   const usesLink = searchLink(USES, period);
   const stats: Stat[] = [
@@ -38,7 +37,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
       label: 'Denials',
       value: denials,
       note: `${share} of requests`,
-      href: searchLink({ ...USES, decision: 'deny' }, period),
+      href: denialsLink,
     },
     { label: 'Active workloads', value: workloads.groups.length, note: 'used a key', href: usesLink },
     { label: 'Active keys', value: keys.groups.length, note: 'were used', href: usesLink },
