@@ -58,7 +58,7 @@ test('copies a command and changes the period by keyboard', async () => {
   );
   await page.getByRole('link', { name: '7 days' }).press('Enter');
   await page.getByText('3 h per bar').waitFor();
-  await page.getByText('Custom').press('Enter');
+  await page.getByText('Custom', { exact: true }).press('Enter');
   await page.getByLabel('Start (UTC)').fill('2020-01-01');
   await page.getByLabel('End (UTC)').fill('2020-01-02 06:00');
   await page.keyboard.press('Enter');

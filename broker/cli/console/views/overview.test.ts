@@ -84,7 +84,7 @@ it('adds repeated denials of key use, but not those of its own queries', async (
   );
   const document = await show();
   expect(renderMarkdown(document)).toMatch(/Denials:\*\* 100 .*\| 0 \| 100 \|/s);
-  expect(decodeURIComponent(JSON.stringify(document))).toContain(
+  expect(JSON.stringify(document).replace(/%[0-9A-F]{2}/g, (code) => decodeURIComponent(code))).toContain(
     'kind=key-use&kind=refusals&where={"not":{"operation":["Admin.ListTokens"]}}&decision=deny',
   );
 });

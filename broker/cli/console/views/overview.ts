@@ -39,8 +39,13 @@ export async function overview(request: ViewRequest): Promise<Document> {
       note: `${share} of requests`,
       href: denialsLink,
     },
-    { label: 'Active workloads', value: workloads.groups.length, note: 'used a key', href: usesLink },
-    { label: 'Active keys', value: keys.groups.length, note: 'were used', href: usesLink },
+    {
+      label: 'Active workloads',
+      value: workloads.groups.length,
+      note: 'used a key',
+      href: link('/workload'),
+    },
+    { label: 'Active keys', value: keys.groups.length, note: 'were used', href: link('/key') },
     { label: 'Open findings', href: link('/findings'), ...findingStat(detector) },
   ];
   const markers = (detector?.findings ?? []).map(({ id, signal, firstAt }) => ({
