@@ -69,19 +69,19 @@ export class LogIndex {
 
   /** Returns totals over all received entries, saved or not. A version may have several records. */
   versionUses(key: string): VersionUse[] {
-    this.#indexPending();
+    this.indexPending();
     const saved = this.#db.prepare('SELECT * FROM uses WHERE key = ?').all(key) as unknown as VersionUse[];
     return [...saved, ...(this.#marked?.uses.of(key) ?? []), ...this.#open.of(key)];
   }
 
   take(rows: readonly EntryRow[]): void {
     for (const row of rows) this.#pending.push(row);
-    if (this.#pending.length >= ROWS_AT_A_TIME) this.#indexPending();
+    if (this.#pending.length >= ROWS_AT_A_TIME) this.indexPending();
   }
 
   /** Limits the next `save` to the entries so far. An index ahead of the published tree is rebuilt at startup. */
   mark(): void {
-    this.#indexPending();
+    this.indexPending();
     if (this.#last === undefined) return;
     const uses = this.#marked?.uses ?? new UseSums();
     uses.merge(this.#open);
@@ -105,7 +105,8 @@ export class LogIndex {
     this.save();
   }
 
-  #indexPending(): void {
+  /** Indexes the buffered rows. Until then, a query reads and parses their entries. */
+  indexPending(): void {
     const rows = this.#pending;
     this.#pending = [];
     this.#last = rows.at(-1) ?? this.#last;

@@ -155,6 +155,7 @@ export class LogReader implements VersionUses {
 
   /** Returns an index block with every entry of it that is durable now. */
   indexBlock(number: number): Promise<Block> {
+    this.#index.indexPending();
     return mapMissingError(this.#index.search.block(durableEntries(this.#publisher), number));
   }
 

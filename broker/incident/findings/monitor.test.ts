@@ -99,13 +99,13 @@ test('an empty log is learning and complete', async () => {
 test('reads the key, issuer, address and measurement from the index without reading entries', async () => {
   const from = (issuer, pcr7) => ({ evidence: [{ issuer, claims: { pcr7 } }] });
   const monitor = await learnt({ peer: '10.1.0.1:1', attested: from('fleet', 'aa') });
-  const reads = vi.spyOn(audit.reader, 'getEntry');
   await Promise.all(Array.from({ length: 4200 }, () => use({ kind: 'method' })));
   await use({ key: 'other', peer: '10.1.0.2:2', attested: from('fleet', 'bb') });
   await use({ peer: '192.0.2.1:3' });
+  using parse = vi.spyOn(JSON, 'parse');
   await monitor.check();
   expect(signalsOf(monitor).sort()).toEqual(['first-use', 'new-issuer', 'new-measurement', 'new-network']);
-  expect(reads).not.toHaveBeenCalled();
+  expect(parse.mock.calls.filter(([text]) => text.includes('"salt"'))).toEqual([]);
 });
 
 test('a pinned measurement is logged as acknowledged, without a freeze or notification', async () => {
