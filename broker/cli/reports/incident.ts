@@ -117,9 +117,13 @@ export async function gatherIncident(
 
   const all = await findingsOf(logs, done);
   const closed = all.filter(({ acknowledged }) => acknowledged && mentions(acknowledged.reason));
+  const holders = await holdersOfFrozenCredentials(logs, taken);
   const names = new Set([
     ...taken.filter(isFreeze).map(frozenName),
-    ...closed.flatMap(({ id, workload }) => (workload ? `workload ${workload}` : id)),
+    // A frozen credential is the more precise subject: the rest of its workload is innocent.
+    ...closed.flatMap(({ id, workload }) =>
+      holders.has(workload) ? [] : workload ? `workload ${workload}` : id,
+    ),
     ...taken.flatMap(({ operation, key, detail }) =>
       operation === 'Admin.CompromiseKeyVersion' ? `key ${key}@${detail['version']}` : [],
     ),
@@ -130,7 +134,8 @@ export async function gatherIncident(
       closed.includes(one) ||
       (isNear(one) &&
         (one.acknowledged?.time ?? first.time) >= first.time &&
-        [one.id, `workload ${one.workload}`, `key ${one.key}`].some((name) => names.has(name))),
+        (holders.has(one.workload) ||
+          [one.id, `workload ${one.workload}`, `key ${one.key}`].some((name) => names.has(name)))),
   );
   const histories = [...names].map((name) => {
     const history = done.filter((one) => isFreeze(one) && frozenName(one) === name);
@@ -186,6 +191,18 @@ export async function gatherIncident(
         : '7 days before the first entry with the reference, because no finding dates the compromise; set it with --since',
     claims: await claimsOf(logs, reference, mentions),
   };
+}
+
+async function holdersOfFrozenCredentials(
+  logs: readonly NamedLog[],
+  changes: readonly Change[],
+): Promise<Set<string>> {
+  const credential = changes
+    .filter(({ kind, detail }) => kind === 'freeze' && detail['what'] === 'credential')
+    .map(({ detail }) => String(detail['whom']));
+  if (credential.length === 0) return new Set();
+  const { groups } = await countAcrossLogs(logs, { credential }, ['workload']);
+  return new Set(groups.flatMap(({ values }) => values));
 }
 
 function unknownReference(reference: string, gaps: readonly string[]): CliError {
@@ -360,7 +377,7 @@ function openSteps(
       .map(({ id, signal }) =>
         signal === 'reconciliation'
           ? `Acknowledge the findings of ${id}: ${lastmile`audit acknowledge ${id.slice('token '.length)} --reason '…'`}`
-          : `Acknowledge finding ${id}: ${lastmile`findings acknowledge ${id} --reason '…'`}`,
+          : `Acknowledge finding ${id}: ${lastmile`findings acknowledge ${id} --reason '…' --misuse`}`,
       ),
     // A stolen credential stays frozen.
     ...subjects

@@ -1,0 +1,43 @@
+import { existsSync, mkdtempDisposableSync, readFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { expect, it } from 'vitest';
+import { ROOT, run } from '../counterparts/support.ts';
+
+it('`npm run demo:incident`: the theft is detected, frozen, scoped and reported, and no innocent request fails', async () => {
+  using out = mkdtempDisposableSync(join(tmpdir(), 'lastmile-reports-'));
+  const main = `${ROOT}test/incident-demo/main.ts`;
+  const { code, stdout, stderr } = await run(process.execPath, [main, '--out', out.path]);
+  expect(code, stdout + stderr).toBe(0);
+  expect(Number(/The week is synthetic: (\d+) backdated entries/.exec(stdout)?.[1])).toBeGreaterThan(20_000);
+  expect(stdout).toContain('Used the network 127.66.0.0/24 for the first time');
+  expect(stdout).toContain('The thief is refused: CREDENTIAL_FROZEN');
+  expect(stdout).toContain('221 key uses are affected');
+  // The columns are requests, retries, failed and wrong.
+  expect(stdout.match(/ [1-9]\d* +\d+ +0 +0$/gm)).toHaveLength(4);
+  expect(stdout).toMatch(/result: +valid/);
+  expect(existsSync(/--instance (\S+)/.exec(stdout)![1]!)).toBe(false);
+
+  const credential = /freeze credential (\w{64})/.exec(stdout)![1]!;
+  const findings = stdout.match(/^ {2}[a-z-]+-\d+(?= )/gm)!.map((id) => id.trim());
+  expect(findings.map((id) => id.replace(/-\d+$/, ''))).toEqual(
+    expect.arrayContaining(['canary', 'decryption-spike', 'new-network']),
+  );
+  const [markdown, html] = ['md', 'html'].map((type) =>
+    readFileSync(join(out.path, `INC-12.${type}`), 'utf8'),
+  );
+  for (const text of [
+    'INC-12: stolen SVID',
+    credential,
+    '127.66.0.7',
+    'payments/statements@1',
+    ...findings,
+  ]) {
+    expect(markdown).toContain(text);
+    expect(html).toContain(text);
+  }
+  expect(markdown).toMatch(/Time to freeze:\*\* \d/);
+  expect(markdown).toMatch(/Time to rotate:\*\* \d/);
+  // The uses by the genuine payments API are not part of the impact.
+  expect(markdown).toMatch(/Affected key uses:\*\* 221\b/);
+});
