@@ -61,7 +61,7 @@ form button { padding-inline: 18px; background: var(--link); border-color: var(-
 label.file { padding: 20px; border: 1.5px dashed var(--muted); border-radius: 10px; } .file input { border: 0; padding: 0; width: 100%; } .dragging label.file { background: var(--page); border-color: var(--link); }
 @media screen and (max-width: 860px) { main > .half { grid-column: 1 / -1; } }
 @media screen and (max-width: 640px) {
-  header > div, main { padding-inline: 12px; } header > div { gap: 0; justify-content: space-between; } header nav a { padding-inline: 6px; font-size: 13px; } header small, .minor { display: none; }
+  header > div, main { padding-inline: 12px; } header > div { gap: 0; justify-content: space-between; } header nav a { padding-inline: 5px; font-size: 13px; } header small, .minor { display: none; }
   main, .stats { gap: 10px; } .card { padding: 14px; } h1 { font-size: 20px; } .unit { margin-left: 0; } .period > a, .period summary { padding-inline: 9px; }
   .stats { grid-template-columns: 1fr 1fr; } .stats > div { padding: 10px 14px; } .stats > :last-child:nth-child(odd) { grid-column: 1 / -1; }
   td.short { white-space: normal; overflow-wrap: break-word; } .fields { grid-template-columns: 1fr; gap: 0; } .fields dd { margin-bottom: 8px; }

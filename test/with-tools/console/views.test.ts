@@ -72,7 +72,9 @@ async function check(name: string) {
   expect(links).not.toEqual([]);
   for (const [number, href] of links) {
     await opened.go(href.slice(1));
-    expect(await page.locator('h2').last().textContent(), href).toMatch(new RegExp(`^${number} matching`));
+    expect(await page.locator('h2').last().textContent(), href).toMatch(
+      new RegExp(`^${number} matching|for ${number} requests`),
+    );
   }
 }
 

@@ -68,15 +68,12 @@ export async function finding(request: ViewRequest): Promise<Document> {
   if (cited.length < leaves.length) gaps.push("some cited entries are pruned or outside your role's scope");
   const scope = { workload, since: period.since };
   const fields: [string, Inline][] = [
-    [
-      'Workload',
-      part.workloadLink({ ...request, link: (to, id) => viewLink(to, { ...id, ...period }) }, workload),
-    ],
+    ['Workload', { ...part.code(workload), href: viewLink('/workload', { id: workload, ...period }) }],
     ['Key', key ? part.keyLink(request, key) : 'no single key'],
     ['First seen', formatTime(firstAt, 'second')],
     [
       'Last seen',
-      `${formatTime(lastAt, 'second')}${found.count > 1 ? ` (merged ${formatCount(found.count)} times)` : ''}`,
+      `${formatTime(lastAt, 'second')}${found.count > 1 ? ` (seen ${formatCount(found.count)} times)` : ''}`,
     ],
     ['Response', found.frozen ? 'froze the workload' : 'notified'],
     ['Recorded in', { leaf: found.leafIndex }],

@@ -31,6 +31,13 @@ export async function freezeState(
   const subjects = new Set([`${kind} ${name}`, ...related]);
   const freezes = all?.filter((one) => subjects.has(`${one.kind} ${one.subject}`)) ?? [];
   const isFrozen = freezes.some((one) => one.kind === kind);
+  const [freeze, lift] =
+    kind === 'key'
+      ? [lastmileLine`freeze key ${name} --reason '…'`, lastmileLine`unfreeze key ${name} --reason '…'`]
+      : [
+          lastmileLine`freeze workload ${name} --reason '…'`,
+          lastmileLine`unfreeze workload ${name} --reason '…'`,
+        ];
   const value = isFrozen ? 'Frozen' : freezes.length > 0 ? 'Restricted' : 'Not frozen';
   return {
     stat:
@@ -46,8 +53,10 @@ export async function freezeState(
         since ? ` has been frozen since ${formatTime(since)} by ${by}: ${reason}` : ' is frozen.',
       ],
     })),
-    action: isFrozen
-      ? commandBlock(request, 'Lift the freeze', lastmileLine`unfreeze ${kind} ${name} --reason '…'`)
-      : commandBlock(request, `Freeze the ${kind}`, lastmileLine`freeze ${kind} ${name} --reason '…'`),
+    action: commandBlock(
+      request,
+      isFrozen ? 'Lift the freeze' : `Freeze the ${kind}`,
+      isFrozen ? lift : freeze,
+    ),
   };
 }

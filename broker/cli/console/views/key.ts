@@ -23,13 +23,13 @@ export async function key(request: ViewRequest): Promise<Document> {
   if (!name) return await keyList(request);
   if (!isKeyName(name)) throw new CliError(EXIT.usage, `\`${name}\` is not a key name`);
   const own = { key: name };
-  const [totals, users, tokens, versions, { stat, notices, action }] = await Promise.all([
+  const [totals, tokens, versions, { stat, notices, action }] = await Promise.all([
     activity(log, own, period),
-    part.usageBy(request, own, 'workload'),
     part.usageBy(request, own, 'token'),
     panel(() => versionsOf(request, name)),
     freezeState(request, 'key', name),
   ]);
+  const users = await part.usageBy(request, own, 'workload', totals);
   const Workload = (row: part.Usage) => part.workloadLink(request, row.name);
   const bars = tokens
     .filter((row) => row.name !== '')
@@ -70,11 +70,9 @@ export async function key(request: ViewRequest): Promise<Document> {
 }
 
 async function keyList(request: ViewRequest): Promise<Document> {
-  const [totals, used, catalog] = await Promise.all([
-    activity(request.log, {}, request.period),
-    part.usageBy(request, {}, 'key'),
-    part.ifAllowed(request.client.admin('ListKeyVersions', {})),
-  ]);
+  const totals = await activity(request.log, {}, request.period);
+  const used = await part.usageBy(request, {}, 'key', totals);
+  const catalog = await part.ifAllowed(request.client.admin('ListKeyVersions', {}));
   const versions = Map.groupBy(catalog?.keys ?? [], (version) => version.key);
   const usage = new Map(used.map((row) => [row.name, row]));
   const names = [...new Set([...usage.keys(), ...versions.keys()])].filter(Boolean);

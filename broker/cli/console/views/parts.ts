@@ -2,9 +2,9 @@
 
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import type { Dimension } from '../../../audit/query/dimensions.ts';
+import { type Field, valuesOf } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { countAll, firstEntries, type Group } from '../../../audit/query/queries.ts';
+import { allEntries, countAll, firstEntries, type Group } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { rowsOf, withDecision } from '../../audit/query/counts.ts';
 import { outcomeOf } from '../../audit/query/entry-table.ts';
@@ -61,7 +61,10 @@ export function entryTable(request: ViewRequest, entries: readonly Entry[], empt
       Caller: ({ subject }) => workloadLink(request, subject),
       Operation: ({ operation }) => operation,
       Key: ({ key }) => (key ? keyLink(request, key) : ''),
-      'Reason or rule': ({ reason, rule }) => reason ?? rule ?? '',
+      'Reason or rule': (entry) =>
+        entry.kind === 'refusals'
+          ? `${entry.reason ?? ''} ×${repeatsOf([entry])}`
+          : (entry.reason ?? entry.rule ?? ''),
     },
     empty,
   );
@@ -77,12 +80,24 @@ export function entryAt({ log }: ViewRequest, leaf: number): ReturnType<typeof f
   return firstEntries(log, {}, { from: leaf, before: leaf + 1 });
 }
 
-export function activityStats({ period }: ViewRequest, filter: Filter, { uses, denials }: Activity): Stat[] {
-  const href = (decision: string): string => entriesHref({ ...filter, kind: 'key-use', decision, ...period });
+export function activityStats({ period }: ViewRequest, filter: Filter, totals: Activity): Stat[] {
+  const { uses, denials, denialsLink } = totals;
+  const href = entriesHref({ ...filter, kind: 'key-use', decision: 'allow', ...period });
   return [
-    { label: 'Uses', value: uses, href: href('allow') },
-    { label: 'Denials', value: denials, href: href('deny'), tone: denials > 0 ? 'bad' : undefined },
+    { label: 'Uses', value: uses, href },
+    { label: 'Denials', value: denials, href: denialsLink, tone: denials > 0 ? 'bad' : undefined },
   ];
+}
+
+/** Returns the matching `refusals` entries, each of which stands for `detail.count` repeated denials. */
+export async function refusalsIn({ log }: ViewRequest, filter: Filter): Promise<Entry[]> {
+  const entries: Entry[] = [];
+  for await (const { entry } of allEntries(log, { kind: 'refusals', allOf: [filter] })) entries.push(entry);
+  return entries;
+}
+
+export function repeatsOf(refusals: readonly Entry[]): number {
+  return refusals.reduce((sum, { detail }) => sum + (Number(detail?.['count']) || 0), 0);
 }
 
 export interface Usage extends Pick<Group, 'lastAt'> {
@@ -93,13 +108,28 @@ export interface Usage extends Pick<Group, 'lastAt'> {
 }
 
 /** Counts the period's key uses and denials for each value of `by`, largest first. */
-export async function usageBy({ log, period }: ViewRequest, filter: Filter, by: Dimension): Promise<Usage[]> {
+export async function usageBy(
+  { log, period }: ViewRequest,
+  filter: Filter,
+  by: Field,
+  { repeats }: Pick<Activity, 'repeats'> = { repeats: [] },
+): Promise<Usage[]> {
   const selected = { ...filter, kind: 'key-use', ...period };
   const { groups } = await countAll(log, selected, withDecision([by]));
+  const refusals = Map.groupBy(
+    repeats.map(({ entry }) => entry),
+    (entry) => valuesOf(entry, by)[0] ?? '',
+  );
   return rowsOf(groups, [by]).map(({ values, allowed, denied, lastAt }) => {
     const own = { ...selected, [by]: values[0] };
     const uses = countLink(allowed, { ...own, decision: 'allow' });
-    const denials = countLink(denied, { ...own, decision: 'deny' });
+    const merged = refusals.get(values[0]!) ?? [];
+    const operation = [...new Set(merged.map((entry) => entry.operation))];
+    const kinds = merged.length > 0 && {
+      kind: undefined,
+      anyOf: [{ kind: 'key-use' }, { kind: 'refusals', operation }],
+    };
+    const denials = countLink(denied + repeatsOf(merged), { ...own, ...kinds, decision: 'deny' });
     return { name: values[0]!, lastAt, allowed, uses, denials };
   });
 }

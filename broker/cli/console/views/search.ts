@@ -10,7 +10,7 @@ import { periodParameters } from '../period.ts';
 import type { ViewRequest } from '../view.ts';
 import { conditionsIn, filterIn, filterText, leafIn } from './entry-links.ts';
 import { UPLOAD_FORM } from './find.ts';
-import { code, entryTable } from './parts.ts';
+import { code, entryTable, refusalsIn, repeatsOf } from './parts.ts';
 
 const FIELDS: Form['fields'] = [
   { name: 'workload', label: 'Workload', placeholder: 'spiffe://example.org/ns/payments/**' },
@@ -27,10 +27,14 @@ export async function search(request: ViewRequest): Promise<Document> {
   const params = new URLSearchParams(isBlank ? `${request.params}&kind=key-use` : request.params);
   const filter = { ...filterIn(params), ...period };
   const before = params.has('before') ? leafIn(params, 'before') : undefined;
-  const [counts, { entries, rest }] = await Promise.all([
+  const [counts, { entries, rest }, refusals] = await Promise.all([
     countAll(log, filter, []),
     firstEntries(log, filter, { before }),
+    refusalsIn(request, filter),
   ]);
+  const requests = counts.total - refusals.length + repeatsOf(refusals);
+  const merged =
+    requests === counts.total ? '' : `, for ${formatCount(requests)} requests with repeated denials`;
   const where = params.get('where');
   const conditions = [...conditionsIn(params), ...(where ? [['where', where] as [string, string]] : [])];
   const href = (kept: readonly [string, string][], more: Record<string, string>): string =>
@@ -81,7 +85,7 @@ export async function search(request: ViewRequest): Promise<Document> {
         blocks: [{ type: 'form', action: '/search', submit: 'Search', fields }, ...removable],
       },
       {
-        title: `${formatCount(counts.total)} matching ${counts.total === 1 ? 'entry' : 'entries'}`,
+        title: `${formatCount(counts.total)} matching ${counts.total === 1 ? 'entry' : 'entries'}${merged}`,
         blocks: [...results, { type: 'text', text: pages }],
       },
     ],

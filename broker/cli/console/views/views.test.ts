@@ -102,7 +102,7 @@ it('links every number to a search that gives the same number', async () => {
     draftOf('api', { reason: 'DEADLINE_EXCEEDED', performed: 'unknown' }),
     draftOf('api', { decision: 'deny', reason: 'POLICY_DENIED' }),
     draftOf('api', { decision: 'deny', reason: 'POLICY_DENIED', key: undefined }),
-    draftOf('api', { decision: 'deny', reason: 'POLICY_DENIED', kind: 'refusals' }),
+    draftOf('api', { decision: 'deny', reason: 'POLICY_DENIED', kind: 'refusals', detail: { count: 40 } }),
   ];
   for (const draft of drafts) await log.append(draft);
   for (const address of ['/workload', '/key', ...DETAILS, '/impact?key=payments/jwt@1']) {
@@ -112,8 +112,19 @@ it('links every number to a search that gives the same number', async () => {
       .filter(([, number]) => !Number.isNaN(number));
     expect(numbers.filter(([, number]) => number > 0).length, address).toBeGreaterThan(1);
     for (const [href, number] of numbers)
-      expect((await show(href)).sections.at(-1)!.title, href).toMatch(new RegExp(`^${number} matching`));
+      expect((await show(href)).sections.at(-1)!.title, href).toMatch(
+        new RegExp(`^${number} matching|for ${number} requests`),
+      );
   }
+});
+
+it('counts repeated denials in totals and rows', async () => {
+  const denial = { decision: 'deny', reason: 'POLICY_DENIED' } as const;
+  await log.append(draftOf('api', denial));
+  await log.append(draftOf('api', { ...denial, kind: 'refusals', detail: { count: 40 } }));
+  expect(await text(DETAILS[0])).toMatch(/Denials:\*\* 41.*\| 41 \|.*repeats.*\| 40 \|/s);
+  for (const address of ['/workload', '/key', DETAILS[1]]) expect(await text(address)).toContain('| 41 |');
+  expect(await text('/search?decision=deny')).toContain('2 matching entries, for 41 requests');
 });
 
 it('pages through every match once, and keeps the total', async () => {

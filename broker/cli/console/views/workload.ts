@@ -26,13 +26,13 @@ export async function workload(request: ViewRequest): Promise<Document> {
   if (!id) return await workloadList(request);
   if (spiffeIdOrUndefined(id) === undefined) throw new CliError(EXIT.usage, `\`${id}\` is not a SPIFFE ID`);
   const own = { workload: id };
-  const [totals, keys, identity, denials, found] = await Promise.all([
+  const [totals, identity, denials, found] = await Promise.all([
     activity(log, own, period),
-    part.usageBy(request, own, 'key'),
     identityOf(request, id),
     denialsOf(request, id),
     part.ifAllowed(client.audit('ListFindings', own)),
   ]);
+  const keys = await part.usageBy(request, own, 'key', totals);
   const { stat, notices, action } = await freezeState(request, 'workload', id, identity.subjects);
   const findings = found?.findings ?? [];
   const keyColumns = { Key: ({ name }: part.Usage) => part.keyLink(request, name), ...part.USAGE_COLUMNS };
@@ -61,11 +61,9 @@ export async function workload(request: ViewRequest): Promise<Document> {
 }
 
 async function workloadList(request: ViewRequest): Promise<Document> {
-  const [totals, rows, freezes] = await Promise.all([
-    activity(request.log, {}, request.period),
-    part.usageBy(request, {}, 'workload'),
-    activeFreezes(request),
-  ]);
+  const totals = await activity(request.log, {}, request.period);
+  const rows = await part.usageBy(request, {}, 'workload', totals);
+  const freezes = await activeFreezes(request);
   const frozen = new Set(freezes?.flatMap(({ kind, subject }) => (kind === 'workload' ? subject : [])));
   const Workload = ({ name }: part.Usage) => [
     part.workloadLink(request, name),
@@ -86,18 +84,24 @@ async function workloadList(request: ViewRequest): Promise<Document> {
 async function denialsOf(request: ViewRequest, id: string): Promise<Block[]> {
   const denied = { workload: id, decision: 'deny', ...request.period };
   const { groups } = await countAll(request.log, denied, ['reason', 'operation', 'key', 'kind']);
+  const refusals = Map.groupBy(await part.refusalsIn(request, denied), ({ reason, operation, key }) =>
+    [reason, operation, key, 'refusals'].join(),
+  );
   return part.table(
     groups,
     {
       Reason: ({ values: [reason, , , kind] }) => [
         part.code(reason!),
-        kind === 'refusals' ? ' (each entry sums up repeated denials)' : '',
+        kind === 'refusals' ? ' (repeats)' : '',
       ],
       Operation: ({ values }) => values[1]!,
       Key: ({ values }) => part.keyLink(request, values[2]),
       Latest: ({ lastAt, lastLeaf }) => [`${formatTime(lastAt)} `, { leaf: lastLeaf }],
-      Entries: ({ count, values: [reason, operation, key, kind] }) =>
-        countLink(count, { ...denied, reason, operation, key, kind }),
+      Denials: ({ count, values }) => {
+        const [reason, operation, key, kind] = values;
+        const total = part.repeatsOf(refusals.get(values.join()) ?? []) || count;
+        return countLink(total, { ...denied, reason, operation, key, kind });
+      },
     },
     'No request was denied in this period.',
   );
