@@ -1,6 +1,7 @@
 /** Implements `lastmile incident report` and `lastmile audit report`. */
 
 import { type Command, InvalidArgumentError } from 'commander';
+import type { ControlClient } from '../../client/control-client.ts';
 import { withLogOptions } from '../audit/query/open-log.ts';
 import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../audit/query/several-logs.ts';
 import { requireRange, timeOrAgo } from '../input/time.ts';
@@ -81,15 +82,22 @@ export function addAuditReport(audit: Command, context: CliContext): void {
       requireRange(period);
       const { gatherPeriod, usesOverTime } = await import('./periodic.ts');
       const { periodicDocument } = await import('./periodic-document.ts');
-      const { overdueRotations } = await import('./overdue-rotations.ts');
+      const { overdueRotations, unlessDenied } = await import('./overdue-rotations.ts');
       const [report, timeline] = await withQueryableLogs(context, flags, command, async (logs) => {
-        const { gaps, ...overdue } = await (flags.directory === undefined
-          ? withControlClient(context, flags, (client) => overdueRotations(context, logs, client))
-          : overdueRotations(context, logs, undefined));
+        const ask = async (client?: ControlClient) => ({
+          ...(await overdueRotations(context, logs, client)),
+          detector: (await client?.audit('ListFindings', {}).catch(unlessDenied))?.state ?? null,
+        });
+        const { gaps, detector, ...overdue } = await (flags.directory === undefined
+          ? withControlClient(context, flags, ask)
+          : ask());
         // As a Markdown table, the chart alone would fill the page.
         const uses = formatOf(flags) === 'html' ? await usesOverTime(logs, period) : undefined;
         const found = await gatherPeriod(logs, period);
-        return [{ ...found, overdueRotations: overdue, gaps: [...found.gaps, ...gaps] }, uses] as const;
+        return [
+          { ...found, detector, overdueRotations: overdue, gaps: [...found.gaps, ...gaps] },
+          uses,
+        ] as const;
       });
       await writeReport(context, flags, report, periodicDocument(report, timeline));
     });

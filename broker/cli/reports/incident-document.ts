@@ -65,7 +65,15 @@ export function incidentDocument(report: IncidentReport): Document {
       ],
     ],
     ['Time to freeze', measured(report.timeToFreeze)],
-    ['Time to rotate', measured(report.timeToRotate)],
+    [
+      'Time to rotate',
+      [
+        measured(report.timeToRotate),
+        open.some((step) => step.startsWith('Rotate '))
+          ? '; it omits the keys that are still to be rotated'
+          : '',
+      ],
+    ],
   ];
   return {
     title: `Incident report ${report.reference}`,
@@ -136,11 +144,7 @@ function timeline({ findings, actions }: IncidentReport, none: string): Block[] 
   const events = [
     ...findings.map((one) => {
       const evidence = one.leaves.slice(0, 3).map((leaf) => [' ', cited({ ...one, leaf })]);
-      const what = [
-        { text: `Finding ${one.id} (${one.signal})`, tone: 'bad' as const },
-        `: ${one.text}`,
-        evidence,
-      ];
+      const what = [{ text: `Finding ${one.id}`, tone: 'bad' as const }, `: ${one.text}`, evidence];
       return { ...one, cells: [what, 'the broker', ''] };
     }),
     ...actions.map((one) => ({ ...one, cells: [describeChange(one), actor(one), one.reason] })),
@@ -181,9 +185,10 @@ function assessmentBlocks(report: ImpactReport): Block[] {
     ['Decrypted', report.decrypted.count],
     ['MACs computed', report.maced.count],
     ['Data keys exposed', report.dataKeys.count],
-    ['JWTs still valid', report.jwts.count + report.jwts.unexamined],
+    ['Decryptions that may have exposed a data key', report.dataKeys.untraced],
+    ['JWTs that may still be valid', report.jwts.count + report.jwts.unexamined],
     [
-      'Certificates still valid',
+      'Certificates that may still be valid',
       [report.certificates, report.sshCertificates].reduce((sum, one) => sum + one.count + one.unexamined, 0),
     ],
     ['Outcome unknown', report.unknown.count],

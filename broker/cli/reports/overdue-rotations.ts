@@ -23,7 +23,7 @@ export interface OverdueRotations {
   readonly gaps: readonly string[];
 }
 
-function unlessDenied(error: unknown): undefined {
+export function unlessDenied(error: unknown): undefined {
   if (!(error instanceof LastmileError) || error.reason !== 'POLICY_DENIED') throw error;
   return undefined;
 }
@@ -55,23 +55,18 @@ export async function overdueRotations(
   });
   if (limited.length === 0) return { keys: [], stalled, gaps: [] };
   const catalog = await client?.admin('ListKeyVersions', {}).catch(unlessDenied);
-  const versions = Map.groupBy(catalog?.keys ?? (await loggedVersions(logs)), ({ key }) => key);
+  const versions = Map.groupBy(catalog?.keys ?? (await loggedVersions(logs, limited)), ({ key }) => key);
   const counted = limited.filter((key) => terms(key)?.rotation.afterUses !== undefined);
   const { groups, each } = await countAcrossLogs(
     logs,
     { ...RELEASED, key: counted, not: { operation: UNCOUNTED } },
     ['key', 'version'],
   );
-  const unknown = limited.filter((key) => !versions.has(key));
-  const gaps = [];
-  if (unknown.length > 0)
-    gaps.push(
-      `the age of ${unknown.join(', ')} is unknown: the log has no record of the active version, and your role cannot call Admin.ListKeyVersions`,
-    );
-  if (counted.length > 0 && each.some(({ prunedBefore, start }) => prunedBefore > 0 || start?.restoredAt))
-    gaps.push(
-      'keys with `afterUses` may be overdue without being listed, because their earlier uses are not in this log',
-    );
+  const isCut = each.some(({ prunedBefore, start }) => prunedBefore > 0 || start?.restoredAt);
+  const uncertain = limited.filter(
+    (key) => !versions.has(key) || (isCut && (!catalog || counted.includes(key))),
+  );
+  const gaps = uncertain.map((key) => `${key} may be overdue, because the log lacks part of its history`);
   const keys = limited.flatMap((key) => {
     const [active] = (versions.get(key) ?? [])
       .filter(({ state }) => state === 'active')
@@ -94,21 +89,16 @@ export async function overdueRotations(
   return { keys, stalled, gaps };
 }
 
-/** Rebuilds the catalog for a role that cannot list keys. Omits a version whose creation is not in the log. */
-async function loggedVersions(logs: readonly NamedLog[]) {
-  const versions = new Map<string, { key: string; version: number; state: string; createdAt: string }>();
-  const unknown = new Set<string>();
-  for (const { key = '', operation, time, outcome, detail } of await changesOf(logs, {
-    kind: 'method',
-    not: { key: '' },
-  })) {
-    const { version, state } = Object(detail['settings']);
-    if (outcome !== 'done' || typeof version !== 'number') continue;
-    const isCreation = /^Admin\.(CreateKey|ImportKey|PrepareKeyVersion|BindKeyVersion)$/.test(operation);
-    const createdAt = versions.get(`${key}@${version}`)?.createdAt ?? (isCreation ? time : '');
-    versions.set(`${key}@${version}`, { key, version, state, createdAt });
-  }
-  for (const { key, state, createdAt } of versions.values())
-    if (state === 'active' && createdAt === '') unknown.add(key);
-  return [...versions.values()].filter(({ key }) => !unknown.has(key));
+/** Rebuilds the catalog for a role that cannot list keys. A version is self-tested when it is created. */
+async function loggedVersions(logs: readonly NamedLog[], key: readonly string[]) {
+  const changes = await changesOf(logs, { kind: 'method', key, performed: 'yes' });
+  const settings = changes.map((one) => ({ ...Object(one.detail['settings']), key: one.key }));
+  const states = new Map(settings.map((one) => [`${one.key}@${one.version}`, String(one.state)]));
+  const { groups } = await countAcrossLogs(logs, { kind: 'key-proof', key }, ['key', 'version']);
+  return groups.map(({ values, firstAt }) => ({
+    key: values[0]!,
+    version: Number(values[1]),
+    state: states.get(values.join('@')) ?? 'active',
+    createdAt: firstAt,
+  }));
 }

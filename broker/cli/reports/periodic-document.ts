@@ -16,7 +16,7 @@ const LABELS = {
 } as const;
 
 export function periodicDocument(report: PeriodicReport, timeline?: Timeline): Document {
-  const { totals, previous, overdueRotations: overdue } = report;
+  const { totals, previous, detector, overdueRotations: overdue } = report;
   const none =
     report.gaps.length > 0 ? 'None was found, but the report is incomplete.' : 'None in this period.';
   const span = ({ since, until }: typeof previous | PeriodicReport) =>
@@ -76,19 +76,28 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
       },
       {
         title: 'Findings',
-        blocks: tableOf(
-          ['Time', 'Signal', 'Finding', 'State', 'Entry'],
-          findings,
-          (one) => [
-            formatTime(one.time),
-            one.signal,
-            one.text,
-            one.acknowledged ? `acknowledged: ${one.acknowledged.reason}` : { text: 'open', tone: 'bad' },
-            cited(one),
-          ],
-          none,
-          ROWS,
-        ),
+        blocks: [
+          ...(detector === 'running'
+            ? []
+            : [
+                notice(
+                  `Anomaly detection is ${detector ?? 'in an unknown state'}, so misuse may have raised no finding.`,
+                ),
+              ]),
+          ...tableOf(
+            ['Time', 'Signal', 'Finding', 'State', 'Entry'],
+            findings,
+            (one) => [
+              formatTime(one.time),
+              one.signal,
+              one.text,
+              one.acknowledged ? `acknowledged: ${one.acknowledged.reason}` : { text: 'open', tone: 'bad' },
+              cited(one),
+            ],
+            none,
+            ROWS,
+          ),
+        ],
       },
       {
         title: 'Overdue rotations, as of now',
@@ -139,9 +148,9 @@ function comparison(now: number, before: number): string {
 }
 
 function changeText(change: Change): Inline {
-  const differences = listOf(change.detail['differences']);
-  const more = differences.length - 3 + (Number(change.detail['furtherDifferences']) || 0);
-  const summary =
-    [...differences.slice(0, 3), ...(more > 0 ? [`and ${more} more`] : [])].join('; ') || change.reason;
+  // Indented lines are the fields of the item above them.
+  const differences = listOf(change.detail['differences']).filter((line) => !String(line).startsWith(' '));
+  const isCut = differences.length > 3 || change.detail['furtherDifferences'];
+  const summary = [...differences.slice(0, 3), ...(isCut ? ['and more'] : [])].join('; ') || change.reason;
   return `${describeChange(change)}${summary && `: ${summary}`}`;
 }

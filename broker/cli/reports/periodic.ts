@@ -17,6 +17,9 @@ const REFUSED = {
   not: { reason: '' },
 };
 
+/** A report makes these calls itself, to find out what the caller's role can read. */
+const PROBES = ['Admin.ListRotations', 'Admin.ListKeyVersions'];
+
 interface Refusal extends Pick<Citation, 'origin' | 'leaf'> {
   readonly workload: string;
   readonly operation: string;
@@ -44,6 +47,8 @@ export interface PeriodicReport extends PeriodSummary {
   readonly generatedAt: string;
   readonly gaps: readonly string[];
   readonly notes: readonly string[];
+  /** The anomaly detector's state, as in Audit.ListFindings. Null if it could not be read. */
+  readonly detector: string | null;
   readonly overdueRotations: Omit<OverdueRotations, 'gaps'>;
   /** `totals` is null, and `gaps` says why, if the log does not cover that period. */
   readonly previous: ClosedPeriod & {
@@ -55,7 +60,7 @@ export interface PeriodicReport extends PeriodSummary {
 export async function gatherPeriod(
   logs: readonly NamedLog[],
   period: ClosedPeriod,
-): Promise<Omit<PeriodicReport, 'overdueRotations'>> {
+): Promise<Omit<PeriodicReport, 'overdueRotations' | 'detector'>> {
   const earlier = {
     since: new Date(Math.max(0, 2 * Date.parse(period.since) - Date.parse(period.until))).toISOString(),
     until: period.since,
@@ -157,7 +162,9 @@ async function refusals(logs: readonly NamedLog[], period: ClosedPeriod): Promis
         entry.leaf,
       );
   }
-  return [...rows.values()].sort((one, other) => other.count - one.count);
+  return [...rows.values()]
+    .filter(({ operation }) => !PROBES.includes(operation))
+    .sort((one, other) => other.count - one.count);
 }
 
 /** Returns the key uses of all logs over time. */

@@ -51,10 +51,11 @@ const acknowledge = (id: string, why: string) =>
 const activate = (why: string, version = 2) =>
   admin('ActivateKeyVersion', { why, version, settings: { version, state: 'active' } });
 async function finding(workload = THIEF, text = 'first use', firstAt = now()) {
-  const detail = { id: `first-use-${log.size}`, signal: 'first-use', workload, text, firstAt, leaves: [0] };
+  const id = `first-use-${log.size}`;
+  const detail = { id, signal: 'first-use', workload, text, firstAt, leaves: [0] };
   const draft = { kind: 'log', subject: 'lastmile', operation: 'anomaly.finding', decision: 'allow', detail };
   await log.append(draft as EntryDraft);
-  return detail.id;
+  return id;
 }
 
 function logs(coverage: Partial<Coverage> = {}) {
@@ -249,6 +250,7 @@ describe('audit report', () => {
     const report = {
       ...(await gatherPeriod(from, period(1))),
       overdueRotations: { keys: [], stalled: null },
+      detector: 'off',
     };
     return render(periodicDocument(report, await usesOverTime(from, period(1))));
   };
@@ -277,7 +279,9 @@ describe('audit report', () => {
     expect(totals).toEqual({ uses: 3, workloads: 2, refused: 41, findings: 1, accessChanges: 2 });
     expect(previous.totals).toEqual({ uses: 1, workloads: 1, refused: 0, findings: 0, accessChanges: 0 });
     expect(refused).toMatchObject([{ workload: THIEF, count: 41 }]);
-    expect(await markdown()).toMatch(/Key uses:\*\* 3 \(up from 1\).*Admin.ListRotations.*rule r is added/s);
+    expect(await markdown()).toMatch(
+      /Key uses:\*\* 3 \(up from 1\).*Anomaly detection is off.*Admin.ListRotations.*rule r is added/s,
+    );
   });
 
   it('makes no comparison with a period that the log does not cover', async () => {
