@@ -198,6 +198,7 @@ describe('help', async () => {
       'audit fsck',
       'audit restore',
       'audit accept',
+      'console',
       'incident report',
       'approvals list',
       'approvals show',

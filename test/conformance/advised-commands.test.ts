@@ -13,6 +13,9 @@ const FOREIGN =
   /^--(permission|allow-[a-z-]+|no-addons|liftoff-only|expose-gc|no-parallel-scavenge|no-allocation-site-pretenuring|no-experimental-sqlite|disable-(sigusr1|warning)|max-semi-space-size|initial-old-space-size|heap-growing-percent|check|cap-add|user|volume)$/;
 /** Options of docker, kubectl and systemctl, in the files that write their command lines. */
 const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
+  // CSS custom properties.
+  'broker/cli/document/stylesheet.ts':
+    /^--(mono|page|card|line|text|muted|link|bar|good|warning|bad|pin|tone)$/,
   'broker/cli/input/file-attributes.ts': /^--(attributes-only|(no-)?preserve)$/,
   'broker/cli/init/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
