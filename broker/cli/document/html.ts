@@ -8,7 +8,7 @@ import { html, type Linker, Markup, relative } from './markup.ts';
 import { STYLESHEET } from './stylesheet.ts';
 
 /** The parts that the console adds to a document. */
-export interface Shell {
+interface Shell {
   readonly navigation: Markup;
   readonly controls: Markup;
   readonly script: string;
