@@ -1,5 +1,6 @@
 /** Builds the parts that the incident report and the periodic report share. */
 
+import { commandName } from '../../common/command-hint.ts';
 import type { Citation } from '../../incident/impact/report.ts';
 import type { Block, Inline } from '../document/document.ts';
 import { formatCount } from '../document/format.ts';
@@ -39,5 +40,4 @@ export function formatElapsed(ms: number): string {
     .join(' ');
 }
 
-export const CITATION_NOTE =
-  'A number after # is an audit entry. `lastmile audit show NUMBER` prints it with a proof of inclusion.';
+export const CITATION_NOTE: string = `A number after # is an audit entry, which ${commandName('audit show')} prints and proves.`;

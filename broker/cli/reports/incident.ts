@@ -1,7 +1,7 @@
 /** Reconstructs an incident from the audit entries whose reason contains its reference. */
 
 import { countAcrossLogs, type NamedLog } from '../../audit/query/multi-log.ts';
-import { lastmile, shellWord } from '../../common/command-hint.ts';
+import { commandName, lastmile, shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { assessImpact } from '../../incident/impact/impact.ts';
 import {
@@ -384,7 +384,7 @@ function openSteps(
       .filter(({ kind, frozen, unfrozen }) => frozen && !unfrozen && kind !== 'credential')
       .map(
         ({ kind, name }) =>
-          `When it is safe again, lift the freeze: ${lastmile`unfreeze ${kind} ${name} --reason '…'`}`,
+          `When it is safe again, lift the freeze of ${kind} ${name} with ${commandName('unfreeze')}.`,
       ),
   ];
   return [...new Set(steps)];

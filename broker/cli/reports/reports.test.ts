@@ -203,14 +203,14 @@ describe('incident report', () => {
     await use('other');
     await freeze('INC-12');
     await freeze('INC-12', {}, { what: 'key', whom: 'payments/jwt' });
-    expect((await incident()).open.join()).toContain(`unfreeze workload ${THIEF}`);
+    expect((await incident()).open.join()).toContain(`lift the freeze of workload ${THIEF}`);
     pass(MINUTE);
     await unfreeze('redeployed');
     pass(MINUTE);
     await use();
     const { impact, open } = await incident();
     expect(impact).toMatchObject([{ uses: 1, keys: [{ harm: 'misused' }] }]);
-    expect(open.join()).not.toContain('freeze workload');
+    expect(open.join()).not.toContain(THIEF);
   });
 
   it('says when the log is partial, also for an unknown reference', async () => {
