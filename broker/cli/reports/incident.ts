@@ -31,7 +31,7 @@ const EXAMPLES = 10;
 
 const ROTATION_STEP = /^Admin\.((Prepare|Activate|Deactivate)KeyVersion|(Pause|Resume|RollBack)Rotation)$/;
 
-export interface IncidentQuery {
+interface IncidentQuery {
   readonly reference: string;
   readonly since?: string | undefined;
   readonly detectedAt?: string | undefined;

@@ -50,7 +50,7 @@ export interface Finding extends Citation {
   readonly acknowledged: (Citation & { readonly reason: string }) | undefined;
 }
 
-export const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
+const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
 export const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
 
 export function citationOf({ origin, leaf, time }: Citation): Citation {
@@ -58,7 +58,7 @@ export function citationOf({ origin, leaf, time }: Citation): Citation {
 }
 
 /** Returns the matching entries of all logs, oldest first. `origin` is set only if there are several logs. */
-export async function entriesOf(logs: readonly NamedLog[], filter: Filter): Promise<(Entry & Citation)[]> {
+async function entriesOf(logs: readonly NamedLog[], filter: Filter): Promise<(Entry & Citation)[]> {
   const found: (Entry & Citation)[] = [];
   for (const { origin, log } of logs)
     for await (const { entry } of allEntries(log, filter, { oldestFirst: true }))
