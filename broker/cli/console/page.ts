@@ -7,11 +7,11 @@ import { renderHtml } from '../document/html.ts';
 import { viewLink } from '../document/links.ts';
 import { html, relative } from '../document/markup.ts';
 import { failureReportOf } from '../shared/failure.ts';
-import { periodChooser, periodOf, periodParameters } from './period.ts';
 import { readOnly } from './read-only.ts';
 import { ROUTES } from './routes.ts';
-import type { Upload } from './upload.ts';
-import type { ReadClient } from './view.ts';
+import { periodChooser, periodOf, periodParameters } from './views/period.ts';
+import type { Upload } from './views/upload.ts';
+import type { ReadClient } from './views/view.ts';
 
 export interface Backend {
   /** Connects for one page, so a restarted broker or a renewed identity needs only a reload. */

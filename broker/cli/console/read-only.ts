@@ -1,6 +1,6 @@
 /** Restricts a control client to methods that change nothing, whatever the user's role allows. */
 
-import type { ReadClient } from './view.ts';
+import type { ReadClient } from './views/view.ts';
 
 const READS = /^(Get[A-Z]\w*|List[A-Z]\w*|Query|Count|CountUses|ReadTile|ExplainPolicy)$/;
 

@@ -1,6 +1,5 @@
 /** Maps the console's addresses to its views. */
 
-import type { View } from './view.ts';
 import { entry } from './views/entry.ts';
 import { find } from './views/find.ts';
 import { finding, findings } from './views/findings.ts';
@@ -8,6 +7,7 @@ import { impact } from './views/impact.ts';
 import { key } from './views/key.ts';
 import { overview } from './views/overview.ts';
 import { search } from './views/search.ts';
+import type { View } from './views/view.ts';
 import { workload } from './views/workload.ts';
 
 export const ROUTES: ReadonlyMap<string, View> = new Map([

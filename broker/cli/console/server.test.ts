@@ -2,9 +2,9 @@ import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { LastmileError } from '../../client/transport/errors.ts';
-import { periodOf } from './period.ts';
 import { readOnly } from './read-only.ts';
 import { serveConsole } from './server.ts';
+import { periodOf } from './views/period.ts';
 
 let server: Awaited<ReturnType<typeof serveConsole>>;
 let failure: Error;

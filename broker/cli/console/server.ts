@@ -11,7 +11,7 @@ import type { AddressInfo } from 'node:net';
 import { lastmile } from '../../common/command-hint.ts';
 import { contentSecurityPolicy, renderHtml } from '../document/html.ts';
 import { type Backend, type Page, problem, renderPage, SCRIPT } from './page.ts';
-import { readUpload } from './upload.ts';
+import { readUpload } from './views/upload.ts';
 
 const HOST = '127.0.0.1';
 const HEADERS = {

@@ -7,9 +7,9 @@ import { lastmileLine } from '../../../common/command-hint.ts';
 import { describeContext } from '../../audit/query/entry-table.ts';
 import type { Document, Inline } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
-import type { ViewRequest } from '../view.ts';
 import { leafIn } from './entry-links.ts';
 import * as part from './parts.ts';
+import type { ViewRequest } from './view.ts';
 
 type Fields = (readonly [name: string, value: Inline])[];
 

@@ -6,10 +6,10 @@ import { type Finding, lookUp } from '../../audit/find/lookup.ts';
 import { ofDigests, type SearchItem, signatureItems } from '../../audit/find/search-items.ts';
 import { coverageGaps } from '../../document/activity.ts';
 import type { Block, Document, Section } from '../../document/document.ts';
-import type { Upload } from '../upload.ts';
-import type { ViewRequest } from '../view.ts';
 import { entryFields } from './entry.ts';
 import { code, entryTable } from './parts.ts';
+import type { Upload } from './upload.ts';
+import type { ViewRequest } from './view.ts';
 
 const LABEL =
   'Drop or choose a signed file, signature, JWT, DSSE envelope or certificate. Only digests leave this machine.';

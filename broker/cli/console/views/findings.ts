@@ -7,9 +7,9 @@ import { activity } from '../../document/activity.ts';
 import type { Block, Document, Inline, Link, Timeline } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import { viewLink } from '../../document/links.ts';
-import type { ViewRequest } from '../view.ts';
 import { freezeState } from './freezes.ts';
 import * as part from './parts.ts';
+import type { ViewRequest } from './view.ts';
 
 const DAY_MS = 86_400_000;
 

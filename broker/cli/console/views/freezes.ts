@@ -3,8 +3,8 @@
 import { lastmileLine } from '../../../common/command-hint.ts';
 import type { Block, Stat } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
-import type { ViewRequest } from '../view.ts';
 import { code, commandBlock, ifAllowed } from './parts.ts';
+import type { ViewRequest } from './view.ts';
 
 interface Freeze {
   readonly kind: string;

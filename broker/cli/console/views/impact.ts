@@ -13,10 +13,10 @@ import { suspectNamed } from '../../audit/impact/selectors.ts';
 import type { Block, Document, Inline, Section, Stat } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
 import { viewLink } from '../../document/links.ts';
-import { periodParameters } from '../period.ts';
-import type { ViewRequest } from '../view.ts';
 import { entriesHref } from './entry-links.ts';
 import * as part from './parts.ts';
+import { periodParameters } from './period.ts';
+import type { ViewRequest } from './view.ts';
 
 const KINDS = [...SUSPECT_KINDS, 'measurement'] as const;
 const LIMIT = 20;

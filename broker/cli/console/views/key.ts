@@ -12,10 +12,10 @@ import { activity } from '../../document/activity.ts';
 import type { Block, Document, Inline, Link } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';
-import { panel, type ViewRequest } from '../view.ts';
 import { countLink } from './entry-links.ts';
 import { freezeState } from './freezes.ts';
 import * as part from './parts.ts';
+import { panel, type ViewRequest } from './view.ts';
 
 export async function key(request: ViewRequest): Promise<Document> {
   const { log, period, params, link } = request;

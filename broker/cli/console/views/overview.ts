@@ -7,7 +7,7 @@ import { activity } from '../../document/activity.ts';
 import type { Block, Document, Inline, Stat } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import { searchLink } from '../../document/links.ts';
-import { panel, type ViewRequest } from '../view.ts';
+import { panel, type ViewRequest } from './view.ts';
 
 const USES = { kind: 'key-use', decision: 'allow' };
 const PERCENT = new Intl.NumberFormat('en-US', { style: 'percent', maximumSignificantDigits: 2 });

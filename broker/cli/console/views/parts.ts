@@ -11,8 +11,8 @@ import { outcomeOf } from '../../audit/query/entry-table.ts';
 import type { Activity } from '../../document/activity.ts';
 import type { Block, Inline, Link, Stat } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
-import type { ViewRequest } from '../view.ts';
 import { countLink, entriesHref } from './entry-links.ts';
+import type { ViewRequest } from './view.ts';
 
 const MAX_ROWS = 100;
 

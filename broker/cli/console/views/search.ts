@@ -6,11 +6,11 @@ import { countAll, firstEntries } from '../../../audit/query/queries.ts';
 import { coverageGaps } from '../../document/activity.ts';
 import type { Block, Document, Form, Inline } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
-import { periodParameters } from '../period.ts';
-import type { ViewRequest } from '../view.ts';
 import { conditionsIn, filterIn, filterText, leafIn } from './entry-links.ts';
 import { UPLOAD_FORM } from './find.ts';
 import { code, entryTable, refusalsIn, repeatsOf } from './parts.ts';
+import { periodParameters } from './period.ts';
+import type { ViewRequest } from './view.ts';
 
 const FIELDS: Form['fields'] = [
   { name: 'workload', label: 'Workload', placeholder: 'spiffe://example.org/ns/payments/**' },

@@ -5,8 +5,8 @@ import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixtu
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { viewLink } from '../../document/links.ts';
 import { renderMarkdown } from '../../document/markdown.ts';
-import { periodOf } from '../period.ts';
 import { ROUTES } from '../routes.ts';
+import { periodOf } from './period.ts';
 
 const API = 'spiffe://example.org/api';
 const PCR = 'ab'.repeat(24);

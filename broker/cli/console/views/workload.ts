@@ -10,12 +10,12 @@ import { regroup } from '../../../incident/impact/log-snapshot.ts';
 import { activity } from '../../document/activity.ts';
 import type { Block, Document } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
-import type { ViewRequest } from '../view.ts';
 import { evidenceFields } from './entry.ts';
 import { countLink } from './entry-links.ts';
 import { findingTable, markersOf } from './findings.ts';
 import { activeFreezes, freezeState } from './freezes.ts';
 import * as part from './parts.ts';
+import type { ViewRequest } from './view.ts';
 
 /** Short-lived credentials would otherwise fill the page. */
 const MAX_CREDENTIALS = 5;

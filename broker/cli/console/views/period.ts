@@ -1,11 +1,11 @@
 /** Reads the period of a view from its address, and renders the period chooser. */
 
-import { parseDuration } from '../../../policy/names/duration.ts';
-import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import type { ClosedPeriod } from '../document/activity.ts';
-import { form } from '../document/html.ts';
-import { html, type Markup, relative } from '../document/markup.ts';
-import { parseTime } from '../input/time.ts';
+import { parseDuration } from '../../../../policy/names/duration.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { ClosedPeriod } from '../../document/activity.ts';
+import { form } from '../../document/html.ts';
+import { html, type Markup, relative } from '../../document/markup.ts';
+import { parseTime } from '../../input/time.ts';
 
 const DEFAULT = '24h';
 const PRESETS = { '6h': '6 hours', '24h': '24 hours', '7d': '7 days', '30d': '30 days' };

@@ -1,10 +1,10 @@
 /** Defines the input of a console view, and how a view shows a failure. */
 
-import type { LogQueries } from '../../audit/query/queries.ts';
-import type { ControlClient } from '../../client/control-client.ts';
-import { LastmileError } from '../../client/transport/errors.ts';
-import type { ClosedPeriod } from '../document/activity.ts';
-import type { Block, Document } from '../document/document.ts';
+import type { LogQueries } from '../../../audit/query/queries.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
+import type { ClosedPeriod } from '../../document/activity.ts';
+import type { Block, Document } from '../../document/document.ts';
 import type { Upload } from './upload.ts';
 
 export type ReadClient = Pick<ControlClient, 'admin' | 'audit'>;
