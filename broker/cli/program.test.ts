@@ -280,11 +280,14 @@ describe('help', async () => {
         freeze                block a workload, key or other subject immediately
         unfreeze              lift a freeze
         freezes               list active freezes
+        findings              review and acknowledge detected anomalies
         policy                check, test, compare, simulate and activate the policy
         tenants               manage tenants' policies and list key owners
         config                check, compare and reload lastmile.yaml
         clock                 show or confirm the broker's clock
         audit                 query and verify the audit log
+        console               open a read-only web console
+        incident              write the report of an incident
 
       Approvers:
         approvals             review and approve requests

@@ -164,7 +164,7 @@ function advise(
 ): string {
   if (retryAfter !== undefined) return `try again in ${retryAfter}`;
   if (reason === 'APPROVAL_REQUIRED' && approval !== undefined)
-    return `approvers can review it with ${lastmile`approvals show ${approval}`}${link === undefined ? '' : ` or at ${link}`}; once it is approved, repeat the identical request`;
+    return `approvers can review it with ${lastmile`approvals show ${approval}`}; once it is approved, repeat the identical request${link === undefined ? '' : `. Its page is ${link}`}`;
   if (reason === 'KEY_UNUSABLE' && profile !== undefined)
     return `the problem is in the certificate profile: an operator must add a valid issuer certificate for this key to the policy; ${lastmile`status`} shows when each one expires`;
   if (reason === 'POLICY_DENIED' && asker === 'operator-as-workload')
