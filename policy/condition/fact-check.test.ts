@@ -94,7 +94,7 @@ describe('F6: a comparison that can never be true is refused', () => {
       'request.algorithm != "es256"',
       '`request.algorithm` is always unequal to `"es256"`: did you mean "ES256"?',
     ],
-    ['"tpm" in evidence', '`"tpm"` is a string, and is never in `evidence`: it is one of x509-svid'],
+    ['"sev-snp" in evidence', '`"sev-snp"` is a string, and is never in `evidence`: it is one of x509-svid'],
     [
       'connection.peerAddress == "::ffff:10.0.0.7"',
       '`connection.peerAddress` is never equal to `"::ffff:10.0.0.7"`: write "10.0.0.7"',

@@ -62,11 +62,7 @@ describe('refused, each where it stands', () => {
       '{id: a, workloads: ["spiffe://e.org/w"], operations: [random], limits: [{max: 5, per: 1s, by: key}]}',
       'uses no key to count by',
     ],
-    [
-      'evidence that nobody verifies',
-      `{id: a, ${OK}, evidence: {has: [tpm]}}`,
-      '`tpm` is not supported by this version',
-    ],
+    ['evidence that nobody verifies', `{id: a, ${OK}, evidence: {has: [sev-snp]}}`, 'is `sev-snp`'],
     [
       'evidence by another word',
       `{id: a, ${OK}, evidence: {is: [container-image]}}`,

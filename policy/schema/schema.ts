@@ -10,13 +10,7 @@ import { MAX_TENANTS, tenant } from './tenant-schema.ts';
 import { ROLE_METHOD_PATTERNS } from './vocabulary.ts';
 
 /** Names reserved for later versions. A policy that uses one is rejected instead of being partly enforced. */
-export const RESERVED_POLICY_NAMES: ReadonlySet<string> = new Set([
-  'raw',
-  'is',
-  'tpm',
-  'sign-ssh-certificate',
-  'Approvals.*',
-]);
+export const RESERVED_POLICY_NAMES: ReadonlySet<string> = new Set(['raw', 'is', 'Approvals.*']);
 
 const MAX_RULES = 20_000;
 const MAX_ROLES = 256;

@@ -49,6 +49,7 @@ function dropsOf(path: string): string[] {
   const source = readFileSync(join(treeRoot(), path), 'utf8');
   if (/\bawait beginListening\(.*\buser\b/.test(source))
     return dropsOf('broker/api/gateway/child/begin-listening.ts');
+  if (/^serve\(/m.test(source)) return dropsOf('broker/identity/verifier/child/serve.ts');
   const calls = [...source.matchAll(/^ *dropPermissions\((\[[^\]]*\])\);$/gm)];
   expect(calls, path).toHaveLength(1);
   expect(source, path).toMatch(/^ *dropPrivileges\((child\.|readChildArguments\(\)\.)?user\);$/m);
