@@ -1,43 +1,64 @@
-/** Builds the parts that the incident report and the periodic report share. */
+/** Builds the sections, tables and citations that all reports share. */
 
 import { commandName } from '../../common/command-hint.ts';
-import type { Citation } from '../../incident/impact/report.ts';
-import type { Block, Inline } from '../document/document.ts';
-import { formatCount } from '../document/format.ts';
+import type { Block, Inline, Section, Tone } from '../document/document.ts';
+import { formatCount, formatTime } from '../document/format.ts';
+import type { Change, Finding } from './log-records.ts';
+
+type Cited = { readonly origin?: string | undefined; readonly leaf: number };
 
 export const code = (text: string): Inline => ({ text, code: true });
+export const paragraph = (text: string): Block => ({ type: 'text', text });
+export const notice = (text: string, tone: Tone = 'warning'): Block => ({ type: 'notice', tone, text });
+export const list = (items: readonly Inline[]): Block[] =>
+  items.length > 0 ? [{ type: 'list', items }] : [];
+export const joined = (parts: readonly Inline[]): Inline[] => parts.map((part, i) => [i ? ', ' : '', part]);
+export const cited = ({ origin, leaf }: Cited): Inline => [origin ? `${origin} ` : '', { leaf }];
 
-export function cited({ origin, leaf }: Pick<Citation, 'origin' | 'leaf'>): Inline {
-  return origin ? [`${origin} `, { leaf }] : { leaf };
+export function when({ time, leaf, origin }: Partial<Cited> & { readonly time: string }): Inline {
+  return [formatTime(time, 'second'), leaf === undefined ? '' : [' ', cited({ origin, leaf })]];
 }
 
-/** Shows at most `limit` rows, and says how many it omits. */
-export function tableOf<Row>(
-  columns: readonly string[],
+export function actor({ by, byBroker }: Change): Inline {
+  return by === 'lastmile' ? 'the broker, automatically' : [byBroker ? 'the broker, for ' : '', code(by)];
+}
+
+export function findingText({ text, asRaised }: Finding): string {
+  return asRaised ? `${text} (as first raised, without later repeats)` : text;
+}
+
+export function noneIn({ gaps }: { readonly gaps: readonly string[] }): string {
+  return gaps.length > 0 ? 'None was found, but the report is incomplete.' : 'None.';
+}
+
+/** Omits the sections that have no blocks. */
+export function sectionsOf(byTitle: Record<string, readonly (Block | readonly Block[])[]>): Section[] {
+  return Object.entries(byTitle)
+    .map(([title, parts]) => ({ ...(title && { title }), blocks: parts.flat() }))
+    .filter(({ blocks }) => blocks.length > 0);
+}
+
+/** Omits the fields that are empty or zero. */
+export function fields(byName: Record<string, Inline | number>): Block {
+  const shown = Object.entries(byName).filter(([, value]) => value);
+  return { type: 'fields', fields: shown.map(([name, value]) => [name, inline(value)]) };
+}
+
+const inline = (value: Inline | number): Inline => (typeof value === 'number' ? formatCount(value) : value);
+
+/** Shows at most `limit` rows, and says how many it omits. Without `empty`, a table without rows is left out. */
+export function table<Row>(
   rows: readonly Row[],
-  cells: (row: Row) => readonly Inline[],
-  empty: string,
-  limit = 100,
+  columns: Readonly<Record<string, (row: Row) => Inline | number>>,
+  empty = '',
+  limit = 500,
 ): Block[] {
-  const table: Block = { type: 'table', columns, rows: rows.slice(0, limit).map(cells), empty };
+  if (rows.length === 0 && empty === '') return [];
+  const cells = rows.slice(0, limit).map((row) => Object.values(columns).map((cell) => inline(cell(row))));
+  const block: Block = { type: 'table', columns: Object.keys(columns), rows: cells, empty };
   const omitted = `${formatCount(rows.length - limit)} more are not shown. The JSON format has all.`;
-  return rows.length > limit ? [table, { type: 'text', text: omitted }] : [table];
+  return rows.length > limit ? [block, paragraph(omitted)] : [block];
 }
 
-/** Formats a duration in its two largest units, such as `3 min 20 s`. */
-export function formatElapsed(ms: number): string {
-  if (ms < 1000) return `${ms} ms`;
-  const parts = [
-    [ms / 86_400_000, 'd'],
-    [(ms / 3_600_000) % 24, 'h'],
-    [(ms / 60_000) % 60, 'min'],
-    [(ms / 1000) % 60, 's'],
-  ] as const;
-  const largest = parts.findIndex(([amount]) => amount >= 1);
-  return parts
-    .slice(largest, largest + 2)
-    .flatMap(([amount, unit]) => (amount >= 1 ? `${Math.floor(amount)} ${unit}` : []))
-    .join(' ');
-}
-
-export const CITATION_NOTE: string = `A number after # is an audit entry, which ${commandName('audit show')} prints and proves.`;
+const NOTE = `A number after # is an audit entry, which ${commandName('audit show')} prints and proves.`;
+export const CITATION_NOTE: Section = { blocks: [paragraph(NOTE)] };

@@ -7,19 +7,38 @@ import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../audit/quer
 import { requireRange, timeOrAgo } from '../input/time.ts';
 import { withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { type Finding, type Logs, unlessDenied } from './log-records.ts';
 import { formatOf, type ReportFlags, withReportOptions, writeReport } from './report-output.ts';
 
-interface Flags extends MultiLogFlags, ReportFlags {
-  readonly since?: string;
-  readonly until?: string;
-  readonly detectedAt?: string;
-}
+type Flags = MultiLogFlags & ReportFlags & Partial<Record<'since' | 'until' | 'detectedAt', string>>;
 
 function reference(text: string): string {
   if (/[\p{L}\p{N}]/u.test(text) && text.length <= 100) return text.trim();
   throw new InvalidArgumentError(
     'Give a reference such as INC-12: at most 100 characters, with a letter or digit.',
   );
+}
+
+/** Gathers a report from the logs, and adds the detector's state and latest figures unless it reads a copy. */
+function gathered<Report extends { findings: Finding[]; gaps: string[] }>(
+  context: CliContext,
+  command: Command,
+  gather: (logs: Logs, client?: ControlClient) => Promise<Report>,
+) {
+  const flags = command.opts<Flags>();
+  return withQueryableLogs(context, flags, command, (logs) => {
+    const run = async (client?: ControlClient) => {
+      const report = await gather(logs, client);
+      const live = await client
+        ?.audit('ListFindings', { includeAcknowledged: true })
+        .catch(unlessDenied(report.gaps, 'Audit.ListFindings', "the detector's state and latest figures"));
+      const texts = new Map(live?.findings.map(({ leafIndex, text }) => [leafIndex, text]));
+      for (const one of report.findings.filter(({ origin }) => !origin || origin === logs[0]!.origin))
+        if (texts.has(one.leaf)) Object.assign(one, { text: texts.get(one.leaf), asRaised: false });
+      return { ...report, detector: live?.state ?? null };
+    };
+    return flags.directory === undefined ? withControlClient(context, flags, run) : run();
+  });
 }
 
 export function addIncident(program: Command, context: CliContext): void {
@@ -51,9 +70,7 @@ export function addIncident(program: Command, context: CliContext): void {
       const { gatherIncident } = await import('./incident.ts');
       const { incidentDocument } = await import('./incident-document.ts');
       const query = { reference: name, since: flags.since, detectedAt: flags.detectedAt };
-      const report = await withQueryableLogs(context, flags, command, (logs) =>
-        gatherIncident(logs, query, Date.now()),
-      );
+      const report = await gathered(context, command, (logs) => gatherIncident(logs, query, Date.now()));
       await writeReport(context, flags, report, incidentDocument(report));
     });
   withLogOptions(withReportOptions(command), context);
@@ -75,29 +92,21 @@ export function addAuditReport(audit: Command, context: CliContext): void {
     )
     .action(async (flags: Flags) => {
       const now = new Date().toISOString();
-      const period = {
-        since: flags.since ?? timeOrAgo('30d'),
-        until: flags.until && flags.until < now ? flags.until : now,
-      };
+      const { since = timeOrAgo('30d'), until = now } = flags;
+      const period = { since, until: [until, now].sort()[0]! };
       requireRange(period);
       const { gatherPeriod, usesOverTime } = await import('./periodic.ts');
       const { periodicDocument } = await import('./periodic-document.ts');
-      const { overdueRotations, unlessDenied } = await import('./overdue-rotations.ts');
-      const [report, timeline] = await withQueryableLogs(context, flags, command, async (logs) => {
-        const ask = async (client?: ControlClient) => ({
-          ...(await overdueRotations(context, logs, client)),
-          detector: (await client?.audit('ListFindings', {}).catch(unlessDenied))?.state ?? null,
-        });
-        const { gaps, detector, ...overdue } = await (flags.directory === undefined
-          ? withControlClient(context, flags, ask)
-          : ask());
+      const { overdueRotations } = await import('./overdue-rotations.ts');
+      const { timeline, ...report } = await gathered(context, command, async (logs, client) => {
         // As a Markdown table, the chart alone would fill the page.
-        const uses = formatOf(flags) === 'html' ? await usesOverTime(logs, period) : undefined;
+        const timeline = formatOf(flags) === 'html' ? await usesOverTime(logs, period) : undefined;
         const found = await gatherPeriod(logs, period);
-        return [
-          { ...found, detector, overdueRotations: overdue, gaps: [...found.gaps, ...gaps] },
-          uses,
-        ] as const;
+        return {
+          ...found,
+          timeline,
+          overdueRotations: await overdueRotations(context, logs, found.gaps, client),
+        };
       });
       await writeReport(context, flags, report, periodicDocument(report, timeline));
     });

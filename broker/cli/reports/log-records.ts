@@ -1,15 +1,15 @@
-/** Reads the changes and findings that reports list, from one or several audit logs. */
+/** Reads the changes, findings and counts that reports list, and says what could not be read. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { findGaps, type Period, WITH_ALSO } from '../../audit/query/completeness.ts';
+import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
+import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { allEntries } from '../../audit/query/queries.ts';
+import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import type { Citation } from '../../incident/impact/report.ts';
 import { METHODS } from '../../proto/methods.ts';
-
-/** The subject of the entries that the broker writes for itself. */
-const BROKER = 'lastmile';
+import { isDenial } from '../shared/denied-request.ts';
 
 const READS = METHODS.filter(({ service }) => service === 'Audit').map(({ name }) => `Audit.${name}`);
 /** Every entry that can carry a `--reason`. A denial is excluded, because its `why` is an error message. */
@@ -18,37 +18,20 @@ const CHANGES: Filter = {
     { kind: ['method', 'freeze', 'unfreeze', 'token', 'policy', 'log'], decision: 'allow' },
     { kind: 'approval', operation: ['Approvals.Reject', 'Approvals.AcceptState'], reason: '' },
   ],
-  not: {
-    operation: [...READS, 'reconcile', 'log.heads', 'log.key-status'],
-  },
+  not: { operation: [...READS, 'reconcile', 'log.heads', 'log.key-status'] },
 };
 
 export const ROTATION_START: RegExp = /^Admin\.(RotateKey|StartRotationPlan)$/;
 
-export interface Change extends Citation {
-  readonly operation: string;
-  readonly kind: string;
-  readonly key: string | undefined;
-  /** The caller, or the operator for whom the broker acted. */
-  readonly by: string;
-  readonly byBroker: boolean;
-  readonly reason: string;
-  readonly outcome: 'done' | 'failed' | 'unknown' | 'no-effect';
-  readonly error: string | undefined;
-  readonly detail: NonNullable<Entry['detail']>;
-}
+export type Logs = readonly NamedLog[];
+export type Change = Awaited<ReturnType<typeof changesOf>>[number];
+export type Finding = Awaited<ReturnType<typeof findingsOf>>[number];
 
-export interface Finding extends Citation {
-  readonly id: string;
-  readonly signal: string;
-  readonly workload: string;
-  readonly key: string | undefined;
-  readonly text: string;
-  /** Time of the first request that caused it. */
-  readonly firstAt: string;
-  readonly leaves: readonly number[];
-  readonly acknowledged: (Citation & { readonly reason: string }) | undefined;
-}
+/** The members of `detail` that reports read. docs/reference/audit-formats.md describes them. */
+export type Detail = Record<string, unknown> &
+  Partial<Record<'what' | 'whom' | 'name' | 'custody' | 'approver' | 'finding' | 'since' | 'until', string>> &
+  Partial<Record<'version' | 'count' | 'part', number>> &
+  Partial<{ settings: { version: number; state: string }; approval: { votes?: number[] } }>;
 
 const textOf = (value: unknown): string => (typeof value === 'string' ? value : '');
 export const listOf = (value: unknown): unknown[] => (Array.isArray(value) ? value : []);
@@ -58,73 +41,81 @@ export function citationOf({ origin, leaf, time }: Citation): Citation {
 }
 
 /** Returns the matching entries of all logs, oldest first. `origin` is set only if there are several logs. */
-async function entriesOf(logs: readonly NamedLog[], filter: Filter): Promise<(Entry & Citation)[]> {
-  const found: (Entry & Citation)[] = [];
+export async function entriesOf(logs: Logs, filter: Filter) {
+  const found: (Omit<Entry, 'detail'> & Citation & { detail: Detail })[] = [];
   for (const { origin, log } of logs)
     for await (const { entry } of allEntries(log, filter, { oldestFirst: true }))
-      found.push(logs.length > 1 ? { ...entry, origin } : entry);
+      found.push({ ...entry, detail: entry.detail ?? {}, ...(logs.length > 1 && { origin }) });
   return logs.length > 1 ? found.sort(byTime) : found;
 }
 
-export function byTime(one: { readonly time: string }, other: { readonly time: string }): number {
-  return one.time.localeCompare(other.time);
+/** Counts in each log separately, and names each group's values after their dimensions. */
+export async function countsOf<By extends Dimension>(logs: Logs, filter: Filter, ...by: By[]) {
+  return (await countAcrossLogs(logs, filter, by)).each.flatMap(({ groups }, i) =>
+    groups.map(({ values, ...span }) => {
+      const named = Object.fromEntries(by.map((name, k) => [name, values[k]])) as Record<By, string>;
+      return { ...named, ...span, origin: logs.length > 1 ? logs[i]!.origin : undefined };
+    }),
+  );
 }
 
+export const byTime = (a: { time: string }, b: { time: string }): number => a.time.localeCompare(b.time);
+
 /** Returns one record per change. A start entry counts only if its outcome entry is missing. */
-export async function changesOf(logs: readonly NamedLog[], filter: Filter = {}): Promise<Change[]> {
-  const entries = await entriesOf(logs, { allOf: [CHANGES, filter] });
-  const outcomes = new Map(entries.map((one) => [`${one.origin} ${one.detail?.['begun']}`, one]));
+export async function changesOf(logs: Logs, filter: Filter = {}, among: Filter = CHANGES) {
+  const entries = await entriesOf(logs, { allOf: [among, filter] });
+  const outcomes = new Map(entries.map((one) => [`${one.origin} ${one.detail['begun']}`, one]));
   return entries
     .flatMap((one) => {
       const outcome = outcomes.get(`${one.origin} ${one.leaf}`);
       if (!ROTATION_START.test(one.operation)) return outcome === undefined ? one : [];
       // A rotation's first steps precede its outcome entry, so it is placed at its start entry.
-      return one.detail?.['begun'] === undefined ? { ...(outcome ?? one), ...citationOf(one) } : [];
+      return one.detail['begun'] === undefined ? { ...(outcome ?? one), ...citationOf(one) } : [];
     })
-    .map(({ operation, kind, key, subject, detail = {}, ...entry }) => ({
+    .map(({ operation, kind, key, subject, detail, ...entry }) => ({
       ...citationOf(entry),
       // A restore copies active freezes, and a restrictive change can be logged late.
-      time: textOf(detail['appliedAt']) || (kind === 'freeze' && textOf(detail['since'])) || entry.time,
+      time: textOf(detail['appliedAt']) || (kind === 'freeze' && detail.since) || entry.time,
       operation,
       kind,
       key,
-      by: (subject === BROKER && textOf(detail['by'])) || subject,
-      byBroker: subject === BROKER,
+      version: detail.settings?.version ?? detail.version ?? entry.version,
+      state: detail.settings?.state,
+      /** The caller, or the operator for whom the broker acted. */
+      by: (subject === 'lastmile' && textOf(detail['by'])) || subject,
+      byBroker: subject === 'lastmile',
       reason: textOf(detail['why']),
-      outcome: outcomeOf({ ...entry, operation, detail }),
+      outcome: outcomeOf(entry, operation, detail),
       error: entry.reason,
       detail,
     }));
 }
 
-function outcomeOf({ performed, reason, operation, detail }: Partial<Entry>): Change['outcome'] {
-  if (performed === 'unknown') return 'unknown';
-  if (reason !== undefined && performed !== 'yes') return 'failed';
-  // A dry run, or the search that precedes a revocation.
-  return operation === 'Admin.RevokeCertificates' && detail?.['revocation'] === undefined
-    ? 'no-effect'
-    : 'done';
+function outcomeOf({ performed, reason }: Partial<Entry>, operation: string, { dryRun, revocation }: Detail) {
+  if (performed === 'unknown') return 'unknown' as const;
+  if (reason !== undefined && performed !== 'yes') return 'failed' as const;
+  const isSearch = operation === 'Admin.RevokeCertificates' && revocation === undefined;
+  return dryRun || isSearch ? ('no-effect' as const) : ('done' as const);
 }
 
 /** Returns anomaly and reconciliation findings. `changes` must include the acknowledgements. */
-export async function findingsOf(
-  logs: readonly NamedLog[],
-  changes: readonly Change[],
-  period: Period = {},
-): Promise<Finding[]> {
-  const filter = { ...period, kind: ['log', 'token'], operation: ['anomaly.finding', 'reconcile-finding'] };
+export async function findingsOf(logs: Logs, changes: readonly Change[], filter: Filter = {}) {
+  const selected = { kind: ['log', 'token'], operation: ['anomaly.finding', FINDING_OPERATION], ...filter };
   const closing = changes.filter(
-    (one) => one.outcome === 'done' && one.operation.startsWith('Admin.Acknowledge'),
+    (one) => one.outcome === 'done' && /^Admin\.Acknowledge/.test(one.operation),
   );
-  return (await entriesOf(logs, filter)).map(({ kind, key, detail = {}, ...entry }) => {
+  return (await entriesOf(logs, selected)).map(({ kind, key, detail, ...entry }) => {
+    const { finding, count = 0, name = '', expected } = detail;
     const isAnomaly = kind === 'log';
-    const id = isAnomaly ? textOf(detail['id']) : `token ${textOf(detail['name'])}`;
+    const id = isAnomaly ? textOf(detail['id']) : `token ${name}`;
     const closed = closing.find(
       ({ origin, leaf, detail: { ids, token } }) =>
         origin === entry.origin &&
         leaf > entry.leaf &&
-        (isAnomaly ? listOf(ids).includes(id) : [detail['name'], detail['token']].includes(textOf(token))),
+        (isAnomaly ? listOf(ids).includes(id) : [name, detail['token']].includes(textOf(token))),
     );
+    const acknowledged = expected ? { ...entry, reason: textOf(expected) } : closed;
+    const version = key ? `${key}@${entry.version}` : '';
     return {
       ...citationOf(entry),
       id,
@@ -133,48 +124,49 @@ export async function findingsOf(
       key: key ?? textOf(detail['key']),
       text: isAnomaly
         ? textOf(detail['text'])
-        : `${textOf(detail['finding'])} on ${id}${key ? ` for ${key}` : ''}, count ${detail['count']}`,
+        : describeFinding(finding as FindingKind, count, name, version),
+      /** The log has an anomaly's first figures. Only the detector has those with the repeats. */
+      asRaised: isAnomaly,
+      /** Time of the first request that caused it. */
       firstAt: textOf(detail['firstAt']) || entry.time,
       leaves: listOf(detail['leaves']).map(Number),
-      acknowledged: detail['expected']
-        ? { ...citationOf(entry), reason: textOf(detail['expected']) }
-        : closed && { ...citationOf(closed), reason: closed.reason },
+      acknowledged: acknowledged && { ...citationOf(acknowledged), reason: acknowledged.reason },
     };
   });
+}
+
+/** Returns a `catch` handler that records a denied call as a gap, so that the report exits with code 5. */
+export function unlessDenied(gaps: string[], method: string, missing: string) {
+  return (error: unknown): undefined => {
+    if (!isDenial(error)) throw error;
+    gaps.push(`your role may not call ${method}, so ${missing} are missing`);
+  };
 }
 
 /**
  * Returns the reasons why the logs may lack entries of the period. Call it last, because retention may prune meanwhile.
  * @param withScope includes the gaps that affect every period alike: a scoped role and other brokers' logs
  */
-export async function gapsOf(logs: readonly NamedLog[], period: Period, withScope = true): Promise<string[]> {
+export async function gapsOf(logs: Logs, period: Period, withScope = true): Promise<string[]> {
   const answers = await Promise.all(logs.map(({ log }) => log.page({}, { limit: 1 })));
   const gaps = (await findGaps(logs, answers, period, WITH_ALSO)).flat().map(({ message }) => message);
   if (!withScope) return gaps;
   if (answers.some(({ scoped }) => scoped))
     gaps.push('your role can read only part of the log: uses, freezes and rotations outside it are omitted');
-  const missing = unqueriedOrigins(
-    logs.map(({ origin }) => origin),
-    answers,
-  );
-  if (missing.length > 0)
-    gaps.push(
-      `the logs of ${missing.join(', ')}, brokers of the same cluster, are not included: name each with --also`,
-    );
+  const queried = logs.map(({ origin }) => origin);
+  const missing = unqueriedOrigins(queried, answers).join(', ');
+  if (missing)
+    gaps.push(`the logs of the cluster's brokers ${missing} are not included: name each with --also`);
   return gaps;
 }
 
 /** Describes a change in a few words, such as `Freeze workload spiffe://…`. */
-export function describeChange({ operation, kind, key, detail }: Change): string {
-  if (kind === 'freeze' || kind === 'unfreeze')
-    return `${kind === 'freeze' ? 'Freeze' : 'Unfreeze'} ${textOf(detail['what'])} ${textOf(detail['whom'])}`;
+export function describeChange({ operation, kind, key, version, detail }: Change): string {
+  if (kind.endsWith('freeze'))
+    return `${kind === 'freeze' ? 'Freeze' : 'Unfreeze'} ${detail.what} ${detail.whom}`;
   if (kind === 'policy' && operation === 'activate') return 'Activate policy';
   const name = operation.replace(/^\w+\.(?=[A-Z])/, '').replace(/(?<=.)[A-Z]/g, (c) => ` ${c.toLowerCase()}`);
-  const version = detail['version'] ?? Object(detail['settings']).version;
   const named = [detail['keys'], detail['ids'], detail['tokens']].flatMap(listOf);
-  const objects =
-    named.length > 0
-      ? named
-      : [key && (version ? `${key}@${version}` : key), detail['token'], detail['tenant']];
-  return `${name} ${objects.filter(Boolean).join(', ')}`.trim();
+  const single = [key && (version ? `${key}@${version}` : key), detail['token'], detail['tenant']];
+  return `${name} ${(named.length > 0 ? named : single).filter(Boolean).join(', ')}`.trim();
 }

@@ -159,6 +159,18 @@ describe('incident report', () => {
       text: expect.stringContaining('--detected-at'),
     });
     expect((await incident('INC-12', { detectedAt })).timeToFreeze.ms).toBe(MINUTE);
+    const summary = renderMarkdown(incidentDocument(await incident('INC-12', { detectedAt })));
+    expect(summary).toContain('1 min, to the first freeze');
+  });
+
+  it('asks to notify the data owners only if data was disclosed', async () => {
+    await use();
+    await freeze('INC-12');
+    expect((await incident()).open.join()).not.toContain('Notify');
+    for (const _ of [1, 2]) await use('thief', { operation: 'decrypt', key: 'payments/data' });
+    expect((await incident()).open.filter((step) => /notify/i.test(step))).toEqual([
+      expect.stringContaining('2'),
+    ]);
   });
 
   it('follows its rotations through steps with other reasons, but not into the next rotation', async () => {
@@ -280,8 +292,17 @@ describe('audit report', () => {
     expect(previous.totals).toEqual({ uses: 1, workloads: 1, refused: 0, findings: 0, accessChanges: 0 });
     expect(refused).toMatchObject([{ workload: THIEF, count: 41 }]);
     expect(await markdown()).toMatch(
-      /Key uses:\*\* 3 \(up from 1\).*Anomaly detection is off.*Admin.ListRotations.*rule r is added/s,
+      /Key uses:\*\* 3 \(up from 1\).*Anomaly detection is off.*rule r is added/s,
     );
+  });
+
+  it('lists the denials of methods that the report also calls, and says how many there are', async () => {
+    const denial = { kind: 'method', decision: 'deny', reason: 'POLICY_DENIED' } as const;
+    await use('thief', { ...denial, operation: 'Admin.ListRotations' });
+    pass(MINUTE);
+    const { refused, notes } = await gatherPeriod(logs(), period(1));
+    expect(refused).toMatchObject([{ workload: THIEF, operation: 'Admin.ListRotations', count: 1 }]);
+    expect(notes.join()).toContain('include 1 for Admin.ListRotations');
   });
 
   it('makes no comparison with a period that the log does not cover', async () => {
@@ -307,7 +328,7 @@ describe('audit report', () => {
     for (const [coverage, text] of partial()) {
       const page = await markdown(logs(coverage));
       expect(page).toMatch(text);
-      expect(page).not.toContain('None in this period');
+      expect(page).not.toContain('None.');
     }
   });
 

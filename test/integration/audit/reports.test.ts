@@ -79,12 +79,13 @@ it('gives the auditor and the operator the same incident report', LONG, async ()
 it('lists overdue keys for both roles, and paused rotations only for the operator', LONG, async () => {
   await run('keys rotate payments/data --overlap 1h --reason planned');
   await run('keys rotation pause payments/data --reason wait');
-  const overdue = async (role: string) => (await data(`audit report --as ${role}`)).overdueRotations;
-  expect(await overdue('operator')).toMatchObject({
+  expect((await data('audit report --as operator')).overdueRotations).toMatchObject({
     keys: [{ key: 'billing/invoices' }, { key: 'payments/jwt' }],
     stalled: [{ key: 'payments/data' }],
   });
-  expect(await overdue('auditor')).toMatchObject({
+  const { gaps, overdueRotations } = await data('audit report --as auditor', 5);
+  expect(gaps).toEqual([expect.stringContaining('may not call Admin.ListRotations')]);
+  expect(overdueRotations).toMatchObject({
     keys: [{ key: 'billing/invoices' }, { key: 'payments/jwt' }],
     stalled: null,
   });
@@ -93,11 +94,12 @@ it('lists overdue keys for both roles, and paused rotations only for the operato
 it("includes the detector's finding, and measures from its request", LONG, async () => {
   await run('sign legacy/master message --as billing', 1);
   const canary = async () =>
-    (await data('audit report --as auditor')).findings.find(
+    (await data('audit report --as auditor', 5)).findings.find(
       ({ signal }: { signal: string }) => signal === 'canary',
     );
   await expect.poll(canary, { timeout: 60_000, interval: 500 }).toBeDefined();
-  const { id, workload } = await canary();
+  const { id, workload, asRaised } = await canary();
+  expect(asRaised).toBe(false);
   await run(`freeze workload ${workload} --reason INC-13`);
   await run(`findings acknowledge ${id} --reason INC-13`);
   const report = await data('incident report INC-13 --as auditor');
@@ -111,7 +113,7 @@ it('marks the reports of a scoped auditor as incomplete', LONG, async () => {
   const as = '--certificate pki/team.crt --private-key pki/team.key';
   expect((await run(`incident report INC-12 ${as}`, 5)).out).toContain('only part of the log');
   expect((await run(`audit report ${as}`, 5)).out).toMatch(
-    /only part of the log.*overdue rotations are unknown/s,
+    /only part of the log.*overdue rotations are missing/s,
   );
 });
 
@@ -120,5 +122,7 @@ it('reads a copy of the log when the broker is stopped', LONG, async () => {
   for (const command of ['incident report INC-12', 'audit report'])
     expect((await run(command, 3)).out).toBe('');
   expect((await data('incident report INC-12 --directory audit')).rotations).toHaveLength(1);
+  const { findings } = await data('incident report INC-13 --directory audit');
+  expect(findings).toContainEqual(expect.objectContaining({ signal: 'canary', asRaised: true }));
   expect((await data('audit report --directory audit', 5)).overdueRotations.keys).toBeNull();
 });

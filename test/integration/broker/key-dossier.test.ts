@@ -82,7 +82,7 @@ it('names who approved a key', async () => {
   await done(`approvals approve ${approval} --as alice --yes --jws-key`, alice.keyFile);
   await done(create);
   const { events, receipts } = JSON.parse(await done('keys dossier vault/root --json'));
-  expect(events).toMatchObject([{ outcome: 'APPROVAL_REQUIRED' }, { approvers: [{ approver: 'alice' }] }]);
+  expect(events).toMatchObject([{ error: 'APPROVAL_REQUIRED' }, { approvers: [{ approver: 'alice' }] }]);
   expect(receipts.map(({ leaf }) => leaf)).toContain(events[1].approvers[0].leaf);
 });
 
@@ -126,12 +126,12 @@ it('lists the reconciliation findings about the key and its tokens, with their a
   await log.close();
   instance = await instance.serveAgain();
   await done(`audit acknowledge ${name} --reason CHG-1`);
-  const acknowledgedLeaf = expect.any(Number);
+  const acknowledged = { leaf: expect.any(Number) };
   expect(JSON.parse(await done(`keys dossier ${KEY} --json`))).toMatchObject({
     verdict: 'concerns',
     findings: [
-      { text: expect.stringContaining(`bypass: ${KEY}@1 on token ${name}: 3 calls`), acknowledgedLeaf },
-      { text: expect.stringContaining(`bypass: token ${name}: 3 calls`), acknowledgedLeaf },
+      { text: expect.stringContaining(`bypass: ${KEY}@1 on token ${name}: 3 calls`), acknowledged },
+      { text: expect.stringContaining(`bypass: token ${name}: 3 calls`), acknowledged },
     ],
   });
 });

@@ -48,7 +48,7 @@ it.each([
 it.each([
   ['marked compromised', withVersion({ state: 'compromised' })],
   ['marked compromised', { events: [creation, { ...creation, state: 'compromised' }] }],
-  ['(acknowledged): bypass', { findings: [{ leaf: 7, text: 'bypass', acknowledgedLeaf: 8 }] }],
+  ['(acknowledged): bypass', { findings: [{ leaf: 7, text: 'bypass', acknowledged: { leaf: 8 } }] }],
   ['failed a self-test', { selfTests: [selfTest, { ...selfTest, passed: false }] }],
 ])('reports a concern, even in an incomplete dossier: %s', (text, change) => {
   expect(assess({ ...PROTECTED, ...change, gaps: ['pruned'] } as never)).toMatchObject({

@@ -1,18 +1,9 @@
 /** Judges whether the facts show that a key was protected through its whole life, and lists what they cannot prove. */
 
-import type { KeyEvent, KeyFacts } from './collect.ts';
-
-export interface Assessment {
-  readonly verdict: 'concerns' | 'incomplete' | 'unproven' | 'protected';
-  /** Evidence that the key may have been exposed. */
-  readonly concerns: readonly { readonly text: string; readonly leaf?: number | undefined }[];
-  /** Parts of this key's life for which there is no evidence either way. */
-  readonly unproven: readonly string[];
-  /** Applies to every dossier. */
-  readonly limits: readonly string[];
-}
+import type { KeyFacts } from './collect.ts';
 
 const CREATIONS = ['init', 'Admin.CreateKey', 'Admin.ImportKey', 'Admin.PrepareKeyVersion'];
+const SOFTWARE = 'is a software token. Anyone with its files and PIN, or its memory, can copy the key';
 const LIMITS = [
   "Attributes, hardware custody and usage counts are the tokens' own reports. Lastmile does not check a vendor's key attestation.",
   "Backups and clones made with the HSM vendor's tools leave no entry in the audit log.",
@@ -20,7 +11,7 @@ const LIMITS = [
   'A receipt proves that an entry is in the log. It does not prove the totals, or that this dossier omits no entry.',
 ];
 
-export function creationOf({ events }: KeyFacts, version: number): KeyEvent | undefined {
+export function creationOf({ events }: KeyFacts, version: number) {
   return events.find(
     (one) => one.version === version && one.outcome === 'done' && CREATIONS.includes(one.operation),
   );
@@ -30,34 +21,20 @@ export function tokenName({ tokens }: KeyFacts, serial: string): string {
   return tokens.find((token) => token.serial === serial)?.name ?? serial;
 }
 
-export function assess(facts: KeyFacts): Assessment {
+/** `concerns` is evidence of exposure. `unproven` lists the parts of the key's life with no evidence either way. */
+export function assess(facts: KeyFacts) {
   const { versions, events, selfTests, findings, reconciliation } = facts;
   const name = (serial: string): string => tokenName(facts, serial);
   // A destroyed version no longer shows that it was compromised, and pruning can remove the entry that does.
-  const compromised = new Map([
-    ...versions
-      .filter(({ state }) => state === 'compromised')
-      .map(({ version }) => [version, undefined] as const),
-    ...events
-      .filter(({ state }) => state === 'compromised')
-      .map(({ version, leaf }) => [version, leaf] as const),
-  ]);
-  const concerns = [
-    ...[...compromised].map(([version, leaf]) => ({
-      text: `Version ${version} was marked compromised.`,
-      leaf,
-    })),
-    ...findings.map(({ text, leaf, acknowledgedLeaf }) => ({
-      text: `Reconciliation finding (${acknowledgedLeaf === undefined ? 'open' : 'acknowledged'}): ${text}.`,
-      leaf,
-    })),
-    ...selfTests
-      .filter(({ passed }) => !passed)
-      .map(({ version, serial, finding, lastLeaf }) => ({
-        text: `Version ${version} failed a self-test on token ${name(serial)}: ${finding}.`,
-        leaf: lastLeaf,
-      })),
-  ];
+  const marked = [...versions, ...events].filter(({ state }) => state === 'compromised');
+  const compromised = new Map(marked.map((one) => [one.version, 'leaf' in one ? one.leaf : undefined]));
+  const concerns: { text: string; leaf: number | undefined }[] = [];
+  const doubt = (leaf: number | undefined, text: string) => concerns.push({ text, leaf });
+  for (const [version, leaf] of compromised) doubt(leaf, `Version ${version} was marked compromised.`);
+  for (const { text, leaf, acknowledged } of findings)
+    doubt(leaf, `Reconciliation finding (${acknowledged ? 'acknowledged' : 'open'}): ${text}.`);
+  for (const { version, serial, finding, lastLeaf } of selfTests.filter(({ passed }) => !passed))
+    doubt(lastLeaf, `Version ${version} failed a self-test on token ${name(serial)}: ${finding}.`);
 
   const unproven = new Set<string>();
   for (const { version, provenance, extraUsages, replicas } of versions) {
@@ -79,24 +56,14 @@ export function assess(facts: KeyFacts): Assessment {
         add(`has no passed self-test on token ${name(serial)} in this log.`);
     }
   }
-  for (const { serial, custody } of selfTests.filter(({ passed }) => passed)) {
-    if (custody === 'software')
-      unproven.add(
-        `Token ${name(serial)} is a software token. Anyone with its files and PIN, or its memory, can copy the key.`,
-      );
-    else if (custody !== 'hardware')
-      unproven.add(`Token ${name(serial)} is not known to keep keys in hardware.`);
-  }
+  for (const { serial, custody } of selfTests.filter((test) => test.passed && test.custody !== 'hardware'))
+    unproven.add(
+      `Token ${name(serial)} ${custody === 'software' ? SOFTWARE : 'is not known to keep keys in hardware'}.`,
+    );
   for (const { serial, records, uncounted, countedSince } of reconciliation) {
-    const add = (text: string) =>
-      unproven.add(
-        `Direct use of token ${name(serial)}, bypassing the broker, cannot be ruled out: ${text}.`,
-      );
-    const heldSince =
-      selfTests
-        .filter((test) => test.serial === serial)
-        .map(({ firstAt }) => firstAt)
-        .sort()[0] ?? '';
+    const bypass = `Direct use of token ${name(serial)}, bypassing the broker, cannot be ruled out`;
+    const add = (text: string) => unproven.add(`${bypass}: ${text}.`);
+    const [heldSince = ''] = selfTests.flatMap((one) => (one.serial === serial ? one.firstAt : [])).sort();
     if (countedSince === undefined) add('the log has no usage count from it');
     else if (countedSince > heldSince) add(`its usage count starts only at ${countedSince}`);
     else if (uncounted > 0)
@@ -106,10 +73,6 @@ export function assess(facts: KeyFacts): Assessment {
     unproven.add(`The outcome of ${operation} at entry ${leaf} is unknown.`);
 
   const withoutConcerns = facts.gaps.length > 0 ? 'incomplete' : unproven.size > 0 ? 'unproven' : 'protected';
-  return {
-    verdict: concerns.length > 0 ? 'concerns' : withoutConcerns,
-    concerns,
-    unproven: [...unproven],
-    limits: LIMITS,
-  };
+  const verdict = concerns.length > 0 ? 'concerns' : withoutConcerns;
+  return { verdict, concerns, unproven: [...unproven], limits: LIMITS } as const;
 }

@@ -22,7 +22,7 @@ async function dossierWith(coverage) {
 it.each([
   ['were pruned', { start: { prunedBefore: 256, retainedSince: LATER } }],
   ['created by a restore', { start: { restoredAt: LATER, predecessor: 'old' } }],
-  ['the logs of other', { otherOrigins: ['other'] }],
+  ['are not included: other', { otherOrigins: ['other'] }],
 ])('is incomplete and says: %s', async (gap, coverage) => {
   expect(await dossierWith(coverage)).toMatchObject({
     code: 5,

@@ -1,197 +1,68 @@
 /** Collects the facts about one key from the broker's catalog and audit log. */
 
-import { gapsIn, logStartOf } from '../../../audit/query/completeness.ts';
-import type { Dimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import {
-  allEntries,
-  countAll,
-  firstEntries,
-  type Group,
-  type LoggedEntry,
-} from '../../../audit/query/queries.ts';
-import {
-  describeFinding,
-  FINDING_OPERATION,
-  type FindingKind,
-  RECORD_OPERATION,
-} from '../../../audit/tlog/reconciled/record.ts';
+import { allEntries, type LogQueries } from '../../../audit/query/queries.ts';
+import { RECORD_OPERATION } from '../../../audit/tlog/reconciled/record.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile } from '../../../common/command-hint.ts';
-import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersion.ts';
 import { brokerQueries } from '../../audit/query/broker-queries.ts';
+import { coverageGaps } from '../../document/activity.ts';
+import { changesOf, countsOf, type Detail, findingsOf, listOf, unlessDenied } from '../log-records.ts';
 
-type Span = Omit<Group, 'values'>;
+export type KeyFacts = Awaited<ReturnType<typeof collectFacts>>;
+type Calls = Record<'entries' | 'own' | 'token', number>;
 
-export interface KeyEvent {
-  readonly leaf: number;
-  readonly time: string;
-  readonly operation: string;
-  readonly version: number | undefined;
-  /** The token that the request names, as for an import or a new replica. */
-  readonly token: string | undefined;
-  /** The version's state afterwards. */
-  readonly state: string | undefined;
-  readonly by: string;
-  /** True for a step that the broker performed on behalf of `by`, such as a rotation's. */
-  readonly isAutomatic: boolean;
-  /** `done`, `dry run`, `unknown`, or the error reason. */
-  readonly outcome: string;
-  readonly reason: string | undefined;
-  readonly approvers: readonly { readonly approver: string; readonly leaf: number }[];
-}
-
-/** Sums one token's reconciliation records since it first held the key. */
-interface Reconciliation {
-  readonly serial: string;
-  records: number;
-  /** Records without a usable count from the token. */
-  uncounted: number;
-  /** Calls with this key: in the audit log, by the broker itself, and as the token counted them. */
-  readonly calls: { entries: number; own: number; token: number };
-  countedSince?: string | undefined;
-  countedUntil?: string | undefined;
-  lastLeaf?: number;
-}
-
-export interface KeyFacts {
-  readonly key: string;
-  readonly origin: string;
-  readonly logSize: number;
-  readonly gaps: readonly string[];
-  /** From the catalog. Empty if the role may not read it. */
-  readonly versions: readonly KeyVersion__Output[];
-  readonly tokens: readonly { serial: string; name: string; model: string; firmware: string }[];
-  readonly events: readonly KeyEvent[];
-  readonly selfTests: readonly (Span & {
-    version: number;
-    serial: string;
-    passed: boolean;
-    custody: string;
-    finding: string;
-  })[];
-  readonly users: readonly (Span & {
-    workload: string;
-    version: string;
-    operation: string;
-    performed: string;
-  })[];
-  readonly denials: readonly (Span & { workload: string; reason: string })[];
-  readonly reconciliation: readonly Reconciliation[];
-  readonly findings: readonly {
-    leaf: number;
-    time: string;
-    text: string;
-    acknowledgedLeaf: number | undefined;
-  }[];
-}
-
-/** The members of `detail` that a dossier reads. docs/reference/audit-formats.md describes them. */
-type Detail = Partial<
-  Record<
-    | 'why'
-    | 'by'
-    | 'what'
-    | 'whom'
-    | 'token'
-    | 'name'
-    | 'custody'
-    | 'approver'
-    | 'finding'
-    | 'since'
-    | 'until'
-    | 'problem',
-    string
-  > &
-    Record<'begun' | 'version' | 'count' | 'part', number> & {
-      settings: { version: number; state: string };
-      approval: { votes?: number[] };
-      takenOff: string[];
-      dryRun: boolean;
-      keys: { key?: string; entries?: number; own?: number; token?: number }[];
-    }
->;
-const detailOf = (logged: LoggedEntry | undefined): Detail => logged?.entry.detail ?? {};
+const isVersionOf = (key: string, id: unknown): boolean => String(id).replace(/#\d+$/, '') === key;
 
 export async function collectFacts(
   client: ControlClient,
   key: string,
   onProgress?: (detail: string) => void,
-): Promise<KeyFacts> {
+) {
   const gaps: string[] = [];
-  const unlessDenied = (what: string) => (error: unknown) => {
-    if (!(error instanceof LastmileError) || error.reason !== 'POLICY_DENIED') throw error;
-    gaps.push(`your role may not call ${what} are missing`);
-  };
   const catalog = await client
     .admin('GetKey', { key })
-    .catch(unlessDenied("Admin.GetKey for this key, so the versions' origin and attributes"));
+    .catch(unlessDenied(gaps, 'Admin.GetKey for this key', "the versions' origin and attributes"));
   const configured = await client
     .admin('ListTokens', {})
-    .catch(unlessDenied("Admin.ListTokens, so the tokens' names and models"));
+    .catch(unlessDenied(gaps, 'Admin.ListTokens', "the tokens' names and models"));
   const versions = catalog?.versions ?? [];
 
-  const log = brokerQueries(client, onProgress);
-  const coverage = await log.page({ key }, { limit: 1 });
-  const range = { before: coverage.logSize };
-  const read = async (filter: Filter) =>
-    (await firstEntries(log, filter, { ...range, oldestFirst: true, limit: Number.POSITIVE_INFINITY }))
-      .entries;
-  const at = async (leaf: number) => (await log.page({}, { from: leaf, before: leaf + 1 })).entries[0];
-  const count = async (filter: Filter, ...by: Dimension[]) =>
-    (await countAll(log, { key, ...filter }, by, range)).groups;
-  const isVersion = (id = ''): boolean => id.replace(/#\d+$/, '') === key;
-
-  const since = versions.map(({ createdAt }) => createdAt).sort()[0];
-  const include = `run ${lastmile`audit query --key ${key} --directory DIR`}`;
-  gaps.push(...gapsIn(await logStartOf(log, coverage), { since }, include).map(({ message }) => message));
-  if (coverage.scoped) gaps.push('your role can read only part of the audit log');
-  if (coverage.otherOrigins !== undefined)
-    gaps.push(
-      `the logs of ${coverage.otherOrigins.join(', ')} are not included: get a dossier from each broker with --control`,
-    );
+  const whole = brokerQueries(client, onProgress);
+  const coverage = await whole.page({ key }, { limit: 1 });
+  const { origin = '', logSize } = coverage;
+  gaps.push(
+    ...(await coverageGaps(whole, coverage, { since: versions.map((one) => one.createdAt).sort()[0] })),
+  );
+  // Every query ends at the same entry, so the parts agree with each other.
+  const log: LogQueries = {
+    page: (filter, request) => whole.page(filter, { before: logSize, ...request }),
+    count: (filter, by, range) => whole.count(filter, by, { before: logSize, ...range }),
+  };
+  const logs = [{ origin, log }];
+  const detailAt = async (leaf: number): Promise<Detail> =>
+    (await log.page({}, { from: leaf, before: leaf + 1 })).entries[0]?.entry.detail ?? {};
 
   // Freezes and replica removals name the key only in `detail`.
-  const changes = (
-    await read({
-      anyOf: [
-        { key, kind: 'method' },
-        { kind: ['freeze', 'unfreeze'] },
-        { operation: 'Admin.TakeOffReplicas' },
-      ],
-    })
-  ).filter((logged) => {
-    const { what, whom, takenOff } = detailOf(logged);
-    return logged.entry.key === key || (what === 'key' && whom === key) || takenOff?.some(isVersion);
-  });
-  const ended = new Set(changes.map((logged) => detailOf(logged).begun));
-  const events: KeyEvent[] = [];
-  for (const logged of changes.filter(({ leafIndex }) => !ended.has(leafIndex))) {
-    const { time, operation, subject, performed, reason } = logged.entry;
-    const { settings, version, by, why, approval, token, dryRun } = detailOf(logged);
+  const anyOf = [
+    { key, kind: 'method' },
+    { kind: ['freeze', 'unfreeze'] },
+    { operation: 'Admin.TakeOffReplicas' },
+  ];
+  const events = [];
+  for (const change of await changesOf(logs, {}, { anyOf })) {
+    const { what, whom, takenOff, approval } = change.detail;
+    const isNamed = (what === 'key' && whom === key) || listOf(takenOff).some((id) => isVersionOf(key, id));
+    if (change.key !== key && !isNamed) continue;
     const approvers = [];
     for (const leaf of approval?.votes ?? [])
-      approvers.push({ approver: detailOf(await at(leaf)).approver ?? 'unknown', leaf });
-    events.push({
-      leaf: logged.leafIndex,
-      time,
-      operation,
-      version: settings?.version ?? version ?? logged.entry.version,
-      token,
-      state: settings?.state,
-      by: subject === 'lastmile' ? (by ?? subject) : subject,
-      isAutomatic: subject === 'lastmile' && by !== undefined,
-      outcome: performed === 'unknown' ? 'unknown' : (reason ?? (dryRun ? 'dry run' : 'done')),
-      reason: why,
-      approvers,
-    });
+      approvers.push({ approver: (await detailAt(leaf)).approver ?? 'unknown', leaf });
+    events.push({ ...change, approvers });
   }
 
   const selfTests = [];
-  for (const { values, ...span } of await count({ kind: 'key-proof' }, 'version', 'token', 'decision')) {
-    const [version, serial = '', decision] = values;
-    const { custody = 'unknown', finding = '' } = detailOf(await at(span.lastLeaf));
+  const proofs = await countsOf(logs, { key, kind: 'key-proof' }, 'version', 'token', 'decision');
+  for (const { version, token: serial, decision, ...span } of proofs) {
+    const { custody = 'unknown', finding = '' } = await detailAt(span.lastLeaf);
     selfTests.push({
       version: Number(version),
       serial,
@@ -206,97 +77,48 @@ export async function collectFacts(
     gaps.push('no entry that you can read records this key: check its name');
 
   const serials = new Set(
-    [...selfTests, ...versions.flatMap(({ replicas }) => replicas)].map(({ serial }) => serial),
+    [...selfTests, ...versions.flatMap((one) => one.replicas)].map((one) => one.serial),
   );
-  const from = Math.min(
-    ...selfTests.map(({ firstLeaf }) => firstLeaf),
-    ...events.slice(0, 1).map(({ leaf }) => leaf),
-    range.before,
+  const tokens = (configured?.tokens ?? [])
+    .map(({ serial, knownSerial, name, model, firmware }) => ({
+      serial: knownSerial || serial,
+      name,
+      model,
+      firmware,
+    }))
+    .filter(({ serial }) => serials.has(serial));
+  const from = Math.min(...selfTests.map(({ firstLeaf }) => firstLeaf), events[0]?.leaf ?? logSize);
+  const reconciliation = [];
+  for (const serial of serials) reconciliation.push(await sumRecords(log, key, serial, from));
+  const closing = await changesOf(logs, { operation: 'Admin.AcknowledgeFindings' });
+  const about: Filter = { kind: 'token', anyOf: [{ key }, { key: '', token: [...serials] }] };
+  const findings = (await findingsOf(logs, closing, about)).filter(
+    (one) => one.key === key || one.leaf >= from,
   );
-  const reconciliation: Reconciliation[] = [];
-  for (const serial of serials) {
-    const sum: Reconciliation = { serial, records: 0, uncounted: 0, calls: { entries: 0, own: 0, token: 0 } };
-    for await (const logged of allEntries(
-      log,
-      { kind: 'token', operation: RECORD_OPERATION, token: serial },
-      { ...range, from, oldestFirst: true },
-    )) {
-      const { part = 1, since, until, problem, keys = [] } = detailOf(logged);
-      for (const row of keys.filter((one) => isVersion(one.key)))
-        for (const name of ['entries', 'own', 'token'] as const) sum.calls[name] += row[name] ?? 0;
-      if (part > 1) continue;
-      sum.records++;
-      if (until === undefined || problem !== undefined) sum.uncounted++;
-      sum.countedSince ??= since;
-      sum.countedUntil = until ?? sum.countedUntil;
-      sum.lastLeaf = logged.leafIndex;
-    }
-    reconciliation.push(sum);
+
+  const uses = { key, kind: 'key-use', decision: 'allow' };
+  const users = await countsOf(logs, uses, 'workload', 'version', 'operation', 'performed');
+  const denied = { key, kind: ['key-use', 'refusals'], decision: 'deny' };
+  const denials = await countsOf(logs, denied, 'workload', 'reason');
+  const history = { events, selfTests, users, denials, reconciliation, findings };
+  return { key, origin, logSize, gaps, versions, tokens, ...history };
+}
+
+/** Sums a token's reconciliation records. `uncounted` records lack a usable count from the token. */
+async function sumRecords(log: LogQueries, key: string, serial: string, from: number) {
+  const calls: Calls = { entries: 0, own: 0, token: 0 };
+  const sum = { serial, records: 0, uncounted: 0, calls };
+  let [countedSince, countedUntil, lastLeaf]: [string?, string?, number?] = [];
+  const filter = { kind: 'token', operation: RECORD_OPERATION, token: serial };
+  for await (const { entry } of allEntries(log, filter, { from, oldestFirst: true })) {
+    const { part = 1, since, until, problem, keys }: Detail = entry.detail ?? {};
+    for (const row of listOf(keys) as Partial<Calls & { key: string }>[])
+      if (isVersionOf(key, row.key))
+        for (const name of ['entries', 'own', 'token'] as const) calls[name] += row[name] ?? 0;
+    if (part > 1) continue;
+    sum.records++;
+    if (until === undefined || problem !== undefined) sum.uncounted++;
+    [countedSince, countedUntil, lastLeaf] = [countedSince ?? since, until ?? countedUntil, entry.leaf];
   }
-
-  const acknowledgements = await read({ operation: 'Admin.AcknowledgeFindings', performed: 'yes' });
-  const findings = (
-    await read({
-      kind: 'token',
-      operation: FINDING_OPERATION,
-      anyOf: [{ key }, { key: '', token: [...serials] }],
-    })
-  )
-    .filter(({ leafIndex, entry }) => entry.key === key || leafIndex >= from)
-    .map((logged) => {
-      const { leafIndex: leaf, entry } = logged;
-      const { finding, count = 0, token, name = '' } = detailOf(logged);
-      const closing = acknowledgements.find(
-        (one) => one.leafIndex > leaf && [token, name].includes(detailOf(one).token),
-      );
-      const text = describeFinding(
-        finding as FindingKind,
-        count,
-        name,
-        entry.key ? `${key}@${entry.version}` : '',
-      );
-      return { leaf, time: entry.time, text, acknowledgedLeaf: closing?.leafIndex };
-    });
-
-  const users = await count(
-    { kind: 'key-use', decision: 'allow' },
-    'workload',
-    'version',
-    'operation',
-    'performed',
-  );
-  const denials = await count({ kind: ['key-use', 'refusals'], decision: 'deny' }, 'workload', 'reason');
-  return {
-    key,
-    origin: coverage.origin ?? '',
-    logSize: coverage.logSize,
-    gaps,
-    versions,
-    tokens: (configured?.tokens ?? [])
-      .map(({ serial, knownSerial, name, model, firmware }) => ({
-        serial: knownSerial || serial,
-        name,
-        model,
-        firmware,
-      }))
-      .filter(({ serial }) => serials.has(serial)),
-    events,
-    selfTests,
-    users: users.map(
-      ({ values: [workload = '', version = '', operation = '', performed = ''], ...span }) => ({
-        workload,
-        version,
-        operation,
-        performed,
-        ...span,
-      }),
-    ),
-    denials: denials.map(({ values: [workload = '', reason = ''], ...span }) => ({
-      workload,
-      reason,
-      ...span,
-    })),
-    reconciliation,
-    findings,
-  };
+  return { ...sum, countedSince, countedUntil, lastLeaf };
 }

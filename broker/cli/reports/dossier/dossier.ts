@@ -29,18 +29,13 @@ export function addKeyDossier(keys: Command, context: CliContext): void {
           advice: 'give a name such as payments/jwt, without a version',
         });
       const dossier = await withControlClient(context, flags, async (client): Promise<Dossier> => {
-        const collected = await collectFacts(client, key, context.onProgress);
-        const { receipts, gaps } = await fetchReceipts(context, client, collected);
-        const facts = { ...collected, gaps: [...collected.gaps, ...gaps] };
+        const facts = await collectFacts(client, key, context.onProgress);
+        const receipts = await fetchReceipts(context, client, facts);
         return { createdAt: new Date().toISOString(), ...assess(facts), ...facts, receipts };
       });
       const { out = '-' } = flags;
-      await writeReport(
-        context,
-        flags,
-        dossier,
-        dossierDocument(dossier, out === '-' ? 'FILE' : basename(out)),
-      );
+      const document = dossierDocument(dossier, out === '-' ? 'FILE' : basename(out));
+      await writeReport(context, flags, dossier, document);
     });
   withConnection(withReportOptions(command), context, 30);
 }

@@ -27,15 +27,12 @@ const MAX_FILE_BYTES = 256 * 1024 * 1024;
 const BEGIN = '-----BEGIN LASTMILE RECEIPTS-----';
 const END = '-----END LASTMILE RECEIPTS-----';
 
-/** Fetches a receipt for each entry that the dossier cites, those about custody first. */
-export async function fetchReceipts(
-  { onProgress }: CliContext,
-  client: ControlClient,
-  { events, findings, selfTests, reconciliation, users, denials }: KeyFacts,
-): Promise<{ readonly receipts: Receipt[]; readonly gaps: string[] }> {
+/** Fetches a receipt for each entry that the dossier cites, those about custody first. A missing one adds a gap. */
+export async function fetchReceipts({ onProgress }: CliContext, client: ControlClient, facts: KeyFacts) {
+  const { events, findings, selfTests, reconciliation, users, denials, gaps } = facts;
   const cited = new Set([
     ...events.flatMap(({ leaf, approvers }) => [leaf, ...approvers.map((vote) => vote.leaf)]),
-    ...findings.flatMap(({ leaf, acknowledgedLeaf }) => [leaf, acknowledgedLeaf ?? leaf]),
+    ...findings.flatMap(({ leaf, acknowledged }) => [leaf, acknowledged?.leaf ?? leaf]),
     ...reconciliation.flatMap(({ lastLeaf }) => lastLeaf ?? []),
     ...[...selfTests, ...users, ...denials].flatMap(({ firstLeaf, lastLeaf }) => [firstLeaf, lastLeaf]),
   ]);
@@ -56,19 +53,14 @@ export async function fetchReceipts(
     }
   }
   const missing = cited.size - receipts.length;
-  return {
-    receipts: receipts.sort((a, b) => a.leaf - b.leaf),
-    gaps: missing > 0 ? [`${missing} cited entries have no receipt: ${why}`] : [],
-  };
+  if (missing > 0) gaps.push(`${missing} cited entries have no receipt: ${why}`);
+  return receipts.sort((a, b) => a.leaf - b.leaf);
 }
 
 /** Encodes the receipts as text that neither Markdown nor HTML needs to escape. */
 export function armour(receipts: readonly Receipt[]): string {
-  const lines =
-    Buffer.from(JSON.stringify({ receipts }))
-      .toString('base64')
-      .match(/.{1,96}/g) ?? [];
-  return [BEGIN, ...lines, END].join('\n');
+  const base64 = Buffer.from(JSON.stringify({ receipts })).toString('base64');
+  return [BEGIN, ...base64.match(/.{1,96}/g)!, END].join('\n');
 }
 
 function receiptsIn(text: string, file: string): Receipt[] {
@@ -79,14 +71,8 @@ function receiptsIn(text: string, file: string): Receipt[] {
     throw new CliError(EXIT.usage, `\`${file}\` is not a key dossier: it has no receipts`);
   try {
     const armoured = text.slice(start + BEGIN.length, text.indexOf(END, start));
-    const { receipts } = JSON.parse(isJson ? text : Buffer.from(armoured, 'base64').toString()) as {
-      receipts: Receipt[];
-    };
-    return receipts.map(({ leaf, entry, receipt }) => ({
-      leaf,
-      entry: String(entry),
-      receipt: String(receipt),
-    }));
+    const parsed: Receipt[] = JSON.parse(isJson ? text : Buffer.from(armoured, 'base64').toString()).receipts;
+    return parsed.map(({ leaf, entry, receipt }) => ({ leaf, entry: `${entry}`, receipt: `${receipt}` }));
   } catch (cause) {
     throw new CliError(EXIT.unverified, `the receipts in \`${file}\` are missing or damaged`, {
       advice: 'get an unchanged copy of the dossier',
@@ -106,23 +92,21 @@ export async function verifyDossier(
     throw new CliError(EXIT.usage, 'a dossier can only be verified with a key from a trusted source', {
       advice: `give --verifier-key with the key that you kept from ${lastmile`audit verifier-key`}, not one that came with the dossier`,
     });
-  const entries = receiptsIn(await readTextFile(context, file, MAX_FILE_BYTES), file).map(
-    ({ leaf, entry, receipt }) => {
-      const bytes = Buffer.from(entry);
-      checkReceipt(receipt, leafHash(bytes), leaf, verifierKeys);
-      checkReceiptWitnesses(receipt, witnessPolicy);
-      return parseEntry(bytes);
-    },
-  );
+  const receipts = receiptsIn(await readTextFile(context, file, MAX_FILE_BYTES), file);
+  const entries = receipts.map(({ leaf, entry, receipt }) => {
+    checkReceipt(receipt, leafHash(Buffer.from(entry)), leaf, verifierKeys);
+    checkReceiptWitnesses(receipt, witnessPolicy);
+    return parseEntry(Buffer.from(entry));
+  });
   if (entries.length === 0)
     throw new CliError(EXIT.incomplete, `\`${file}\` has no receipts, so nothing was verified`);
-  const rows = entries.map(({ leaf, time, operation, key = '', reason, decision, subject }) => [
-    leaf,
-    time,
-    operation,
-    key,
-    reason ?? decision,
-    subject,
+  const rows = entries.map((e) => [
+    e.leaf,
+    e.time,
+    e.operation,
+    e.key ?? '',
+    e.reason ?? e.decision,
+    e.subject,
   ]);
   const text = `${table(['ENTRY', 'TIME', 'OPERATION', 'KEY', 'RESULT', 'SUBJECT'], rows)}
 ${entries.length} receipts are valid: these entries are in the signed audit log.
