@@ -54,6 +54,8 @@ export class Sequencer implements AuditLog {
   readonly #publisher: Publisher;
   readonly #schedule: PublishSchedule;
   readonly #refusals: RefusalCounter;
+  /** Set once the policy is loaded. A denial for such a key is logged even beyond its subject's limits. */
+  isCanary: (key: string) => boolean = () => false;
   readonly #watch: DirectoryWatch;
   readonly #onHalted: AuditLogOptions['onHalted'];
   #halting: Promise<unknown> | undefined;
@@ -140,6 +142,7 @@ export class Sequencer implements AuditLog {
       limits: this.#limits,
       clock: this.#clock,
       append: (draft) => this.#append(draft),
+      isCanary: (key) => this.isCanary(key),
       isSpaceLow: () => {
         // Publishing measures free space again. Without new entries, nothing else would trigger it.
         if (this.#schedule.isSpaceLow) this.#schedule.later();

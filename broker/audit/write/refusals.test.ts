@@ -64,6 +64,25 @@ describe('refusals', () => {
     expect(await log.appendRefusal(refusal())).toEqual({ leafIndex: log.size - 1 });
   });
 
+  it.each([{ kindsPerSubject: 2 }, { quotaBytesPerHour: 1 }])(
+    'logs one denial for a canary in each window, even beyond %j',
+    async (limits) => {
+      await open(limits);
+      log.isCanary = (key) => key.startsWith('decoy/');
+      for (const window of [1, 2]) {
+        for (const key of ['a', 'b', 'c', 'd', `decoy/${window}`, 'decoy/more', `decoy/${window}`])
+          await log.appendRefusal(refusal({ key }));
+        await closeWindow();
+      }
+      const entries = (await log.reader.query({ workload: MALLORY, limit: 1000 })).map(({ entry }) => entry);
+      expect(entries.map(({ key }) => key).filter((key) => key?.startsWith('decoy/'))).toEqual([
+        'decoy/2',
+        'decoy/1',
+      ]);
+      expect(entries.reduce((sum, { detail }) => sum + (detail?.count ?? 1), 0)).toBe(14);
+    },
+  );
+
   it('each subject, key, operation and reason is a kind of its own', async () => {
     await open();
     const kinds = [

@@ -21,6 +21,7 @@ interface RefusalCounterOptions {
   readonly append: (draft: EntryDraft) => { readonly bytes: number; readonly appended: Promise<Appended> };
   /** True while the remaining disk space is reserved for allowed operations. */
   readonly isSpaceLow: () => boolean;
+  readonly isCanary: (key: string) => boolean;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
@@ -28,6 +29,7 @@ const HOUR_MS = 3_600_000;
 /** Kinds per subject that differ only by certificate or measurements. The cap keeps denied replicas from exhausting the quota. */
 const MAX_EXTRA_CREDENTIALS = 4;
 const OTHER = '+';
+const CANARY = '!';
 
 interface Kind {
   /** The first denial of this kind. */
@@ -77,10 +79,13 @@ export class RefusalCounter {
   }
 
   async appendRefusal(draft: EntryDraft): Promise<Appended | undefined> {
-    const { limits, clock, isSpaceLow } = this.#options;
+    const { limits, clock, isSpaceLow, isCanary } = this.#options;
     const subject = this.#subject(draft.subject);
     const isOver = this.isOverQuota(draft.subject);
-    const name = this.#nameOf(draft, subject.kinds, !isOver && subject.kinds.size < limits.kindsPerSubject);
+    let name = this.#nameOf(draft, subject.kinds, !isOver && subject.kinds.size < limits.kindsPerSubject);
+    // `*` records no key, so a sweep of key names would hide a canary. One such denial per window is exempt.
+    if (name === '*' && !subject.kinds.has(CANARY) && draft.key && isCanary(draft.key) && !isSpaceLow())
+      name = CANARY;
     const known = subject.kinds.get(name);
     if (known !== undefined) {
       count(known, 1, draft.credential);
@@ -94,7 +99,7 @@ export class RefusalCounter {
         'AUDIT_UNAVAILABLE',
         'the remaining disk space is reserved for allowed operations',
       );
-    const kind = this.#begin(subject, name, draft, isOver);
+    const kind = this.#begin(subject, name, draft, isOver && name !== CANARY);
     try {
       const appended = await kind.first;
       kind.firstLeaf = appended?.leafIndex;

@@ -93,6 +93,9 @@ test('the guide runs as written, and the finding reaches status, metrics and web
 
 test('findings survive a crash and an upgrade, and a scoped auditor sees only its own', async () => {
   await using billing = await workload(instance, 'billing');
+  // More key names than the log records one by one must not hide the canary.
+  for (let i = 0; i < 70; i++)
+    await refusal(billing.sign({ key: `guess/${i}`, algorithm: 'ES256', message: 'm' }));
   await refusal(billing.sign({ key: 'payments/master', algorithm: 'ES256', message: 'm' }));
   const before = await findings({ includeAcknowledged: true });
   expect(before.findings.map(({ acknowledged }) => acknowledged)).toEqual([false, true]);
