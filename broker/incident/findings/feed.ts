@@ -15,13 +15,15 @@ export interface FeedTarget {
 const UNAUTHENTICATED = /^(?:SVID|CREDENTIAL|EVIDENCE|PROOF)_/;
 const NOT_KEY_USE = /^(?:Admin|Audit|Approvals|Attestation)\./;
 const MAX_DENIED_WORKLOADS = 50_000;
+/** Longer than the hour for which a subject over its quota has all its denials in one count. */
+const MIXED_COUNT_MS = 2 * 3_600_000;
 
 export class IndexFeed {
   /** The leaf index of the next entry to read. */
   next = 0;
   readonly #reader: Pick<LogReader, 'indexBlock' | 'getEntry'>;
-  /** Workloads whose latest denial was authenticated. A count of mixed denials has no reason of its own. */
-  readonly #denied = new Set<string>();
+  /** The time of each denied workload's latest unauthenticated denial, or 0 if it had none. */
+  readonly #unauthenticatedAt = new Map<string, number>();
 
   constructor(reader: Pick<LogReader, 'indexBlock' | 'getEntry'>) {
     this.#reader = reader;
@@ -58,9 +60,10 @@ export class IndexFeed {
       if (kind === 'method' && operation === ACKNOWLEDGE) target.acknowledge(await this.#entry(leaf));
       const workload = at(workloads, row);
       const isSummary = kind === 'refusals';
-      if ((kind !== 'key-use' && !isSummary) || !workload.startsWith('spiffe://')) continue;
+      if (!workload.startsWith('spiffe://')) continue;
       const isDenied = at(decisions, row) === 'deny';
-      if (isDenied && !this.#isOwnDenial(workload, operation, at(reasons, row))) continue;
+      if (isDenied && !this.#isOwnDenial(workload, operation, at(reasons, row), times[row]!)) continue;
+      if (kind !== 'key-use' && !isSummary) continue;
       const code = issuers.codes[row]!;
       issuerByCode[code] ??= valuesAt(issuers, row).sort().join(' + ');
       let measurement = '';
@@ -82,13 +85,15 @@ export class IndexFeed {
     }
   }
 
-  #isOwnDenial(workload: string, operation: string, reason: string): boolean {
-    if (operation === '*') return this.#denied.has(workload);
-    if (NOT_KEY_USE.test(operation)) return false;
-    if (this.#denied.size >= MAX_DENIED_WORKLOADS) this.#denied.clear();
-    if (UNAUTHENTICATED.test(reason)) this.#denied.delete(workload);
-    else this.#denied.add(workload);
-    return this.#denied.has(workload);
+  /** A count of mixed denials has no reason, so it is ignored while it may include an unauthenticated caller's. */
+  #isOwnDenial(workload: string, operation: string, reason: string, time: number): boolean {
+    const latest = this.#unauthenticatedAt.get(workload);
+    if (operation === '*') return latest !== undefined && time - latest > MIXED_COUNT_MS;
+    const isUnauthenticated = UNAUTHENTICATED.test(reason);
+    if (!isUnauthenticated && NOT_KEY_USE.test(operation)) return false;
+    if (this.#unauthenticatedAt.size >= MAX_DENIED_WORKLOADS) this.#unauthenticatedAt.clear();
+    this.#unauthenticatedAt.set(workload, isUnauthenticated ? time : (latest ?? 0));
+    return !isUnauthenticated;
   }
 
   async #entry(leaf: number): Promise<Entry> {

@@ -144,6 +144,28 @@ test('counts summarized denials, but none whose caller failed authentication', a
   expect(monitor.findings()).toMatchObject([{ signal: 'denial-burst', count: 500, frozen: true }]);
 });
 
+test.each([
+  ['key-use', 'sign', 'CREDENTIAL_FROZEN'],
+  ['attestation', 'Attestation.Attest', 'EVIDENCE_UNTRUSTED'],
+])(
+  "a mixed count that may hold a thief's %s denials does not freeze the owner",
+  async (kind, operation, reason) => {
+    configure({ 'denial-burst': 'freeze' });
+    const monitor = await learnt();
+    const ownDenialThenMixedCount = async () => {
+      await use({ decision: 'deny', reason: 'RATE_LIMITED' });
+      await use({ kind: 'refusals', operation: '*', decision: 'deny', detail: { count: 500 } });
+      await monitor.check();
+    };
+    await use({ kind, operation, decision: 'deny', reason });
+    await ownDenialThenMixedCount();
+    expect([monitor.findings(), freezes.list()]).toEqual([[], []]);
+    fixture.clock.jump(3 * 3_600_000);
+    await ownDenialThenMixedCount();
+    expect(monitor.findings()).toMatchObject([{ signal: 'denial-burst', frozen: true }]);
+  },
+);
+
 test('freezes only the requester, once, and a restart does not undo the unfreeze', async () => {
   configure({ canary: 'freeze' });
   const monitor = await start();
