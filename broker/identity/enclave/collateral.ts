@@ -3,28 +3,18 @@
 import { X509Certificate } from 'node:crypto';
 import { type Collateral, TcbInfo, utils } from '@phala/dcap-qvl';
 import { Failure } from '../../common/errors/failure.ts';
+import { COLLATERAL_FIELDS, invalidCollateralField } from '../hardware/collateral-fields.ts';
 import type { IntelSource } from '../hardware/source.ts';
-
-const TEXT_FIELDS = [
-  'pck_crl_issuer_chain',
-  'tcb_info_issuer_chain',
-  'tcb_info',
-  'qe_identity_issuer_chain',
-  'qe_identity',
-];
-const BINARY_FIELDS = ['root_ca_crl', 'pck_crl', 'tcb_info_signature', 'qe_identity_signature'];
 
 /**
  * Copies only the known fields and checks their types. The library would allocate a buffer of any size for
  * `{ "length": N }`, and would prefer a `pck_certificate_chain` field to the chain in the quote.
  */
 export function readCollateral(json: unknown): Collateral {
-  const fields = [...TEXT_FIELDS, ...BINARY_FIELDS].map((name) => {
-    const value = (json as Record<string, unknown> | null | undefined)?.[name];
-    if (typeof value === 'string' || (BINARY_FIELDS.includes(name) && Array.isArray(value)))
-      return [name, value];
-    throw new Failure('EVIDENCE_INVALID', `the collateral has no valid \`${name}\``);
-  });
+  const invalid = invalidCollateralField(json);
+  if (invalid !== undefined)
+    throw new Failure('EVIDENCE_INVALID', `the collateral has no valid \`${invalid}\``);
+  const fields = COLLATERAL_FIELDS.map((name) => [name, (json as Record<string, unknown>)[name]]);
   return Object.fromEntries(fields) as Collateral;
 }
 

@@ -5,7 +5,10 @@ import { configuredPathProblem, type FileCheckSettings } from '../../common/conf
 import { readContent } from '../../common/fs/file-content.ts';
 import { decodeText } from '../../common/text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
+import { messageOf } from '../../common/unknown.ts';
+import { invalidCollateralField } from '../../identity/hardware/collateral-fields.ts';
 import type { HardwareSource } from '../../identity/hardware/source.ts';
+import { parseWithOpenSsl } from '../../identity/x509/certificate.ts';
 import type { HardwareConfig } from '../config/hardware.ts';
 import { MAX_FILE_BYTES } from './reloadable-file-set.ts';
 
@@ -16,7 +19,8 @@ const MAX_SOURCE_BYTES = 2 << 20;
 export async function readHardwareSource(
   { files, ...settings }: HardwareConfig,
   checks: FileCheckSettings,
-): Promise<HardwareSource> {
+): Promise<{ readonly source: HardwareSource; readonly skipped: readonly string[] }> {
+  const skipped: string[] = [];
   const read = async (kind: 'roots' | 'collateral', path: string): Promise<string> => {
     const { bytes, problem } = await readContent(path, MAX_FILE_BYTES);
     if (bytes === undefined) throw new Error(problem);
@@ -25,7 +29,7 @@ export async function readHardwareSource(
     return decodeText(bytes, path);
   };
   const certificates = async (path: string | undefined) =>
-    path === undefined ? [] : parseCertificates(await read('roots', path), path);
+    path === undefined ? [] : parseCertificates(await read('roots', path), path, skipped);
   const source = {
     ...settings,
     roots: await certificates(files.roots),
@@ -36,27 +40,31 @@ export async function readHardwareSource(
   };
   if (Buffer.byteLength(JSON.stringify(source)) > MAX_SOURCE_BYTES)
     throw new Error('its files are larger than 2 MiB in total: split it into several sources');
-  return source;
+  return { source, skipped };
 }
 
-function parseCertificates(text: string, path: string): string[] {
+/** Adds a warning to `skipped` for each PEM block that is not used. */
+function parseCertificates(text: string, path: string, skipped: string[]): string[] {
   const { blocks, isCutOff, unused } = pemCertificates([text], 'serverAuth');
   if (isCutOff) throw new Error(`${path} ends in the middle of a certificate`);
   if (blocks.length === 0) throw new Error(`${path} has no PEM certificate${unusedSuffix(unused)}`);
+  skipped.push(...unused.map((why) => `${path}: ${why}`));
   try {
-    return blocks.map((block) => new X509Certificate(block).raw.toString('base64'));
+    // The verifier refuses all of a source's evidence if it cannot read one of these.
+    return blocks.map((block) => parseWithOpenSsl(new X509Certificate(block).raw).raw.toString('base64'));
   } catch (cause) {
-    throw new Error(`${path} has a malformed certificate`, { cause });
+    throw new Error(`${path} has a malformed certificate: ${messageOf(cause)}`, { cause });
   }
 }
 
 /** Detects a wrong or half-written file, and returns `text`. The verifier checks the signatures and dates. */
 export function checkCollateral(text: string, path: string): string {
+  let field: string | undefined;
   try {
-    const { tcb_info: tcbInfo, qe_identity: qeIdentity } = JSON.parse(text) as Record<string, unknown>;
-    if (tcbInfo !== undefined && qeIdentity !== undefined) return text;
-  } catch {
-    // Reported below.
+    field = invalidCollateralField(JSON.parse(text));
+  } catch (cause) {
+    throw new Error(`${path} is not DCAP collateral: it is not valid JSON`, { cause });
   }
-  throw new Error(`${path} is not DCAP collateral: expected JSON with \`tcb_info\` and \`qe_identity\``);
+  if (field === undefined) return text;
+  throw new Error(`${path} is not DCAP collateral: it has no valid \`${field}\``);
 }

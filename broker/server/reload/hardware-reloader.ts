@@ -8,10 +8,14 @@ import type { HardwareConfig } from '../config/hardware.ts';
 import { readHardwareSource } from './hardware-files.ts';
 import { MAX_FILE_BYTES } from './reloadable-file-set.ts';
 
+const MAX_SKIPPED_SHOWN = 3;
+
 interface Loaded {
   readonly settings: HardwareConfig;
   /** The last valid content of its files. Undefined if there has been none. */
   source?: HardwareSource | undefined;
+  /** The PEM blocks of that content that are not used. */
+  skipped?: readonly string[];
   problem?: string | undefined;
 }
 
@@ -31,9 +35,10 @@ export class HardwareReloader {
   }
 
   warnings(): readonly string[] {
-    return this.#loaded.flatMap(({ settings, source, problem }) => {
+    return this.#loaded.flatMap(({ settings, source, skipped = [], problem }) => {
       const effect = source === undefined ? 'its evidence is refused' : 'its previous files stay active';
-      return problem === undefined ? [] : `attestation.hardware[${settings.name}]: ${effect}: ${problem}`;
+      const found = problem === undefined ? skipped.slice(0, MAX_SKIPPED_SHOWN) : [`${effect}: ${problem}`];
+      return found.map((text) => `attestation.hardware[${settings.name}]: ${text}`);
     });
   }
 
@@ -84,7 +89,7 @@ export class HardwareReloader {
 
 async function load(one: Loaded, config: LastmileConfig): Promise<Loaded> {
   try {
-    [one.source, one.problem] = [await readHardwareSource(one.settings, config), undefined];
+    Object.assign(one, await readHardwareSource(one.settings, config), { problem: undefined });
   } catch (error) {
     one.problem = (error as Error).message;
   }

@@ -1,0 +1,94 @@
+import { X509Certificate } from 'node:crypto';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, test } from 'vitest';
+import { createIntel } from '../../../test/fakes/enclaves.ts';
+import { configWith } from '../../../test/fakes/issuers-fixture.ts';
+import { createTestPki } from '../../../test/fakes/pki.ts';
+import { HardwareReloader } from './hardware-reloader.ts';
+
+const [sgx, other] = await Promise.all([createIntel('sgx'), createIntel('sgx')]);
+const collateral = await sgx.collateral();
+const [pem, otherPem] = [sgx.rootPem.trim(), other.rootPem.trim()];
+const uris = Array.from({ length: 20 }, (_, i) => `spiffe://example.org/${i}${'x'.repeat(1000)}`);
+const [oversized] = (await (await createTestPki({ trustDomain: 'example.org' })).issue({ uris })).chain;
+let directory: string;
+let reloader: HardwareReloader;
+
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-hardware-'));
+  reloader = new HardwareReloader(
+    () => undefined,
+    async () => undefined,
+  );
+  put('roots', pem);
+  put('collateral', JSON.stringify(collateral));
+});
+afterEach(() => {
+  reloader.close();
+  rmSync(directory, { recursive: true });
+});
+
+function put(name, content) {
+  writeFileSync(join(directory, name), content, { mode: 0o600 });
+}
+
+async function open(isReload = false) {
+  const files = { roots: join(directory, 'roots'), collateral: [join(directory, 'collateral')] };
+  const config = configWith({}, { hardware: [{ name: 'vms', type: 'sgx', ...files }] });
+  await (await reloader.prepare(config, isReload))();
+}
+
+test.each([
+  ['CRLF', `${pem}\n${otherPem}\n`.replaceAll('\n', '\r\n')],
+  ['byte-order marks', `\ufeff${pem}\n\ufeff${otherPem}`],
+  ['no newline between them', pem + otherPem],
+  ['comments', `# Intel\n${pem}\nsubject=CN = other\n${otherPem}\n`],
+  ['UTF-16', Buffer.from(`\ufeff${pem}\n${otherPem}\n`, 'utf16le')],
+])('reads roots with %s', async (_name, content) => {
+  put('roots', content);
+  await open();
+  expect([reloader.sources[0].roots, reloader.warnings()]).toEqual([[sgx.root, other.root], []]);
+});
+
+test('warns of a root that is skipped, until the file is corrected', async () => {
+  put('roots', `${pem}\n${otherPem.replaceAll(/^/gm, '  ')}\n`);
+  await open();
+  expect(reloader.sources[0].roots).toEqual([sgx.root]);
+  expect(reloader.warnings()).toEqual([expect.stringMatching(/vms.*roots.*line \d+ is not used.*indented/)]);
+  put('roots', pem);
+  await reloader.look();
+  expect(reloader.warnings()).toEqual([]);
+});
+
+test.each([
+  ['empty', 'roots', '', /no PEM certificate/],
+  ['DER', 'roots', Buffer.from(sgx.root, 'base64'), /roots/],
+  ['cut-off', 'roots', `${pem}\n${otherPem.slice(0, 200)}`, /middle of a certificate/],
+  ['corrupt', 'roots', pem.replace(/\n.{8}/, '\nAAAAAAAA'), /malformed certificate/],
+  ['oversized', 'roots', `${pem}\n${new X509Certificate(oversized)}`, /larger than/],
+  ['cut-off', 'collateral', JSON.stringify(collateral).slice(0, 900), /not DCAP collateral/],
+  ['null', 'collateral', 'null', /not DCAP collateral/],
+  ['incomplete', 'collateral', JSON.stringify({ ...collateral, pck_crl: undefined }), /`pck_crl`/],
+  ['re-encoded', 'collateral', JSON.stringify({ ...collateral, tcb_info: {} }), /`tcb_info`/],
+])('%s %s: never becomes active, at start, on reload or when the file changes', async (...row) => {
+  const [, name, content, problem] = row;
+  await open();
+  const [valid] = reloader.sources;
+  put(name, content);
+  await reloader.look();
+  expect(reloader.sources).toEqual([valid]);
+  expect(reloader.warnings()).toEqual([expect.stringContaining('its previous files stay active')]);
+
+  reloader.close();
+  await expect(open(true)).rejects.toThrow(problem);
+  await open();
+  expect(reloader.sources).toEqual([]);
+  expect(reloader.warnings()).toEqual([expect.stringContaining('its evidence is refused')]);
+
+  put('roots', pem);
+  put('collateral', JSON.stringify(collateral));
+  await reloader.look();
+  expect([reloader.sources, reloader.warnings()]).toEqual([[valid], []]);
+});
