@@ -1,22 +1,26 @@
 /** A hardware source in a running broker: checked, attested, audited and carried through an upgrade. */
 
 import { createPublicKey, hash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { expect, test } from 'vitest';
 import { Connection, GET_IDENTITY, newHolder } from '../../../bench/identity/attesting.ts';
 import { codec } from '../../../broker/proto/codec.ts';
 import { evidenceBinding } from '../../../broker/proto/hardware-evidence.ts';
 import { attestSigningInput, keyThumbprint, signWithKey } from '../../../broker/proto/key-signature.ts';
+import { createTpmCa } from '../../fakes/ek-certificate.ts';
 import { createIntel, createNitro, nitroPcrs } from '../../fakes/enclaves.ts';
-import { startInstance } from '../../fakes/instance.ts';
+import { runLastmile, startInstance } from '../../fakes/instance.ts';
 import { entries, operator, status } from '../../fakes/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
 import { lastmile } from '../../fakes/instance-people.ts';
+import { createSoftTpm } from '../../fakes/soft-tpm.ts';
 
 test('the life of a hardware source', async () => {
   await using stack = new AsyncDisposableStack();
   const [nitro, tdx] = await Promise.all([createNitro(), createIntel('tdx')]);
+  const ca = await createTpmCa();
+  const [stolen, spare] = await Promise.all([createSoftTpm(ca), createSoftTpm(ca)]);
   const hardware = [
     {
       name: 'enclaves',
@@ -32,9 +36,11 @@ test('the life of a hardware source', async () => {
       collateral: ['tdx.json'],
       spiffe_id: 'spiffe://example.org/vm/{mrtd}/{rtmr1}',
     },
+    { name: 'fleet', type: 'tpm', roots: 'tpm.pem', spiffe_id: 'spiffe://example.org/machine/{ek}' },
   ];
   const prepare = async (directory: string) => {
     await putFile({ directory }, 'nitro.pem', nitro.rootPem);
+    await putFile({ directory }, 'tpm.pem', ca.rootPem);
     await putFile({ directory }, 'tdx.pem', tdx.rootPem);
     await putFile({ directory }, 'tdx.json', JSON.stringify(await tdx.collateral()));
     await editYaml({ directory }, (yaml) => yaml.set('attestation', { self_signed: true, hardware }));
@@ -45,7 +51,7 @@ test('the life of a hardware source', async () => {
   );
   const admin = stack.use(await operator(instance));
   const { key, secureContext } = await newHolder(instance);
-  const attest = async (kind: string, make: (binding: Buffer) => Buffer) => {
+  const attest = async (kind: string, make, tpmKeys?: Buffer) => {
     using connection = new Connection(instance.workloadsPort, secureContext);
     const call = async (name: string, request: object) =>
       codec(`lastmile.v1.${name}Response`).decode(
@@ -54,8 +60,8 @@ test('the life of a hardware source', async () => {
           codec(`lastmile.v1.${name}Request`).encode(request),
         ),
       );
-    const { challenge } = await call('GetChallenge', {});
-    const content = make(evidenceBinding(challenge, keyThumbprint(createPublicKey(key))));
+    const { challenge, ...activation } = await call('GetChallenge', { tpmKeys });
+    const content = make(evidenceBinding(challenge, keyThumbprint(createPublicKey(key))), activation);
     const request = { challenge, evidence: [{ kind, content }], bindToKey: false };
     return {
       content,
@@ -64,17 +70,24 @@ test('the life of a hardware source', async () => {
   };
 
   const { credential, content } = await attest('nitro', (binding) => nitro.document(binding));
-  expect((await attest('tdx', tdx.quote)).identity.spiffeId).toMatch(
+  expect((await attest('tdx', (binding) => tdx.quote(binding))).identity.spiffeId).toMatch(
     new RegExp(`^spiffe://example.org/vm/${'d1'.repeat(48)}/[0-9a-f]{96}$`),
   );
   const roles = (await status(admin)).processes.map(({ role }) => role);
-  expect(roles.filter((role) => role.endsWith('verifier'))).toEqual(['enclave-verifier']);
+  expect(roles.filter((role) => role.endsWith('verifier'))).toEqual(['tpm-verifier', 'enclave-verifier']);
   const kept = await lastmile(instance, ['audit', 'evidence', hash('sha256', content), '--json']);
   expect(JSON.parse(kept.out)).toMatchObject({ kind: 'nitro', base64: content.toString('base64') });
   const bundle = join(instance.directory, 'enclave.bundle');
   const period = ['--workload', 'spiffe://example.org/enclave', '--from', '1h', '--out', bundle];
   expect(await lastmile(instance, ['audit', 'bundle', ...period])).toMatchObject({ code: 0 });
   expect(readFileSync(bundle, 'latin1')).toContain(content.toString('base64'));
+  const { verifierKey } = await admin.audit('GetCheckpoint', {});
+  const verify = () => runLastmile(['audit', 'verify', bundle, '--verifier-key', verifierKey]);
+  await verify();
+  const changed = Buffer.concat([content.subarray(0, -1), Buffer.of(content.at(-1) ^ 1)]);
+  const text = readFileSync(bundle, 'latin1');
+  writeFileSync(bundle, text.replace(content.toString('base64'), changed.toString('base64')), 'latin1');
+  await expect(verify()).rejects.toThrow(/ended with 4:.*does not match the digest/s);
 
   for (const value of [0xee, 0xff]) {
     const pcrs = nitroPcrs().set(0, Buffer.alloc(48, value));
@@ -86,7 +99,20 @@ test('the life of a hardware source', async () => {
   const refused = all.filter(({ reason }) => reason === 'EVIDENCE_UNTRUSTED');
   expect(refused.map(({ detail }) => detail.pcr0)).toEqual(['ff'.repeat(48), 'ee'.repeat(48)]);
   const trusted = all.filter(({ operation }) => operation === 'renew-issuer-keys');
-  expect(trusted.map(({ detail }) => detail.issuer)).toEqual(['vms', 'enclaves']);
+  expect(trusted.map(({ detail }) => detail.issuer)).toEqual(['fleet', 'vms', 'enclaves']);
+
+  const attestTpm = (tpm) =>
+    attest(
+      'tpm',
+      (binding, { tpmCredentialBlob: credentialBlob, tpmEncryptedSecret: encryptedSecret, tpmPcrs: pcrs }) =>
+        tpm.evidence({ credentialBlob, encryptedSecret, pcrs }, binding),
+      tpm.keys,
+    );
+  const machine = await attestTpm(stolen);
+  expect(machine.identity.spiffeId).toBe(`spiffe://example.org/machine/${stolen.ek}`);
+  const ek = ['claim', `fleet:ek=0x${stolen.ek.toUpperCase()}`, '--reason', 'INC-1'];
+  expect(await lastmile(instance, ['freeze', ...ek])).toMatchObject({ code: 0 });
+  await expect(attestTpm(spare)).resolves.toHaveProperty('credential');
 
   expect(await lastmile(instance, ['upgrade', '--reason', 'a test'])).toMatchObject({ code: 0 });
   using connection = new Connection(instance.workloadsPort, secureContext);
@@ -94,7 +120,14 @@ test('the life of a hardware source', async () => {
     String(await connection.call(GET_IDENTITY, undefined, { 'lastmile-credential': credential })),
   ).toContain('enclaves');
 
+  await expect(
+    connection.call(GET_IDENTITY, undefined, { 'lastmile-credential': machine.credential }),
+  ).rejects.toThrow(/frozen/);
+  await expect(attestTpm(stolen)).rejects.toThrow(/frozen/);
+  expect(await lastmile(instance, ['unfreeze', ...ek])).toMatchObject({ code: 0 });
+  await expect(attestTpm(stolen)).resolves.toHaveProperty('credential');
+
   await putFile(instance, 'tdx.json', '{');
   const checked = await lastmile(instance, ['config', 'check']);
   expect(checked.err).toMatch(/hardware\[1\]\.collateral\[0\]: .*not DCAP collateral/);
-}, 120_000);
+});
