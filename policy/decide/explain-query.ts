@@ -1,10 +1,11 @@
 /** Builds a policy query from the arguments of `policy explain`. */
 
+import { contextProblem } from '../../broker/proto/context-limits.ts';
 import { parseSimulatedFacts } from '../condition/simulated-facts.ts';
 import type { DecisionInputs, Facts, KeyUseQuery } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { parseInstant } from '../names/instant.ts';
-import { contextOf, contextProblem, type RequestContext } from '../names/request-context.ts';
+import { contextOf, type RequestContext } from '../names/request-context.ts';
 import { CONTENTS, FACTS_TYPE, type FactsType, OPERATION_CONTENTS, OPERATIONS } from '../operations.ts';
 import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
 import { parseYamlSource } from '../source/source.ts';

@@ -1,6 +1,6 @@
 /** Loads a rule's `evidence`, `proof` and `subjects`, and rejects evidence that no configured verifier can produce. */
 
-import { isHardware } from '../names/attested.ts';
+import { isHardware } from '../../broker/proto/hardware-kinds.ts';
 import { canonicalClaimValue } from '../names/claim-name.ts';
 import { parseDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';

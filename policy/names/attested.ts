@@ -1,15 +1,10 @@
 /** Defines a caller's attestation result (RFC 9334) as plain data for rules and audit entries. */
 
-/** The kinds of evidence that a device signs. */
-export const HARDWARE_KINDS = ['tpm', 'nitro', 'sgx', 'tdx'] as const;
-
-export function isHardware(kind: string): boolean {
-  return (HARDWARE_KINDS as readonly string[]).includes(kind);
-}
+import type { HardwareKind } from '../../broker/proto/hardware-kinds.ts';
 
 /** One piece of evidence that passed appraisal. It never contains a bearer token. */
 export interface AppraisedEvidence {
-  readonly kind: 'x509-svid' | 'jwt-svid' | 'oidc' | (typeof HARDWARE_KINDS)[number];
+  readonly kind: 'x509-svid' | 'jwt-svid' | 'oidc' | HardwareKind;
   /**
    * From weakest to strongest:
    * - `said`: the issuer repeats information that it did not verify.

@@ -1,12 +1,13 @@
 /** Loads and runs the cases of `lastmile policy test`. Each starts with empty counters and runs its requests in order. */
 
 import { z } from 'zod';
+import { CONTEXT_FIELDS, contextProblem } from '../../broker/proto/context-limits.ts';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { parseSimulatedFacts } from '../condition/simulated-facts.ts';
 import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import { parseInstant } from '../names/instant.ts';
 import { isKeyName } from '../names/key-name.ts';
-import { CONTEXT_FIELDS, contextOf, contextProblem } from '../names/request-context.ts';
+import { contextOf } from '../names/request-context.ts';
 import { CONTENTS, FACTS_TYPE, OPERATION_CONTENTS, OPERATIONS, type Operation } from '../operations.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';

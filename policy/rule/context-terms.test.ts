@@ -1,10 +1,11 @@
 import { describe, expect, it } from 'vitest';
+import { contextProblem } from '../../broker/proto/context-limits.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { buildExplainQuery } from '../decide/explain-query.ts';
 import { possibleGain } from '../diff/restrictive-change.ts';
 import { checkPolicy } from '../load/check.ts';
 import { readPolicyText } from '../load/policy-text.ts';
-import { contextProblem, type RequestContext } from '../names/request-context.ts';
+import type { RequestContext } from '../names/request-context.ts';
 import { loadCases, runCases } from '../replay/cases.ts';
 import { readRecordedEntry } from '../replay/recorded-entry.ts';
 import { encodeInputs } from '../replay/replay-inputs.ts';

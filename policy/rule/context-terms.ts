@@ -1,8 +1,8 @@
 /** Checks a request's context against a rule's `context`. */
 
+import { CONTEXT_FIELDS, type ContextField } from '../../broker/proto/context-limits.ts';
 import type { DecisionInputs } from '../decision.ts';
 import { HIDDEN } from '../names/display-text.ts';
-import { CONTEXT_FIELDS, type ContextField } from '../names/request-context.ts';
 import { matchesText } from '../names/text-pattern.ts';
 
 /** The required fields, each with its sorted patterns. */

@@ -1,7 +1,7 @@
 /** Checks a caller's identity against a rule's `evidence`, `proof` and `subjects`. */
 
+import { isHardware } from '../../broker/proto/hardware-kinds.ts';
 import type { IdentityInputs } from '../decision.ts';
-import { isHardware } from '../names/attested.ts';
 import { formatDuration } from '../names/duration.ts';
 import { delegatingSubject, type EvidenceFacts, evidenceOf } from '../names/identity-facts.ts';
 import { STRENGTHS } from '../schema/vocabulary.ts';

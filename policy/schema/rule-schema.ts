@@ -1,10 +1,10 @@
 /** Defines the schema of a key use rule. */
 
 import { z } from 'zod';
+import { CONTEXT_FIELDS } from '../../broker/proto/context-limits.ts';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { JWT_NOT_BEFORE } from '../decision.ts';
 import { ANY_REGION, REGION, REGION_RULE } from '../names/region.ts';
-import { CONTEXT_FIELDS } from '../names/request-context.ts';
 import { OPERATIONS } from '../operations.ts';
 import { quorum } from './quorum-schema.ts';
 import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';

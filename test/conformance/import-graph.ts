@@ -24,6 +24,8 @@ const CONFINED: Record<string, string[]> = {
   // Pure: the same policy and request always give the same decision.
   'policy/': [
     ALGORITHMS,
+    'broker/proto/context-limits.ts',
+    'broker/proto/hardware-kinds.ts',
     'broker/proto/methods.ts',
     'broker/common/unknown.ts',
     'broker/common/text/decode.ts',

@@ -1,7 +1,6 @@
 /** Implements the Admin RPCs that add, lift and list freezes. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
-import { isHardware } from '../../../policy/names/attested.ts';
 import { claimSubject } from '../../../policy/names/claim-name.ts';
 import type { EvidenceSource } from '../../../policy/names/identity-facts.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
@@ -9,6 +8,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { FreezeRequest__Output } from '../../proto/gen/lastmile/v1/FreezeRequest.ts';
+import { isHardware } from '../../proto/hardware-kinds.ts';
 import { FREEZE_KINDS, type FreezeKind, type Freezes } from '../../state/freezes.ts';
 import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 

@@ -1,8 +1,9 @@
 /** Builds the handler of a key operation: decode the request, run it idempotently, and encode the response. */
 
-import { contextOf, contextProblem, type RequestContext } from '../../../policy/names/request-context.ts';
+import { contextOf, type RequestContext } from '../../../policy/names/request-context.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
+import { contextProblem } from '../../proto/context-limits.ts';
 import type { Handler } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 import type { KeyUse } from './key-use.ts';

@@ -2,8 +2,8 @@
 
 import { hash, X509Certificate } from 'node:crypto';
 import type { Command } from 'commander';
-import { isHardware } from '../../../policy/names/attested.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { isHardware } from '../../proto/hardware-kinds.ts';
 import { writeOutput } from '../input/files.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';

@@ -1,7 +1,7 @@
 /** Defines the options that set a request's context. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import { CONTEXT_FIELDS, type ContextField, contextProblem } from '../../../policy/names/request-context.ts';
+import { CONTEXT_FIELDS, type ContextField, contextProblem } from '../../proto/context-limits.ts';
 
 const HELP: Readonly<Record<ContextField, string>> = {
   tool: 'the program that uses the key',

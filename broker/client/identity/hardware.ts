@@ -2,7 +2,8 @@
 
 import { execFile } from 'node:child_process';
 import type { GetChallengeResponse__Output } from '../../proto/gen/lastmile/v1/GetChallengeResponse.ts';
-import { evidenceBinding, isHardwareKind } from '../../proto/hardware-evidence.ts';
+import { evidenceBinding } from '../../proto/hardware-evidence.ts';
+import { isHardware as isHardwareKind } from '../../proto/hardware-kinds.ts';
 import { LastmileError } from '../transport/errors.ts';
 import type {
   EvidenceSource,

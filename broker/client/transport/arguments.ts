@@ -6,6 +6,7 @@
 
 import { types } from 'node:util';
 import type { messageType } from '../../proto/codec.ts';
+import { CONTEXT_FIELDS } from '../../proto/context-limits.ts';
 import { invalidRequest, type LastmileError } from './errors.ts';
 
 type MessageType = ReturnType<typeof messageType>;
@@ -113,8 +114,6 @@ const FUNCTION: OptionRule = ['a function', (value) => typeof value === 'functio
 /** Also accepts false, as in `svid: isProduction && files`. */
 const OBJECT: OptionRule = ['an object', (value) => typeof value === 'object' || value === false];
 
-export const CONTEXT_FIELDS: readonly string[] = ['tool', 'artefact', 'reason', 'ticket'];
-
 const OPTION_RULES = Object.entries<OptionRule>({
   deadlineMs: NUMBER,
   maxAttempts: NUMBER,
@@ -124,7 +123,8 @@ const OPTION_RULES = Object.entries<OptionRule>({
   context: [
     'an object with only tool, artefact, reason and ticket',
     (value) =>
-      typeof value === 'object' && Object.keys(value!).every((name) => CONTEXT_FIELDS.includes(name)),
+      typeof value === 'object' &&
+      Object.keys(value!).every((name) => CONTEXT_FIELDS.some((field) => field === name)),
   ],
   onRetry: FUNCTION,
   onEvidence: FUNCTION,

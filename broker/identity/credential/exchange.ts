@@ -11,7 +11,7 @@ import { evidenceOf } from '../../../policy/names/identity-facts.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
-import { isHardwareKind } from '../../proto/hardware-evidence.ts';
+import { isHardware } from '../../proto/hardware-kinds.ts';
 import {
   algorithmOfKey,
   attestSigningInput,
@@ -163,12 +163,12 @@ export class CredentialExchange {
     const own: Appraisal[] = [];
     // Appraise sequentially, so that an unauthenticated peer's first invalid item stops the work.
     for (const { kind, content } of evidence)
-      if (!isHardwareKind(kind))
+      if (!isHardware(kind))
         own.push(await appraiser.appraise({ kind, content, role: 'workload', ...holder, now: now() }));
     let spiffeId = (svid ?? own[0])?.spiffeId.id;
     const measured: HardwareAppraisal[] = [];
     for (const { kind, content } of evidence) {
-      if (!isHardwareKind(kind)) continue;
+      if (!isHardware(kind)) continue;
       // Otherwise a rule could see the EK of one machine and the PCRs of another.
       if (measured.some((one) => one.evidence.kind === kind))
         throw new Failure('EVIDENCE_INVALID', `send at most one piece of ${kind} evidence`);

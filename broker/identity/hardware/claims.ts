@@ -1,6 +1,6 @@
 /** Lists the claims that a hardware source yields. */
 
-import type { HardwareKind } from '../../proto/hardware-evidence.ts';
+import type { HardwareKind } from '../../proto/hardware-kinds.ts';
 
 const FIXED_CLAIMS: Readonly<Record<HardwareKind, readonly string[]>> = {
   tpm: ['ek'],

@@ -7,7 +7,7 @@ import { path } from '../../common/config/paths.ts';
 import { claimNames, PINS } from '../../identity/hardware/claims.ts';
 import { checkIdTemplate, fillTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import type { Issuer } from '../../identity/oidc/issuer.ts';
-import { HARDWARE_KINDS, type HardwareKind } from '../../proto/hardware-evidence.ts';
+import { HARDWARE_KINDS, type HardwareKind } from '../../proto/hardware-kinds.ts';
 
 /** Every status that Intel defines, except `Revoked`. */
 const TCB_STATUSES = [

@@ -1,12 +1,12 @@
 /** Connects anomaly detection to the audit log, the configuration, the policy, freezes and notifications. */
 
 import { join } from 'node:path';
-import { isHardware } from '../../../policy/names/attested.ts';
 import { claimDimension } from '../../audit/query/dimensions.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { freezeWorkload } from '../../incident/findings/freeze.ts';
 import { AnomalyMonitor } from '../../incident/findings/monitor.ts';
 import { scopedKeyOf } from '../../incident/findings/records.ts';
+import { isHardware } from '../../proto/hardware-kinds.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import type { BrokerComponents } from './parts.ts';
 
@@ -24,11 +24,12 @@ export function openAnomalyMonitor(
   const { configuration, policy, freezes, pagesAndCourier, log } = parts;
   const { audit } = parts.signedLog;
   let sent = { minute: 0, urgent: 0, other: 0 };
+  audit.isCanary = (key) => policy.current.isCanary(key);
   return new AnomalyMonitor({
     audit,
     snapshotFile: join(configuration.current.state, 'anomalies.snapshot'),
     settings: () => configuration.current.anomalyDetection,
-    isCanary: (key) => policy.current.isCanary(key),
+    isCanary: audit.isCanary,
     pinsOf: (rule) => [
       ...policy.current.pinsOf(rule),
       ...configuration.current.attestation.hardware.flatMap((source) =>

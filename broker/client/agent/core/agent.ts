@@ -1,9 +1,9 @@
 /** Gives the agent's services one SDK client with the workload's identity, and one log. */
 
+import { CONTEXT_FIELDS, contextProblem } from '../../../proto/context-limits.ts';
 import { awaitApproval } from '../../approval-wait.ts';
 import { type CallOptions, type ConnectOptions, LastmileClient, LastmileError } from '../../client.ts';
 import { openTransport } from '../../identity/open.ts';
-import { CONTEXT_FIELDS } from '../../transport/arguments.ts';
 import { requestIdFor, type Transport } from '../../transport/transport.ts';
 import { type OptionSpec, type Settings, UsageError } from './settings.ts';
 
@@ -84,9 +84,7 @@ export class Agent {
     this.log = write;
     this.#tool = tool;
     this.#waitMs = settings.durationMs('wait-for-approval');
-    this.#context = Object.fromEntries(
-      CONTEXT_FIELDS.flatMap((name) => settings.list(name).map((value) => [name, value])),
-    );
+    this.#context = configuredContext(settings);
   }
 
   /**
@@ -141,11 +139,19 @@ export async function openAgent(settings: Settings, tool: string): Promise<Agent
     deadlineMs: settings.durationMs('timeout'),
   };
   if (options.deadlineMs === 0) throw new UsageError('--timeout: give at least 1s');
+  const problem = contextProblem(configuredContext(settings));
+  if (problem !== undefined) throw new UsageError(problem);
   const transport = await openTransport(options, MAX_RESPONSE_BYTES).catch((error: unknown) => {
     const isWrongOption = error instanceof LastmileError && error.reason === 'REQUEST_INVALID';
     throw isWrongOption ? new UsageError(error.message) : error;
   });
   return new Agent(new AgentClient(transport), settings, tool);
+}
+
+function configuredContext(settings: Settings): Record<string, string> {
+  return Object.fromEntries(
+    CONTEXT_FIELDS.flatMap((name) => settings.list(name).map((value) => [name, value])),
+  );
 }
 
 function certificateOptions(settings: Settings): Pick<ConnectOptions, 'svid' | 'selfSigned'> {

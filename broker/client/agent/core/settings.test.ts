@@ -66,6 +66,8 @@ test.each([
   ['target: a:1\nbroker_id: b\nworkload_api: true\ntimeout: soon', [], '--timeout: write it as'],
   ['target: a:1\nbroker_id: b\nworkload_api: true\ntimeout: 0', [], '--timeout: give at least 1s'],
   ['target: a:1\nbroker_id: b\nworkload_api: true\nproof: maybe', [], 'proof must be one of'],
+  ['target: a:1\nbroker_id: b\nworkload_api: true', ['--reason', 'two\nlines'], '`reason` has a control'],
+  [`target: a:1\nbroker_id: b\nworkload_api: true\nticket: ${'x'.repeat(129)}`, [], 'over 128 bytes'],
 ])('refuses %j with %j', async (yaml, args, message) => {
   const error = await read(yaml, ...args)
     .then((settings) => openAgent(settings, 'test'))

@@ -2,8 +2,8 @@
 
 import { createServer, type IncomingMessage, STATUS_CODES } from 'node:http';
 import type { Duplex } from 'node:stream';
+import { CONTEXT_FIELDS } from '../../../proto/context-limits.ts';
 import { type CallOptions, LastmileError } from '../../client.ts';
-import { CONTEXT_FIELDS } from '../../transport/arguments.ts';
 import { type Agent, describeError } from '../core/agent.ts';
 import type { Service } from '../core/service.ts';
 import { UsageError } from '../core/settings.ts';

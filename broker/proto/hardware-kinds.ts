@@ -1,0 +1,9 @@
+/** Lists the kinds of evidence that a device signs. It imports nothing, so that policy/ can use it. */
+
+export const HARDWARE_KINDS = ['tpm', 'nitro', 'sgx', 'tdx'] as const;
+
+export type HardwareKind = (typeof HARDWARE_KINDS)[number];
+
+export function isHardware(kind: string): kind is HardwareKind {
+  return (HARDWARE_KINDS as readonly string[]).includes(kind);
+}
