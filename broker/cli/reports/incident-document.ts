@@ -46,16 +46,18 @@ export function incidentDocument(report: IncidentReport): Document {
     { label: 'Still open', value: open.length, tone: open.length > 0 ? 'warning' : undefined },
   ];
   const subjects = report.subjects.map(({ kind, name, frozen, unfrozen }): Inline => {
-    const state = unfrozen ? [' unfrozen in ', cited(unfrozen)] : frozen && [' frozen since ', cited(frozen)];
-    return [`${kind} `, code(name), state ?? ''];
+    const state = unfrozen
+      ? [', unfrozen in ', cited(unfrozen)]
+      : frozen && [', frozen since ', cited(frozen)];
+    return [`Affected ${kind} `, code(name), state ?? ''];
   });
   const isRotationOpen = open.some((step) => step.startsWith('Rotate '));
   const basis = `The assessment starts ${report.impactBasis}. It includes legitimate uses by the same subjects.`;
   const sections = part.sectionsOf({
     '': [{ type: 'stats', stats }],
     Summary: [
+      part.list(subjects),
       part.fields({
-        Subjects: subjects.length && part.joined(subjects),
         'Times run from': [`${start.text} (`, when(start), ')'],
         'Time to freeze': measured(timeToFreeze),
         'Time to rotate': [
@@ -104,7 +106,13 @@ function timeline(report: IncidentReport): Block[] {
     ...report.findings.map((one) => {
       const name = { text: `Finding ${one.id}`, tone: 'bad' as const };
       const evidence = one.leaves.slice(0, 3).map((leaf) => [' ', cited({ ...one, leaf })]);
-      return { ...one, what: [name, `: ${part.findingText(one)}`, evidence], who: 'the broker', reason: '' };
+      const about = one.workload && [' ', code(one.workload)];
+      return {
+        ...one,
+        what: [name, about, `: ${part.findingText(one)}`, evidence],
+        who: 'the broker',
+        reason: '',
+      };
     }),
     ...report.actions.map((one) => ({ ...one, what: describeChange(one), who: actor(one) })),
   ].sort((one, other) => byTime(one, other) || one.leaf - other.leaf);

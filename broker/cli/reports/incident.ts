@@ -14,6 +14,8 @@ const DAY_MS = 86_400_000;
 /** Related findings and freezes are gathered from this long before the first entry with the reference. */
 const LOOKBACK_MS = 7 * DAY_MS;
 const EXAMPLES = 10;
+/** These count a whole hour, whose first requests may be legitimate. The sign of misuse is the finding itself. */
+const HOURLY = ['unusual-rate', 'decryption-spike'];
 const ROTATION_STEP = /^Admin\.((Prepare|Activate|Deactivate)KeyVersion|(Pause|Resume|RollBack)Rotation)$/;
 
 type IncidentQuery = { reference: string } & Partial<Record<'since' | 'detectedAt', string | undefined>>;
@@ -94,15 +96,17 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   const actions = [...new Set([...taken, ...steps, ...freezes])].sort(byTime);
   const attempts = own.filter(({ outcome }) => outcome !== 'done');
 
-  const [earliest] = findings.toSorted((one, other) => one.firstAt.localeCompare(other.firstAt));
   const opening = [first, ...actions].sort(byTime)[0]!;
-  const sign = earliest !== undefined && earliest.firstAt <= opening.time ? earliest : undefined;
+  const before = findings.filter(({ firstAt }) => firstAt <= opening.time);
+  const signAt = ({ signal, time, firstAt }: Finding) =>
+    HOURLY.includes(signal) ? [time, opening.time].sort()[0]! : firstAt;
+  const [sign] = before.map((one) => ({ ...one, time: signAt(one) })).sort(byTime);
   const start: Partial<Citation> & { time: string; text: string } = query.detectedAt
     ? { time: query.detectedAt, text: 'the time given with --detected-at' }
     : sign
-      ? { ...citationOf(sign), time: sign.firstAt, text: `the first sign of misuse, in finding ${sign.id}` }
+      ? { ...citationOf(sign), text: `the first sign of misuse, in finding ${sign.id}` }
       : { ...citationOf(opening), text: "the incident's first audit entry" };
-  const since = query.since ?? sign?.firstAt ?? from;
+  const since = query.since ?? before.map(({ firstAt }) => firstAt).sort()[0] ?? from;
   const impact = await assessSubjects(logs, subjects, since, now);
   const gaps = await records.gapsOf(logs, { since: [since, from].sort()[0] });
   for (const { name } of subjects.filter(({ kind }) => kind === 'trust-domain'))
@@ -120,7 +124,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     impactBasis: query.since
       ? 'at the time given with --since'
       : sign
-        ? 'at the first sign of misuse; if the compromise began earlier, give --since'
+        ? 'at the first request that a finding counts; if the compromise began earlier, give --since'
         : '7 days before the first entry with the reference, because no finding dates the compromise; set it with --since',
     claims: await claimsOf(logs, reference),
   };

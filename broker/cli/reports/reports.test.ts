@@ -50,9 +50,9 @@ const acknowledge = (id: string, why: string) =>
   admin('AcknowledgeAnomalies', { ids: [id], why }, { key: undefined });
 const activate = (why: string, version = 2) =>
   admin('ActivateKeyVersion', { why, version, settings: { version, state: 'active' } });
-async function finding(workload = THIEF, text = 'first use', firstAt = now()) {
+async function finding(workload = THIEF, text = 'first use', firstAt = now(), signal = 'first-use') {
   const id = `first-use-${log.size}`;
-  const detail = { id, signal: 'first-use', workload, text, firstAt, leaves: [0] };
+  const detail = { id, signal, workload, text, firstAt, leaves: [0] };
   const draft = { kind: 'log', subject: 'lastmile', operation: 'anomaly.finding', decision: 'allow', detail };
   await log.append(draft as EntryDraft);
   return id;
@@ -147,6 +147,19 @@ describe('incident report', () => {
     expect((await incident('INC-12', { since: new Date(0).toISOString() })).impact).toMatchObject([
       { uses: 2 },
     ]);
+  });
+
+  it('measures from when a rate became unusual, but assesses the whole hour that it counts', async () => {
+    const began = now();
+    await use();
+    pass(30 * MINUTE);
+    await finding(THIEF, 'many uses', began, 'unusual-rate');
+    pass(MINUTE);
+    await freeze('INC-12');
+    expect(await incident()).toMatchObject({
+      timeToFreeze: { ms: MINUTE },
+      impact: [{ since: began, uses: 1 }],
+    });
   });
 
   it('reports no time to freeze if the freeze is the first known event', async () => {
