@@ -8,7 +8,6 @@ import { systemClock } from '../../broker/audit/write/clock.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';
 import { overview } from '../../broker/cli/console/views/overview.ts';
 import { renderHtml } from '../../broker/cli/document/html.ts';
-import { viewLink } from '../../broker/cli/document/links.ts';
 import { LastmileError } from '../../broker/client/transport/errors.ts';
 import { makeLogSigner } from '../../test/fakes/log-signer.ts';
 import { median } from '../statistics.ts';
@@ -32,7 +31,6 @@ export async function consoleRows(signal: AbortSignal, sized: Sized): Promise<re
     client: { admin: deny, audit: deny },
     period,
     params: new URLSearchParams(),
-    link: viewLink,
     command: String,
   };
 

@@ -15,7 +15,7 @@ export function addConsole(program: Command, context: CliContext): void {
       'Serve a read-only web console on this machine. Prints an address that works once, and queries the broker with your identity. Runs until it is interrupted; run it again to get a new address. For operators and auditors.',
     )
     .option('--port <number>', 'port on 127.0.0.1 (default: any free port)', portNumber)
-    .addHelpText('after', '\nExample:\n  lastmile console --as auditor\n')
+    .addHelpText('after', '\nExample:\n  lastmile console --as operator\n')
     .action(async (flags: ConnectionFlags & { readonly port?: number }) => {
       const { serveConsole } = await import('./server.ts');
       const backend: Backend = {

@@ -2,14 +2,14 @@
 
 import { EXIT } from '../../common/errors/cli-error.ts';
 import { brokerQueries } from '../audit/query/broker-queries.ts';
+import { notice, paragraph } from '../document/builders.ts';
 import type { Document } from '../document/document.ts';
 import { renderHtml } from '../document/html.ts';
-import { viewLink } from '../document/links.ts';
 import { html, relative } from '../document/markup.ts';
 import { failureReportOf } from '../shared/failure.ts';
 import { readOnly } from './read-only.ts';
 import { ROUTES } from './routes.ts';
-import { periodChooser, periodOf, periodParameters } from './views/period.ts';
+import { periodChooser, periodOf, withPeriod } from './views/period.ts';
 import type { Upload } from './views/upload.ts';
 import type { ReadClient } from './views/view.ts';
 
@@ -61,25 +61,27 @@ export async function renderPage(
   params: URLSearchParams,
   upload?: Upload,
 ): Promise<Page> {
-  const link = (to: string, parameters = {}): string =>
-    viewLink(to, { ...periodParameters(params), ...parameters });
+  const { commandOptions } = backend;
+  const address = (href: string): string => withPeriod(href, params);
   const page = (status: number, document: Document): Page => {
     const tabs = Object.entries(NAVIGATION).map(
       ([to, label]) =>
-        html`<a href="${relative(link(to))}"${to === path && html` aria-current="page"`}>${label}</a>`,
+        html`<a href="${relative(address(to))}"${to === path && html` aria-current="page"`}>${label}</a>`,
     );
     const navigation = html`<a class="skip" href="#content">Skip to content</a><nav aria-label="Views">${tabs}</nav><small>Read-only console</small>`;
     const controls = html`${status !== 404 && !WITHOUT_PERIOD.includes(path) && periodChooser(path, params)}`;
-    return { status, body: renderHtml(document, { navigation, controls, script: SCRIPT }) };
+    return {
+      status,
+      body: renderHtml(document, { navigation, controls, script: SCRIPT, commandOptions, address }),
+    };
   };
   const view = ROUTES.get(path);
   if (view === undefined) return page(404, problem('Page not found', `The console has no view at ${path}.`));
   try {
     const period = periodOf(params, Date.now());
-    const command = (line: string): string => line + backend.commandOptions;
     const document = await backend.withClient((full) => {
       const client = readOnly(full);
-      return view({ client, log: brokerQueries(client), period, params, upload, link, command });
+      return view({ client, log: brokerQueries(client), period, params, upload });
     });
     return page(200, document);
   } catch (error) {
@@ -100,10 +102,6 @@ function stateOf(exitCode: number, reason = ''): [status: number, title: string]
 }
 
 export function problem(title: string, message: string, advice?: string): Document {
-  const next = advice === undefined ? [] : [{ type: 'text' as const, text: `Next: ${advice}` }];
-  return {
-    title,
-    gaps: [],
-    sections: [{ blocks: [{ type: 'notice', tone: 'bad', text: message }, ...next] }],
-  };
+  const next = advice === undefined ? [] : [paragraph(`Next: ${advice}`)];
+  return { title, gaps: [], sections: [{ blocks: [notice('bad', message), ...next] }] };
 }

@@ -1,11 +1,18 @@
 /** Counts key uses and denials over a period, and lists the reasons why such an answer is incomplete. */
 
-import type { Entry } from '../../audit/entry/entry-format.ts';
-import type { Period } from '../../audit/query/completeness.ts';
-import { type Coverage, countAll, firstEntries, type LogQueries } from '../../audit/query/queries.ts';
-import { gapsOfLog } from '../audit/query/completeness.ts';
+import { findGaps, type Period } from '../../audit/query/completeness.ts';
+import { FAILURE_REASONS, NOT_KEY_USE } from '../../audit/query/denials.ts';
+import { type Dimension, type Field, valuesOf } from '../../audit/query/dimensions.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+import {
+  type Counts,
+  type Coverage,
+  countAll,
+  firstEntries,
+  type LogQueries,
+} from '../../audit/query/queries.ts';
 import type { Timeline } from './document.ts';
-import { type FlatFilter, viewLink } from './links.ts';
+import { searchLink } from './links.ts';
 
 /** RFC 3339 in UTC with milliseconds. `until` is exclusive. */
 export interface ClosedPeriod {
@@ -15,11 +22,9 @@ export interface ClosedPeriod {
 
 export interface Activity {
   readonly uses: number;
-  /** Includes `repeats`. */
   readonly denials: number;
-  readonly denialsLink: string;
-  /** The `refusals` entries, each of which stands for `count` repeated denials. */
-  readonly repeats: readonly { readonly entry: Entry; readonly count: number }[];
+  /** Selects the entries that were counted. */
+  readonly requests: Filter;
   readonly timeline: Timeline;
   /** For `Document.gaps`. */
   readonly gaps: string[];
@@ -29,82 +34,85 @@ const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 const MAX_INTERVALS = 60;
 const MAX_REFUSALS = 20_000;
-const NOT_KEY_USE = /^(Admin|Audit|Approvals|Attestation)\./;
 
 /** Counts only requests to use a key, so queries of the log are not activity. */
-export async function activity(log: LogQueries, filter: FlatFilter, period: ClosedPeriod): Promise<Activity> {
+export async function activity(log: LogQueries, filter: Filter, period: ClosedPeriod): Promise<Activity> {
   const [since, until] = [Date.parse(period.since), Date.parse(period.until)];
   const shortest = (until - since) / MAX_INTERVALS;
   const stepMs =
     [1, 2, 3, 6].map((hours) => hours * HOUR_MS).find((ms) => ms >= shortest) ??
     Math.ceil(shortest / DAY_MS) * DAY_MS;
-  const selected = { kind: 'key-use', ...filter };
-  const counts = await countAll(log, { ...selected, ...period }, [
-    stepMs < DAY_MS ? 'hour' : 'day',
-    'decision',
-  ]);
-  const refusals = await firstEntries(
-    log,
-    { ...filter, ...period, kind: 'refusals' },
-    { limit: MAX_REFUSALS },
-  );
-  const summaries = refusals.entries.map(({ entry }) => ({
-    entry,
-    count: Number(entry.detail?.['count']) || 0,
-  }));
-  const repeats = summaries.filter(({ entry }) => !NOT_KEY_USE.test(entry.operation));
-  const others = [...new Set(summaries.map(({ entry }) => entry.operation))].filter((name) =>
-    NOT_KEY_USE.test(name),
-  );
-  const linked =
-    repeats.length === 0
-      ? selected
-      : {
-          ...filter,
-          kind: ['key-use', 'refusals'],
-          where: others.length === 0 ? undefined : JSON.stringify({ not: { operation: others } }),
-        };
+  const requests = await requestFilter(log, { ...filter, ...period });
+  const { groups, gaps } = await countRequests(log, requests, ['decision', stepMs < DAY_MS ? 'hour' : 'day']);
   const first = since - (since % Math.min(stepMs, DAY_MS));
   const intervals = Array.from({ length: Math.ceil((until - first) / stepMs) }, (_, i) => {
     const start = first + i * stepMs;
-    const href = viewLink('/search', {
-      ...linked,
+    const href = searchLink({
+      ...requests,
       since: new Date(Math.max(start, since)).toISOString(),
       until: new Date(Math.min(start + stepMs, until)).toISOString(),
     });
     return { start, values: [0, 0], href };
   });
   const totals = [0, 0];
-  const repeated = repeats.map(({ entry, count }) => ({ values: ['', 'deny'], count, firstAt: entry.time }));
-  for (const { values, count, firstAt } of [...counts.groups, ...repeated]) {
-    const series = ['allow', 'deny'].indexOf(values[1]!);
+  for (const { values, count, firstAt } of groups) {
+    const series = ['allow', 'deny'].indexOf(values[0]!);
     if (series < 0) continue;
     totals[series]! += count;
     const interval = intervals[Math.floor((Date.parse(firstAt) - first) / stepMs)];
     if (interval !== undefined) interval.values[series]! += count;
   }
   const series = [{ name: 'Uses' }, { name: 'Denials', tone: 'bad' as const }];
-  return {
-    uses: totals[0]!,
-    denials: totals[1]!,
-    denialsLink: viewLink('/search', { ...linked, decision: 'deny', ...period }),
-    repeats,
-    timeline: { type: 'timeline', series, stepMs, intervals },
-    gaps: [
-      ...(await coverageGaps(log, counts, period)),
-      ...(refusals.rest === undefined
-        ? []
-        : ['the period has too many repeated denials to count them all; choose a shorter one']),
-    ],
-  };
+  const timeline: Timeline = { type: 'timeline', series, stepMs, intervals };
+  return { uses: totals[0]!, denials: totals[1]!, requests, timeline, gaps };
+}
+
+/** Excludes only the failures and operations that occur, which keeps links short. */
+async function requestFilter(log: LogQueries, filter: Filter): Promise<Filter> {
+  const denied = { ...filter, kind: ['key-use', 'refusals'], decision: 'deny' };
+  const { groups } = await countAll(log, denied, ['kind', 'reason', 'operation']);
+  const seen = (i: number): string[] => [...new Set(groups.map(({ values }) => values[i]!))];
+  const reason = seen(1).filter((name) => FAILURE_REASONS.includes(name));
+  const operation = seen(2).filter((name) => NOT_KEY_USE.test(name));
+  const anyOf = [
+    ...(reason.length > 0 ? [{ decision: 'deny', reason }] : []),
+    ...(operation.length > 0 ? [{ operation }] : []),
+  ];
+  const kind = seen(0).includes('refusals') ? denied.kind : 'key-use';
+  return { ...filter, kind, ...(anyOf.length > 0 && { not: { anyOf } }) };
+}
+
+/** `total` counts entries. `groups` count requests: a `refusals` entry adds a group for its other repeats. */
+export async function countRequests(
+  log: LogQueries,
+  filter: Filter,
+  by: readonly Dimension[],
+): Promise<Counts & { readonly gaps: string[] }> {
+  const counts = await countAll(log, filter, by);
+  const gaps = await coverageGaps(log, counts, filter);
+  if (filter.kind === 'key-use') return { ...counts, gaps };
+  const refusals = { ...filter, allOf: [...(filter.allOf ?? []), { kind: 'refusals' }] };
+  const { entries, rest } = await firstEntries(log, refusals, { limit: MAX_REFUSALS });
+  if (rest) gaps.push('the period has too many repeated denials to count them all; choose a shorter one');
+  const repeats = entries.map(({ entry }) => ({
+    values: by.map((name) =>
+      name === 'hour' || name === 'day' ? '' : (valuesOf(entry, name as Field)[0] ?? ''),
+    ),
+    count: (Number(entry.detail?.['count']) || 1) - 1,
+    firstAt: entry.time,
+    lastAt: entry.time,
+    firstLeaf: entry.leaf,
+    lastLeaf: entry.leaf,
+  }));
+  return { ...counts, groups: [...counts.groups, ...repeats], gaps };
 }
 
 /** Covers a pruned or restored log, a scoped role, and the other logs of a cluster. */
 export async function coverageGaps(log: LogQueries, answer: Coverage, period: Period): Promise<string[]> {
-  const gaps = await gapsOfLog(log, answer, period, 'query it with --directory DIR');
+  const gaps = await findGaps([{ origin: '', log }], [answer], period, 'query it with --directory DIR');
   const others = answer.otherOrigins ?? [];
   return [
-    ...gaps.map(({ message }) => message),
+    ...gaps.flat().map(({ message }) => message),
     ...(answer.scoped ? ['your role can see only part of the audit log'] : []),
     ...(others.length > 0
       ? [`the logs of the cluster's other brokers are not included: ${others.join(', ')}`]

@@ -1,6 +1,7 @@
 /** Renders a document as one self-contained HTML page, for a report or for the console. */
 
 import { createHash } from 'node:crypto';
+import { plainText } from './builders.ts';
 import { timelineChart } from './chart.ts';
 import type { Block, Document, Form, Inline, Section } from './document.ts';
 import { formatCount } from './format.ts';
@@ -12,6 +13,10 @@ interface Shell {
   readonly navigation: Markup;
   readonly controls: Markup;
   readonly script: string;
+  /** Appended to every command. */
+  readonly commandOptions: string;
+  /** Completes the address of every link. */
+  address(href: string): string;
 }
 
 /** Allows only the stylesheet and `script`, so a page can load nothing. */
@@ -26,99 +31,80 @@ const LOGO = html`<svg width="22" height="22" viewBox="0 0 22 22" aria-hidden="t
 
 /** Without `shell`, the page is a report: it has no links, forms or script. */
 export function renderHtml({ title, subtitle, gaps, sections }: Document, shell?: Shell): string {
-  const renderer = new BlockRenderer(shell !== undefined);
+  const link: Linker = (href, content) =>
+    shell && href !== undefined ? html`<a href="${relative(shell.address(href))}">${content}</a>` : content;
   return html`<!doctype html>
 <html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
 <meta http-equiv="Content-Security-Policy" content="${contentSecurityPolicy(shell?.script)}">
 <title>${title} · Lastmile</title><link rel="icon" href="data:,"><style>${new Markup(STYLESHEET)}</style></head>
 <body><header><div><span class="brand">${LOGO}Lastmile</span>${shell?.navigation}</div></header>
-<main id="content"><div class="heading"><div><h1>${title}</h1>${subtitle !== undefined && html`<p>${renderer.inline(subtitle)}</p>`}</div>${shell?.controls}</div>
+<main id="content"><div class="heading"><div><h1>${title}</h1>${subtitle !== undefined && html`<p>${inline(subtitle, link)}</p>`}</div>${shell?.controls}</div>
 ${gaps.length > 0 && html`<div class="notice warning" role="alert"><strong>This answer is incomplete</strong><ul>${[...new Set(gaps)].map((gap) => html`<li>${gap}</li>`)}</ul></div>`}
-${sections.map((section) => renderer.section(section))}</main>
+${sections.map((one) => section(one, link, shell))}</main>
 ${shell && html`<script>${new Markup(shell.script)}</script>`}</body></html>
 `.source;
 }
 
-class BlockRenderer {
-  readonly #isConsole: boolean;
+function inline(content: Inline, link: Linker): Markup {
+  if (typeof content === 'string') return withCode(content);
+  if ('leaf' in content)
+    return link(`/entry?leaf=${content.leaf}`, html`<span class="leaf">#${content.leaf}</span>`);
+  if (!('text' in content)) return html`${content.map((part) => inline(part, link))}`;
+  const text = content.code ? html`<code>${breakable(content.text)}</code>` : html`${content.text}`;
+  return link(content.href, content.tone ? html`<span class="badge ${content.tone}">${text}</span>` : text);
+}
 
-  constructor(isConsole: boolean) {
-    this.#isConsole = isConsole;
-  }
+function section({ title, blocks, half }: Section, link: Linker, shell?: Shell): Markup {
+  const isBare = title === undefined && blocks.every(({ type }) => type === 'stats' || type === 'notice');
+  return html`<section class="${isBare ? 'bare' : 'card'}${half && ' half'}">${title !== undefined && html`<h2>${title}</h2>`}${blocks.map((block) => renderBlock(block, link, shell))}</section>\n`;
+}
 
-  readonly #link: Linker = (href, content) =>
-    this.#isConsole && href !== undefined ? html`<a href="${relative(href)}">${content}</a>` : content;
-
-  inline(inline: Inline): Markup {
-    if (typeof inline === 'string') return withCode(inline);
-    if ('leaf' in inline)
-      return this.#link(`/entry?leaf=${inline.leaf}`, html`<span class="leaf">#${inline.leaf}</span>`);
-    if (!('text' in inline)) return html`${inline.map((part) => this.inline(part))}`;
-    const text = inline.code ? html`<code>${breakable(inline.text)}</code>` : html`${inline.text}`;
-    return this.#link(
-      inline.href,
-      inline.tone ? html`<span class="badge ${inline.tone}">${text}</span>` : text,
-    );
-  }
-
-  section({ title, blocks, half }: Section): Markup {
-    const isBare = title === undefined && blocks.every(({ type }) => type === 'stats' || type === 'notice');
-    return html`<section class="${isBare ? 'bare' : 'card'}${half && ' half'}">${title !== undefined && html`<h2>${title}</h2>`}${blocks.map((block) => this.#block(block))}</section>\n`;
-  }
-
-  #block(block: Block): Markup {
-    switch (block.type) {
-      case 'text':
-        return html`<p>${this.inline(block.text)}</p>`;
-      case 'notice':
-        return html`<p class="notice ${block.tone}">${this.inline(block.text)}</p>`;
-      case 'stats':
-        return html`<dl class="stats">${block.stats.map(
-          ({ label, value, note, href, tone }) =>
-            html`<div class="${tone}"><dt>${label}</dt><dd class="value${String(value).length > 11 && ' long'}">${this.#link(href, html`${formatCount(value)}`)}</dd>${note !== undefined && html`<dd>${note}</dd>`}</div>`,
-        )}</dl>`;
-      case 'fields':
-        return html`<dl class="fields">${block.fields.map(([name, value]) => html`<dt>${name}</dt><dd>${this.inline(value)}</dd>`)}</dl>`;
-      case 'list':
-        return html`<ul>${block.items.map((item) => html`<li>${this.inline(item)}</li>`)}</ul>`;
-      case 'table':
-        return block.rows.length === 0 ? empty(block.empty) : this.#table(block.columns, block.rows);
-      case 'bars': {
-        if (block.bars.length === 0) return empty(block.empty);
-        const peak = block.bars.reduce((most, { value }) => Math.max(most, value), 1);
-        return html`<ol class="bars">${block.bars.map(
-          ({ label, value, href }) =>
-            html`<li><span>${this.inline(label)}</span><b>${this.#link(href, html`${formatCount(value)}`)}</b><svg height="6" aria-hidden="true"><rect class="series0" rx="3" height="6" width="${((value / peak) * 100).toFixed(1)}%"/></svg></li>`,
-        )}</ol>`;
-      }
-      case 'timeline':
-        return timelineChart(block, this.#link);
-      case 'form':
-        return html`${this.#isConsole && form(block)}`;
-      case 'command':
-        return html`<div class="command"><p>${this.inline(block.purpose)}</p><div><pre>${lines(block.command)}</pre>${this.#isConsole && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
-      case 'details':
-        return html`<details><summary>${block.summary}</summary><pre>${lines(block.text)}</pre></details>`;
+function renderBlock(block: Block, link: Linker, shell?: Shell): Markup {
+  switch (block.type) {
+    case 'text':
+      return html`<p>${inline(block.text, link)}</p>`;
+    case 'notice':
+      return html`<p class="notice ${block.tone}">${inline(block.text, link)}</p>`;
+    case 'stats':
+      return html`<dl class="stats">${block.stats.map(
+        ({ label, value, note, href, tone }) =>
+          html`<div class="${tone}"><dt>${label}</dt><dd class="value${String(value).length > 11 && ' long'}">${link(href, html`${formatCount(value)}`)}</dd>${note !== undefined && html`<dd>${note}</dd>`}</div>`,
+      )}</dl>`;
+    case 'fields':
+      return html`<dl class="fields">${block.fields.map(([name, value]) => html`<dt>${name}</dt><dd>${inline(value, link)}</dd>`)}</dl>`;
+    case 'list':
+      return html`<ul>${block.items.map((item) => html`<li>${inline(item, link)}</li>`)}</ul>`;
+    case 'table':
+      return block.rows.length === 0 ? empty(block.empty) : table(block.columns, block.rows, link);
+    case 'bars': {
+      if (block.bars.length === 0) return empty(block.empty);
+      const peak = block.bars.reduce((most, { value }) => Math.max(most, value), 1);
+      return html`<ol class="bars">${block.bars.map(
+        ({ label, value, href }) =>
+          html`<li><span>${inline(label, link)}</span><b>${link(href, html`${formatCount(value)}`)}</b><svg height="6" aria-hidden="true"><rect class="series0" rx="3" height="6" width="${((value / peak) * 100).toFixed(1)}%"/></svg></li>`,
+      )}</ol>`;
     }
-  }
-
-  #table(columns: readonly string[], rows: readonly (readonly Inline[])[]): Markup {
-    const classes = columns.map((_, i) => {
-      const texts = rows.map((row) => plainText(row[i] ?? ''));
-      if (texts.every((text) => /^[\d,.%+–-]*$/.test(text))) return 'number';
-      return texts.every((text) => text.length <= 24) && 'short';
-    });
-    return html`<div class="table"><table class="${columns.length > 3 && 'wide'}"><thead><tr>${columns.map((name, i) => html`<th scope="col" class="${classes[i]}">${name}</th>`)}</tr></thead><tbody>${rows.map(
-      (row) =>
-        html`<tr>${row.map((cell, i) => html`<td class="${classes[i]}" data-label="${columns[i]}"><span>${this.inline(cell)}</span></td>`)}</tr>\n`,
-    )}</tbody></table></div>`;
+    case 'timeline':
+      return timelineChart(block, link);
+    case 'form':
+      return html`${shell && form(block)}`;
+    case 'command':
+      return html`<div class="command"><p>${inline(block.purpose, link)}</p><div><pre>${lines(block.command + (shell?.commandOptions ?? ''))}</pre>${shell && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
+    case 'details':
+      return html`<details><summary>${block.summary}</summary><pre>${lines(block.text)}</pre></details>`;
   }
 }
 
-function plainText(inline: Inline): string {
-  if (typeof inline === 'string') return inline;
-  if ('leaf' in inline) return `#${inline.leaf}`;
-  return 'text' in inline ? inline.text : inline.map(plainText).join('');
+function table(columns: readonly string[], rows: readonly (readonly Inline[])[], link: Linker): Markup {
+  const classes = columns.map((_, i) => {
+    const texts = rows.map((row) => plainText(row[i] ?? ''));
+    if (texts.every((text) => /^[\d,.%+–-]*$/.test(text))) return 'number';
+    return texts.every((text) => text.length <= 24) && 'short';
+  });
+  return html`<div class="table"><table class="${columns.length > 3 && 'wide'}"><thead><tr>${columns.map((name, i) => html`<th scope="col" class="${classes[i]}">${name}</th>`)}</tr></thead><tbody>${rows.map(
+    (row) =>
+      html`<tr>${row.map((cell, i) => html`<td class="${classes[i]}" data-label="${columns[i]}"><span>${inline(cell, link)}</span></td>`)}</tr>\n`,
+  )}</tbody></table></div>`;
 }
 
 /** Shows the commands that hints suggest in a monospaced font. */

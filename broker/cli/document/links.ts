@@ -1,10 +1,11 @@
 /** Builds the addresses of console views. */
 
-import type { Period } from '../../audit/query/completeness.ts';
+import { isKeyName } from '../../../policy/names/key-name.ts';
+import { isDimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-
-/** Dimensions and times without nested filters, so that an address can express them. */
-export type FlatFilter = Omit<Filter, 'allOf' | 'anyOf' | 'not'>;
+import { code } from './builders.ts';
+import type { Inline, Link } from './document.ts';
+import { formatCount } from './format.ts';
 
 /** Repeats a parameter for each value of a list, and omits undefined ones. */
 export function viewLink(path: string, parameters: object = {}): string {
@@ -14,6 +15,27 @@ export function viewLink(path: string, parameters: object = {}): string {
   return pairs.length === 0 ? path : `${path}?${new URLSearchParams(pairs)}`;
 }
 
-export function searchLink(filter: FlatFilter, period: Period = {}): string {
-  return viewLink('/search', { ...filter, ...period });
+/** An empty parameter is an unused form field, so `''` (no value) and nested filters go into `where` as JSON. */
+export function searchLink({ since, until, ...filter }: Filter): string {
+  const { flat = [], nested = [] } = Object.groupBy(
+    Object.entries(filter).filter(([, values]) => values !== undefined),
+    ([name, values]) => {
+      const list = [values].flat();
+      return isDimension(name) && list.length > 0 && !list.includes('') ? 'flat' : 'nested';
+    },
+  );
+  const where = nested.length === 0 ? undefined : JSON.stringify(Object.fromEntries(nested));
+  return viewLink('/search', { ...Object.fromEntries(flat), where, since, until });
+}
+
+export function countLink(count: number, filter: Filter): Link {
+  return { text: formatCount(count), href: searchLink(filter) };
+}
+
+export function workloadLink(id: string): Link {
+  return code(id, id.startsWith('spiffe://') ? viewLink('/workload', { id }) : undefined);
+}
+
+export function keyLink(name = ''): Inline {
+  return name && code(name, isKeyName(name) ? viewLink('/key', { name }) : undefined);
 }

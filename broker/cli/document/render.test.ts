@@ -3,7 +3,13 @@ import { renderHtml } from './html.ts';
 import { renderMarkdown } from './markdown.ts';
 import { html } from './markup.ts';
 
-const SHELL = { navigation: html``, controls: html``, script: '' };
+const SHELL = {
+  navigation: html``,
+  controls: html``,
+  script: '',
+  commandOptions: '',
+  address: (href) => href,
+};
 const documentOf = (...blocks) => ({ title: 'T', gaps: [], sections: [{ blocks }] });
 const markdownOf = (block) => renderMarkdown(documentOf(block)).slice('# T\n\n'.length, -1);
 const timeline = (...values) => ({

@@ -5,11 +5,10 @@ import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { AnomalyFinding__Output } from '../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import type { ListFindingsResponse__Output } from '../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
+import { paragraph, wrappedFields } from '../audit/impact/layout.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { fields, json, printable, write } from '../shared/output.ts';
-
-const WIDTH = 100;
+import { json, printable, write } from '../shared/output.ts';
 
 export function addFindings(program: Command, context: CliContext): void {
   const findings = program.command('findings').description('Review the anomalies that the broker detected.');
@@ -99,7 +98,6 @@ function summary(finding: AnomalyFinding__Output): string {
 
 function details(finding: AnomalyFinding__Output, origin: string): string {
   const { id, workload, firstAt, leaves, frozen, acknowledged } = finding;
-  const column = (text: string): string[] => wrap(text, WIDTH - 'acknowledged: '.length);
   const closed = `${finding.acknowledgedAt} by ${finding.acknowledgedBy}: ${finding.acknowledgedReason}`;
   const steps = [
     lastmileLine`audit show ${leaves[0] ?? finding.leafIndex}`,
@@ -109,17 +107,17 @@ function details(finding: AnomalyFinding__Output, origin: string): string {
       : lastmileLine`freeze workload ${workload} --reason ${id}`,
     lastmileLine`findings acknowledge ${id} --reason '…'`,
   ];
-  const described = fields([
+  const described = wrappedFields([
     ['finding', `${id} (${acknowledged ? 'acknowledged' : 'open'})`],
     ['signal', finding.signal],
-    ['workload', column(workload)],
-    ['key', column(finding.key)],
-    ['explanation', column(finding.text)],
+    ['workload', workload],
+    ['key', finding.key],
+    ['explanation', finding.text],
     ['seen', finding.count > 1 ? `${finding.count} times, from ${firstAt} to ${finding.lastAt}` : firstAt],
-    ['entries', column(leaves.map((leaf) => `#${leaf}`).join(', '))],
-    ['log', column(origin)],
+    ['entries', leaves.map((leaf) => `#${leaf}`).join(', ')],
+    ['log', origin],
     ['action', frozen ? 'froze the workload' : 'notified'],
-    ['acknowledged', acknowledged ? column(closed) : undefined],
+    ['acknowledged', acknowledged ? closed : ''],
   ]);
   // Commands are not wrapped, so that they can be copied.
   return `${described}${acknowledged ? '' : `\nNext steps:\n${steps.map((step) => `  ${printable(step)}\n`).join('')}`}`;
@@ -143,12 +141,5 @@ function requireComplete(answer: ListFindingsResponse__Output, text = 'findings 
 }
 
 function wrapped(texts: readonly string[], indent = ''): string {
-  return texts
-    .flatMap((text) => wrap(text, WIDTH - indent.length).map((line) => `${indent}${line}\n`))
-    .join('');
-}
-
-/** Breaks at spaces, or inside a word that is longer than a line. */
-function wrap(text: string, width: number): string[] {
-  return printable(text).match(new RegExp(`\\S.{0,${width - 1}}(?= |$)|\\S{${width}}`, 'gu')) ?? [];
+  return texts.map((text) => paragraph(indent, text)).join('');
 }

@@ -94,6 +94,8 @@ async function findingsOf(inquiry: LogSnapshot, question: ImpactQuery, now: numb
   const signing = new Set(uses.map(({ operation }) => operation).filter((name) => name.startsWith('sign')));
   const unknown = uses.filter(({ outcome }) => outcome === 'unknown');
   const decrypted = await examined('decrypt');
+  const keys = await affectedKeys(inquiry, resolved, all, window);
+  const withdrawn = keys.filter(({ standing }) => standing === 'withdrawn');
   return {
     affected,
     uses: sumOf(uses),
@@ -105,13 +107,13 @@ async function findingsOf(inquiry: LogSnapshot, question: ImpactQuery, now: numb
     unknown: shown(await read(unknown, { kind: 'key-use', performed: 'unknown' }, limit)),
     certificates: await stillValid(inquiry, await examined('sign-certificate'), now, limit),
     sshCertificates: await stillValid(inquiry, await examined('sign-ssh-certificate'), now, limit),
-    jwts: await stillValid(inquiry, await examined('sign-jwt'), now, limit),
+    jwts: await stillValid(inquiry, await examined('sign-jwt'), now, limit, withdrawn),
     suspects: await describeSuspects(inquiry, resolved, all, window),
     claims: Object.fromEntries(question.claims ?? []),
     split: resolved.find(({ split }) => split !== undefined)?.split,
     activity,
     ...(await followCredentials(inquiry, resolved, affected, window, limit)),
-    keys: await affectedKeys(inquiry, resolved, all, window),
+    keys,
   };
 }
 

@@ -6,7 +6,7 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import type { CertificateSummary, Revocation } from '../../state/tables/certificate-rows.ts';
 import { cite, type EntryWithOrigin, type LogSnapshot, RELEASED } from './log-snapshot.ts';
-import type { Citation, DataKeys, Expiring, Listed, Use } from './report.ts';
+import type { AffectedKey, Citation, DataKeys, Expiring, Listed, Use } from './report.ts';
 
 const DIGESTS_PER_QUERY = 1000;
 
@@ -120,12 +120,16 @@ function* batchesOf(contents: readonly (DigestedContent | undefined)[]): Generat
   while (digests.length > 0) yield digests.splice(0, DIGESTS_PER_QUERY);
 }
 
-/** A JWT or certificate without a recorded expiry counts as valid. `now` is in Unix milliseconds. */
+/**
+ * A JWT or certificate without a recorded expiry counts as valid. `now` is in Unix milliseconds.
+ * @param withdrawn key versions whose output counts as revoked
+ */
 export async function stillValid(
   inquiry: LogSnapshot,
   made: Listed<Entry>,
   now: number,
   limit: number,
+  withdrawn: readonly AffectedKey[] = [],
 ): Promise<Expiring> {
   const live = made.listed
     .map((entry) => {
@@ -137,7 +141,14 @@ export async function stillValid(
   const revoked = live.some(({ certificate }) => certificate)
     ? await revokedCertificates(inquiry)
     : new Set();
-  const valid = live.filter(
+  const trusted = live.filter(
+    ({ entry }) => !withdrawn.some(({ key, version }) => key === entry.key && version === entry.version),
+  );
+  if (trusted.length < live.length)
+    inquiry.notes.add(
+      'JWTs of a withdrawn key count as revoked, but verifiers that cache the key accept them',
+    );
+  const valid = trusted.filter(
     ({ certificate }) => !revoked.has(`${certificate?.authorityKeyId} ${certificate?.serial}`),
   );
   return {

@@ -26,7 +26,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     .command('find')
     .summary('trace a signature or signed file to its entry')
     .description(
-      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, evidence and software involved. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive.',
+      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, evidence and software involved. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as in a cluster, where another broker may have the entry.',
     )
     .option(
       '--signature <files...>',
@@ -100,11 +100,11 @@ function summaryText(findings: readonly Finding[], coverage: Coverage): string {
 /** Exits with code 4 on a conclusive failure, otherwise 5. A missing item is conclusive only in a complete log. */
 function requireAllFound(
   findings: readonly Finding[],
-  { scoped, gaps }: Coverage & { readonly gaps: readonly Gap[] },
+  { scoped, gaps, otherOrigins = [] }: Coverage & { readonly gaps: readonly Gap[] },
 ): void {
   const open = findings.filter(({ verdict }) => verdict !== 'made');
   if (open.length === 0) return;
-  const isWholeLog = !scoped && gaps.length === 0;
+  const isWholeLog = !scoped && gaps.length + otherOrigins.length === 0;
   const isCertain = open.some(
     ({ verdict }) => verdict === 'other-content' || (verdict === 'not-found' && isWholeLog),
   );

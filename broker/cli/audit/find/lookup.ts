@@ -40,12 +40,15 @@ export async function lookUp(
       for (const digest of SEARCHED.flatMap((name) => one.item[name]))
         byDigest.getOrInsert(digest, []).push(one);
     const anyOf = SEARCHED.map((name) => ({ [name]: batch.flatMap(({ item }) => item[name]) }));
-    for await (const { entries, logSize, prunedBefore, scoped, start } of allPages(
-      log,
-      { allOf: [within], anyOf },
-      { oldestFirst: true },
-    )) {
-      coverage = { logSize, prunedBefore, scoped, ...(start && { start }) };
+    for await (const page of allPages(log, { allOf: [within], anyOf }, { oldestFirst: true })) {
+      const { entries, logSize, prunedBefore, scoped, start, otherOrigins } = page;
+      coverage = {
+        logSize,
+        prunedBefore,
+        scoped,
+        ...(start && { start }),
+        ...(otherOrigins && { otherOrigins }),
+      };
       for (const { entry } of entries) {
         const digests = [entry.input?.sha256, entry.output?.sha256, ...valuesOf(entry, 'artifact')];
         for (const { item, finding } of new Set(digests.flatMap((digest) => byDigest.get(digest) ?? [])))

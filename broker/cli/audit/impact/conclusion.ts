@@ -1,16 +1,15 @@
 /** States the result of an impact assessment in a few sentences. */
 
 import type { ImpactReport } from '../../../incident/impact/report.ts';
-import { changesIn, nextSteps } from './next-steps.ts';
+import { formatCount } from '../../document/format.ts';
+import { changesIn, mustBeWithdrawn, nextSteps } from './next-steps.ts';
 
 export function conclusionOf(reports: readonly ImpactReport[]): string {
   const sum = (of: (report: ImpactReport) => number): number =>
     reports.reduce((total, report) => total + of(report), 0);
   const isPartial = reports.some(({ gaps }) => gaps.length > 0);
   const uses = sum((report) => report.uses);
-  const toWithdraw = reports
-    .flatMap(({ keys }) => keys)
-    .filter(({ harm, standing }) => (harm === 'exposed' || harm === 'misused') && standing !== 'withdrawn');
+  const toWithdraw = reports.flatMap(({ keys }) => keys).filter(mustBeWithdrawn);
   const clauses: readonly (readonly [count: number, one: string, many: string, rest: string])[] = [
     [uses, 'key use is', 'key uses are', isPartial ? 'affected, and there may be more' : 'affected'],
     [sum(({ dataKeys }) => dataKeys.count), 'data key is', 'data keys are', 'permanently exposed'],
@@ -43,9 +42,7 @@ export function conclusionOf(reports: readonly ImpactReport[]): string {
     ...(uses === 0 ? [none] : []),
     ...clauses
       .filter(([count]) => count > 0)
-      .map(
-        ([count, one, many, rest]) => `${count.toLocaleString('en-US')} ${count === 1 ? one : many} ${rest}`,
-      )
+      .map(([count, one, many, rest]) => `${formatCount(count)} ${count === 1 ? one : many} ${rest}`)
       .map((sentence) => `${sentence.trimEnd()}.`),
   ].join(' ');
 }

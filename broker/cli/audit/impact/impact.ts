@@ -10,8 +10,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { withLogOptions, withQueryableLog } from '../query/open-log.ts';
 import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../query/several-logs.ts';
-import { gapsOf, multiLogReportText } from './multi-log-text.ts';
-import { reportText } from './report-text.ts';
+import { gapsOf, reportText } from './report-text.ts';
 import { parseImpactQuery, type SelectorFlags, withImpactSelectors } from './selectors.ts';
 
 const NEWLINE = Buffer.from('\n');
@@ -46,11 +45,7 @@ Examples:
         const gaps = gapsOf(reports);
         const alone = reports.length === 1 ? reports[0] : undefined;
         if (flags.json === true) await write(context.stdout, json(alone ?? { gaps, logs: reports }));
-        else
-          await write(
-            context.stdout,
-            alone ? reportText(alone, flags.limit) : multiLogReportText(reports, flags.limit),
-          );
+        else await write(context.stdout, reportText(reports, flags.limit));
         const splits = reports.flatMap(({ split }) => split ?? []);
         if (
           splits.every(({ knownGoodUses }) => knownGoodUses === 0) &&

@@ -11,6 +11,10 @@ export function changesIn({ activity }: ImpactReport): Activity[] {
   );
 }
 
+export function mustBeWithdrawn({ harm, standing }: AffectedKey): boolean {
+  return (harm === 'exposed' || harm === 'misused') && standing !== 'withdrawn';
+}
+
 export function nextSteps(reports: readonly ImpactReport[]): string[] {
   const suspects = reports.flatMap((report) => report.suspects);
   const keys = reports.flatMap((report) => report.keys);
@@ -20,6 +24,7 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
   // Sum over all logs: ciphertexts that any broker created with this version must stay decryptable.
   const ciphertextsOf = ({ key, version }: AffectedKey): number =>
     keys.reduce((sum, one) => sum + (one.key === key && one.version === version ? one.ciphertexts : 0), 0);
+  const isAllWithdrawn = keys.length > 0 && keys.every(({ standing }) => standing === 'withdrawn');
   const steps = [
     ...suspects
       .flatMap(({ frozen, unfrozenClaims = [] }) => (frozen === undefined ? unfrozenClaims : []))
@@ -35,9 +40,11 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
       `Revoke the certificates: ${lastmile`certificates revoke --serial SERIAL --reason '…'`}`,
     any(({ sshCertificates }) => sshCertificates.count + sshCertificates.unexamined > 0) &&
       "Revoke the SSH certificates: put their serials in a revocation list (`ssh-keygen -k`), and install it as sshd's RevokedKeys or ssh's RevokedHostKeys.",
-    any(({ jwts }) => jwts.count + jwts.unexamined > 0) &&
+    any(({ jwts }) => jwts.count > 0 || (jwts.unexamined > 0 && !isAllWithdrawn)) &&
       `JWTs are valid until they expire. To invalidate them sooner, rotate their key and use ${commandName('keys compromise')}.`,
-    ...keys.flatMap((key) => replacement({ ...key, ciphertexts: ciphertextsOf(key) })),
+    ...keys
+      .filter(mustBeWithdrawn)
+      .flatMap((key) => replacement({ ...key, ciphertexts: ciphertextsOf(key) })),
     any(({ uses }) => uses > 0) &&
       `Preserve the evidence: --entries FILE writes every affected entry, and ${commandName('audit show')} proves one.`,
   ];
@@ -76,8 +83,7 @@ function containment({ kind, name, unfrozenClaims }: SuspectReport): string | un
   }
 }
 
-function replacement({ key, version, harm, standing, successor, ciphertexts }: AffectedKey): string[] {
-  if (harm === 'data-lost' || harm === 'issued') return [];
+function replacement({ key, version, standing, successor, ciphertexts }: AffectedKey): string[] {
   const id = `${key}@${version}`;
   if (key.startsWith('lastmile/'))
     return standing === 'in-use'
@@ -86,14 +92,12 @@ function replacement({ key, version, harm, standing, successor, ciphertexts }: A
         ]
       : [];
   const steps = [];
-  if (standing !== 'withdrawn') {
-    if (successor === undefined && standing !== 'retired')
-      steps.push(`Rotate ${key}: ${lastmile`keys rotate ${key} --reason '…'`}`);
-    steps.push(
-      ciphertexts > 0
-        ? `Withdraw ${id}, keeping its data readable: ${lastmile`keys compromise ${id} --still-decrypt --reason '…'`}`
-        : `Withdraw ${id}, which also invalidates its legitimate output: ${lastmile`keys compromise ${id} --reason '…'`}`,
-    );
-  }
+  if (successor === undefined && standing !== 'retired')
+    steps.push(`Rotate ${key}: ${lastmile`keys rotate ${key} --reason '…'`}`);
+  steps.push(
+    ciphertexts > 0
+      ? `Withdraw ${id}, keeping its data readable: ${lastmile`keys compromise ${id} --still-decrypt --reason '…'`}`
+      : `Withdraw ${id}, which also invalidates its legitimate output: ${lastmile`keys compromise ${id} --reason '…'`}`,
+  );
   return steps;
 }

@@ -1,13 +1,10 @@
-/** Converts between filters and the search view's parameters, so that a number and its link select the same entries. */
+/** Reads a filter from the parameters that `searchLink` and the search form produce. */
 
 import { z } from 'zod';
 import { isDimension } from '../../../audit/query/dimensions.ts';
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { normaliseFilterValue } from '../../audit/query/filter-options.ts';
-import type { Link } from '../../document/document.ts';
-import { formatCount } from '../../document/format.ts';
-import { viewLink } from '../../document/links.ts';
 
 const value = z.union([z.string(), z.number()]);
 const filterSchema: z.ZodType = z.lazy(() =>
@@ -25,23 +22,6 @@ const filterSchema: z.ZodType = z.lazy(() =>
 );
 const OPERATORS = ['since', 'until', 'allOf', 'anyOf', 'not'];
 const CONTROLS = ['period', 'since', 'until', 'before', 'where', 'field', 'value'];
-
-/** An empty parameter is an unused form field, so `''` (no value) and nested filters go into `where` as JSON. */
-export function entriesHref({ since, until, ...filter }: Filter): string {
-  const { flat = [], nested = [] } = Object.groupBy(
-    Object.entries(filter).filter(([, values]) => values !== undefined),
-    ([name, values]) => {
-      const list = [values].flat();
-      return isDimension(name) && list.length > 0 && !list.includes('') ? 'flat' : 'nested';
-    },
-  );
-  const where = nested.length === 0 ? undefined : JSON.stringify(Object.fromEntries(nested));
-  return viewLink('/search', { ...Object.fromEntries(flat), where, since, until });
-}
-
-export function countLink(count: number, filter: Filter): Link {
-  return { text: formatCount(count), href: entriesHref(filter) };
-}
 
 /** Returns the non-empty conditions of an address, with the form's `field` and `value` as one more. */
 export function conditionsIn(params: URLSearchParams): [name: string, value: string][] {

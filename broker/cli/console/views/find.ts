@@ -5,30 +5,26 @@ import { EXPLANATIONS, VERDICT_LABELS } from '../../audit/find/findings-text.ts'
 import { type Finding, lookUp } from '../../audit/find/lookup.ts';
 import { ofDigests, type SearchItem, signatureItems } from '../../audit/find/search-items.ts';
 import { coverageGaps } from '../../document/activity.ts';
+import { code, notice } from '../../document/builders.ts';
 import type { Block, Document, Section } from '../../document/document.ts';
 import { entryFields } from './entry.ts';
-import { code, entryTable } from './parts.ts';
+import { entryTable } from './parts.ts';
 import type { Upload } from './upload.ts';
 import type { ViewRequest } from './view.ts';
 
 const LABEL =
   'Drop or choose a signed file, signature, JWT, DSSE envelope or certificate. Only digests leave this machine.';
-const TITLE = 'Who signed this?';
+const TOO_LARGE =
+  'the file is too large to be read as a signature, so it was searched for only as signed content';
+
+const FILE = { name: 'file', label: LABEL, input: 'file' } as const;
 
 export const UPLOAD_FORM: Section = {
-  title: TITLE,
-  blocks: [
-    {
-      type: 'form',
-      action: '/find',
-      submit: 'Find the signer',
-      fields: [{ name: 'file', label: LABEL, input: 'file' }],
-    },
-  ],
+  title: 'Who signed this?',
+  blocks: [{ type: 'form', action: '/find', submit: 'Find the signer', fields: [FILE] }],
 };
 
-export async function find(request: ViewRequest): Promise<Document> {
-  const { log, upload } = request;
+export async function find({ log, upload }: ViewRequest): Promise<Document> {
   if (!upload?.name)
     return { title: 'Search', subtitle: 'Choose a file first', gaps: [], sections: [UPLOAD_FORM] };
   const { signatures, notes } = signaturesOf(upload);
@@ -38,29 +34,20 @@ export async function find(request: ViewRequest): Promise<Document> {
   const isSignature =
     signed.some(({ count }) => count > 0) || signatures.some(({ input }) => input.length > 0);
   const results = isSignature ? [...signed, ...(file!.count > 0 ? [file!] : [])] : [file!];
-  const gaps = [
-    ...(await coverageGaps(log, await log.page({}, { limit: 1 }), {})),
-    ...(file!.count > 0 ? [] : notes),
-  ];
+  const gaps = [...(await coverageGaps(log, answer, {})), ...(file!.count > 0 ? [] : notes)];
   return {
     title: 'Signer',
     subtitle: [code(upload.name), ', searched for in the whole log'],
     gaps,
     sections: [
-      ...results.map((one) => ({ title: one.name, blocks: resultOf(request, one, gaps.length === 0) })),
+      ...results.map((one) => ({ title: one.name, blocks: resultOf(one, gaps.length === 0) })),
       UPLOAD_FORM,
     ],
   };
 }
 
 function signaturesOf({ name, bytes }: Upload): { signatures: SearchItem[]; notes: string[] } {
-  if (bytes === undefined)
-    return {
-      signatures: [],
-      notes: [
-        'the file is too large to be read as a signature, so it was searched for only as signed content',
-      ],
-    };
+  if (bytes === undefined) return { signatures: [], notes: [TOO_LARGE] };
   const skipped: string[] = [];
   try {
     const signatures = signatureItems(bytes, name, (item) =>
@@ -73,19 +60,16 @@ function signaturesOf({ name, bytes }: Upload): { signatures: SearchItem[]; note
   }
 }
 
-function resultOf(request: ViewRequest, { verdict, count, entries }: Finding, isComplete: boolean): Block[] {
+function resultOf({ verdict, count, entries }: Finding, isComplete: boolean): Block[] {
   if (verdict === 'not-found') {
     const text = isComplete
       ? 'Not found: this broker has no record of producing or signing it.'
       : 'Not found, but the search was incomplete, so this broker may still have produced or signed it.';
-    return [{ type: 'notice', tone: isComplete ? 'bad' : 'warning', text }];
+    return [notice(isComplete ? 'bad' : 'warning', text)];
   }
   const label = VERDICT_LABELS[verdict];
   const repeats = count > entries.length ? ' The first entry of each workload, key and outcome follows.' : '';
   const text = `${label[0]!.toUpperCase()}${label.slice(1).toLowerCase()}${EXPLANATIONS[verdict]}.${repeats}`;
-  const details =
-    entries.length > 1
-      ? entryTable(request, entries, '')
-      : [{ type: 'fields', fields: entryFields(request, entries[0]!) } as const];
-  return [{ type: 'notice', tone: verdict === 'made' ? 'good' : 'bad', text }, ...details];
+  const details = entries.length > 1 ? entryTable(entries, '') : entries.map(entryFields);
+  return [notice(verdict === 'made' ? 'good' : 'bad', text), ...details];
 }

@@ -4,17 +4,18 @@ import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import { activity } from '../../document/activity.ts';
+import { code, command, fields, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Link, Timeline } from '../../document/document.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
-import { viewLink } from '../../document/links.ts';
+import { formatTime } from '../../document/format.ts';
+import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
 import { freezeState } from './freezes.ts';
 import * as part from './parts.ts';
 import type { ViewRequest } from './view.ts';
 
 const DAY_MS = 86_400_000;
+const FREEZE_CREDENTIAL = 'Freeze only the credential. Replicas with their own credentials keep working';
 
-export async function findings(request: ViewRequest): Promise<Document> {
-  const { client, log, period } = request;
+export async function findings({ client, log, period }: ViewRequest): Promise<Document> {
   const [answer, { timeline, gaps }] = await Promise.all([
     client.audit('ListFindings', { includeAcknowledged: true }),
     activity(log, {}, period),
@@ -24,6 +25,7 @@ export async function findings(request: ViewRequest): Promise<Document> {
   const closed = answer.findings.filter(
     ({ acknowledged, firstAt, lastAt }) => acknowledged && lastAt >= period.since && firstAt < period.until,
   );
+  const markers = markersOf([...open, ...closed]);
   const learning = learningUntil && ` until ${formatTime(learningUntil)}`;
   return {
     title: 'Findings',
@@ -33,12 +35,9 @@ export async function findings(request: ViewRequest): Promise<Document> {
     ],
     gaps: [...problems, ...gaps],
     sections: [
-      { title: 'Open, from any period', blocks: findingTable(request, open) },
-      {
-        title: 'Findings on the timeline',
-        blocks: [{ ...timeline, markers: markersOf([...open, ...closed]) }],
-      },
-      { title: 'Acknowledged, from this period', blocks: findingTable(request, closed) },
+      { title: 'Open, from any period', blocks: findingTable(open) },
+      { title: 'Findings on the timeline', blocks: [{ ...timeline, markers }] },
+      { title: 'Acknowledged, from this period', blocks: findingTable(closed) },
     ],
   };
 }
@@ -52,88 +51,78 @@ export async function finding(request: ViewRequest): Promise<Document> {
       advice: 'choose one under Findings',
     });
   const { workload, key, firstAt, lastAt, leaves } = found;
+  const last = Date.parse(lastAt);
   // Show the day before the finding, because the finding is a departure from it.
   const period = {
     since: new Date(Date.parse(firstAt) - DAY_MS).toISOString(),
-    until: new Date(
-      Math.max(Date.parse(lastAt) + 1, Math.min(Date.now(), Date.parse(lastAt) + DAY_MS / 4)),
-    ).toISOString(),
+    until: new Date(Math.max(last + 1, Math.min(Date.now(), last + DAY_MS / 4))).toISOString(),
   };
-  const [{ timeline, gaps }, { notices, action }, ...pages] = await Promise.all([
+  const [{ timeline, requests, gaps }, ...pages] = await Promise.all([
     activity(request.log, { workload }, period),
-    freezeState(request, 'workload', workload),
-    ...leaves.map((leaf) => part.entryAt(request, leaf)),
+    ...leaves.map((leaf) => part.entryAt(request.log, leaf)),
   ]);
   const cited = pages.flatMap(({ entries }) => entries.map(({ entry }) => entry));
   if (cited.length < leaves.length) gaps.push("some cited entries are pruned or outside your role's scope");
-  const scope = { workload, since: period.since };
-  const fields: [string, Inline][] = [
-    ['Workload', { ...part.code(workload), href: viewLink('/workload', { id: workload, ...period }) }],
-    ['Key', key ? part.keyLink(request, key) : 'no single key'],
+  const credentials = [...new Set(cited.flatMap(({ credential }) => credential ?? []))];
+  const related = credentials.map((one) => `credential ${one}`);
+  const { notices, action, freezes } = await freezeState(request, 'workload', workload, related);
+  const impact = (of: object): string => viewLink('/impact', { ...of, since: period.since });
+  const seen = {
+    ...requests,
+    key: key || undefined,
+    since: firstAt,
+    until: new Date(last + 1).toISOString(),
+  };
+  const repeats = found.count > 1 ? [' (seen ', countLink(found.count, seen), ' times)'] : '';
+  const details: [string, Inline][] = [
+    ['Workload', code(workload, viewLink('/workload', { id: workload, ...period }))],
+    ['Credential', joined(credentials.map((one) => code(one, impact({ credential: one }))))],
+    ['Key', keyLink(key) || 'no single key'],
     ['First seen', formatTime(firstAt, 'second')],
-    [
-      'Last seen',
-      `${formatTime(lastAt, 'second')}${found.count > 1 ? ` (seen ${formatCount(found.count)} times)` : ''}`,
-    ],
+    ['Last seen', [formatTime(lastAt, 'second'), repeats]],
     ['Response', found.frozen ? 'froze the workload' : 'notified'],
     ['Recorded in', { leaf: found.leafIndex }],
   ];
-  const actions: Block[] = [
-    {
-      type: 'text',
-      text: { text: 'What would a compromise of this workload reach?', href: viewLink('/impact', scope) },
-    },
+  const actions = [
+    paragraph({ text: 'What would a compromise of this workload reach?', href: impact({ workload }) }),
+    ...credentials
+      .filter((one) => !freezes.some(({ subject }) => subject === one))
+      .map((one) => command(FREEZE_CREDENTIAL, lastmileLine`freeze credential ${one} --reason '…'`)),
     action,
   ];
-  if (found.acknowledged)
-    fields.push([
+  const { acknowledged, acknowledgedAt, acknowledgedBy, acknowledgedReason } = found;
+  if (acknowledged)
+    details.push([
       'Acknowledged',
-      `${formatTime(found.acknowledgedAt)} by ${found.acknowledgedBy}: ${found.acknowledgedReason}`,
+      `${formatTime(acknowledgedAt)} by ${acknowledgedBy}: ${acknowledgedReason}`,
     ]);
   else
     actions.push(
-      part.commandBlock(
-        request,
-        'Close it as expected behaviour',
-        lastmileLine`findings acknowledge ${id} --reason '…'`,
-      ),
-      part.commandBlock(
-        request,
-        'Close it as misuse',
-        lastmileLine`findings acknowledge ${id} --misuse --reason '…'`,
-      ),
+      command('Close it as expected behaviour', lastmileLine`findings acknowledge ${id} --reason '…'`),
+      command('Close it as misuse', lastmileLine`findings acknowledge ${id} --misuse --reason '…'`),
     );
   return {
     title: `Finding ${found.id}`,
     subtitle: signalBadge(found),
     gaps,
     sections: [
-      {
-        blocks: [
-          { type: 'notice', tone: found.acknowledged ? 'good' : 'warning', text: found.text },
-          ...notices,
-        ],
-      },
+      { blocks: [notice(acknowledged ? 'good' : 'warning', found.text), ...notices] },
       { title: 'Actions', half: true, blocks: actions },
-      { title: 'Details', half: true, blocks: [{ type: 'fields', fields }] },
+      { title: 'Details', half: true, blocks: [fields(details)] },
       { title: "The workload's uses and denials", blocks: [{ ...timeline, markers: markersOf([found]) }] },
-      { title: 'Cited entries', blocks: part.entryTable(request, cited, 'No cited entry is readable.') },
+      { title: 'Cited entries', blocks: part.entryTable(cited, 'No cited entry is readable.') },
     ],
   };
 }
 
-export function findingTable(request: ViewRequest, rows: readonly Finding[]): Block[] {
-  return part.table(
-    rows,
-    {
-      Finding: ({ id }) => ({ text: id, href: viewLink('/finding', { id }) }),
-      Signal: signalBadge,
-      Workload: ({ workload }) => part.workloadLink(request, workload),
-      Explanation: ({ id, text }) => [`${text} `, { text: 'Entries', href: viewLink('/finding', { id }) }],
-      'Last seen': ({ lastAt }) => formatTime(lastAt),
-    },
-    'No findings.',
-  );
+export function findingTable(rows: readonly Finding[], empty = 'No findings.'): Block[] {
+  return part.table(rows, empty, {
+    Finding: ({ id }) => ({ text: id, href: viewLink('/finding', { id }) }),
+    Signal: signalBadge,
+    Workload: ({ workload }) => workloadLink(workload),
+    'What happened': ({ text }) => text,
+    'Last seen': ({ lastAt }) => formatTime(lastAt),
+  });
 }
 
 export function markersOf(rows: readonly Finding[]): NonNullable<Timeline['markers']> {

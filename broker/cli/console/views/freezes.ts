@@ -1,9 +1,10 @@
 /** Shows whether a workload or key is frozen, with the command that changes it. */
 
 import { lastmileLine } from '../../../common/command-hint.ts';
+import { code, command, notice } from '../../document/builders.ts';
 import type { Block, Stat } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
-import { code, commandBlock, ifAllowed } from './parts.ts';
+import { ifAllowed } from './parts.ts';
 import type { ViewRequest } from './view.ts';
 
 interface Freeze {
@@ -26,7 +27,7 @@ export async function freezeState(
   kind: 'workload' | 'key',
   name: string,
   related: readonly string[] = [],
-): Promise<{ readonly stat: Stat; readonly notices: Block[]; readonly action: Block }> {
+): Promise<{ stat: Stat; notices: Block[]; action: Block; freezes: Freeze[] }> {
   const all = await activeFreezes(request);
   const subjects = new Set([`${kind} ${name}`, ...related]);
   const freezes = all?.filter((one) => subjects.has(`${one.kind} ${one.subject}`)) ?? [];
@@ -44,19 +45,11 @@ export async function freezeState(
       all === undefined
         ? { label: 'State', value: 'Unknown', note: 'Your role cannot read freezes' }
         : { label: 'State', value, tone: freezes.length > 0 ? 'bad' : undefined },
-    notices: freezes.map(({ kind, subject, since, by, reason }) => ({
-      type: 'notice',
-      tone: 'bad',
-      text: [
-        `The ${kind} `,
-        code(subject),
-        since ? ` has been frozen since ${formatTime(since)} by ${by}: ${reason}` : ' is frozen.',
-      ],
-    })),
-    action: commandBlock(
-      request,
-      isFrozen ? 'Lift the freeze' : `Freeze the ${kind}`,
-      isFrozen ? lift : freeze,
-    ),
+    notices: freezes.map(({ kind, subject, since, by, reason }) => {
+      const state = since ? ` has been frozen since ${formatTime(since)} by ${by}: ${reason}` : ' is frozen.';
+      return notice('bad', [`The ${kind} `, code(subject), state]);
+    }),
+    action: isFrozen ? command('Lift the freeze', lift) : command(`Freeze the ${kind}`, freeze),
+    freezes,
   };
 }

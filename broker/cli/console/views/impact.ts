@@ -5,34 +5,30 @@ import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
 import { RELEASED, USED } from '../../../incident/impact/log-snapshot.ts';
-import { type ImpactReport, type Listed, SUSPECT_KINDS, type Use } from '../../../incident/impact/report.ts';
+import { type ImpactReport, SUSPECT_KINDS } from '../../../incident/impact/report.ts';
 import { conclusionOf } from '../../audit/impact/conclusion.ts';
 import { nextSteps } from '../../audit/impact/next-steps.ts';
-import { HARMS, STATUS_LABELS } from '../../audit/impact/report-text.ts';
 import { suspectNamed } from '../../audit/impact/selectors.ts';
-import type { Block, Document, Inline, Section, Stat } from '../../document/document.ts';
+import { type Table, tablesOf } from '../../audit/impact/tables.ts';
+import { code, command, fields, hiddenFields, notice, paragraph } from '../../document/builders.ts';
+import type { Block, Document, Section, Stat } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
-import { viewLink } from '../../document/links.ts';
-import { entriesHref } from './entry-links.ts';
+import { searchLink, viewLink, workloadLink } from '../../document/links.ts';
 import * as part from './parts.ts';
 import { periodParameters } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
 const KINDS = [...SUSPECT_KINDS, 'measurement'] as const;
 const LIMIT = 20;
+const UNEXAMINED =
+  'Older certificates or JWTs were not examined and may be valid too. Print the full report with a higher --limit.';
 
-export async function impact(request: ViewRequest): Promise<Document> {
-  const { log, period, params } = request;
+export async function impact({ log, period, params }: ViewRequest): Promise<Document> {
   const kind = KINDS.find((one) => params.has(one) || params.get('kind') === one) ?? 'workload';
   const text = (params.get(kind) ?? params.get('name') ?? '').trim();
   const chooser = chooserOf(params, kind, text);
-  if (text === '')
-    return {
-      title: 'Impact',
-      subtitle: 'Learn what a compromise reaches, and what to do',
-      gaps: [],
-      sections: [chooser],
-    };
+  const subtitle = 'Learn what a compromise reaches, and what to do';
+  if (text === '') return { title: 'Impact', subtitle, gaps: [], sections: [chooser] };
   const { suspect, claims, selector } = selectionOf(kind, text);
   // The log always ends a moment before now, which would count as a gap.
   const until = params.get('until') ? period.until : undefined;
@@ -42,59 +38,42 @@ export async function impact(request: ViewRequest): Promise<Document> {
   const within = { allOf: [affected], since: period.since, until: until ?? new Date(end).toISOString() };
   const steps = nextSteps([report]);
   const window = `--since ${period.since}${until ? ` --until ${until}` : ''}`;
-  const wholeLog = {
+  const line = `${lastmileLine`audit impact --entries affected.jsonl`} ${selector.map(shellWord).join(' ')} ${window}`;
+  const actions = [
+    ...steps.map(stepBlock),
+    command('Print the full report, and save the affected entries', line),
+  ];
+  const all = {
     text: 'Assess the whole log',
     href: viewLink('/impact', { [kind]: text, since: '1970-01-01' }),
   };
   const tone = report.uses > 0 ? 'bad' : steps.length + report.gaps.length > 0 ? 'warning' : 'good';
+  const sections: Section[] = [
+    { blocks: [notice(tone, conclusionOf([report]))] },
+    { title: 'What to do', blocks: actions },
+    { blocks: [{ type: 'stats', stats: statsOf(report, within) }] },
+    ...reachOf(report, within),
+    { title: 'Notes', blocks: report.notes.map(paragraph) },
+    chooser,
+  ];
   return {
     title: 'Impact',
-    subtitle: [
-      `If the ${kind} `,
-      part.code(text),
-      ` is compromised since ${formatTime(period.since)}. `,
-      wholeLog,
-    ],
+    subtitle: [`If the ${kind} `, code(text), ` is compromised since ${formatTime(period.since)}. `, all],
     gaps: report.gaps,
-    sections: [
-      { blocks: [{ type: 'notice', tone, text: conclusionOf([report]) }] },
-      {
-        title: 'What to do',
-        blocks: [
-          ...steps.map((step, i) => stepBlock(request, `${i + 1}. ${step}`)),
-          part.commandBlock(
-            request,
-            'Print the full report, and save the affected entries',
-            `${lastmileLine`audit impact --entries affected.jsonl`} ${selector.map(shellWord).join(' ')} ${window}`,
-          ),
-        ],
-      },
-      { blocks: [{ type: 'stats', stats: statsOf(report, within) }] },
-      ...reachOf(request, report, within),
-      ...(report.notes.length > 0
-        ? [{ title: 'Notes', blocks: [{ type: 'list', items: report.notes } as const] }]
-        : []),
-      chooser,
-    ],
+    sections: sections.filter(({ blocks }) => blocks.length > 0),
   };
 }
 
 function chooserOf(params: URLSearchParams, kind: string, name: string): Section {
-  const period = Object.entries(periodParameters(params));
   const fields = [
     { name: 'kind', label: 'Compromised item', options: KINDS, value: kind },
     { name: 'name', label: 'Its name', value: name },
-    ...period.map(([name, value]) => ({ name, value, label: name, input: 'hidden' as const })),
+    ...hiddenFields(Object.entries(periodParameters(params))),
   ];
   const text =
     'Name a workload by its SPIFFE ID, a key as KEY or KEY@VERSION, a credential by its SHA-256, and a measurement or other claim as ISSUER:NAME=VALUE. The period is the time of the compromise.';
-  return {
-    title: 'Assess a compromise',
-    blocks: [
-      { type: 'form', action: '/impact', submit: 'Assess', fields },
-      { type: 'text', text },
-    ],
-  };
+  const form: Block = { type: 'form', action: '/impact', submit: 'Assess', fields };
+  return { title: 'Assess a compromise', blocks: [form, paragraph(text)] };
 }
 
 function selectionOf(kind: (typeof KINDS)[number], text: string) {
@@ -110,19 +89,17 @@ function selectionOf(kind: (typeof KINDS)[number], text: string) {
 }
 
 /** A step ends with its command, if it has one. Names before the command cannot contain a colon. */
-function stepBlock(request: ViewRequest, step: string): Block {
-  const [, purpose, line] = /^(.*?): `(lastmile .*)`$/s.exec(step) ?? [];
-  return line === undefined ? { type: 'text', text: step } : part.commandBlock(request, purpose!, line);
+function stepBlock(step: string, i: number): Block {
+  const [, purpose = step, line] = /^(.*?): `(lastmile .*)`$/s.exec(step) ?? [];
+  return line === undefined ? paragraph(`${i + 1}. ${step}`) : command(`${i + 1}. ${purpose}`, line);
 }
 
 function hrefOf(within: Filter, { allOf = [], ...filter }: Filter): string {
-  return entriesHref({ ...filter, ...within, allOf: [...within.allOf!, ...allOf] });
+  return searchLink({ ...filter, ...within, allOf: [...within.allOf!, ...allOf] });
 }
 
 function statsOf(report: ImpactReport, within: Filter): Stat[] {
-  const signing = [...new Set(report.activity.map(({ operation }) => operation))].filter((name) =>
-    name.startsWith('sign'),
-  );
+  const signing = [...new Set(report.activity.flatMap(({ operation }) => operation.match(/^sign.*/) ?? []))];
   const released = (operation: string[]): Filter => ({ ...RELEASED, operation });
   const rows: [string, number, Filter][] = [
     ['Key uses affected', report.uses, USED],
@@ -138,79 +115,37 @@ function statsOf(report: ImpactReport, within: Filter): Stat[] {
     .map(([label, value, filter]) => ({ label, value, href: hrefOf(within, filter) }));
 }
 
-function reachOf(request: ViewRequest, report: ImpactReport, within: Filter): Section[] {
-  const uses = <T extends Use>({ listed, count }: Listed<T>, more: Record<string, (row: T) => Inline>) =>
-    part.table(
-      listed,
-      {
-        Entry: ({ leaf }) => ({ leaf }),
-        Time: ({ time }) => formatTime(time),
-        Key: ({ key }) => part.keyLink(request, key),
-        ...more,
-      },
-      '',
-      count,
+function reachOf(report: ImpactReport, within: Filter): Section[] {
+  const tables = tablesOf(report, LIMIT);
+  const sectionOf = ({ title, count, shared, head, rows }: Table): Section => {
+    const columns = Object.fromEntries(
+      head.map((name, i) => [name, (row: Table['rows'][number]) => row[i]!]),
     );
-  const valid = ({ unexamined, ...rows }: ImpactReport['jwts']): Block[] => [
-    ...uses(rows, {
-      Expires: (row) => formatTime(row.expiresAt ?? 'unknown'),
-      ...(rows.listed.some(({ serial }) => serial) && { Serial: (row) => part.code(row.serial ?? '') }),
-    }),
-    ...(unexamined > 0
-      ? [
-          {
-            type: 'notice',
-            tone: 'warning',
-            text: 'Older ones were not examined and may be valid too. Print the full report with a higher --limit.',
-          } as const,
-        ]
-      : []),
-  ];
-  const callers = Map.groupBy(report.activity, ({ workload }) => workload);
-  const bars = [...callers].map(([workload, rows]) => ({
-    label: part.workloadLink(request, workload),
+    const common = shared.length > 0 ? [fields(shared)] : [];
+    return { title, blocks: rows.length > 0 ? [...common, ...part.table(rows, '', columns, count)] : [] };
+  };
+  const unexamined = [report.certificates, report.sshCertificates, report.jwts].some(
+    (one) => one.unexamined > 0,
+  );
+  const bars = [...Map.groupBy(report.activity, ({ workload }) => workload)].map(([workload, rows]) => ({
+    label: workloadLink(workload),
     value: rows.reduce((sum, { count }) => sum + count, 0),
     href: hrefOf(within, { workload }),
   }));
-  const keys = part.table(
-    report.keys,
+  const busiest: Block = {
+    type: 'bars',
+    bars: bars.sort((a, b) => b.value - a.value).slice(0, LIMIT),
+    empty: '',
+  };
+  return [
+    ...[tables.keys, tables.dataKeys, tables.certificates, tables.sshCertificates, tables.jwts].map(
+      sectionOf,
+    ),
+    { blocks: unexamined ? [notice('warning', UNEXAMINED)] : [] },
+    sectionOf({ ...tables.users, title: 'Users of the affected keys' }),
     {
-      Key: ({ key, version }) => [part.keyLink(request, key), ` v${version}`],
-      Now: ({ standing }) => ({
-        text: STATUS_LABELS[standing].toLowerCase(),
-        tone: standing === 'withdrawn' ? 'good' : 'warning',
-      }),
-      Harm: ({ harm }) => HARMS[harm],
-      'Used by': ({ key, dependents }) =>
-        dependents.length > 3
-          ? { text: 'several workloads', href: request.link('/key', { name: key }) }
-          : part.joined(dependents.map(({ workload }) => part.workloadLink(request, workload))),
+      title: 'Affected entries of the busiest callers, including denials',
+      blocks: bars.length > 0 ? [busiest] : [],
     },
-    '',
-  );
-  const sections: [string, number, Block[]][] = [
-    ['Affected keys', report.keys.length, keys],
-    [
-      'Data keys that are permanently exposed',
-      report.dataKeys.count,
-      uses(report.dataKeys, { 'SHA-256 of the wrapped key': ({ wrapped = '' }) => part.code(wrapped) }),
-    ],
-    [
-      'Certificates that are still valid',
-      report.certificates.count + report.certificates.unexamined,
-      valid(report.certificates),
-    ],
-    [
-      'SSH certificates that are still valid',
-      report.sshCertificates.count + report.sshCertificates.unexamined,
-      valid(report.sshCertificates),
-    ],
-    ['JWTs that are still valid', report.jwts.count + report.jwts.unexamined, valid(report.jwts)],
-    [
-      'Affected entries of the busiest callers, including denials',
-      bars.length,
-      [{ type: 'bars', bars: bars.sort((a, b) => b.value - a.value).slice(0, LIMIT), empty: '' }],
-    ],
   ];
-  return sections.filter(([, count]) => count > 0).map(([title, , blocks]) => ({ title, blocks }));
 }

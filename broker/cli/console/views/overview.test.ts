@@ -2,8 +2,8 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { countAll } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { viewLink } from '../../document/links.ts';
 import { renderMarkdown } from '../../document/markdown.ts';
+import { filterIn } from './entry-links.ts';
 import { overview } from './overview.ts';
 
 const HOUR = 3_600_000;
@@ -32,8 +32,6 @@ function show(coverage = {}, hours = 24) {
     log: { ...queries, count: async (...args) => ({ ...(await queries.count(...args)), ...coverage }) },
     period: { since: new Date(end - hours * HOUR).toISOString(), until: new Date(end).toISOString() },
     params: new URLSearchParams(),
-    link: viewLink,
-    command: (line) => line,
   });
 }
 
@@ -61,7 +59,8 @@ it.each([24, 7 * 24, 90 * 24])('links each count of %i hours to exactly its entr
   });
   expect(counts.map(({ value }) => value).filter(Boolean)).toEqual([3, 1, 1, 1, 1, 1, 3, 3]);
   for (const { href, value } of counts) {
-    const filter = Object.fromEntries(new URLSearchParams(href.split('?')[1]));
+    const params = new URLSearchParams(href.split('?')[1]);
+    const filter = { ...filterIn(params), since: params.get('since')!, until: params.get('until')! };
     expect((await countAll(log.reader.questions({}), filter, [])).total).toBe(value);
   }
 });
@@ -85,7 +84,7 @@ it('adds repeated denials of key use, but not those of its own queries', async (
   const document = await show();
   expect(renderMarkdown(document)).toMatch(/Denials:\*\* 100 .*\| 0 \| 100 \|/s);
   expect(JSON.stringify(document).replace(/%[0-9A-F]{2}/g, (code) => decodeURIComponent(code))).toContain(
-    'kind=key-use&kind=refusals&where={"not":{"operation":["Admin.ListTokens"]}}&decision=deny',
+    'kind=key-use&kind=refusals&decision=deny&where={"not":{"anyOf":[{"operation":["Admin.ListTokens"]}]}}',
   );
 });
 
@@ -113,6 +112,6 @@ it('shows findings, token problems and paused rotations with their commands', as
   ];
   answers.ListRotations.rotations = [{ key: 'a b', step: 'activate', paused: true }];
   expect(renderMarkdown(await show())).toMatch(
-    /Open finding F-7.*lastmile findings show F-7.*check the cable.*lastmile tokens list.*rotation resume 'a b' --reason/s,
+    /F-7: canary.*lastmile findings show F-7.*check the cable.*lastmile tokens list.*rotation resume 'a b' --reason/s,
   );
 });

@@ -1,85 +1,62 @@
 /** The Overview: activity in the period, and the current findings, tokens and rotations. */
 
-import { type Counts, countAll } from '../../../audit/query/queries.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
 import { activity } from '../../document/activity.ts';
-import type { Block, Document, Inline, Stat } from '../../document/document.ts';
+import { command, notice, paragraph } from '../../document/builders.ts';
+import type { Block, Document, Inline, Stat, Tone } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
-import { searchLink } from '../../document/links.ts';
+import { keyLink, searchLink, workloadLink } from '../../document/links.ts';
+import { findingTable, markersOf } from './findings.ts';
+import * as part from './parts.ts';
 import { panel, type ViewRequest } from './view.ts';
 
 const USES = { kind: 'key-use', decision: 'allow' };
 const PERCENT = new Intl.NumberFormat('en-US', { style: 'percent', maximumSignificantDigits: 2 });
+const TOKEN_TONES: Readonly<Record<string, Tone>> = { ready: 'good', down: 'bad', blocked: 'bad' };
 const TOP = 5;
 const MAX_FINDINGS = 3;
 
 export async function overview(request: ViewRequest): Promise<Document> {
-  const { client, log, period, link } = request;
+  const { client, log, period } = request;
   let detector: ListFindingsResponse__Output | undefined;
-  const [{ uses, denials, denialsLink, timeline, gaps }, workloads, keys, findings, tokens, rotations] =
-    await Promise.all([
-      activity(log, {}, period),
-      countAll(log, { ...USES, ...period }, ['workload']),
-      countAll(log, { ...USES, ...period, not: { key: '' } }, ['key']),
-      panel(async () => {
-        detector = await client.audit('ListFindings', {});
-        return findingBlocks(request, detector);
-      }),
-      panel(() => tokenBlocks(request)),
-      panel(() => rotationBlocks(request)),
-    ]);
-  const share = PERCENT.format(denials / Math.max(1, uses + denials));
-  const usesLink = searchLink(USES, period);
+  const [totals, workloads, keys, findings, tokens, rotations] = await Promise.all([
+    activity(log, {}, period),
+    part.usageBy(log, { ...USES, ...period }, 'workload'),
+    part.usageBy(log, { ...USES, ...period, not: { key: '' } }, 'key'),
+    panel(async () => {
+      detector = await client.audit('ListFindings', {});
+      return findingBlocks(detector);
+    }),
+    panel(() => tokenBlocks(request)),
+    panel(() => rotationBlocks(request)),
+  ]);
+  const share = PERCENT.format(totals.denials / Math.max(1, totals.uses + totals.denials));
+  const [uses, denials] = part.activityStats(totals);
   const stats: Stat[] = [
-    { label: 'Key uses', value: uses, note: 'allowed by the policy', href: usesLink },
-    {
-      label: 'Denials',
-      value: denials,
-      note: `${share} of requests`,
-      href: denialsLink,
-    },
-    {
-      label: 'Active workloads',
-      value: workloads.groups.length,
-      note: 'used a key',
-      href: link('/workload'),
-    },
-    { label: 'Active keys', value: keys.groups.length, note: 'were used', href: link('/key') },
-    { label: 'Open findings', href: link('/findings'), ...findingStat(detector) },
+    { ...uses, note: 'allowed by the policy' },
+    { ...denials, note: `${share} of requests`, tone: undefined },
+    { label: 'Active workloads', value: workloads.length, note: 'used a key', href: '/workload' },
+    { label: 'Active keys', value: keys.length, note: 'were used', href: '/key' },
+    { label: 'Open findings', href: '/findings', ...findingStat(detector) },
   ];
-  const markers = (detector?.findings ?? []).map(({ id, signal, firstAt }) => ({
-    at: Date.parse(firstAt),
-    label: `Open finding ${id}: ${signal}`,
-    href: link('/finding', { id }),
-  }));
+  const markers = markersOf(detector?.findings ?? []);
+  const busiest = (rows: part.Usage[], label: (name: string) => Inline): Block =>
+    part.usageBars(rows.slice(0, TOP), label, 'No key was used in this period.');
   return {
     title: 'Overview',
     subtitle: `${formatTime(period.since)} to ${formatTime(period.until)}`,
-    gaps: [...gaps, ...(detector?.problems ?? [])],
+    gaps: [...totals.gaps, ...(detector?.problems ?? [])],
     sections: [
       { blocks: [{ type: 'stats', stats }] },
-      { title: 'Uses and denials', blocks: [{ ...timeline, markers, markerName: 'Open findings' }] },
+      { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers, markerName: 'Open findings' }] },
       { title: 'Open findings', blocks: findings },
-      { title: 'Busiest workloads', half: true, blocks: [busiest(request, 'workload', workloads)] },
-      { title: 'Busiest keys', half: true, blocks: [busiest(request, 'key', keys)] },
+      { title: 'Busiest workloads', half: true, blocks: [busiest(workloads, workloadLink)] },
+      { title: 'Busiest keys', half: true, blocks: [busiest(keys, keyLink)] },
       { title: 'Token health', half: true, blocks: tokens },
       { title: 'Rotations under way', half: true, blocks: rotations },
     ],
   };
-}
-
-function busiest({ link, period }: ViewRequest, dimension: 'workload' | 'key', { groups }: Counts): Block {
-  const bars = groups.slice(0, TOP).map(({ values: [name = ''], count }) => ({
-    label: {
-      text: name,
-      code: true,
-      href: link(`/${dimension}`, dimension === 'key' ? { name } : { id: name }),
-    },
-    value: count,
-    href: searchLink({ ...USES, [dimension]: name }, period),
-  }));
-  return { type: 'bars', bars, empty: 'No key was used in this period.' };
 }
 
 /** Zero looks good only if the detector is running and its answer is complete. */
@@ -92,82 +69,51 @@ function findingStat(detector: ListFindingsResponse__Output | undefined): Omit<S
   return { value: state === 'off' ? '–' : 0, note, tone: isClear ? 'good' : undefined };
 }
 
-function findingBlocks({ link, command }: ViewRequest, detector: ListFindingsResponse__Output): Block[] {
-  const { findings, state, learningUntil } = detector;
-  const rows = findings
-    .slice(0, MAX_FINDINGS)
-    .map(({ id, signal, workload, text, lastAt, frozen }): Inline[] => [
-      { text: id, href: link('/finding', { id }) },
-      { text: signal, tone: frozen || signal === 'canary' ? 'bad' : 'warning' },
-      { text: workload, code: true, href: link('/workload', { id: workload }) },
-      text,
-      formatTime(lastAt),
-    ]);
-  const learning =
-    learningUntil === '' ? '' : ` The detector is learning until ${formatTime(learningUntil)}.`;
+function findingBlocks({ findings, state, learningUntil }: ListFindingsResponse__Output): Block[] {
+  const learning = learningUntil && ` The detector is learning until ${formatTime(learningUntil)}.`;
   const empty = state === 'off' ? 'Anomaly detection is off.' : `No open findings.${learning}`;
-  const blocks: Block[] = [
-    { type: 'table', columns: ['Finding', 'Signal', 'Workload', 'What happened', 'Last seen'], rows, empty },
-  ];
-  if (findings.length > MAX_FINDINGS)
-    blocks.push({
-      type: 'text',
-      text: { text: `Show all ${formatCount(findings.length)} open findings`, href: link('/findings') },
-    });
+  const blocks = findingTable(findings.slice(0, MAX_FINDINGS), empty);
+  const all = { text: `Show all ${formatCount(findings.length)} open findings`, href: '/findings' };
+  if (findings.length > MAX_FINDINGS) blocks.push(paragraph(all));
   if (findings[0] !== undefined)
-    blocks.push({
-      type: 'command',
-      purpose: 'Review the newest finding',
-      command: command(lastmileLine`findings show ${findings[0].id}`),
-    });
+    blocks.push(command('Review the newest finding', lastmileLine`findings show ${findings[0].id}`));
   return blocks;
 }
 
-async function tokenBlocks({ client, period, command }: ViewRequest): Promise<Block[]> {
+async function tokenBlocks({ client, period }: ViewRequest): Promise<Block[]> {
   const { tokens } = await client.admin('ListTokens', {});
-  const rows = tokens.map(({ name, state, model, serial, knownSerial }): Inline[] => {
-    const href = searchLink({ token: knownSerial || serial }, period);
-    const tone = state === 'ready' ? 'good' : ['down', 'blocked'].includes(state) ? 'bad' : 'warning';
-    return [{ text: name, href: knownSerial || serial ? href : undefined }, { text: state, tone }, model];
+  const blocks = part.table(tokens, 'No token is configured.', {
+    Token: ({ name, serial, knownSerial }) => {
+      const token = knownSerial || serial;
+      return { text: name, href: token ? searchLink({ token, ...period }) : undefined };
+    },
+    State: ({ state }) => ({ text: state, tone: TOKEN_TONES[state] ?? 'warning' }),
+    Model: ({ model }) => model,
   });
   const problems = tokens.flatMap(({ name, advice, unusableKeys }) =>
     [advice, ...unusableKeys.map((key) => `cannot use ${key}`)]
       .filter((text) => text !== '')
-      .map((text): Block => ({ type: 'notice', tone: 'warning', text: `${name}: ${text}` })),
+      .map((text) => notice('warning', `${name}: ${text}`)),
   );
-  const blocks: Block[] = [
-    { type: 'table', columns: ['Token', 'State', 'Model'], rows, empty: 'No token is configured.' },
-    ...problems.slice(0, TOP),
-  ];
+  blocks.push(...problems.slice(0, TOP));
   if (problems.length > 0 || tokens.some(({ state }) => state !== 'ready'))
-    blocks.push({
-      type: 'command',
-      purpose: 'List every token problem',
-      command: command(lastmileLine`tokens list`),
-    });
+    blocks.push(command('List every token problem', lastmileLine`tokens list`));
   return blocks;
 }
 
-async function rotationBlocks({ client, link, command }: ViewRequest): Promise<Block[]> {
+async function rotationBlocks({ client }: ViewRequest): Promise<Block[]> {
   const rotations = (await client.admin('ListRotations', {})).rotations.filter(({ step }) => step !== '');
-  const rows = rotations.map(({ key, step, dueAt, paused, problem, awaited }): Inline[] => [
-    { text: key, code: true, href: link('/key', { name: key }) },
-    step,
-    paused
-      ? { text: 'paused', tone: 'warning' }
-      : problem === ''
-        ? awaited || formatTime(dueAt)
-        : [{ text: 'blocked', tone: 'bad' }, ` ${problem}`],
-  ]);
-  const resume = rotations.filter(({ paused }) => paused).slice(0, TOP);
-  return [
-    { type: 'table', columns: ['Key', 'Next step', 'Due'], rows, empty: 'No rotation is under way.' },
-    ...resume.map(
-      ({ key }): Block => ({
-        type: 'command',
-        purpose: `Resume the rotation of ${key}`,
-        command: command(lastmileLine`keys rotation resume ${key} --reason '…'`),
-      }),
-    ),
-  ];
+  const blocks = part.table(rotations, 'No rotation is under way.', {
+    Key: ({ key }) => keyLink(key),
+    'Next step': ({ step }) => step,
+    Due: ({ paused, problem, awaited, dueAt }) => {
+      if (paused) return { text: 'paused', tone: 'warning' };
+      return problem ? [{ text: 'blocked', tone: 'bad' }, ` ${problem}`] : awaited || formatTime(dueAt);
+    },
+  });
+  for (const { key } of rotations.filter(({ paused }) => paused).slice(0, TOP))
+    blocks.push(
+      command(`Resume the rotation of ${key}`, lastmileLine`keys rotation resume ${key} --reason '…'`),
+    );
+  return blocks;
 }

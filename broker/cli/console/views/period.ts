@@ -3,6 +3,7 @@
 import { parseDuration } from '../../../../policy/names/duration.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
+import { hiddenFields } from '../../document/builders.ts';
 import { form } from '../../document/html.ts';
 import { html, type Markup, relative } from '../../document/markup.ts';
 import { parseTime } from '../../input/time.ts';
@@ -14,6 +15,13 @@ const PARAMETERS = ['period', 'since', 'until'];
 /** Returns the parameters that select the period, for links to other views. */
 export function periodParameters(params: URLSearchParams): Record<string, string> {
   return Object.fromEntries([...params].filter(([name, value]) => PARAMETERS.includes(name) && value !== ''));
+}
+
+/** Adds the period in `params` to an address that has none of its own. */
+export function withPeriod(href: string, params: URLSearchParams): string {
+  const period = String(new URLSearchParams(periodParameters(params)));
+  if (period === '' || /[?&](period|since|until)=/.test(href)) return href;
+  return `${href}${href.includes('?') ? '&' : '?'}${period}`;
 }
 
 /** @throws CliError for an invalid time or an empty period */
@@ -50,7 +58,7 @@ export function periodChooser(path: string, params: URLSearchParams): Markup {
     action: path,
     submit: 'Apply',
     fields: [
-      ...kept.map(([name, value]) => ({ name, value, label: name, input: 'hidden' as const })),
+      ...hiddenFields(kept),
       { name: 'since', label: 'Start (UTC)', value: since, placeholder: '2026-11-20 08:00, or 90d' },
       { name: 'until', label: 'End (UTC)', value: until, placeholder: 'now' },
     ],

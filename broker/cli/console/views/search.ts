@@ -2,13 +2,14 @@
 
 import { ENTRY_KINDS } from '../../../audit/entry/entry-format.ts';
 import { DIMENSIONS } from '../../../audit/query/dimensions.ts';
-import { countAll, firstEntries } from '../../../audit/query/queries.ts';
-import { coverageGaps } from '../../document/activity.ts';
+import { firstEntries } from '../../../audit/query/queries.ts';
+import { countRequests } from '../../document/activity.ts';
+import { code, hiddenFields, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Form, Inline } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import { conditionsIn, filterIn, filterText, leafIn } from './entry-links.ts';
 import { UPLOAD_FORM } from './find.ts';
-import { code, entryTable, refusalsIn, repeatsOf } from './parts.ts';
+import { entryTable } from './parts.ts';
 import { periodParameters } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
@@ -27,12 +28,9 @@ export async function search(request: ViewRequest): Promise<Document> {
   const params = new URLSearchParams(isBlank ? `${request.params}&kind=key-use` : request.params);
   const filter = { ...filterIn(params), ...period };
   const before = params.has('before') ? leafIn(params, 'before') : undefined;
-  const [counts, { entries, rest }, refusals] = await Promise.all([
-    countAll(log, filter, []),
-    firstEntries(log, filter, { before }),
-    refusalsIn(request, filter),
-  ]);
-  const requests = counts.total - refusals.length + repeatsOf(refusals);
+  const counts = await countRequests(log, filter, []);
+  const { entries, rest } = await firstEntries(log, filter, { before });
+  const requests = counts.groups.reduce((sum, { count }) => sum + count, 0);
   const merged =
     requests === counts.total ? '' : `, for ${formatCount(requests)} requests with repeated denials`;
   const where = params.get('where');
@@ -46,21 +44,13 @@ export async function search(request: ViewRequest): Promise<Document> {
     ...FIELDS.map((field, i) => ({ ...field, value: shown[i]?.[1] })),
     { name: 'field', label: 'Another field', options: OTHER_FIELDS, value: 'operation' },
     { name: 'value', label: 'Its value' },
-    ...[...others, ...Object.entries(periodParameters(params))].map(([name, value]) => ({
-      name,
-      value,
-      label: name,
-      input: 'hidden' as const,
-    })),
+    ...hiddenFields([...others, ...Object.entries(periodParameters(params))]),
   ];
   const removable = others.map((condition): Block => {
     const [name, value] = condition;
-    const remove = href(
-      conditions.filter((other) => other !== condition),
-      periodParameters(params),
-    );
+    const kept = conditions.filter((other) => other !== condition);
     const text = name === 'where' ? filterText({ allOf: filter.allOf }) : `${name} = ${value}`;
-    return { type: 'text', text: [code(text), ' ', { text: 'Remove', href: remove }] };
+    return paragraph([code(text), ' ', { text: 'Remove', href: href(kept, {}) }]);
   });
   // Fix the period, so that it does not move from page to page.
   const pages: Inline[] = [
@@ -70,14 +60,13 @@ export async function search(request: ViewRequest): Promise<Document> {
       : { text: 'Older entries', href: href(conditions, { ...period, before: `${rest.before}` }) },
   ];
   const results = entryTable(
-    request,
     entries.map(({ entry }) => entry),
     'No entry matches in this period.',
   );
   return {
     title: 'Search',
     subtitle: `${formatTime(period.since)} to ${formatTime(period.until)}`,
-    gaps: await coverageGaps(log, counts, period),
+    gaps: counts.gaps,
     sections: [
       ...(isBlank ? [UPLOAD_FORM] : []),
       {
@@ -86,7 +75,7 @@ export async function search(request: ViewRequest): Promise<Document> {
       },
       {
         title: `${formatCount(counts.total)} matching ${counts.total === 1 ? 'entry' : 'entries'}${merged}`,
-        blocks: [...results, { type: 'text', text: pages }],
+        blocks: [...results, paragraph(pages)],
       },
     ],
   };

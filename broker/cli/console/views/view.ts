@@ -4,6 +4,7 @@ import type { LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
+import { notice } from '../../document/builders.ts';
 import type { Block, Document } from '../../document/document.ts';
 import type { Upload } from './upload.ts';
 
@@ -18,10 +19,6 @@ export interface ViewRequest {
   readonly params: URLSearchParams;
   /** The file of a posted form. */
   readonly upload?: Upload | undefined;
-  /** Returns the address of another view for the same period: `link('/key', { name })`. */
-  link(path: string, parameters?: object): string;
-  /** Adds the options that select the console's broker to a command from `lastmileLine`. */
-  command(line: string): string;
 }
 
 /** A view may throw a `CliError` or `LastmileError`. The page then shows its message and hint. */
@@ -36,6 +33,6 @@ export async function panel(blocks: () => Promise<readonly Block[]>): Promise<re
     const isDenied = error.reason === 'POLICY_DENIED';
     if (!isDenied && error.code !== 'UNIMPLEMENTED') throw error;
     const text = `Not available ${isDenied ? 'to your role' : 'from this version of the broker'}: ${error.message}`;
-    return [{ type: 'notice', tone: 'warning', text }];
+    return [notice('warning', text)];
   }
 }

@@ -1,10 +1,11 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { signatureDraft } from '../../../../test/fakes/aged-log.ts';
+import { AgedLog, signatureDraft } from '../../../../test/fakes/aged-log.ts';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { viewLink } from '../../document/links.ts';
 import { renderMarkdown } from '../../document/markdown.ts';
+import { gatherIncident } from '../../reports/incident.ts';
+import { gatherPeriod } from '../../reports/periodic.ts';
 import { ROUTES } from '../routes.ts';
 import { periodOf } from './period.ts';
 
@@ -20,7 +21,14 @@ beforeEach(async () => {
   fixture = new AuditLogFixture();
   log = await fixture.open();
   answers = {
-    ListFindings: { findings: [], state: 'running', problems: [], origin: 'a', learningUntil: '' },
+    ListFindings: {
+      findings: [],
+      state: 'running',
+      problems: [],
+      origin: 'a',
+      otherOrigins: [],
+      learningUntil: '',
+    },
     ListKeyVersions: { keys: [] },
     ListFreezes: { freezes: [] },
   };
@@ -41,8 +49,6 @@ function show(address, coverage = {}, upload?) {
     period: periodOf(params, fixture.clock.now() + 1),
     params,
     upload,
-    link: viewLink,
-    command: (line) => line,
   });
 }
 
@@ -103,6 +109,7 @@ it('links every number to a search that gives the same number', async () => {
     draftOf('api', { decision: 'deny', reason: 'POLICY_DENIED' }),
     draftOf('api', { decision: 'deny', reason: 'POLICY_DENIED', key: undefined }),
     draftOf('api', { decision: 'deny', reason: 'POLICY_DENIED', kind: 'refusals', detail: { count: 40 } }),
+    draftOf('api', { decision: 'deny', reason: 'BUSY', kind: 'refusals', detail: { count: 5 } }),
   ];
   for (const draft of drafts) await log.append(draft);
   for (const address of ['/workload', '/key', ...DETAILS, '/impact?key=payments/jwt@1']) {
@@ -118,13 +125,17 @@ it('links every number to a search that gives the same number', async () => {
   }
 });
 
-it('counts repeated denials in totals and rows', async () => {
+it('counts repeated denials in totals and rows, but no failures', async () => {
   const denial = { decision: 'deny', reason: 'POLICY_DENIED' } as const;
   await log.append(draftOf('api', denial));
   await log.append(draftOf('api', { ...denial, kind: 'refusals', detail: { count: 40 } }));
-  expect(await text(DETAILS[0])).toMatch(/Denials:\*\* 41.*\| 41 \|.*repeats.*\| 40 \|/s);
+  const busy = { ...denial, reason: 'BUSY' } as const;
+  await log.append(draftOf('api', busy));
+  await log.append(draftOf('api', { ...busy, kind: 'refusals', detail: { count: 7 } }));
+  expect(await text(DETAILS[0])).not.toContain('BUSY');
+  expect(await text(DETAILS[0])).toMatch(/Denials:\*\* 41.*\| 41 \|.*POLICY_DENIED.*\| 41 \|/s);
   for (const address of ['/workload', '/key', DETAILS[1]]) expect(await text(address)).toContain('| 41 |');
-  expect(await text('/search?decision=deny')).toContain('2 matching entries, for 41 requests');
+  expect(await text('/search?decision=deny')).toContain('4 matching entries, for 49 requests');
 });
 
 it('pages through every match once, and keeps the total', async () => {
@@ -161,7 +172,7 @@ it('puts the actions for a measurement first, quoted for the shell', async () =>
     await log.append({ ...signatureDraft('api', pcr0), attested });
   }
   expect(await text(`/impact?measurement=nitro:pcr0=0x${PCR}`)).toMatch(
-    /1 key use is affected.*What to do.*freeze claim nitro:pcr0=abab.*keys rotate payments\/jwt.*Affected keys/s,
+    /1 key use is affected.*What to do.*freeze claim nitro:pcr0=abab.*keys rotate payments\/jwt.*## Keys/s,
   );
   const commands = partsOf(await show("/impact?kind=measurement&name=nitro:pcr0=it's $(x)"))
     .flatMap(({ command }) => command ?? [])
@@ -188,6 +199,72 @@ it('shows a finding with its cited entries, and says if one is missing', async (
     /some cited entries.*findings acknowledge F-9.*F-9: canary.*Cited entries.*decrypt/s,
   );
 });
+
+it("offers to freeze a finding's credential, and links its repeats", async () => {
+  const { leafIndex } = await log.append(draftOf('api', { credential: PCR }));
+  await log.append(draftOf('api', { credential: PCR }));
+  addFinding({ leaves: [leafIndex], count: 2 });
+  expect(await text('/finding?id=F-9')).toMatch(
+    /freeze credential abab.*freeze workload.*Credential:\*\* `abab/s,
+  );
+  const { href } = partsOf(await show('/finding?id=F-9')).find((part) => part.text === '2');
+  expect(await text(href)).toContain('2 matching entries');
+  answers['ListFreezes'] = { freezes: [{ kind: 'credential', subject: PCR }] };
+  expect(await text('/finding?id=F-9')).toMatch(/is frozen(?!.*freeze credential)/s);
+});
+
+it('stops advising on JWTs and rotation once the key version is withdrawn', async () => {
+  const used = { version: 1, performed: 'yes' } as const;
+  for (const operation of ['sign', 'sign-jwt']) await log.append(draftOf('api', { ...used, operation }));
+  expect(await text(DETAILS[2])).toMatch(/still valid.*keys compromise.*rotate it/s);
+  const detail = { settings: { version: 1, state: 'compromised' } };
+  await log.append(draftOf('operator', { ...used, kind: 'method', detail }));
+  expect(await text(DETAILS[2])).not.toMatch(/still valid|keys compromise|rotate it/);
+  expect(await text(DETAILS[2])).toMatch(/withdrawn.*verifiers that cache the key/s);
+});
+
+it.each([
+  ['were pruned', prunedLog],
+  ['created by a restore', restoredLog],
+])('views and reports of a real log say that it is incomplete: %s', async (why, open) => {
+  const aged = new AgedLog();
+  fixture = aged;
+  await log.close();
+  log = await open(aged);
+  const detail = { what: 'workload', whom: API, why: 'INC-1' };
+  await log.append(signatureDraft('api', 'a'));
+  await log.append(
+    draftOf('operator', { kind: 'freeze', operation: 'Admin.Freeze', performed: 'yes', detail }),
+  );
+  addFinding({});
+  for (const address of [...LISTS, ...DETAILS, '/', '/finding?id=F-9', '/find']) {
+    const whole = `${address}${address.includes('?') ? '&' : '?'}period=30d`;
+    expect((await show(whole, {}, fileOf('x'))).gaps.join(), address).toContain(why);
+  }
+  const logs = [{ origin: 'a', log: log.reader.questions({}) }];
+  const period = periodOf(new URLSearchParams('period=30d'), aged.clock.now() + 1);
+  expect((await gatherPeriod(logs, period)).gaps.join()).toContain(why);
+  expect((await gatherIncident(logs, { reference: 'INC-1' }, aged.clock.now())).gaps.join()).toContain(why);
+});
+
+async function prunedLog(aged: AgedLog) {
+  const pruned = await aged.begin();
+  await pruned.retention.run();
+  return pruned;
+}
+
+async function restoredLog(aged: AgedLog) {
+  const restored = await aged.open();
+  const detail = { predecessor: { origin: 'example.org/old' } };
+  await restored.append({
+    kind: 'log',
+    operation: 'log.restore',
+    subject: 'lastmile',
+    decision: 'allow',
+    detail,
+  });
+  return restored;
+}
 
 it('tells a signed file, a signature over other content and an unknown file apart', async () => {
   const input = { kind: 'message', bytes: 4, sha256: hash('sha256', 'text', 'base64url') };

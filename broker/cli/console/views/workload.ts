@@ -2,16 +2,18 @@
 
 import { claimSubject } from '../../../../policy/names/claim-name.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import { FAILURE_REASONS } from '../../../audit/query/denials.ts';
 import { evidenceOf } from '../../../audit/query/dimensions.ts';
 import { countAll, firstEntries } from '../../../audit/query/queries.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { regroup } from '../../../incident/impact/log-snapshot.ts';
 import { activity } from '../../document/activity.ts';
+import { code, command, fields, paragraph } from '../../document/builders.ts';
 import type { Block, Document } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
+import { keyLink, searchLink, viewLink, workloadLink } from '../../document/links.ts';
 import { evidenceFields } from './entry.ts';
-import { countLink } from './entry-links.ts';
 import { findingTable, markersOf } from './findings.ts';
 import { activeFreezes, freezeState } from './freezes.ts';
 import * as part from './parts.ts';
@@ -21,7 +23,7 @@ import type { ViewRequest } from './view.ts';
 const MAX_CREDENTIALS = 5;
 
 export async function workload(request: ViewRequest): Promise<Document> {
-  const { client, log, period, params, link } = request;
+  const { client, log, period, params } = request;
   const id = params.get('id');
   if (!id) return await workloadList(request);
   if (spiffeIdOrUndefined(id) === undefined) throw new CliError(EXIT.usage, `\`${id}\` is not a SPIFFE ID`);
@@ -32,83 +34,62 @@ export async function workload(request: ViewRequest): Promise<Document> {
     denialsOf(request, id),
     part.ifAllowed(client.audit('ListFindings', own)),
   ]);
-  const keys = await part.usageBy(request, own, 'key', totals);
+  const keys = await part.usageBy(log, totals.requests, 'key');
   const { stat, notices, action } = await freezeState(request, 'workload', id, identity.subjects);
   const findings = found?.findings ?? [];
-  const keyColumns = { Key: ({ name }: part.Usage) => part.keyLink(request, name), ...part.USAGE_COLUMNS };
-  const impact = { text: 'What would its compromise reach?', href: link('/impact', own) };
+  const impact = { text: 'What would its compromise reach?', href: viewLink('/impact', own) };
+  const tail = command('Follow its requests', lastmileLine`audit tail --workload ${id}`);
   return {
     title: 'Workload',
-    subtitle: part.code(id),
+    subtitle: code(id),
     gaps: [...totals.gaps, ...(found?.problems ?? ['your role cannot list findings'])],
     sections: [
-      { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(request, own, totals), stat] }] },
-      ...(findings.length > 0 ? [{ title: 'Open findings', blocks: findingTable(request, findings) }] : []),
+      { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(totals), stat] }] },
+      ...(findings.length > 0 ? [{ title: 'Open findings', blocks: findingTable(findings) }] : []),
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers: markersOf(findings) }] },
-      { title: 'Keys', blocks: part.table(keys, keyColumns, 'It requested no key in this period.') },
+      { title: 'Keys', blocks: part.usageTable(keys, 'Key', keyLink, 'It requested no key in this period.') },
       { title: 'Denials', blocks: denials },
       { title: 'Evidence', blocks: identity.blocks },
-      {
-        title: 'Actions',
-        blocks: [
-          { type: 'text', text: impact },
-          action,
-          part.commandBlock(request, 'Follow its requests', lastmileLine`audit tail --workload ${id}`),
-        ],
-      },
+      { title: 'Actions', blocks: [paragraph(impact), action, tail] },
     ],
   };
 }
 
 async function workloadList(request: ViewRequest): Promise<Document> {
   const totals = await activity(request.log, {}, request.period);
-  const rows = await part.usageBy(request, {}, 'workload', totals);
+  const rows = await part.usageBy(request.log, totals.requests, 'workload');
   const freezes = await activeFreezes(request);
   const frozen = new Set(freezes?.flatMap(({ kind, subject }) => (kind === 'workload' ? subject : [])));
-  const Workload = ({ name }: part.Usage) => [
-    part.workloadLink(request, name),
+  const label = (name: string) => [
+    workloadLink(name),
     frozen.has(name) ? [' ', { text: 'frozen', tone: 'bad' as const }] : '',
   ];
-  const fields = [{ name: 'id', label: 'Open any workload', placeholder: 'spiffe://example.org/ns/…' }];
+  const inputs = [{ name: 'id', label: 'Open any workload', placeholder: 'spiffe://example.org/ns/…' }];
   return {
     title: 'Workloads',
     subtitle: 'Workloads that requested a key in this period, busiest first',
     gaps: totals.gaps,
     sections: [
-      { blocks: part.table(rows, { Workload, ...part.USAGE_COLUMNS }, 'No workload requested a key.') },
-      { blocks: [{ type: 'form', action: '/workload', submit: 'Open', fields }] },
+      { blocks: part.usageTable(rows, 'Workload', label, 'No workload requested a key.') },
+      { blocks: [{ type: 'form', action: '/workload', submit: 'Open', fields: inputs }] },
     ],
   };
 }
 
-async function denialsOf(request: ViewRequest, id: string): Promise<Block[]> {
-  const denied = { workload: id, decision: 'deny', ...request.period };
-  const { groups } = await countAll(request.log, denied, ['reason', 'operation', 'key', 'kind']);
-  const refusals = Map.groupBy(await part.refusalsIn(request, denied), ({ reason, operation, key }) =>
-    [reason, operation, key, 'refusals'].join(),
-  );
-  return part.table(
-    groups,
-    {
-      Reason: ({ values: [reason, , , kind] }) => [
-        part.code(reason!),
-        kind === 'refusals' ? ' (repeats)' : '',
-      ],
-      Operation: ({ values }) => values[1]!,
-      Key: ({ values }) => part.keyLink(request, values[2]),
-      Latest: ({ lastAt, lastLeaf }) => [`${formatTime(lastAt)} `, { leaf: lastLeaf }],
-      Denials: ({ count, values }) => {
-        const [reason, operation, key, kind] = values;
-        const total = part.repeatsOf(refusals.get(values.join()) ?? []) || count;
-        return countLink(total, { ...denied, reason, operation, key, kind });
-      },
-    },
-    'No request was denied in this period.',
-  );
+async function denialsOf({ log, period }: ViewRequest, workload: string): Promise<Block[]> {
+  const denied = { workload, decision: 'deny', ...period, not: { reason: FAILURE_REASONS } };
+  const rows = await part.usageBy(log, denied, 'reason', 'operation', 'key');
+  return part.table(rows, 'No request was denied in this period.', {
+    Reason: ({ name }) => code(name),
+    Operation: ({ values }) => values[1]!,
+    Key: ({ values }) => keyLink(values[2]),
+    Latest: ({ lastAt, lastLeaf }) => [`${formatTime(lastAt)} `, { leaf: lastLeaf! }],
+    Denials: ({ denials }) => denials,
+  });
 }
 
 /** Also returns the subjects, other than the workload, whose freeze would block these requests. */
-async function identityOf({ log, period, link }: ViewRequest, id: string) {
+async function identityOf({ log, period }: ViewRequest, id: string) {
   const own = { workload: id, ...period };
   const [{ groups }, { entries }] = await Promise.all([
     countAll(log, own, ['issuer', 'peer', 'credential']),
@@ -125,25 +106,19 @@ async function identityOf({ log, period, link }: ViewRequest, id: string) {
   const latest = entries[0]?.entry;
   const blocks = part.table(
     rows.filter((row) => !older.has(row)),
+    'It presented no credential in this period.',
     {
       Type: ({ label }) => label,
-      Value: ({ kind, name }) => ({
-        ...part.code(name),
-        href: link('/search', { workload: id, [kind]: name }),
-      }),
+      Value: ({ kind, name }) => code(name, searchLink({ workload: id, [kind]: name })),
       'First in period': ({ firstAt }) => formatTime(firstAt),
       Last: ({ lastAt }) => formatTime(lastAt),
       Impact: ({ kind, name }) =>
-        kind === 'peer' ? '' : { text: 'Assess', href: link('/impact', { [kind]: name }) },
+        kind === 'peer' ? '' : { text: 'Assess', href: viewLink('/impact', { [kind]: name }) },
     },
-    'It presented no credential in this period.',
     rows.length,
   );
   if (latest !== undefined)
-    blocks.push(
-      { type: 'text', text: ['Latest evidence, from ', { leaf: latest.leaf }] },
-      { type: 'fields', fields: evidenceFields(latest, link) },
-    );
+    blocks.push(paragraph(['Latest evidence, from ', { leaf: latest.leaf }]), fields(evidenceFields(latest)));
   const claims = ((latest && evidenceOf(latest)) ?? []).flatMap(({ issuer, claims = {} }) =>
     Object.entries(claims).map(([name, value]) => `claim ${claimSubject(`${issuer}`, name, `${value}`)}`),
   );

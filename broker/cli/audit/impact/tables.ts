@@ -1,0 +1,169 @@
+/** Builds the tables of an impact report, for its text form and for the console. */
+
+import { commandName } from '../../../common/command-hint.ts';
+import type {
+  Activity,
+  AffectedKey,
+  Citation,
+  Expiring,
+  ImpactReport,
+  Listed,
+  Span,
+  Use,
+} from '../../../incident/impact/report.ts';
+import { code, type Fields, plainText } from '../../document/builders.ts';
+import type { Inline } from '../../document/document.ts';
+import { formatCount } from '../../document/format.ts';
+import { keyLink, workloadLink } from '../../document/links.ts';
+
+export interface Table {
+  readonly title: string;
+  /** Includes the rows beyond the limit. */
+  readonly count: number;
+  /** Columns that are stated once, because all rows agree. */
+  readonly shared: Fields;
+  readonly head: readonly string[];
+  readonly rows: readonly (readonly Inline[])[];
+}
+
+type Columns<T> = Readonly<Record<string, (row: T) => Inline | undefined>>;
+type Shown = 'dataKeys' | 'certificates' | 'sshCertificates' | 'jwts' | 'keys' | 'users';
+
+export const STATUS_LABELS: Readonly<Record<AffectedKey['standing'], string>> = {
+  'in-use': 'STILL IN USE',
+  replaced: 'replaced, STILL ACCEPTED',
+  retired: 'deactivated, STILL ACCEPTED',
+  suspended: 'suspended',
+  withdrawn: 'withdrawn',
+};
+const SHARED_COLUMNS: readonly string[] = ['Workload', 'On behalf of', 'Operation', 'Key'];
+
+export const second = (time: string): string => time.replace(/\.\d+Z$/, 'Z');
+const at = (entry: Citation | undefined): Inline | undefined =>
+  entry && [`${second(entry.time)} ${entry.origin ?? ''}`, { leaf: entry.leaf }];
+const Workload = ({ workload }: Pick<Use, 'workload'>): Inline => workloadLink(workload);
+const Key = ({ key, version }: Pick<Use, 'key' | 'version'>) => key && [keyLink(key), `@${version ?? '?'}`];
+
+const SPAN: Columns<Span> = {
+  Entries: ({ count }) => formatCount(count),
+  First: ({ firstLeaf, firstAt }) => at({ leaf: firstLeaf, time: firstAt }),
+  Last: ({ lastLeaf, lastAt }) => at({ leaf: lastLeaf, time: lastAt }),
+};
+const USE: Columns<Use> = {
+  Entry: at,
+  Workload,
+  'On behalf of': (use) => use.onBehalfOf,
+  Operation: ({ operation, repeats }) =>
+    repeats === undefined ? operation : `${operation} (#${repeats} again)`,
+  Key,
+};
+const EXPIRING: Columns<Expiring['listed'][number]> = {
+  ...USE,
+  Expires: (use) => second(use.expiresAt ?? 'unknown'),
+  Serial: (use) => use.serial,
+};
+const ACTIVITY: Columns<Activity> = {
+  Workload,
+  Operation: (row) => row.operation,
+  Key: (row) => row.key,
+  Outcome: ({ kind, outcome, reason }) => {
+    if (kind === 'refusals') return `refused repeatedly ${reason}`;
+    if (kind !== 'key-use' && reason === '' && outcome !== 'refused')
+      return outcome === 'unknown' ? 'begun' : 'done';
+    return `${outcome} ${reason}`.trim();
+  },
+  ...SPAN,
+};
+
+/** Returns the tables in the order of the report, each with at most `limit` rows. */
+export function tablesOf(report: ImpactReport, limit: number): Record<Shown, Table> & Record<string, Table> {
+  const { split, keys } = report;
+  const cut = <T>(rows: readonly T[]): Listed<T> => ({ count: rows.length, listed: rows.slice(0, limit) });
+  const digest = (of: string, side: 'input' | 'output'): Columns<Use> => ({
+    ...USE,
+    [`SHA-256 of the ${of}`]: (use) => use[side],
+  });
+  const unlisted = split?.knownGoodUses === undefined ? '' : ' that are not on the list';
+  const users = keys.flatMap(({ key, version, dependents }) =>
+    dependents.map((one) => ({ key, version, ...one })),
+  );
+  return {
+    dataKeys: table('Data keys handed out: permanently exposed', report.dataKeys, {
+      ...USE,
+      'SHA-256 of the wrapped key': ({ wrapped }) => wrapped && code(wrapped),
+      Generated: (key) => at(key.generated),
+      'Still in use at': (key) => at(key.lastOpened),
+    }),
+    signed: table('Signed', report.signed, digest('signed content', 'input')),
+    certificates: table('Certificates that are still valid', report.certificates, EXPIRING),
+    sshCertificates: table('SSH certificates that are still valid', report.sshCertificates, EXPIRING),
+    jwts: table('JWTs that are still valid', report.jwts, EXPIRING),
+    decrypted: table('Decrypted', report.decrypted, digest('ciphertext', 'input')),
+    maced: table('MACed (the log has no digest of messages or tags)', report.maced, USE),
+    encrypted: table('Encrypted', report.encrypted, digest('ciphertext', 'output')),
+    unknown: table(
+      'Outcome unknown: the token may have performed these, and they have no output digest',
+      report.unknown,
+      digest('input', 'input'),
+    ),
+    values: table(`Values of ${split?.claim}${unlisted}`, cut(split?.values ?? []), {
+      Value: ({ value }) => value || '(none)',
+      'Key uses': ({ uses }) => formatCount(uses),
+      ...SPAN,
+    }),
+    callers: table('Callers, including denials and all other requests', cut(report.activity), ACTIVITY),
+    credentials: table('Credentials', report.credentials, {
+      Credential: (row) => row.credential,
+      Workload,
+      ...SPAN,
+    }),
+    peers: table('Source addresses', report.peers, { Address: (row) => row.peer, ...SPAN }),
+    other: table('Other activity of these credentials, not counted above', cut(report.elsewhere), ACTIVITY),
+    timeline: table('Timeline', cut(report.suspects), {
+      Compromised: ({ kind, name }) => `${kind} ${name}`,
+      'Key uses': ({ uses }) => formatCount(uses),
+      'Last good use': (row) => at(row.lastGoodUse) ?? 'none',
+      'First affected': (row) => at(row.firstUse),
+      'Last use': (row) => at(row.lastUse),
+      Frozen: (row) => at(row.frozen) ?? 'no',
+    }),
+    keys: table('Keys', cut(keys), {
+      Key,
+      Now: ({ standing }) => ({
+        text: STATUS_LABELS[standing],
+        tone: standing === 'withdrawn' ? 'good' : 'warning',
+      }),
+      Harm: harmText,
+      State: ({ state }) => state && [`${state.name} since `, at(state)!],
+      Successor: ({ successor }) => successor && [`version ${successor.version} since `, at(successor)!],
+    }),
+    users: table(
+      `Users of these keys (${commandName('keys consumers')} also lists clients that only fetch public keys)`,
+      cut(users),
+      { Key, Workload, ...SPAN },
+    ),
+  };
+}
+
+function harmText({ harm, standing, successor }: AffectedKey): string {
+  if (harm === 'data-lost') return 'data was disclosed; the key is safe';
+  if (harm === 'issued') return 'it signed JWTs or certificates, which expire';
+  if (standing === 'withdrawn') return harm === 'exposed' ? 'the key may be stolen' : 'it was misused';
+  const risk = harm === 'exposed' ? 'the key may be stolen' : 'forgeries verify until it is withdrawn';
+  return `${risk}: ${successor ? 'withdraw' : 'rotate'} it`;
+}
+
+/** Omits empty columns. */
+function table<T>(title: string, { count, listed }: Listed<T>, columns: Columns<NoInfer<T>>): Table {
+  const filled = Object.entries(columns)
+    .map(([name, cell]) => ({ name, cells: listed.map((row) => cell(row) ?? '') }))
+    .filter(({ cells }) => cells.some((cell) => plainText(cell) !== ''));
+  const shared = filled.filter(
+    ({ name, cells }, i) =>
+      i > 0 && SHARED_COLUMNS.includes(name) && new Set(cells.map(plainText)).size === 1,
+  );
+  const varying = filled.filter((column) => !shared.includes(column));
+  const head = varying.map(({ name }) => name);
+  const rows = listed.map((_, row) => varying.map(({ cells }) => cells[row]!));
+  return { title, count, shared: shared.map(({ name, cells }) => [name, cells[0]!]), head, rows };
+}

@@ -1,0 +1,22 @@
+/** Builds the most common parts of a document. */
+
+import type { Block, Form, Inline, Link, Tone } from './document.ts';
+
+export type Fields = readonly (readonly [name: string, value: Inline])[];
+
+export const code = (text: string, href?: string): Link => ({ text, code: true, href });
+export const paragraph = (text: Inline): Block => ({ type: 'text', text });
+export const notice = (tone: Tone, text: Inline): Block => ({ type: 'notice', tone, text });
+export const command = (purpose: Inline, command: string): Block => ({ type: 'command', purpose, command });
+export const fields = (fields: Fields): Block => ({ type: 'fields', fields });
+export const joined = (parts: readonly Inline[]): Inline => parts.map((part, i) => [i > 0 ? ', ' : '', part]);
+
+export function hiddenFields(pairs: readonly (readonly [string, string])[]): Form['fields'] {
+  return pairs.map(([name, value]) => ({ name, value, label: name, input: 'hidden' }));
+}
+
+export function plainText(inline: Inline): string {
+  if (typeof inline === 'string') return inline;
+  if ('leaf' in inline) return `#${inline.leaf}`;
+  return 'text' in inline ? inline.text : inline.map(plainText).join('');
+}
