@@ -1,6 +1,7 @@
 /** Turns rows of the audit index into the detector's observations. It parses only the rare entries that need it. */
 
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
+import { FAILURE_REASONS, NOT_KEY_USE } from '../../audit/query/denials.ts';
 import { BLOCK_ROWS, type Column, valuesAt } from '../../audit/query/index/block.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import type { Observation } from '../anomaly/signals.ts';
@@ -13,7 +14,6 @@ export interface FeedTarget {
 
 /** These denials do not prove that the caller is the workload, so they must not count against it. */
 const UNAUTHENTICATED = /^(?:SVID|CREDENTIAL|EVIDENCE|PROOF)_/;
-const NOT_KEY_USE = /^(?:Admin|Audit|Approvals|Attestation)\./;
 const MAX_DENIED_WORKLOADS = 50_000;
 /** Longer than the hour for which a subject over its quota has all its denials in one count. */
 const MIXED_COUNT_MS = 2 * 3_600_000;
@@ -85,6 +85,7 @@ export class IndexFeed {
     }
   }
 
+<<<<<<< Updated upstream
   /** A count of mixed denials has no reason, so it is ignored while it may include an unauthenticated caller's. */
   #isOwnDenial(workload: string, operation: string, reason: string, time: number): boolean {
     const latest = this.#unauthenticatedAt.get(workload);
@@ -94,6 +95,15 @@ export class IndexFeed {
     if (this.#unauthenticatedAt.size >= MAX_DENIED_WORKLOADS) this.#unauthenticatedAt.clear();
     this.#unauthenticatedAt.set(workload, isUnauthenticated ? time : (latest ?? 0));
     return !isUnauthenticated;
+=======
+  #isOwnDenial(workload: string, operation: string, reason: string): boolean {
+    if (operation === '*') return this.#denied.has(workload);
+    if (NOT_KEY_USE.test(operation) || FAILURE_REASONS.includes(reason)) return false;
+    if (this.#denied.size >= MAX_DENIED_WORKLOADS) this.#denied.clear();
+    if (UNAUTHENTICATED.test(reason)) this.#denied.delete(workload);
+    else this.#denied.add(workload);
+    return this.#denied.has(workload);
+>>>>>>> Stashed changes
   }
 
   async #entry(leaf: number): Promise<Entry> {

@@ -129,7 +129,7 @@ test('a pinned measurement is logged as acknowledged, without a freeze or notifi
   expect(notified).toHaveLength(2);
 });
 
-test('counts summarized denials, but none whose caller failed authentication', async () => {
+test('counts summarized denials, but no failures and none whose caller failed authentication', async () => {
   configure({ 'denial-burst': 'freeze', canary: 'freeze' });
   const monitor = await learnt();
   const denials = { kind: 'refusals', decision: 'deny', detail: { count: 500 } };
@@ -137,6 +137,7 @@ test('counts summarized denials, but none whose caller failed authentication', a
   await use({ ...CANARY, reason: 'CREDENTIAL_WRONG_HOLDER' });
   await use({ ...denials, reason: 'SVID_EXPIRED' });
   await use({ ...denials, operation: '*' });
+  await use({ ...denials, reason: 'BUSY' });
   await monitor.check();
   expect([monitor.findings(), freezes.list()]).toEqual([[], []]);
   await use({ ...denials, reason: 'POLICY_DENIED' });
