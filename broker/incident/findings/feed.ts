@@ -85,25 +85,15 @@ export class IndexFeed {
     }
   }
 
-<<<<<<< Updated upstream
   /** A count of mixed denials has no reason, so it is ignored while it may include an unauthenticated caller's. */
   #isOwnDenial(workload: string, operation: string, reason: string, time: number): boolean {
     const latest = this.#unauthenticatedAt.get(workload);
     if (operation === '*') return latest !== undefined && time - latest > MIXED_COUNT_MS;
     const isUnauthenticated = UNAUTHENTICATED.test(reason);
-    if (!isUnauthenticated && NOT_KEY_USE.test(operation)) return false;
+    if ((!isUnauthenticated && NOT_KEY_USE.test(operation)) || FAILURE_REASONS.includes(reason)) return false;
     if (this.#unauthenticatedAt.size >= MAX_DENIED_WORKLOADS) this.#unauthenticatedAt.clear();
     this.#unauthenticatedAt.set(workload, isUnauthenticated ? time : (latest ?? 0));
     return !isUnauthenticated;
-=======
-  #isOwnDenial(workload: string, operation: string, reason: string): boolean {
-    if (operation === '*') return this.#denied.has(workload);
-    if (NOT_KEY_USE.test(operation) || FAILURE_REASONS.includes(reason)) return false;
-    if (this.#denied.size >= MAX_DENIED_WORKLOADS) this.#denied.clear();
-    if (UNAUTHENTICATED.test(reason)) this.#denied.delete(workload);
-    else this.#denied.add(workload);
-    return this.#denied.has(workload);
->>>>>>> Stashed changes
   }
 
   async #entry(leaf: number): Promise<Entry> {
