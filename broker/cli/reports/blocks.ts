@@ -1,18 +1,15 @@
 /** Builds the sections, tables and citations that all reports share. */
 
 import { commandName } from '../../common/command-hint.ts';
-import type { Block, Inline, Section, Tone } from '../document/document.ts';
+import { code, paragraph } from '../document/builders.ts';
+import type { Block, Inline, Section } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
 import type { Change, Finding } from './log-records.ts';
 
 type Cited = { readonly origin?: string | undefined; readonly leaf: number };
 
-export const code = (text: string): Inline => ({ text, code: true });
-export const paragraph = (text: string): Block => ({ type: 'text', text });
-export const notice = (text: string, tone: Tone = 'warning'): Block => ({ type: 'notice', tone, text });
 export const list = (items: readonly Inline[]): Block[] =>
   items.length > 0 ? [{ type: 'list', items }] : [];
-export const joined = (parts: readonly Inline[]): Inline[] => parts.map((part, i) => [i ? ', ' : '', part]);
 export const cited = ({ origin, leaf }: Cited): Inline => [origin ? `${origin} ` : '', { leaf }];
 
 export function when({ time, leaf, origin }: Partial<Cited> & { readonly time: string }): Inline {

@@ -1,10 +1,11 @@
 /** Lays out an incident report for people to read. */
 
 import type { ImpactReport } from '../../incident/impact/report.ts';
+import { code, joined, notice, paragraph } from '../document/builders.ts';
 import type { Block, Document, Inline, Stat } from '../document/document.ts';
 import { formatTime } from '../document/format.ts';
 import * as part from './blocks.ts';
-import { actor, cited, code, table, when } from './blocks.ts';
+import { actor, cited, table, when } from './blocks.ts';
 import type { IncidentReport } from './incident.ts';
 import { byTime, describeChange } from './log-records.ts';
 
@@ -66,9 +67,9 @@ export function incidentDocument(report: IncidentReport): Document {
         ],
       }),
     ],
-    'Still open': open.length > 0 ? part.list(open) : [part.paragraph(part.noneIn(report))],
+    'Still open': open.length > 0 ? part.list(open) : [paragraph(part.noneIn(report))],
     Impact: [
-      impact.length > 0 ? part.paragraph(basis) : part.notice(NO_SUBJECT),
+      impact.length > 0 ? paragraph(basis) : notice('warning', NO_SUBJECT),
       impact.flatMap(assessment),
       part.list([...new Set(impact.flatMap(({ notes }) => notes))].map((note) => `Note: ${note}.`)),
     ],
@@ -128,7 +129,7 @@ function assessment(report: ImpactReport): Block[] {
   const more = peers.count - peers.listed.length;
   return [
     part.fields({
-      Assessed: part.joined(report.suspects.map(({ kind, name }) => [`${kind} `, code(name)])),
+      Assessed: joined(report.suspects.map(({ kind, name }) => [`${kind} `, code(name)])),
       Period: [when({ time: since }), ' to ', until ? when({ time: until }) : 'now'],
       Log: origin ?? '',
       Signed: report.signed.count,

@@ -1,9 +1,10 @@
 /** Lays out the periodic report on one page. */
 
+import { code, notice, paragraph } from '../document/builders.ts';
 import type { Document, Stat, Timeline } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
 import * as part from './blocks.ts';
-import { cited, code, notice, when } from './blocks.ts';
+import { cited, when } from './blocks.ts';
 import { type Change, describeChange, listOf } from './log-records.ts';
 import type { PeriodicReport } from './periodic.ts';
 
@@ -36,8 +37,8 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
   const sections = part.sectionsOf({
     '': [
       { type: 'stats', stats },
-      previous.totals ? part.paragraph(`Compared with ${span(previous)}.`) : notice(uncompared),
-      report.notes.map((note) => notice(note)),
+      previous.totals ? paragraph(`Compared with ${span(previous)}.`) : notice('warning', uncompared),
+      report.notes.map((note) => notice('warning', note)),
     ],
     Use: timeline ? [timeline] : [],
     'Busiest workloads': bars(report.workloads),
@@ -50,7 +51,7 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
       Latest: cited,
     }),
     Findings: [
-      detector === 'running' ? [] : notice(undetected),
+      detector === 'running' ? [] : notice('warning', undetected),
       table(findings, {
         When: when,
         Signal: ({ signal }) => signal,

@@ -2,10 +2,11 @@
 
 import { commandName, lastmileLine } from '../../../common/command-hint.ts';
 import type { Span } from '../../../incident/impact/report.ts';
+import { code, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Stat } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import * as part from '../blocks.ts';
-import { actor, cited, code, list, when } from '../blocks.ts';
+import { actor, cited, list, when } from '../blocks.ts';
 import { describeChange } from '../log-records.ts';
 import { type assess, creationOf, tokenName } from './assess.ts';
 import type { KeyFacts } from './collect.ts';
@@ -38,8 +39,8 @@ const SPAN = {
 
 const table: typeof part.table = (rows, columns, what) =>
   part.table(rows, columns, `This log records no ${what}.`, Infinity);
-const approvers = (event: KeyFacts['events'][number]): Inline[] =>
-  part.joined(event.approvers.map(({ approver, leaf }) => [`${approver} `, { leaf }]));
+const approvers = (event: KeyFacts['events'][number]): Inline =>
+  joined(event.approvers.map(({ approver, leaf }) => [`${approver} `, { leaf }]));
 
 export function dossierDocument(dossier: Dossier, file: string): Document {
   const { verdict, concerns, versions, selfTests, users, receipts } = dossier;
@@ -54,7 +55,7 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
   ];
   const command = lastmileLine`audit verify --dossier ${file} --verifier-key @log.vkey`;
   const sections = part.sectionsOf({
-    Conclusion: [part.notice(VERDICTS[verdict], TONES[verdict]), { type: 'stats', stats }],
+    Conclusion: [notice(TONES[verdict], VERDICTS[verdict]), { type: 'stats', stats }],
     Concerns: list(concerns.map(({ text, leaf }) => (leaf === undefined ? text : [`${text} `, { leaf }]))),
     'What this dossier cannot prove': list(dossier.unproven),
     ...Object.fromEntries(versions.map((one) => [`Version ${one.version}`, [versionFields(dossier, one)]])),
@@ -119,7 +120,7 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
     ),
     'Limits of any dossier': list(dossier.limits),
     Receipts: [
-      part.paragraph(VERIFYING),
+      paragraph(VERIFYING),
       { type: 'command', purpose: 'Verify the cited entries without a broker', command },
       { type: 'details', summary: `${receipts.length} entries with their receipts`, text: armour(receipts) },
     ],
