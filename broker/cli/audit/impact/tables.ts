@@ -1,6 +1,7 @@
 /** Builds the tables of an impact report, for its text form and for the console. */
 
 import { commandName } from '../../../common/command-hint.ts';
+import { RELEASED } from '../../../incident/impact/log-snapshot.ts';
 import type {
   Activity,
   AffectedKey,
@@ -14,7 +15,7 @@ import type {
 import { code, type Fields, plainText } from '../../document/builders.ts';
 import type { Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
-import { keyLink, workloadLink } from '../../document/links.ts';
+import { countLink, keyLink, workloadLink } from '../../document/links.ts';
 
 export interface Table {
   readonly title: string;
@@ -87,6 +88,8 @@ export function tablesOf(report: ImpactReport, limit: number): Record<Shown, Tab
   const users = keys.flatMap(({ key, version, dependents }) =>
     dependents.map((one) => ({ key, version, ...one })),
   );
+  const Entries = ({ count, key, version, workload, firstAt }: (typeof users)[number]): Inline =>
+    countLink(count, { ...RELEASED, key, version, workload, since: firstAt });
   return {
     dataKeys: table('Data keys handed out: permanently exposed', report.dataKeys, {
       ...USE,
@@ -140,7 +143,7 @@ export function tablesOf(report: ImpactReport, limit: number): Record<Shown, Tab
     users: table(
       `Users of these keys (${commandName('keys consumers')} also lists clients that only fetch public keys)`,
       cut(users),
-      { Key, Workload, ...SPAN },
+      { Key, Workload, ...SPAN, Entries },
     ),
   };
 }

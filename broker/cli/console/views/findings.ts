@@ -76,7 +76,12 @@ export async function finding(request: ViewRequest): Promise<Document> {
   const repeats = found.count > 1 ? [' (seen ', countLink(found.count, seen), ' times)'] : '';
   const details: [string, Inline][] = [
     ['Workload', code(workload, viewLink('/workload', { id: workload, ...period }))],
-    ['Credential', joined(credentials.map((one) => code(one, impact({ credential: one }))))],
+    [
+      'Credential',
+      credentials.length > 0
+        ? joined(credentials.map((one) => code(one, impact({ credential: one }))))
+        : 'not recorded',
+    ],
     ['Key', keyLink(key) || 'no single key'],
     ['First seen', formatTime(firstAt, 'second')],
     ['Last seen', [formatTime(lastAt, 'second'), repeats]],
