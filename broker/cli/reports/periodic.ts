@@ -1,5 +1,6 @@
 /** Summarizes a period of the audit log, and the equally long period before it. */
 
+import { FAILURE_REASONS } from '../../audit/query/denials.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import { activity, type ClosedPeriod } from '../document/activity.ts';
 import type { Timeline } from '../document/document.ts';
@@ -11,7 +12,7 @@ import type { overdueRotations } from './overdue-rotations.ts';
 const REFUSED = {
   kind: ['key-use', 'attestation', 'method', 'approval'],
   decision: 'deny',
-  not: { reason: '' },
+  not: { reason: ['', ...FAILURE_REASONS] },
 };
 const OWN_CALLS = ['Admin.ListRotations', 'Admin.ListKeyVersions'];
 
@@ -84,7 +85,7 @@ function isAccessChange({ kind, operation, detail }: Change): boolean {
 /** Includes merged repeats. Each row cites its latest entry. */
 async function refusals(logs: Logs, period: ClosedPeriod) {
   const single = await countsOf(logs, { ...REFUSED, ...period }, 'workload', 'operation', 'key', 'reason');
-  const merged = await entriesOf(logs, { kind: 'refusals', ...period });
+  const merged = await entriesOf(logs, { kind: 'refusals', not: { reason: FAILURE_REASONS }, ...period });
   const rows = [
     ...single.map((one) => ({ ...one, leaf: one.lastLeaf })),
     ...merged.map((one) => ({ ...one, workload: one.subject, count: Number(one.detail['count']) || 0 })),

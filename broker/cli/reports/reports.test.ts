@@ -291,6 +291,8 @@ describe('audit report', () => {
       reason: 'POLICY_DENIED',
       detail: { count: 40 },
     });
+    await use('a', { decision: 'deny', reason: 'BUSY' });
+    await use('a', { kind: 'refusals', decision: 'deny', reason: 'BUSY', detail: { count: 7 } });
     await use('x', { kind: 'policy', operation: 'activate', detail: { before: 'a', after: 'a' } });
     await use('x', {
       kind: 'policy',
