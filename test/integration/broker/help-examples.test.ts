@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { examplesOf, VERBS, words } from '../../conformance/lastmile-program.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
 import { copyLiveLog } from '../../fakes/live-files.ts';
 import { type Ended, typeIn } from '../../fakes/terminal.ts';
 import { KEY, startTreasury, type Treasury } from '../approvals/treasury.ts';
@@ -123,6 +124,13 @@ async function ask(content: string): Promise<string> {
   return error.approval;
 }
 
+async function addRule(terms: string): Promise<void> {
+  const file = join(cwd, '.lastmile/policy.yaml');
+  const rule = `  - { workloads: [spiffe://example.org/ns/payments/sa/api], ${terms} }`;
+  writeFileSync(file, readFileSync(file, 'utf8').replace('\nrules:\n', `\nrules:\n${rule}\n`));
+  expect(await runPatiently(['policy', 'reload'])).toMatchObject({ code: 0 });
+}
+
 /** What has to be there before the first example of a command, or before one of them. */
 const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
   'lastmile sign-certificate payments/ca api.csr': async () => {
@@ -157,6 +165,28 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
       ],
       { cwd, stdio: 'ignore' },
     );
+  },
+  'lastmile sign-jwt payments/statements payload.json': async () => {
+    const iat = Math.floor(Date.now() / 1000);
+    writeFileSync(join(cwd, 'payload.json'), JSON.stringify({ iat, exp: iat + 600 }));
+    await addRule(
+      'id: payloads, keys: [payments/statements], operations: [sign-jwt], jwt: { finishedPayload: true }',
+    );
+  },
+  'lastmile sign-ssh-certificate': async () => {
+    execFileSync('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', join(cwd, 'id_ed25519')]);
+    const create = ['keys', 'create', 'ssh/user-ca', '--purpose', 'sign', '--algorithm', 'ES256'];
+    expect(await runPatiently(create)).toMatchObject({ code: 0 });
+    await addRule(
+      'id: ssh, keys: [ssh/user-ca], operations: [sign-ssh-certificate], ssh: { principals: [deploy], maxLifetime: 1h, extensions: [permit-pty] }',
+    );
+  },
+  'lastmile freeze claim': async () => {
+    await editYaml(treasury.instance, (yaml) =>
+      yaml.setIn(['attestation', 'hardware'], [{ name: 'fleet', type: 'nitro', pcrs: [7] }]),
+    );
+    expect(await runPatiently(['config', 'reload'])).toMatchObject({ code: 0 });
+    here.set('$PCR7', 'ab'.repeat(48));
   },
   'lastmile re-encrypt': async () => {
     mkdirSync(join(cwd, 'archive'));

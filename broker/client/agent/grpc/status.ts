@@ -16,7 +16,7 @@ function packed(type: string, message: object): object {
   return { type_url: `type.googleapis.com/${type}`, value: codec(type).encode(message) };
 }
 
-/** Builds the google.rpc.Status anew, because the SDK's retries can change `performed` from `no` to `unknown`. */
+/** Rebuilds the google.rpc.Status, because the SDK's retries can change `performed` from `no` to `unknown`. */
 export function rpcStatus(thrown: unknown): RpcStatus {
   const error =
     thrown instanceof LastmileError
