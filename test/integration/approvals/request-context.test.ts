@@ -235,6 +235,6 @@ describe('request context', () => {
       '1s',
     );
     await expect(waiting).rejects.toThrow(`waiting for the approval ${metadata['approval']} at ${link}\n`);
-    await expect(waiting).rejects.toThrow(`Its page is ${link};`);
+    await expect(waiting).rejects.toThrow(`Its page is ${link}\n`);
   });
 });

@@ -37,6 +37,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'cluster leave': 'needs a cluster',
   'audit impact': 'needs an issuer, and its list of runs',
   'audit evidence': 'needs a workload that has attested',
+  console: 'does not end',
   'audit monitor': 'does not end',
   'audit origins': 'needs the logs of two brokers',
   'audit fsck': 'needs an archive',

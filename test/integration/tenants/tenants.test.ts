@@ -155,6 +155,7 @@ it("no control method tells an owner of another's names, or whether there is one
     'Audit.Count',
     'Audit.GetCheckpoint',
     'Audit.GetProof',
+    'Audit.ListFindings',
     'Audit.Query',
     'Audit.Tail',
   ]);
