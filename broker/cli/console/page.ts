@@ -25,6 +25,11 @@ export interface Page {
   readonly body: string;
 }
 
+const PARENTS: Readonly<Record<string, string>> = {
+  '/finding': '/findings',
+  '/find': '/search',
+  '/entry': '/search',
+};
 const NAVIGATION = {
   '/': 'Overview',
   '/workload': 'Workloads',
@@ -66,7 +71,7 @@ export async function renderPage(
   const page = (status: number, document: Document): Page => {
     const tabs = Object.entries(NAVIGATION).map(
       ([to, label]) =>
-        html`<a href="${relative(address(to))}"${to === path && html` aria-current="page"`}>${label}</a>`,
+        html`<a href="${relative(address(to))}"${to === (PARENTS[path] ?? path) && html` aria-current="page"`}>${label}</a>`,
     );
     const navigation = html`<a class="skip" href="#content">Skip to content</a><nav aria-label="Views">${tabs}</nav><small>Read-only console</small>`;
     const controls = html`${status !== 404 && !WITHOUT_PERIOD.includes(path) && periodChooser(path, params)}`;

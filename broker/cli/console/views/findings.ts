@@ -13,6 +13,8 @@ import * as part from './parts.ts';
 import type { ViewRequest } from './view.ts';
 
 const DAY_MS = 86_400_000;
+const SEVERAL_CREDENTIALS =
+  'The cited entries have several credentials, and some may be genuine. Open each one under Details before you freeze it.';
 const FREEZE_CREDENTIAL = 'Freeze only the credential. Replicas with their own credentials keep working';
 
 export async function findings({ client, log, period }: ViewRequest): Promise<Document> {
@@ -90,8 +92,9 @@ export async function finding(request: ViewRequest): Promise<Document> {
   ];
   const actions = [
     paragraph({ text: 'What would a compromise of this workload reach?', href: impact({ workload }) }),
+    ...(credentials.length > 1 ? [paragraph(SEVERAL_CREDENTIALS)] : []),
     ...credentials
-      .filter((one) => !freezes.some(({ subject }) => subject === one))
+      .filter((one) => credentials.length === 1 && !freezes.some(({ subject }) => subject === one))
       .map((one) => command(FREEZE_CREDENTIAL, lastmileLine`freeze credential ${one} --reason '…'`)),
     action,
   ];

@@ -213,6 +213,17 @@ it("offers to freeze a finding's credential, and links its repeats", async () =>
   expect(await text('/finding?id=F-9')).toMatch(/is frozen(?!.*freeze credential)/s);
 });
 
+it('offers no credential to freeze if the cited entries have several', async () => {
+  const leaves = [];
+  for (const credential of [PCR, 'cd'.repeat(32)])
+    leaves.push((await log.append(draftOf('api', { credential }))).leafIndex);
+  addFinding({ leaves });
+  answers['ListFreezes'] = { freezes: [{ kind: 'credential', subject: PCR }] };
+  const page = await text('/finding?id=F-9');
+  expect(page).toContain('several credentials');
+  expect(page).not.toContain('freeze credential');
+});
+
 it('stops advising on JWTs and rotation once the key version is withdrawn', async () => {
   const used = { version: 1, performed: 'yes' } as const;
   for (const operation of ['sign', 'sign-jwt']) await log.append(draftOf('api', { ...used, operation }));
