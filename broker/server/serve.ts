@@ -189,8 +189,17 @@ export async function serve(configPath: string, stdout: { write(text: string): u
   if (start !== undefined) return serveUnderSupervisor(configPath, JSON.parse(start) as Start, createLog());
   const log = createLog();
   const stopped = waitForStopSignal(['SIGTERM', 'SIGINT']);
-  const service = await startService(configPath, log);
-  process.on('SIGHUP', service.hangUp);
+  // A SIGHUP during startup waits for it, because the files may already have been read.
+  process.on(
+    'SIGHUP',
+    () =>
+      void starting.then(
+        ({ hangUp }) => hangUp(),
+        () => undefined,
+      ),
+  );
+  const starting = startService(configPath, log);
+  const service = await starting;
   for (const warning of service.warnings) log('warn', warning);
   stdout.write(`${JSON.stringify({ serving: service.addresses })}\n`);
   await Promise.race([stopped, service.ended]);

@@ -26,13 +26,14 @@ function launch(args) {
   // From Node 22.15 on. It does not return.
   if (last === 2) process.execve?.(node, [node, ...argv], env);
 
+  // Listen first: a signal just after the spawn would otherwise end this process and orphan the program.
+  for (const signal of FORWARDED) process.on(signal, () => child.kill(signal));
+  // Without a listener, SIGUSR1 opens the inspector.
+  process.on('SIGUSR1', () => undefined);
   const child = require('node:child_process').spawn(node, argv, {
     env: { ...env, LASTMILE_LAUNCHER_PID: String(process.pid) },
     stdio: Array.from({ length: last + 1 }, (_, fd) => (fd <= 2 || named.includes(fd) ? fd : 'ignore')),
   });
-  for (const signal of FORWARDED) process.on(signal, () => child.kill(signal));
-  // Without a listener, SIGUSR1 opens the inspector.
-  process.on('SIGUSR1', () => undefined);
   child.on('error', fail).on('exit', (code, signal) => {
     process.exitCode = code ?? 1;
     if (signal !== null) process.removeAllListeners(signal).kill(process.pid, signal);

@@ -1,6 +1,6 @@
 /** Runs services until the agent is stopped, or for the duration of one command. */
 
-import { spawn } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
@@ -19,6 +19,7 @@ export const EXEC_OPTIONS: readonly OptionSpec[] = [
   { name: 'only', value: 'SERVICE', multiple: true, help: 'start only these services' },
 ];
 
+/** Listen for these before opening a socket or starting a command: without a listener, they skip the clean-up. */
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
 async function withServices<T>(
@@ -48,8 +49,10 @@ export async function runDaemon(services: readonly Service[], settings: Settings
     throw new UsageError('give --socket or --socket-dir, because XDG_RUNTIME_DIR is not set');
   const agent = await openAgent(settings, 'lastmile-agent');
   const socketOf = ({ name }: Service): string => socket ?? join(folder!, `${name}.sock`);
+  const stopped = new Promise((resolve) => {
+    for (const signal of STOP_SIGNALS) process.on(signal, resolve);
+  });
   return await withServices(services, agent, socketOf, async (variables) => {
-    const stopped = Promise.race(STOP_SIGNALS.map((signal) => once(process, signal)));
     const lines = Object.entries(variables).map(
       ([name, value]) => `export ${name}='${value.replaceAll("'", "'\\''")}'\n`,
     );
@@ -68,6 +71,10 @@ export async function runCommand(
 ): Promise<number> {
   if (program === undefined) throw new UsageError('give a command: lastmile-agent exec -- COMMAND…');
   const agent = await openAgent(settings, basename(program));
+  let onStart: (child: ChildProcess) => void;
+  const started = new Promise<ChildProcess>((resolve) => (onStart = resolve));
+  for (const signal of STOP_SIGNALS)
+    process.on(signal, () => void started.then((child) => child.kill(signal)));
   const folder = mkdtempSync(join(tmpdir(), 'lastmile-agent-'));
   // The sockets' own mode then decides who may connect.
   if (settings.text('socket-group') !== undefined) chmodSync(folder, 0o711);
@@ -75,7 +82,7 @@ export async function runCommand(
   try {
     return await withServices(services, agent, socketOf, async (variables) => {
       const child = spawn(program, args, { stdio: 'inherit', env: { ...process.env, ...variables } });
-      for (const signal of STOP_SIGNALS) process.on(signal, () => child.kill(signal));
+      onStart(child);
       try {
         const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
         return code ?? 128 + constants.signals[signal];

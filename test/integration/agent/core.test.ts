@@ -1,6 +1,6 @@
 import { execFileSync, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -10,6 +10,7 @@ import { AGENT, pathWithAgent, startAgent } from '../../fakes/agent.ts';
 import { FakeBroker } from '../../fakes/fake-broker.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { startInstance } from '../../fakes/instance.ts';
+import { signalAtSpawn } from '../../fakes/signal-at-spawn.ts';
 import { SvidIssuer, writeSvidFiles } from '../../fakes/svid-files.ts';
 import { BROKER, PAYMENTS } from '../../fakes/transport-fixture.ts';
 
@@ -72,6 +73,26 @@ test('exec forwards SIGTERM to the command and cleans up', async () => {
   child.kill();
   expect((await once(child, 'exit'))[0]).toBe(143);
   expect(existsSync(socket)).toBe(false);
+});
+
+test('exec forwards a signal that arrives just as the command starts', () => {
+  const TMPDIR = mkdtempSync(join(folder, 'tmp-'));
+  const args = ['--import', signalAtSpawn('SIGTERM'), AGENT, 'exec', '--config', config, '--', 'sleep', '60'];
+  const { status } = spawnSync(process.execPath, args, { stdio: 'ignore', env: { ...process.env, TMPDIR } });
+  expect([status, readdirSync(TMPDIR)]).toEqual([143, []]);
+});
+
+test.each([
+  ['exec', 143],
+  ['ssh', 0],
+])('%s leaves nothing behind if a signal arrives while the sockets open', (command, code) => {
+  const [bin, TMPDIR] = ['bin-', 'tmp-'].map((name) => mkdtempSync(join(folder, name)));
+  // The agent waits for chgrp once a socket listens.
+  writeFileSync(join(bin, 'chgrp'), '#!/bin/sh\nkill $PPID\n', { mode: 0o755 });
+  const own = command === 'exec' ? ['--', 'sleep', '60'] : ['--socket-dir', TMPDIR];
+  const args = [AGENT, command, '--config', config, '--socket-group', 'any', ...own];
+  const env = { ...process.env, TMPDIR, PATH: pathWithAgent(bin) };
+  expect([spawnSync(process.execPath, args, { env }).status, readdirSync(TMPDIR)]).toEqual([code, []]);
 });
 
 test('a configured group gets mode 0660, and an unknown group is refused', async () => {

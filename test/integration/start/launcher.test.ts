@@ -9,6 +9,7 @@ import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { MAIN } from '../../fakes/instance.ts';
+import { signalAtSpawn } from '../../fakes/signal-at-spawn.ts';
 
 const CLONE = join(import.meta.dirname, '../../..');
 const NODE_PACKAGE = `node-${process.platform}-${process.arch}`;
@@ -55,6 +56,15 @@ describe('the launcher', () => {
     await once(child.stdout, 'data');
     child.kill(signal);
     expect(await once(child, 'close')).toEqual([7, null]);
+  });
+
+  test('forwards a signal that arrives just as the program starts', () => {
+    program('setTimeout(() => console.log("orphaned"), 30_000)');
+    const args = ['--import', signalAtSpawn('SIGTERM'), ...launcher()];
+    expect(spawnSync(process.execPath, args, { encoding: 'utf8' })).toMatchObject({
+      signal: 'SIGTERM',
+      stdout: '',
+    });
   });
 
   test('ends by the signal that ended the program', () => {
