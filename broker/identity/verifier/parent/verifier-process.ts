@@ -21,7 +21,8 @@ interface VerifierOptions {
   readonly name?: keyof typeof VERIFIERS;
 }
 
-const MAX_WAITING = 1024;
+/** A full queue must drain well within the timeout, or a flood looks like a hang. An Intel quote takes about 60 ms. */
+const MAX_WAITING = { verifier: 1024, 'tpm-verifier': 256, 'enclave-verifier': 32 } as const;
 /** Response timeout, including process startup if needed. On timeout the process is killed and replaced. */
 const TIMEOUT_MS = 15_000;
 
@@ -33,6 +34,7 @@ export class VerifierProcess<
   readonly #parse: (payload: Buffer) => unknown;
   readonly #child: SupervisedChild;
   readonly #timers: Timers;
+  readonly #maxWaiting: number;
   readonly #waiting = new Map<number, PromiseWithResolvers<Response> & { readonly question: Request }>();
   #authorities: readonly Trusted[] = [];
   #lastId = 0;
@@ -43,6 +45,7 @@ export class VerifierProcess<
     const flags = verifierFlags(root, VERIFIERS[name]);
     this.#parse = name === 'verifier' ? parseVerifierResponse : parseHardwareResponse;
     this.#timers = timers;
+    this.#maxWaiting = MAX_WAITING[name];
     this.#child = new SupervisedChild(
       { role: 'verifier', name, entry, flags, env: { MALLOC_ARENA_MAX: '1' }, cwd: '/', user },
       {
@@ -80,7 +83,7 @@ export class VerifierProcess<
 
   /** @throws Failure BUSY, EVIDENCE_UNVERIFIABLE */
   async ask(question: Request): Promise<Response> {
-    if (this.#waiting.size >= MAX_WAITING)
+    if (this.#waiting.size >= this.#maxWaiting)
       throw new Failure('BUSY', 'too many requests are waiting for the verifier');
     const id = ++this.#lastId >>> 0;
     const waiting = { ...Promise.withResolvers<Response>(), question };
