@@ -50,8 +50,8 @@ const REGULAR_DAYS = 3;
 
 /** Plain data, so that it can be stored as JSON. */
 export interface Baseline {
-  /** By meter: the current window's number, its count, and its first entry's leaf index and time. */
-  readonly windows: { number: number; count: number; leaf: number; time: number }[];
+  /** By meter: the current window's number, its count and the unverified part, and its first entry's leaf index and time. */
+  readonly windows: { number: number; count: number; unverified?: number; leaf: number; time: number }[];
   /** By slot: the learned peak, and the peak of the current UTC day. */
   readonly peaks: number[];
   readonly today: number[];
@@ -79,6 +79,7 @@ export function record(baseline: Baseline, meter: Meter, seen: Observation): Bas
     startDay(baseline, Math.floor(seen.time / DAY_MS));
   }
   window.count += seen.count;
+  if (seen.isUnverified) window.unverified = (window.unverified ?? 0) + seen.count;
   const slot = slotOf(meter, seen.time);
   if (window.count > baseline.today[slot]!) baseline.today[slot] = window.count;
   return window;

@@ -289,7 +289,10 @@ export class AnomalyDetector {
     const threshold = meter.factor * peak + meter.margin;
     if (!isNewHour && count <= threshold) return;
     const signal = isNewHour ? 'unusual-hour' : meter.signal;
-    const finding = this.#merge(signal, '', seen) ?? this.#raise(signal, '', seen, '', window);
+    // Otherwise another party's denials could bring the workload's own over the threshold.
+    const cause =
+      count - (window.unverified ?? 0) > threshold || isNewHour ? seen : { ...seen, isUnverified: true };
+    const finding = this.#merge(signal, '', cause) ?? this.#raise(signal, '', cause, '', window);
     if (count <= (finding.peaks[slot] ?? 0)) return;
     finding.peaks[slot] = count;
     const hour = `${String(Math.floor(seen.time / HOUR_MS) % 24).padStart(2, '0')}:00 UTC`;
@@ -324,6 +327,7 @@ export class AnomalyDetector {
       count: first.count,
       firstAt: first.time,
       lastAt: seen.time,
+      verifiedAt: seen.isUnverified ? undefined : seen.time,
       leaves: [...new Set([first.leaf, seen.leaf])],
       peaks: {},
       isAcknowledged: false,

@@ -47,13 +47,14 @@ export class FindingSet {
     return own.length >= MAX_PER_WORKLOAD && !own.some((one) => isQuiet(one, time)) ? own.at(-1) : undefined;
   }
 
-  repeat(finding: Finding, { leaf, time, count }: Observation): void {
+  repeat(finding: Finding, { leaf, time, count, isUnverified }: Observation): void {
     const { leaves } = finding;
     // Two meters of one signal can report the same entry.
     if (leaves.at(-1) === leaf) return;
     leaves[Math.min(leaves.length, MAX_LEAVES - 1)] = leaf;
     finding.count += count;
     finding.lastAt = time;
+    if (!isUnverified) finding.verifiedAt = time;
     if (!this.#raised.has(finding)) this.#repeated.add(finding);
   }
 

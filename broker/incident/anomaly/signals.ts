@@ -36,6 +36,8 @@ export interface Observation {
   measurement: string;
   /** The rule that decided the request. */
   rule?: string;
+  /** The sender may hold only a frozen, revoked or expired credential of the workload. */
+  isUnverified?: boolean;
 }
 
 export interface Finding {
@@ -53,6 +55,8 @@ export interface Finding {
   count: number;
   readonly firstAt: number;
   lastAt: number;
+  /** The time of the latest anomalous request that is certainly the workload's own. Only that can freeze it. */
+  verifiedAt: number | undefined;
   /** The leaf indexes of the first few entries and of the latest. */
   readonly leaves: number[];
   /** The highest count for each exceeded baseline slot. Acknowledgement raises the baseline to it. */

@@ -62,7 +62,8 @@ export class IndexFeed {
       const isSummary = kind === 'refusals';
       if (!workload.startsWith('spiffe://')) continue;
       const isDenied = at(decisions, row) === 'deny';
-      if (isDenied && !this.#isOwnDenial(workload, operation, at(reasons, row), times[row]!)) continue;
+      const reason = at(reasons, row);
+      if (isDenied && !this.#isOwnDenial(workload, operation, reason, times[row]!)) continue;
       if (kind !== 'key-use' && !isSummary) continue;
       const code = issuers.codes[row]!;
       issuerByCode[code] ??= valuesAt(issuers, row).sort().join(' + ');
@@ -81,6 +82,8 @@ export class IndexFeed {
         peer: at(peers, row),
         measurement,
         rule: at(rules, row),
+        // The broker rejects a malformed request before it revalidates the caller, and a mixed count has no reasons.
+        isUnverified: isDenied && (reason === 'REQUEST_INVALID' || operation === '*'),
       });
     }
   }

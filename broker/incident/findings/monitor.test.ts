@@ -163,7 +163,28 @@ test.each([
     expect([monitor.findings(), freezes.list()]).toEqual([[], []]);
     fixture.clock.jump(3 * 3_600_000);
     await ownDenialThenMixedCount();
-    expect(monitor.findings()).toMatchObject([{ signal: 'denial-burst', frozen: true }]);
+    expect(monitor.findings()).toMatchObject([{ signal: 'denial-burst', frozen: false }]);
+  },
+);
+
+test.each([
+  ['canary', { key: 'decoy/root' }, 1],
+  ['new-network', { peer: '192.0.2.1:3' }, 1],
+  ['denial-burst', {}, 11],
+])(
+  'malformed requests raise %s, but only verified requests count towards a freeze',
+  async (signal, more, times) => {
+    configure({ [signal]: 'freeze' });
+    const monitor = await learnt();
+    async function deny(reason, count) {
+      for (let i = 0; i < count; i++) await use({ ...more, decision: 'deny', reason });
+      await monitor.check();
+    }
+    await deny('REQUEST_INVALID', times);
+    await deny('POLICY_DENIED', times - 1);
+    expect([monitor.findings(), freezes.list()]).toMatchObject([[{ signal, frozen: false }], []]);
+    await deny('POLICY_DENIED', 1);
+    expect(monitor.findings()).toMatchObject([{ signal, frozen: true }]);
   },
 );
 

@@ -49,7 +49,6 @@ const GAP_SHOWN_MS = 7 * 86_400_000;
 const MAX_HISTORY_ENTRIES = 10_000_000;
 /** Older requests only notify. The limit is shorter for a replay, because the settings may have changed since. */
 const MAX_FREEZE_AGE_MS = { live: 3_600_000, replayed: 60_000 };
-const PER_BROKER = ' Detection is per broker: this covers only the requests to one broker of the cluster.';
 
 export class AnomalyMonitor implements AsyncDisposable {
   readonly #options: MonitorOptions;
@@ -266,11 +265,12 @@ export class AnomalyMonitor implements AsyncDisposable {
 
   async #record(finding: Finding, isFreezing: boolean): Promise<void> {
     const { audit, freeze, onFinding, isClustered, now } = this.#options;
-    const { id, signal, workload, key, count, firstAt, lastAt, leaves, expected } = finding;
+    const { id, signal, workload, key, count, firstAt, lastAt, verifiedAt, leaves, expected } = finding;
+    const perBroker = ` Detection is per broker: this covers only the requests to ${this.#reader.origin}.`;
     const known = this.#records.get(id);
     const detail = {
       ...{ id, signal, workload, key, count, leaves: [...leaves] },
-      text: `${finding.text}${isClustered ? PER_BROKER : ''}`,
+      text: `${finding.text}${isClustered ? perBroker : ''}`,
       firstAt: new Date(firstAt).toISOString(),
       lastAt: new Date(lastAt).toISOString(),
       frozen: known?.frozen ?? false,
@@ -283,7 +283,8 @@ export class AnomalyMonitor implements AsyncDisposable {
       isFreezing &&
       !expected &&
       !isDecided &&
-      now() - lastAt < MAX_FREEZE_AGE_MS[isReplayed ? 'replayed' : 'live']
+      verifiedAt !== undefined &&
+      now() - verifiedAt < MAX_FREEZE_AGE_MS[isReplayed ? 'replayed' : 'live']
     )
       detail.frozen = await freeze(detail);
     if (known === undefined)

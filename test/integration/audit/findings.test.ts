@@ -49,11 +49,19 @@ async function findings(request = {}, name = 'operator') {
   return await client.audit('ListFindings', request);
 }
 
+/** `ListFindings` waits only briefly for the detector. */
+const findingsSoon = (count, request = {}) =>
+  vi.waitFor(async () => {
+    const answer = await findings(request);
+    expect(answer.findings).toHaveLength(count);
+    return answer;
+  }, 30_000);
+
 test('the guide runs as written, and the finding reaches status, metrics and webhooks', async () => {
   await guide.follow('Plant a canary key');
   await guide.follow('Choose the actions');
   await guide.next('Review a finding');
-  const [finding] = (await findings()).findings;
+  const [finding] = (await findingsSoon(1)).findings;
   expect(finding).toMatchObject({
     signal: 'canary',
     workload: PAYMENTS,
@@ -97,7 +105,7 @@ test('findings survive a crash and an upgrade, and a scoped auditor sees only it
   for (let i = 0; i < 70; i++)
     await refusal(billing.sign({ key: `guess/${i}`, algorithm: 'ES256', message: 'm' }));
   await refusal(billing.sign({ key: 'payments/master', algorithm: 'ES256', message: 'm' }));
-  const before = await findings({ includeAcknowledged: true });
+  const before = await findingsSoon(2, { includeAcknowledged: true });
   expect(before.findings.map(({ acknowledged }) => acknowledged)).toEqual([false, true]);
   await instance.end('SIGKILL');
   expect((await guide.run('lastmile findings list --as auditor')).code).toBe(3);
@@ -120,4 +128,19 @@ test('findings survive a crash and an upgrade, and a scoped auditor sees only it
   });
   const hidden = await guide.run(`lastmile findings show ${before.findings[1].id} --as auditor`);
   expect(hidden).toMatchObject({ code: 1, printed: expect.stringContaining('in your scope') });
+});
+
+test('the holder of a frozen credential cannot freeze its workload with a malformed request', async () => {
+  await using thief = await workload(instance, 'payments');
+  const credential = JSON.parse(
+    (await guide.run('lastmile whoami --json --as payments')).printed,
+  ).credentialSha256;
+  const freeze = await guide.run(`lastmile freeze credential ${credential} --reason stolen --as operator`);
+  expect(freeze).toMatchObject({ code: 0 });
+  const malformed = thief.sign({ key: 'payments/master', algorithm: 'none', message: 'm' });
+  expect((await refusal(malformed)).reason).toBe('REQUEST_INVALID');
+  expect((await findingsSoon(1, { workload: PAYMENTS })).findings).toMatchObject([
+    { signal: 'canary', frozen: false },
+  ]);
+  expect((await guide.run('lastmile freezes --as operator')).printed).not.toContain(PAYMENTS);
 });
