@@ -28,7 +28,7 @@ export function addFindings(program: Command, context: CliContext): void {
       );
       const none = flags.all === true ? 'No findings.\n' : 'No open findings.\n';
       const text = `${answer.findings.map(summary).join('\n') || none}\n${wrapped(coverage(answer))}`;
-      await write(context.stdout, flags.json === true ? json(answer) : text);
+      await write(context.stdout, flags.json === true ? json(withLists(answer)) : text);
       requireComplete(answer);
     });
   withConnection(list, context);
@@ -82,6 +82,12 @@ export function addFindings(program: Command, context: CliContext): void {
       },
     );
   withConnection(acknowledge, context);
+}
+
+/** A decoded message omits its empty lists, which would break `jq '.findings[]'`. */
+function withLists(answer: ListFindingsResponse__Output): object {
+  const { findings, problems, otherOrigins } = answer;
+  return { ...answer, findings, problems, otherOrigins };
 }
 
 function summary(finding: AnomalyFinding__Output): string {

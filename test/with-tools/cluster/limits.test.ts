@@ -1,4 +1,4 @@
-/** Limits, budgets and guards of one policy at two real brokers. */
+/** Limits, budgets, guards and a canary key of one policy at two real brokers. */
 
 import { randomBytes } from 'node:crypto';
 import { appendFile } from 'node:fs/promises';
@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import { type RunningCluster, startCluster } from '../../fakes/cluster.ts';
-import { PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
+import { BILLING, PAYMENTS, refusal } from '../../fakes/instance-clients.ts';
 
 const KEY = 'payments/statements';
 const rule = (id: string, terms: string): string => `
@@ -17,13 +17,17 @@ const RULES = [
   rule('once', 'limits: [{ max: 1, per: life, by: key }]'),
   rule('rising', 'guards: [{ monotonic: request.jwt.seq }]'),
 ].join('');
+const CANARY = 'keys: [{ id: decoys, keys: [decoy], canary: true }]';
 
 let cluster: RunningCluster;
 let one: LastmileClient;
 let two: LastmileClient;
 beforeAll(async () => {
-  const prepare = (directory: string) => appendFile(join(directory, 'policy.yaml'), RULES);
-  cluster = await startCluster({ brokers: 2, prepare });
+  cluster = await startCluster({
+    brokers: 2,
+    prepare: (directory) => appendFile(join(directory, 'policy.yaml'), `${RULES}\n${CANARY}\n`),
+    configure: (yaml) => yaml.set('anomaly_detection', { signals: { canary: 'freeze' } }),
+  });
   const connect = (i: number) =>
     cluster.brokers[i]!.workload('payments', { maxAttempts: 1, deadlineMs: 30_000 });
   [one, two] = [await connect(0), await connect(1)];
@@ -58,6 +62,37 @@ test('one request at both at once takes the last unit once, and has one content'
   const [first, second] = both.map(({ jwt }) => jwt.slice(0, jwt.lastIndexOf('.')));
   expect(second).toBe(first);
   expect(await refusal(mint(two, 'once'))).toMatchObject({ reason: 'RATE_LIMITED' });
+});
+
+test("a finding stays on its broker, its freeze reaches the other, and each broker's answers say what they omit", async () => {
+  const [a, b] = cluster.brokers;
+  const sign = async (at, key) => (await at.type(`sign ${key} --algorithm ES256`, 'billing', 'text')).err;
+  const soon = (ask) => expect.poll(ask, { timeout: 60_000, interval: 100 });
+  const listed = async (at) => JSON.parse((await at.type('findings list --json')).out);
+  expect(await sign(b, 'decoy')).toContain('POLICY_DENIED');
+  await soon(() => listed(b)).toMatchObject({
+    origin: b.origin,
+    otherOrigins: [a.origin],
+    findings: [
+      { workload: BILLING, frozen: true, text: expect.stringContaining(`only the requests to ${b.origin}`) },
+    ],
+  });
+  const [{ id }] = (await listed(b)).findings;
+  await soon(() => sign(a, 'payments/jwt')).toContain('CREDENTIAL_FROZEN');
+  expect((await a.type('freezes')).out).toContain(`anomaly finding ${id}`);
+
+  const elsewhere = await a.type('findings list');
+  expect(elsewhere.code).toBe(5);
+  expect(elsewhere.out.replace(/\s+/g, ' ')).toContain(`Findings of ${b.origin} are not listed`);
+  expect((await a.type(`findings show ${id}`)).code).toBe(5);
+  expect((await b.type(`findings acknowledge ${id} --reason INC-12`)).code).toBe(0);
+  for (const line of ['keys dossier payments/jwt', 'audit report --since 1h', 'incident report INC-12']) {
+    const { code, out } = await b.type(line);
+    expect([code, out], line).toEqual([
+      5,
+      expect.stringMatching(`answer is incomplete.*\n> - .*${a.origin}`),
+    ]);
+  }
 });
 
 test('without the database a guard refuses, and a limit serves only the units already leased', async () => {
