@@ -3,7 +3,7 @@
 import { appendFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { parse } from 'yaml';
 import { LastmileClient } from '../../broker/client/client.ts';
 import { pathWithAgent } from '../fakes/agent.ts';
@@ -78,23 +78,31 @@ it("a client outlives a rule's max_age, and is denied once a PCR has changed", a
   appendFileSync(join(instance.directory, 'policy.yaml'), rule);
   expect(await guide.run('lastmile policy reload')).toMatchObject({ code: 0 });
   const evidence = { from: 'tpm', tcti: tpm.tcti } as const;
-  await using client = await workload(instance, 'payments', { evidence, deadlineMs: 60_000 });
-  const retried: unknown[] = [];
-  const sign = () =>
-    client.sign(
-      { key: 'billing/invoices', algorithm: 'ES256', message: Buffer.from('a message') },
-      { onRetry: (_, error) => retried.push(error) },
-    );
-  await sign();
-  await pause(4100);
-  await sign();
-  expect(retried).toContainEqual(expect.objectContaining({ metadata: { max_age: '4s' } }));
+  await using clients = new AsyncDisposableStack();
+  // A stall of 4 s between an attestation and its use makes fresh evidence too old, so each step may be repeated.
+  const sign = await vi.waitFor(async () => {
+    const client = clients.use(await workload(instance, 'payments', { evidence, deadlineMs: 60_000 }));
+    const retried: unknown[] = [];
+    const signOnce = () =>
+      client.sign(
+        { key: 'billing/invoices', algorithm: 'ES256', message: Buffer.from('a message') },
+        { onRetry: (_, error) => retried.push(error) },
+      );
+    await signOnce();
+    await pause(4100);
+    await signOnce();
+    expect(retried).toContainEqual(expect.objectContaining({ metadata: { max_age: '4s' } }));
+    return signOnce;
+  }, 120_000);
   await tpm.extend(7, 'another boot loader');
-  await pause(4100);
-  expect(await refusal(sign())).toMatchObject({
-    reason: 'POLICY_DENIED',
-    message: expect.not.stringContaining('too old'),
-  });
+  await vi.waitFor(
+    async () =>
+      expect(await refusal(sign())).toMatchObject({
+        reason: 'POLICY_DENIED',
+        message: expect.not.stringContaining('too old'),
+      }),
+    { timeout: 120_000, interval: 1000 },
+  );
 });
 
 it('a broker that ignores the TPM keys is reported as too old', async ({ onTestFinished }) => {
