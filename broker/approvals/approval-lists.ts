@@ -1,6 +1,6 @@
 /**
  * Answers read-only queries on approvals. An approver sees those they may vote on, and a requester sees its own.
- * Nothing is cached, so a query fails if the state store is unavailable.
+ * Each row is read from the state store, so a query fails if the store is unavailable.
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -21,6 +21,11 @@ interface ListOptions {
   readonly votes: VoteCheck;
   readonly validity: Validity;
   readonly others?: ApprovalPeers | undefined;
+}
+
+export interface RecentDecisions {
+  readonly views: readonly ApprovalView[];
+  readonly isComplete: boolean;
 }
 
 /** Rows per query, and the maximum number of rows scanned for one list. */
@@ -72,12 +77,16 @@ export class ApprovalLists {
   /** Lists the approvals that `approver` may vote on, newest first. `all` adds closed ones, up to the scan limit. */
   async list(approver: string, all: boolean, limit: number): Promise<readonly ApprovalView[]> {
     await this.#options.others?.catchUp();
-    const rows: ApprovalRow[] = [];
-    for await (const row of all ? this.#newestRows() : await this.#openRows()) {
-      if (rows.length >= limit) break;
-      if (this.#mayVoteOn(approver, row)) rows.push(row);
-    }
-    return this.#views(rows);
+    return this.#views(
+      all ? (await this.#scan(approver, limit, () => true)).rows : await this.#openRows(approver, limit),
+    );
+  }
+
+  /** Lists the latest approvals that no longer wait for votes. Incomplete if the scan limit left older rows unread. */
+  async recent(approver: string, limit: number): Promise<RecentDecisions> {
+    await this.#options.others?.catchUp();
+    const { rows, isComplete } = await this.#scan(approver, limit, ({ state }) => state !== 'open');
+    return { views: (await this.#views(rows)).filter(({ state }) => state !== 'open'), isComplete };
   }
 
   /** Returns the approval only to its requester or to an approver who may vote on it. */
@@ -129,17 +138,31 @@ export class ApprovalLists {
     );
   }
 
-  async #openRows(): Promise<readonly ApprovalRow[]> {
-    return (await awaitStore(this.#options.store.inStates(OPEN_STATES))).toReversed();
+  /** Selects in memory, because reading every open row in one query would block other requests. */
+  async #openRows(approver: string, limit: number): Promise<readonly ApprovalRow[]> {
+    const { store, approvals, votes } = this.#options;
+    const rows: ApprovalRow[] = [];
+    for (const open of [...approvals.values()].reverse()) {
+      if (rows.length >= limit) break;
+      if (!votes.mayVoteOn(approver, open.quorum)) continue;
+      const row = await awaitStore(store.find(open.row.id));
+      if (row && OPEN_STATES.some((state) => state === row.state) && this.#mayVoteOn(approver, row))
+        rows.push(row);
+    }
+    return rows.sort((a, b) => b.change - a.change);
   }
 
-  async *#newestRows(): AsyncGenerator<ApprovalRow> {
+  /** Reads the newest rows first, and yields between pages so that other requests are not blocked. */
+  async #scan(approver: string, limit: number, isWanted: (row: ApprovalRow) => boolean) {
+    const rows: ApprovalRow[] = [];
     let before = Number.MAX_SAFE_INTEGER;
     for (let seen = 0; seen < MAX_SCANNED_ROWS; seen += PAGE) {
-      const rows = await awaitStore(this.#options.store.changedBefore(before, PAGE));
-      yield* rows;
-      if (rows.length < PAGE) return;
-      before = rows.at(-1)!.change;
+      const page = await awaitStore(this.#options.store.changedBefore(before, PAGE));
+      rows.push(...page.filter((row) => isWanted(row) && this.#mayVoteOn(approver, row)));
+      if (rows.length >= limit || page.length < PAGE) return { rows: rows.slice(0, limit), isComplete: true };
+      before = page.at(-1)!.change;
+      await nextTurn();
     }
+    return { rows, isComplete: false };
   }
 }

@@ -245,17 +245,7 @@ describe('telling', () => {
 });
 
 describe('many rows', () => {
-  /** As many more that others asked for and that were used, by people whom nobody here is one of. */
-  const others = (count: number): unknown =>
-    fixture.db
-      .sql(
-        `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
-         INSERT INTO approval (id, request_key, act, catalog_entry, quorum, state, reason, closed_by, opened_at,
-           not_after, closed_at, used, taken, change, opened_leaf)
-         SELECT id || i, request_key || i, act, catalog_entry, replace(quorum, 'treasury', 'elsewhere'), 'used', '',
-           '', opened_at, not_after, opened_at, 1, 1, change + i, opened_leaf FROM approval, n`,
-      )
-      .run(count);
+  const others = (count: number) => fixture.addClosedElsewhere(count);
 
   it('are read as far as a list goes, the newest first', async () => {
     const id = await fixture.ask();
@@ -269,6 +259,38 @@ describe('many rows', () => {
     expect(await listed(100)).toEqual([newest, id]);
     expect((await fixture.service.list('alice')).map((view) => view.id)).toEqual([newest, id]);
     reads.mockRestore();
+  });
+
+  it('are searched for recent decisions one page per turn of the event loop', async () => {
+    const id = await fixture.ask();
+    await fixture.approve(id, 0, 1);
+    others(1000);
+    await fixture.ask(petition('still open'));
+    const reads = vi.spyOn(ApprovalRows.prototype, 'changedBefore');
+    const recent = fixture.service.recent('alice', 1);
+    await nextTurn();
+    expect(reads).toHaveBeenCalledTimes(1);
+    expect(await recent).toMatchObject({ views: [{ id, state: 'approved' }], isComplete: true });
+    expect(reads).toHaveBeenCalledTimes(6);
+    reads.mockRestore();
+  });
+
+  it('make the recent decisions incomplete only if the scan limit is reached first', async () => {
+    await fixture.approve(await fixture.ask(), 0, 1);
+    others(20_000);
+    const id = await fixture.ask(petition('newest'));
+    await fixture.approve(id, 0, 1);
+    expect(await fixture.service.recent('alice', 2)).toMatchObject({ views: [{ id }], isComplete: false });
+    expect(await fixture.service.recent('alice', 1)).toMatchObject({ views: [{ id }], isComplete: true });
+  });
+
+  it('are not all read for a list of open approvals', async () => {
+    const ids = [await fixture.ask(), await fixture.ask(petition('2')), await fixture.ask(petition('3'))];
+    const reads = [vi.spyOn(ApprovalRows.prototype, 'inStates'), vi.spyOn(ApprovalRows.prototype, 'find')];
+    expect(await fixture.service.list('alice', { limit: 2 })).toMatchObject([{ id: ids[2] }, { id: ids[1] }]);
+    expect(await fixture.service.list('mallory')).toEqual([]);
+    expect(reads.map(({ mock }) => mock.calls.length)).toEqual([0, 2]);
+    for (const spy of reads) spy.mockRestore();
   });
 
   it('keep nobody else waiting while somebody looks for changes among them', async () => {

@@ -8,7 +8,7 @@ import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { StateWriter } from '../state/tables/writes.ts';
 import { ApprovalCloser, type ApprovalCloserOptions } from './approval-closer.ts';
-import { ApprovalLists } from './approval-lists.ts';
+import { ApprovalLists, type RecentDecisions } from './approval-lists.ts';
 import { ApprovalRequests } from './approval-requests.ts';
 import { type Actor, acceptDraft } from './audit/approval-entries.ts';
 import { type ApprovalUses, type ApprovalUsesOptions, LocalUses } from './local-uses.ts';
@@ -219,6 +219,10 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     { all = false, limit = 100 }: { readonly all?: boolean; readonly limit?: number } = {},
   ): Promise<readonly ApprovalView[]> {
     return this.#lists.list(approver, all, limit);
+  }
+
+  recent(approver: string, limit: number): Promise<RecentDecisions> {
+    return this.#lists.recent(approver, limit);
   }
 
   /** Counts open approvals. `since` is when the oldest pending one was opened, in Unix milliseconds. */

@@ -98,6 +98,9 @@ export interface ApprovalList extends SignedIn {
   readonly open: readonly ApprovalSummary[];
   /** The latest requests that are no longer waiting for votes, newest first. */
   readonly recent: readonly ApprovalSummary[];
+  /** Each is false if a limit was reached, so that older requests may be missing from its list. */
+  readonly isOpenComplete: boolean;
+  readonly isRecentComplete: boolean;
 }
 
 /** The response to `approval`, whose request body is `{ id }`. */

@@ -252,6 +252,19 @@ export class ApprovalFixture {
     return this.#store;
   }
 
+  /** Adds `count` used copies of the only row, under a group that has none of the fixture's approvers. */
+  addClosedElsewhere(count: number): void {
+    this.#store
+      .sql(
+        `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)
+         INSERT INTO approval (id, request_key, act, catalog_entry, quorum, state, reason, closed_by, opened_at,
+           not_after, closed_at, used, taken, change, opened_leaf)
+         SELECT id || i, request_key || i, act, catalog_entry, replace(quorum, 'treasury', 'elsewhere'), 'used', '',
+           '', opened_at, not_after, opened_at, 1, 1, change + i, opened_leaf FROM approval, n`,
+      )
+      .run(count);
+  }
+
   /** A use is written to the log as key use does it. */
   async record(record: unknown, performed: 'yes' | 'no' = 'yes'): Promise<void> {
     await this.log.append({

@@ -22,7 +22,7 @@ import { EgressReloader } from '../reload/egress-reloader.ts';
 export type PagesWiring = { readonly [Name in 'onPage' | 'onPagesGone']: NonNullable<GatewayEvents[Name]> };
 
 interface PagesDependencies {
-  readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
+  readonly service: Pick<ApprovalService, 'list' | 'recent' | 'get' | 'attachment' | 'approve' | 'reject'>;
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
   readonly now: () => number;

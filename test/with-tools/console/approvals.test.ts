@@ -21,6 +21,7 @@ import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
 import { type Receiver, startReceiver } from '../../integration/courier/receiver.ts';
 import { brokerSvid, type FakeBroker, startFakeBroker } from '../../integration/gateway/edge.ts';
 import { enrol, openBrowser, type Visitor } from './browser.ts';
+import { savePictures } from './request-page.ts';
 
 /**
  * Approvals with everything that is between a person and the log: browser and passkey, gateway process, broker, courier
@@ -68,6 +69,7 @@ tokens:
   const pages = pagesAndCourier.pages({
     service: {
       list: (...of) => fixture.service.list(...of),
+      recent: (...of) => fixture.service.recent(...of),
       get: (...of) => fixture.service.get(...of),
       attachment: (...of) => fixture.service.attachment(...of),
       approve: (...of) => fixture.service.approve(...of),
@@ -277,6 +279,21 @@ test('a rejection is final, told to others, and its reason stays in the house', 
     closedBy: 'carol',
     reason: 'never heard of DE02',
   });
+});
+
+test('each list says when older requests may be missing', async () => {
+  const page = await passkeyOf('carol');
+  await ask();
+  await signIn(page);
+  expect(await page.locator('[id$=-incomplete]:visible').count()).toBe(0);
+
+  fixture.addClosedElsewhere(20_000);
+  await press(page, 'Refresh', 'only the latest 20,000 requests were searched');
+  expect(await page.locator('#list-incomplete').isVisible()).toBe(false);
+  await savePictures(page, 'incomplete');
+
+  for (let i = 0; i < 100; i++) await ask({ ...petition(), requester: `${SETTLE}-${i}` });
+  await press(page, 'Refresh', 'older requests may also be waiting');
 });
 
 test('rules that do not believe pages take no passkey', async () => {

@@ -52,8 +52,12 @@ beforeAll(async () => {
       party,
     }),
     desk: {
-      list: async () => [...open.values()].filter(({ state }) => state === 'open'),
-      recent: async () => [...open.values()].filter(({ state }) => state !== 'open'),
+      list: async () => ({
+        open: [...open.values()].filter(({ state }) => state === 'open'),
+        recent: [...open.values()].filter(({ state }) => state !== 'open'),
+        isOpenComplete: true,
+        isRecentComplete: true,
+      }),
       get: async (_person, id) => open.get(id),
       attachment: async (_person, id) => (open.get(id)?.hasAttachment === true ? attachment : undefined),
       approve: async ({ approver }, id, signature) => {

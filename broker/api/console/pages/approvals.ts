@@ -141,9 +141,11 @@ async function showList(): Promise<void> {
   signedIn = list;
   current = undefined;
   element('list', HTMLUListElement).replaceChildren(...list.open.map(summaryItem));
-  element('list-empty', HTMLElement).hidden = list.open.length > 0;
+  element('list-empty', HTMLElement).hidden = list.open.length > 0 || !list.isOpenComplete;
+  element('list-incomplete', HTMLElement).hidden = list.isOpenComplete;
   fill('recent', ...list.recent.map(summaryItem));
-  element('recent-view', HTMLElement).hidden = list.recent.length === 0;
+  element('recent-view', HTMLElement).hidden = list.recent.length === 0 && list.isRecentComplete;
+  element('recent-incomplete', HTMLElement).hidden = list.isRecentComplete;
   show('list');
 }
 
@@ -269,7 +271,9 @@ async function approve(): Promise<void> {
   const assertion = await getAssertion(await challengeOf(act), signedIn.credentialIds);
   const { state } = await callApi<VoteResult>('approve', { id, contentProof, ...assertion });
   await returnToList(
-    state === 'open' ? 'Your approval is recorded. The request needs more approvals.' : `Approved: ${state}.`,
+    state === 'open'
+      ? 'Your approval is recorded. The request needs more approvals.'
+      : 'Your approval is recorded. The request is approved.',
   );
 }
 

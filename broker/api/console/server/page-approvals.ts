@@ -10,14 +10,13 @@ import type { ApprovalDetail, ApprovalSummary } from '../../../proto/page-calls.
 import type { PageApprovals, SignedInApprover } from './webauthn-pages.ts';
 
 interface ApprovalDeskOptions {
-  readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
+  readonly service: Pick<ApprovalService, 'list' | 'recent' | 'get' | 'attachment' | 'approve' | 'reject'>;
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
 }
 
 const RECENT_DECISIONS = 10;
-/** Open requests are listed among the latest changes, so more are read than shown. */
-const RECENT_CHANGES = 100;
+const MAX_OPEN = 100;
 
 export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskOptions): PageApprovals {
   const summary = (view: ApprovalView, approver: string): ApprovalSummary => ({
@@ -51,15 +50,18 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
       isBrokerHeldKey: () => false,
     }) === undefined;
   return {
-    list: async ({ approver }) =>
-      (await service.list(approver))
-        .filter(({ state }) => state === 'open')
-        .map((view) => summary(view, approver)),
-    recent: async ({ approver }) =>
-      (await service.list(approver, { all: true, limit: RECENT_CHANGES }))
-        .filter(({ state }) => state !== 'open')
-        .slice(0, RECENT_DECISIONS)
-        .map((view) => summary(view, approver)),
+    list: async ({ approver }) => {
+      const open = await service.list(approver, { limit: MAX_OPEN + 1 });
+      const recent = await service.recent(approver, RECENT_DECISIONS);
+      return {
+        open: open
+          .slice(0, MAX_OPEN)
+          .flatMap((view) => (view.state === 'open' ? summary(view, approver) : [])),
+        isOpenComplete: open.length <= MAX_OPEN,
+        recent: recent.views.map((view) => summary(view, approver)),
+        isRecentComplete: recent.isComplete,
+      };
+    },
     get: async ({ approver }, id): Promise<ApprovalDetail | undefined> => {
       const view = await service.get(id, { approver });
       return (

@@ -70,8 +70,8 @@ beforeEach(() => {
     return value;
   };
   const desk: PageApprovals = {
-    list: ({ approver }) => noted([DETAIL], 'list', approver),
-    recent: async () => [],
+    list: ({ approver }) =>
+      noted({ open: [DETAIL], recent: [], isOpenComplete: true, isRecentComplete: false }, 'list', approver),
     get: ({ approver }, id) => noted(id === 'a1' ? DETAIL : undefined, 'get', approver, id),
     attachment: ({ approver }, id) =>
       noted(id === 'a1' ? Buffer.from('content') : undefined, 'attachment', approver, id),
@@ -152,6 +152,8 @@ describe('a signed-in approver', () => {
         signedInUntil: expect.stringMatching(/^2026-11-21T08:1[45]:/),
         open: [DETAIL],
         recent: [],
+        isOpenComplete: true,
+        isRecentComplete: false,
       },
     });
     expect(await call('approval', { id: 'a1' }, secret)).toEqual({ ok: true, body: DETAIL });

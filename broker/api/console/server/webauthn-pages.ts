@@ -7,7 +7,6 @@ import type { Log } from '../../../common/telemetry/log.ts';
 import type {
   ApprovalDetail,
   ApprovalList,
-  ApprovalSummary,
   AttachedContent,
   PageCall,
   PageResponse,
@@ -26,10 +25,8 @@ export interface SignedInApprover {
 
 /** The approval operations available to the pages. Each is limited to the approvals that the approver may see. */
 export interface PageApprovals {
-  /** Returns the open approvals that this approver may vote on. */
-  list(person: SignedInApprover): Promise<readonly ApprovalSummary[]>;
-  /** Returns the latest approvals that this approver could vote on and that are no longer open. */
-  recent(person: SignedInApprover): Promise<readonly ApprovalSummary[]>;
+  /** Returns the open approvals that this approver may vote on, and the latest decisions under the same rules. */
+  list(person: SignedInApprover): Promise<Omit<ApprovalList, keyof SignedIn>>;
   /** Returns undefined if the approval does not exist or this approver may not see it. */
   get(person: SignedInApprover, id: string): Promise<ApprovalDetail | undefined>;
   attachment(person: SignedInApprover, id: string): Promise<Uint8Array | undefined>;
@@ -147,11 +144,7 @@ export class ApproverPages {
     const { id: approver, spiffeId } = signIn.approver;
     const person: SignedInApprover = { approver, spiffeId, peer };
     if (name === 'approvals')
-      return ok<ApprovalList>({
-        ...this.#signedIn(signIn),
-        open: await desk.list(person),
-        recent: await desk.recent(person),
-      });
+      return ok<ApprovalList>({ ...this.#signedIn(signIn), ...(await desk.list(person)) });
     const id = textField(body, 'id', 128);
     switch (name) {
       case 'approval': {
