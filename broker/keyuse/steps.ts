@@ -117,8 +117,6 @@ export interface KeyUseStepsOptions {
   readonly clock: { now(): number; doubtMs(): number };
   /** Returns the leaf index of the current runtime manifest. */
   readonly generation: () => number;
-  /** Returns the address of an approval's page, or undefined if the broker serves no pages. */
-  readonly approvalLink?: ((id: string) => string | undefined) | undefined;
   readonly log: Log;
 }
 
@@ -431,14 +429,8 @@ export class KeyUseSteps {
         }
       }
     } catch (error) {
-      throw error instanceof Failure ? new Refused(permitted, this.#withLink(error), decision) : error;
+      throw error instanceof Failure ? new Refused(permitted, error, decision) : error;
     }
-  }
-
-  #withLink(failure: Failure): Failure {
-    const { reason, message, performed, metadata } = failure;
-    const link = metadata['approval'] && this.#options.approvalLink?.(metadata['approval']);
-    return link ? new Failure(reason, message, { performed, metadata: { ...metadata, link } }) : failure;
   }
 
   /**

@@ -53,7 +53,7 @@ export const REASONS = [
   'PROOF_REPLAYED',
   /** No rule allows the request, or the key does not exist. The two cases look the same on purpose. */
   'POLICY_DENIED',
-  /** The request needs approval. `metadata.approval` is its id; for a key use, `metadata.link` is its page, if any. */
+  /** The request needs approval. `metadata.approval` is its id, and `metadata.link` is its page, if any. */
   'APPROVAL_REQUIRED',
   /** A limit is exhausted. If it will refill, `metadata.retry_after` says when. */
   'RATE_LIMITED',

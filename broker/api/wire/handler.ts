@@ -30,8 +30,8 @@ export type KeyUseHandlers = Readonly<Record<Exclude<KeyUseMethod, 'SignStream'>
     call: (deadline: number, traceparent?: string) => Call,
     deadline: number,
     payload: Uint8Array,
-    /** Called for every denial and failure, including the cause of an internal error that the caller does not see. */
-    onFailure: (failure: Failure) => void,
+    /** Receives every denial and failure, with the cause of an internal error. Returns the failure to send. */
+    onFailure: (failure: Failure) => Failure,
   ) => Promise<Uint8Array>;
 };
 

@@ -42,6 +42,8 @@ interface RouterOptions extends AuthenticationServices {
   readonly audit: AuditLog;
   readonly log?: Log;
   readonly tracer?: Tracer;
+  /** Returns the address of an approval's page, or undefined if the broker serves no pages. */
+  readonly approvalLink?: (id: string) => string | undefined;
   /** Must close the connection, which floods the audit log with denials or keeps calling with an expired credential. */
   readonly onOverQuota: (connection: number) => void;
   readonly onInternalError: (method: string, error: unknown) => void;
@@ -308,7 +310,7 @@ export class Router {
         if (failure.reason === 'INTERNAL')
           this.#options.onInternalError(method.path, failure.cause ?? failure);
         if (authentication.caller !== undefined && !(failure instanceof Unreadable)) {
-          end(failure.reason, () => refuse(reply, failure));
+          end(failure.reason, () => refuse(reply, this.#withLink(failure)));
           return;
         }
         recordRefusal(this.#options, method, origin, failure).then((told) =>
@@ -316,6 +318,13 @@ export class Router {
         );
       },
     );
+  }
+
+  /** Adds `metadata.link` to a failure that names an approval, whichever method needed it. */
+  #withLink(failure: Failure): Failure {
+    const { reason, message, performed, metadata } = failure;
+    const link = metadata['approval'] && this.#options.approvalLink?.(metadata['approval']);
+    return link ? new Failure(reason, message, { performed, metadata: { ...metadata, link } }) : failure;
   }
 
   /** A caller with only one request in flight, not counting watches, is not flooding and gets no delay. */
@@ -356,6 +365,7 @@ export class Router {
           onStreamFailure(failure);
           if (failure.reason === 'INTERNAL')
             this.#options.onInternalError(method.path, failure.cause ?? failure);
+          return this.#withLink(failure);
         },
       );
     }

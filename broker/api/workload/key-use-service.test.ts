@@ -66,7 +66,10 @@ async function stream(request: object, deadline = performance.now() + 10_000): P
     },
     deadline,
     encode('SignStreamRequest', request),
-    (error) => failures.push(error),
+    (error) => {
+      failures.push(error);
+      return error;
+    },
   );
   return [decode('SignStreamResponse', bytes), calls];
 }

@@ -91,9 +91,7 @@ export function keyUseHandlers(
           throw new Failure('REQUEST_INVALID', 'sign is missing');
         return streamResponse({ requestId, signed: signed(await sign(caller, call, request.sign)) });
       } catch (error) {
-        const failure = asFailure(error);
-        onFailure(failure);
-        return streamResponse({ requestId, error: wireStatus(failure) });
+        return streamResponse({ requestId, error: wireStatus(onFailure(asFailure(error))) });
       }
     },
 

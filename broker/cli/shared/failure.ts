@@ -16,6 +16,7 @@ interface FailureReport {
   /** True if `performed` refers to an administrative command instead of a key use. */
   readonly isOperators?: true;
   readonly approval?: string;
+  readonly link?: string;
   /** The idempotency key to retry with. Set if the key may have been used. */
   readonly requestId?: string;
   readonly advice?: string;
@@ -137,7 +138,7 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
   if (!(error instanceof LastmileError)) return undefined;
   const { reason, performed, message } = error;
   const asker = callerTypeOf(error);
-  const { approval, request_id: requestId, key_of: keyOf } = error.metadata;
+  const { approval, link, request_id: requestId, key_of: keyOf } = error.metadata;
   const ofSignature = SIGNATURE_ADVICE[error.metadata['signature_fault'] ?? ''];
   return {
     exitCode: exitCodeOf(reason),
@@ -146,6 +147,7 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
     performed,
     ...(asker === 'operator' ? { isOperators: true as const } : {}),
     ...(approval === undefined ? {} : { approval }),
+    ...(link === undefined ? {} : { link }),
     ...(requestId === undefined ? {} : { requestId }),
     explain: asker === 'workload' ? explainCommand(error) : undefined,
     advice:

@@ -223,7 +223,6 @@ export async function openCore(
     generation: () => generation.current,
     rotations: () => rotations.list(),
     consumers,
-    approvalLink: pagesAndCourier.approvalLink,
     log,
   });
   opened.defer(() => keyUse.close());

@@ -43,6 +43,7 @@ export function createRouter(
     credentials: parts.attesting.credentials,
     log,
     tracer: parts.exporting,
+    approvalLink: parts.pagesAndCourier.approvalLink,
     operators: new Map([
       ...approvalsHandlers({
         approvals,

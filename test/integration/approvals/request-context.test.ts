@@ -219,22 +219,16 @@ describe('request context', () => {
     const { metadata } = await refusal(client.sign(hello(KEY), { context: { reason: 'one' } }));
     const link = `${PAGES.origin}/#${metadata['approval']}`;
     expect(metadata['link']).toBe(link);
+    await using stream = client.signStream();
+    const streamed = await refusal(stream.sign(hello(KEY), { context: { reason: 'one' } }));
+    expect(streamed.metadata['link']).toBe(link);
     expect(await approvalOf(client.sign(hello(KEY), { context: { reason: 'two' } }))).not.toBe(
       metadata['approval'],
     );
-    const waiting = lastmile(
-      'payments',
-      'sign',
-      KEY,
-      file('message'),
-      '--out',
-      file('unsigned'),
-      '--reason',
-      'one',
-      '--wait-for-approval',
-      '1s',
+    const sign = ['sign', KEY, file('message'), '--out', file('unsigned'), '--reason', 'one'];
+    await expect(lastmile('payments', ...sign)).rejects.toThrow(`Its page is ${link}\n`);
+    await expect(lastmile('payments', ...sign, '--wait-for-approval', '1s')).rejects.toThrow(
+      `waiting for the approval ${metadata['approval']} at ${link}\n`,
     );
-    await expect(waiting).rejects.toThrow(`waiting for the approval ${metadata['approval']} at ${link}\n`);
-    await expect(waiting).rejects.toThrow(`Its page is ${link}\n`);
   });
 });
