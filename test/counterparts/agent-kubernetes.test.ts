@@ -212,6 +212,6 @@ counterpart('kube-apiserver through the agent', [MICROMAMBA], () => {
     await instance.end();
     expect(await isAccepted(token)).toBe(true);
     await expect.poll(() => api('/healthz/kms-providers').catch(() => 'failed'), PATIENTLY).toBe('failed');
-    expect(logs).toContain('KMS is unhealthy: BROKER_UNREACHABLE');
+    await expect.poll(() => logs, PATIENTLY).toContain('KMS is unhealthy: BROKER_UNREACHABLE');
   });
 });

@@ -4,11 +4,12 @@ import { spawn } from 'node:child_process';
 import { createHash, verify, X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { globSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, connect, createServer } from 'node:net';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest';
 import { pathWithAgent } from '../fakes/agent.ts';
+import { freePort } from '../fakes/free-port.ts';
 import { Guide, type Reader } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { condaBin } from './conda.ts';
@@ -26,14 +27,6 @@ vi.setConfig({ testTimeout: 180_000 });
 async function jdkBin(version: number): Promise<string> {
   const [installed] = globSync(`/usr/lib/jvm/*-${version}-*/bin/jarsigner`);
   return installed === undefined ? await condaBin(`openjdk=${version}`) : dirname(installed);
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return port;
 }
 
 /** Splits bytes into SSH strings (RFC 4251, section 5). */

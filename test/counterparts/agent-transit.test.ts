@@ -59,7 +59,8 @@ counterpart('the Transit agent', [MICROMAMBA, CURL], () => {
 
   it('cosign follows its guide, and signs with the new version after the rotation', async () => {
     const { guide, sh, read } = open('cosign');
-    expect(await guide.follow()).not.toContain('TUF');
+    // The letters can also occur inside random base64.
+    expect(await guide.follow()).not.toMatch(/(?<![\w+/])TUF(?![\w+/])/);
     expect(guide.left()).toEqual([]);
     await sh(`lastmile-agent exec --as billing -- ${SIGN_BLOB} --bundle new.json`);
     const v2 = await sh('lastmile public-key billing/invoices --key-version 2 --as billing');

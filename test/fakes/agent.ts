@@ -33,7 +33,8 @@ export async function startAgent(args: readonly string[], program = [process.exe
   await new Promise((resolve, reject) => {
     child.stderr.on('data', (chunk) => {
       log += chunk;
-      if (log.includes('listening on')) setImmediate(resolve);
+      // The variables are written first, but to another pipe: let the event loop poll once more.
+      if (log.includes('listening on')) setImmediate(() => setImmediate(resolve));
     });
     ended.then((code) => reject(new Error(`lastmile-agent exited with ${code}:\n${log}`)));
   });

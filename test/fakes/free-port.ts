@@ -1,26 +1,40 @@
-import { once } from 'node:events';
-import { type AddressInfo, createServer } from 'node:net';
+/** Finds loopback ports for programs that cannot report the port they took, or that must restart on the same one. */
 
-/** A port of the loopback, or this one, that was free a moment ago, for programs that do not say which one they took. */
-export async function freePort(wanted: number = 0): Promise<number> {
-  const server = createServer().listen(wanted, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  server.close();
-  await once(server, 'close');
-  return port;
+import { randomInt } from 'node:crypto';
+import { once } from 'node:events';
+import { createServer } from 'node:net';
+
+// Below Linux's ephemeral range, so the system never assigns one to another socket before the program binds it.
+// Each vitest worker has its own block and goes through it in turn.
+const BLOCK = 500;
+const FIRST = 20_000 + BLOCK * (Number(process.env['VITEST_POOL_ID'] ?? 0) % 24);
+let turn = randomInt(BLOCK);
+
+async function isFree(port: number): Promise<boolean> {
+  const server = createServer().listen(port, '127.0.0.1');
+  try {
+    await once(server, 'listening');
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'EADDRINUSE') return false;
+    throw error;
+  }
+  await once(server.close(), 'close');
+  return true;
 }
 
-/** The first of two neighbours that were free. */
+/** Returns a free port. The port after it is never returned. */
+export async function freePort(): Promise<number> {
+  for (let tried = 0; tried < BLOCK / 2; tried++) {
+    const port = FIRST + ((2 * turn++) % BLOCK);
+    if (await isFree(port)) return port;
+  }
+  throw new Error(`no port from ${FIRST} to ${FIRST + BLOCK} is free`);
+}
+
+/** Returns the first of two neighbouring free ports. */
 export async function freePorts(): Promise<number> {
   for (;;) {
     const first = await freePort();
-    try {
-      await freePort(first + 1);
-      return first;
-    } catch (error) {
-      const { code } = error as NodeJS.ErrnoException;
-      if (code !== 'EADDRINUSE' && code !== 'ERR_SOCKET_BAD_PORT') throw error;
-    }
+    if (await isFree(first + 1)) return first;
   }
 }

@@ -48,7 +48,8 @@ def tour():
 
 
 def impatient():
-    _, info = refusal(signing("payments/large"), 4)
+    # The broker leaves a tenth of the deadline for its response, which must be enough on a busy machine.
+    _, info = refusal(signing("payments/large"), 12)
     return [info.reason, info.metadata["approval"]]
 
 

@@ -8,6 +8,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { sshKeyBlob } from '../../../broker/proto/ssh-format.ts';
 import { startAgent } from '../../fakes/agent.ts';
+import { freePort } from '../../fakes/free-port.ts';
 import { runLastmile } from '../../fakes/instance.ts';
 import { issueSvid, operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
 import { ay, connectRpc, HANDSHAKE, mechanism, u32 } from '../../fakes/p11-kit.ts';
@@ -38,7 +39,13 @@ const lastmile = (as: string, ...args: string[]) =>
   runLastmile([...args, '--as', as, '--instance', treasury.instance.directory]);
 
 beforeAll(async () => {
-  treasury = await startTreasury((directory) => appendFile(join(directory, 'policy.yaml'), RULE));
+  treasury = await startTreasury(async (directory) => {
+    await appendFile(join(directory, 'policy.yaml'), RULE);
+    // The broker restarts on this port.
+    const config = join(directory, 'lastmile.yaml');
+    const pinned = `workloads: 127.0.0.1:${await freePort()}`;
+    await writeFile(config, (await readFile(config, 'utf8')).replace(/workloads: 127\.0\.0\.1:\d+/, pinned));
+  });
   const { instance } = treasury;
   admin = await operator(instance);
   await admin.admin('CreateKey', { key: APPROVED, purpose: 'sign', algorithms: ['ES256'] });
@@ -132,11 +139,8 @@ test('an expired SVID is refused until it is renewed', async () => {
 });
 
 test('a stopped broker is reported until it starts again', async () => {
-  const config = await readFile(file('lastmile.yaml'), 'utf8');
-  const pinned = `workloads: 127.0.0.1:${treasury.instance.workloadsPort}`;
   await treasury.instance.end();
   await expectRefusal('DEVICE_ERROR', 503, 'BROKER_UNREACHABLE');
-  await writeFile(file('lastmile.yaml'), config.replace(/workloads: 127\.0\.0\.1:\d+/, pinned));
   treasury.instance = await treasury.instance.serveAgain();
   await expect.poll(() => signThroughAll()).toEqual(SIGNED);
 });

@@ -7,6 +7,7 @@ import type { Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
+import { freePort } from '../../fakes/free-port.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {
   BILLING,
@@ -90,14 +91,14 @@ beforeAll(async () => {
   instance = await startInstance({
     pages: true,
     prepare: async (directory) => {
+      // The browser remembers the origin, so the pages keep their port across a restart.
+      await listenOn(directory, await freePort());
       bob = await makePerson(directory, 'bob');
       base = (await readFile(join(directory, 'policy.yaml'), 'utf8')).replace('CN: "*"', 'CN: Payments Root');
       await appendFile(join(directory, 'policy.yaml'), policyText(bob.block));
     },
   });
   origin = `https://localhost:${instance.pagesPort ?? 0}`;
-  // The browser remembers this origin: after a restart the pages are where they were.
-  await listenOn(instance.directory, instance.pagesPort ?? 0);
   browser = await openBrowser(readFileSync(join(instance.directory, 'pki', 'broker.crt'), 'utf8'));
   carol = await browser.visit('desktop');
   const { credentialId, publicKey } = await enrol(carol.page, origin, 'carol');
@@ -256,8 +257,7 @@ test('each kind of request can be judged on a phone', async () => {
   const review = async (name: string, call: Promise<unknown>, title: string) => {
     const { metadata, message } = await refusal(call);
     const link = `${origin}/#${metadata['approval']}`;
-    // Only the errors of key use carry a link.
-    if (name !== 'admin') expect(metadata['link'], message).toBe(link);
+    expect(metadata['link'], message).toBe(link);
     await page.goto(link);
     await page.getByRole('heading', { name: title, exact: true }).waitFor();
     expect(await overflowing(page)).toEqual([]);
