@@ -1,0 +1,99 @@
+/** Follows the approvals guide's walkthrough on a development instance, in Chromium at a phone's width. */
+
+import { createHash, X509Certificate } from 'node:crypto';
+import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { afterAll, beforeAll, expect, test } from 'vitest';
+import { Guide } from '../../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { enrol, openBrowser, type Visitor } from '../console/browser.ts';
+import { overflowing, savePictures } from '../console/request-page.ts';
+
+const SECTION = 'Try it on the development instance';
+let instance: RunningInstance;
+let browser: Awaited<ReturnType<typeof openBrowser>>;
+let visitor: Visitor;
+let guide: Guide;
+let origin: string;
+
+const read = (name: string) => readFileSync(join(instance.directory, name), 'utf8');
+const policyWith = (text: string, name = 'policy.yaml') =>
+  writeFileSync(join(instance.directory, name), read('policy.yaml') + text);
+const linkIn = (printed: string) => /Its page is (\S+)\n/.exec(printed)?.[1] ?? expect.fail(printed);
+
+beforeAll(async () => {
+  // `npm start` creates the same instance, on fixed ports.
+  instance = await startInstance({ pages: true });
+  const cwd = dirname(instance.directory);
+  symlinkSync(instance.directory, join(cwd, '.lastmile'));
+  origin = `https://localhost:${instance.pagesPort}`;
+  guide = new Guide('docs/guides/approvals.md', {
+    cwd,
+    env: { TMPDIR: cwd },
+    fill: { 'https://localhost:7445': origin, 'npx lastmile': 'lastmile' },
+    instead: {
+      // A virtual authenticator needs DevTools, so Playwright starts Chromium, with the same trust option.
+      'chromium ': async (command) => {
+        const certificate = read('pki/broker.crt');
+        const spki = new X509Certificate(certificate).publicKey.export({ type: 'spki', format: 'der' });
+        const pin = createHash('sha256').update(spki).digest('base64');
+        expect((await guide.run(`echo ${command}`)).printed).toContain(
+          ` --ignore-certificate-errors-spki-list=${pin} ${origin}/enrol\n`,
+        );
+        browser = await openBrowser(certificate);
+        visitor = await browser.visit('phone');
+      },
+    },
+  });
+});
+afterAll(async () => {
+  await browser?.close();
+  await instance?.stop();
+});
+
+test('the walkthrough leads from a new instance to a signature that a passkey approved', async () => {
+  expect(read('lastmile.yaml')).toContain(guide.take(SECTION, { ':7445': ':0' }));
+  await guide.next(SECTION);
+  const { page } = visitor;
+  const { block } = await enrol(page, origin, 'me');
+  await savePictures(page, 'walkthrough-enrol');
+  policyWith(`${guide.take(SECTION)}\n${block}`);
+  await guide.next(SECTION);
+
+  await page.goto(linkIn(await guide.next(SECTION)));
+  await page.getByRole('button', { name: 'Sign in with a passkey' }).click();
+  await page.getByRole('heading', { name: 'Sign with payments/jwt' }).waitFor();
+  expect(await page.textContent('#approval-text')).toMatch(
+    /trying approvals.*a person has read.*pay 100 EUR/s,
+  );
+  expect(await overflowing(page)).toEqual([]);
+  await savePictures(page, 'walkthrough-request');
+  await page.getByRole('button', { name: 'Approve with your passkey' }).click();
+  await page.getByText('The request is approved.').waitFor();
+  await savePictures(page, 'walkthrough-approved');
+
+  expect(Buffer.from(await guide.next(SECTION), 'base64').length).toBeGreaterThanOrEqual(64);
+  expect(() => guide.take(SECTION)).toThrow('has no block left');
+  expect(visitor.complaints).toEqual([]);
+});
+
+test('the CLI links to the page of a key change and of a policy change', async () => {
+  const quorum = 'quorum: { approvals: 1, of: reviewers, within: 1h }';
+  policyWith(`lifecycle: [{ id: roots, methods: [Admin.CreateKey], keys: ["roots/*"], ${quorum} }]
+governance: { approvals: 1, of: reviewers, within: 1h }\n`);
+  expect(await guide.run('lastmile policy reload')).toMatchObject({ code: 0 });
+  policyWith('# A change.\n', 'next.yaml');
+  const proposed = await guide.run('lastmile policy propose .lastmile/next.yaml --reason test --json');
+  for (const command of [
+    'lastmile keys create roots/2027 --purpose sign --algorithm ES256',
+    `lastmile policy activate --hash ${JSON.parse(proposed.printed).policyHash} --reason test`,
+  ]) {
+    const link = linkIn((await guide.run(command)).printed);
+    const { error } = JSON.parse((await guide.run(`${command} --json`)).printed);
+    expect([link, error.link]).toEqual(Array(2).fill(`${origin}/#${error.approval}`));
+    await visitor.page.goto(link);
+    await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
+    await visitor.page.getByText('The request is approved.').waitFor();
+    expect(await guide.run(command)).toMatchObject({ code: 0 });
+  }
+});
