@@ -118,7 +118,7 @@ version: 1
 roles:
   - id: auditors
     members: [${AUDITOR}]
-    allow: { methods: ["Audit.*"] }
+    allow: { methods: ["Audit.*", Admin.GetKey, Admin.ListKeyVersions, Admin.ListRotations, Admin.ListTokens] }
 
 # Certificate profiles constrain sign-certificate. This one allows a self-signed root CA.
 # To issue certificates from that CA, add a profile with the CA's certificate as its issuer.

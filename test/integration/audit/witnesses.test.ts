@@ -183,7 +183,7 @@ test('over HTTPS anybody has the hashes once they are public, and auditors have 
   expect((await getAs('payments', bundle)).status).toBe(403);
   await editYaml(
     instance,
-    (yaml) => yaml.setIn(['roles', 0, 'allow', 'scope'], { keys: ['payments/*'] }),
+    (yaml) => yaml.setIn(['roles', 0, 'allow'], { methods: ['Audit.*'], scope: { keys: ['payments/*'] } }),
     'policy.yaml',
   );
   await expect.poll(async () => (await getAs('auditor', bundle)).status, { timeout: 20_000 }).toBe(403);

@@ -4,6 +4,7 @@ import type { AddressInfo } from 'node:net';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { allowPayments, operator, refusal, workload } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
 import { openConsole } from './console-fixture.ts';
 
 const KEY = 'payments/console';
@@ -12,7 +13,16 @@ let opened: Awaited<ReturnType<typeof openConsole>>;
 const section = (name) => opened.page.locator('section', { has: opened.page.getByRole('heading', { name }) });
 
 beforeAll(async () => {
-  instance = await startInstance({ prepare: (directory) => allowPayments(directory, 'console', KEY) });
+  instance = await startInstance({
+    async prepare(directory) {
+      await allowPayments(directory, 'console', KEY);
+      await editYaml(
+        { directory },
+        (yaml) => yaml.setIn(['roles', 0, 'allow', 'methods'], ['Audit.*']),
+        'policy.yaml',
+      );
+    },
+  });
   await using admin = await operator(instance);
   await admin.admin(
     'CreateKey',
