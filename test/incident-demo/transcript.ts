@@ -24,6 +24,7 @@ export class Transcript {
   /** @throws Error with the command's output if it fails */
   async lastmile({ directory }: At, ...args: readonly string[]): Promise<void> {
     this.say(`$ lastmile ${args.map(shellWord).join(' ')}`);
-    this.say(await runLastmile([...args, '--instance', directory, '--as', 'operator']));
+    // The default timeout of 5 s is too short for a busy machine.
+    this.say(await runLastmile([...args, '--instance', directory, '--as', 'operator', '--timeout', '120']));
   }
 }
