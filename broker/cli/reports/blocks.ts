@@ -1,7 +1,7 @@
 /** Builds the sections, tables and citations that all reports share. */
 
 import { commandName } from '../../common/command-hint.ts';
-import { code, paragraph } from '../document/builders.ts';
+import { code, notice, paragraph } from '../document/builders.ts';
 import type { Block, Inline, Section } from '../document/document.ts';
 import { formatCount, formatTime } from '../document/format.ts';
 import type { Change, Finding } from './log-records.ts';
@@ -16,12 +16,19 @@ export function when({ time, leaf, origin }: Partial<Cited> & { readonly time: s
   return [formatTime(time, 'second'), leaf === undefined ? '' : [' ', cited({ origin, leaf })]];
 }
 
-export function actor({ by, byBroker }: Change): Inline {
+export function actor({ by, byBroker, operation }: Change): Inline {
+  if (/^log\.(restore|accept)$/.test(operation)) return "an operator on the broker's host";
   return by === 'lastmile' ? 'the broker, automatically' : [byBroker ? 'the broker, for ' : '', code(by)];
 }
 
 export function findingText({ text, asRaised }: Finding): string {
   return asRaised ? `${text} (as first raised, without later repeats)` : text;
+}
+
+/** @param detector the state in Audit.ListFindings, or null if it could not be read */
+export function detectorNotice(detector: string | null): Block[] {
+  const text = `Anomaly detection is ${detector ?? 'in an unknown state'}, so misuse may have raised no finding.`;
+  return detector === 'running' ? [] : [notice('warning', text)];
 }
 
 export function noneIn({ gaps }: { readonly gaps: readonly string[] }): string {

@@ -32,6 +32,7 @@ function gathered<Report extends { findings: Finding[]; gaps: string[] }>(
       const live = await client
         ?.audit('ListFindings', { includeAcknowledged: true })
         .catch(unlessDenied(report.gaps, 'Audit.ListFindings', "the detector's state and latest figures"));
+      if (live?.state === 'stalled') report.gaps.push(...live.problems.slice(0, 1));
       const texts = new Map(live?.findings.map(({ leafIndex, text }) => [leafIndex, text]));
       for (const one of report.findings.filter(({ origin }) => !origin || origin === logs[0]!.origin))
         if (texts.has(one.leaf)) Object.assign(one, { text: texts.get(one.leaf), asRaised: false });

@@ -32,7 +32,7 @@ function elapsed(ms: number | null): string {
   return parts.slice(parts.findIndex(Boolean)).slice(0, 2).join(' ').trim();
 }
 
-export function incidentDocument(report: IncidentReport): Document {
+export function incidentDocument(report: IncidentReport & { detector?: string | null }): Document {
   const { start, open, impact, timeToFreeze, timeToRotate } = report;
   const measured = ({ ms, to, text }: typeof timeToFreeze): Inline => [
     ms === null ? text : `${elapsed(ms)}, ${text}`,
@@ -55,7 +55,7 @@ export function incidentDocument(report: IncidentReport): Document {
   const isRotationOpen = open.some((step) => step.startsWith('Rotate '));
   const basis = `The assessment starts ${report.impactBasis}. It includes legitimate uses by the same subjects.`;
   const sections = part.sectionsOf({
-    '': [{ type: 'stats', stats }],
+    '': [{ type: 'stats', stats }, report.notes.map((note) => notice('warning', note))],
     Summary: [
       part.list(subjects),
       part.fields({
@@ -73,7 +73,7 @@ export function incidentDocument(report: IncidentReport): Document {
       impact.flatMap(assessment),
       part.list([...new Set(impact.flatMap(({ notes }) => notes))].map((note) => `Note: ${note}.`)),
     ],
-    'Timeline and actions taken': timeline(report),
+    'Timeline and actions taken': [part.detectorNotice(report.detector ?? null), timeline(report)],
     Rotations: table(report.rotations, {
       Key: ({ key }) => code(key),
       State: ({ state }) => state,

@@ -16,6 +16,8 @@ const LOOKBACK_MS = 7 * DAY_MS;
 const EXAMPLES = 10;
 /** These count a whole hour, whose first requests may be legitimate. The sign of misuse is the finding itself. */
 const HOURLY = ['unusual-rate', 'decryption-spike'];
+const OLDER_COMMANDS =
+  'The log covers the period of this report, but not all time before it. Older commands with this reference would be missing.';
 const ROTATION_STEP = /^Admin\.((Prepare|Activate|Deactivate)KeyVersion|(Pause|Resume|RollBack)Rotation)$/;
 
 type IncidentQuery = { reference: string } & Partial<Record<'since' | 'detectedAt', string | undefined>>;
@@ -108,7 +110,10 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
       : { ...citationOf(opening), text: "the incident's first audit entry" };
   const since = query.since ?? before.map(({ firstAt }) => firstAt).sort()[0] ?? from;
   const impact = await assessSubjects(logs, subjects, since, now);
-  const gaps = await records.gapsOf(logs, { since: [since, from].sort()[0] });
+  // An unfreeze without its freeze shows that the incident began before the entries that are left.
+  const isOlder = subjects.some(({ frozen, unfrozen }) => unfrozen && !frozen);
+  const gaps = await records.gapsOf(logs, { since: isOlder ? '' : [since, from, start.time].sort()[0] });
+  const isCut = gaps.length === 0 && (await records.gapsOf(logs, {}, false)).length > 0;
   for (const { name } of subjects.filter(({ kind }) => kind === 'trust-domain'))
     gaps.push(`the impact on trust domain ${name} is not assessed: run ${lastmile`audit impact --ca FILE`}`);
   const open = [...impactSteps(impact, subjects, rotations), ...closingSteps(attempts, findings, subjects)];
@@ -117,6 +122,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     reference,
     generatedAt: new Date(now).toISOString(),
     gaps: [...new Set([...gaps, ...impact.flatMap((report) => report.gaps)])],
+    notes: isCut ? [OLDER_COMMANDS] : [],
     start,
     ...responseTimes(start, actions, rotations),
     ...found,
@@ -203,9 +209,9 @@ function responseTimes(
     };
   };
   const freeze = actions.find(({ kind }) => kind === 'freeze');
-  const timeToFreeze = freeze ? until(freeze, 'the first freeze') : none('nothing was frozen');
+  const timeToFreeze = freeze ? until(freeze, 'the first freeze') : none('no freeze was found');
   const latest = [...new Map(rotations.map((one) => [one.key, one])).values()];
-  if (latest.length === 0) return { timeToFreeze, timeToRotate: none('no key was rotated') };
+  if (latest.length === 0) return { timeToFreeze, timeToRotate: none('no rotation was found') };
   const ends = latest.flatMap(({ state, activated }) => (state === 'activated' ? activated! : []));
   const timeToRotate =
     ends.length < latest.length

@@ -1,11 +1,11 @@
 /** Reads the changes, findings and counts that reports list, and says what could not be read. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { findGaps, type Period, WITH_ALSO } from '../../audit/query/completeness.ts';
+import { findGaps, logStartOf, type Period, WITH_ALSO } from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
-import { allEntries } from '../../audit/query/queries.ts';
+import { allEntries, firstEntries } from '../../audit/query/queries.ts';
 import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import type { Citation } from '../../incident/impact/report.ts';
 import { METHODS } from '../../proto/methods.ts';
@@ -65,8 +65,14 @@ export const byTime = (a: { time: string }, b: { time: string }): number => a.ti
 export async function changesOf(logs: Logs, filter: Filter = {}, among: Filter = CHANGES) {
   const entries = await entriesOf(logs, { allOf: [among, filter] });
   const outcomes = new Map(entries.map((one) => [`${one.origin} ${one.detail['begun']}`, one]));
+  // A restore copies the active freezes into the new log, with `since`.
+  const isCopy = ({ kind, time, detail: { since, whom, why } }: (typeof entries)[number]) =>
+    kind === 'freeze' &&
+    since &&
+    entries.some((one) => one.time < time && one.detail.whom === whom && one.detail['why'] === why);
   return entries
     .flatMap((one) => {
+      if (isCopy(one)) return [];
       const outcome = outcomes.get(`${one.origin} ${one.leaf}`);
       if (!ROTATION_START.test(one.operation)) return outcome === undefined ? one : [];
       // A rotation's first steps precede its outcome entry, so it is placed at its start entry.
@@ -146,17 +152,36 @@ export function unlessDenied(gaps: string[], method: string, missing: string) {
 /**
  * Returns the reasons why the logs may lack entries of the period. Call it last, because retention may prune meanwhile.
  * @param withScope includes the gaps that affect every period alike: a scoped role and other brokers' logs
+ * @param include tells the user how to read another log, if the command has no `--also`
  */
-export async function gapsOf(logs: Logs, period: Period, withScope = true): Promise<string[]> {
+export async function gapsOf(logs: Logs, period: Period, withScope = true, include?: string) {
   const answers = await Promise.all(logs.map(({ log }) => log.page({}, { limit: 1 })));
-  const gaps = (await findGaps(logs, answers, period, WITH_ALSO)).flat().map(({ message }) => message);
+  const gaps = (await findGaps(logs, answers, period, include ?? WITH_ALSO)).flat().map((gap) => gap.message);
+  const starts = await Promise.all(logs.map(({ log }, i) => logStartOf(log, answers[i]!)));
+  const { since = '', until } = period;
+  const endsAfter = (time: string): boolean => until === undefined || until > time;
+  for (const [i, { origin, log, isBackup }] of logs.entries()) {
+    const timeBefore = async (before: number) =>
+      (await firstEntries(log, {}, { before, limit: 1 })).entries[0]?.entry.time ?? '';
+    for await (const { entry } of allEntries(log, { kind: 'log', operation: 'log.accept' }))
+      if (since <= entry.time && endsAfter(await timeBefore(entry.leaf)))
+        gaps.push(`entries of ${origin} may be lost: #${entry.leaf} accepts a truncated or changed log`);
+    // `findGaps` covers the copy of a predecessor.
+    if (answers[i]!.origin !== undefined || starts.some(({ predecessor }) => predecessor === origin))
+      continue;
+    const { operation, time = '' } = answers[i]!.entries[0]?.entry ?? {};
+    if ((isBackup || operation !== 'log.close') && endsAfter(time))
+      gaps.push(`the copy of ${origin} ends at ${time || 'its start'}: any later entries are missing`);
+  }
   if (!withScope) return gaps;
   if (answers.some(({ scoped }) => scoped))
     gaps.push('your role can read only part of the log: uses, freezes and rotations outside it are omitted');
   const queried = logs.map(({ origin }) => origin);
   const missing = unqueriedOrigins(queried, answers).join(', ');
   if (missing)
-    gaps.push(`the logs of the cluster's brokers ${missing} are not included: name each with --also`);
+    gaps.push(
+      `the logs of the cluster's brokers ${missing} are not included${include ? '' : ': name each with --also'}`,
+    );
   return gaps;
 }
 
@@ -165,8 +190,9 @@ export function describeChange({ operation, kind, key, version, detail }: Change
   if (kind.endsWith('freeze'))
     return `${kind === 'freeze' ? 'Freeze' : 'Unfreeze'} ${detail.what} ${detail.whom}`;
   if (kind === 'policy' && operation === 'activate') return 'Activate policy';
+  if (operation === 'log.restore') return 'Restore from a backup';
   const name = operation.replace(/^\w+\.(?=[A-Z])/, '').replace(/(?<=.)[A-Z]/g, (c) => ` ${c.toLowerCase()}`);
-  const named = [detail['keys'], detail['ids'], detail['tokens']].flatMap(listOf);
+  const named = [detail['keys'], detail['ids'], key ? [] : detail['tokens']].flatMap(listOf);
   const single = [key && (version ? `${key}@${version}` : key), detail['token'], detail['tenant']];
   return `${name} ${(named.length > 0 ? named : single).filter(Boolean).join(', ')}`.trim();
 }

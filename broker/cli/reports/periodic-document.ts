@@ -33,7 +33,9 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
   };
   const findings = report.findings.toReversed().sort((a, b) => +!!a.acknowledged - +!!b.acknowledged);
   const uncompared = `No comparison with the period before (${span(previous)}), which the log does not cover: ${previous.gaps.join('; ')}.`;
-  const undetected = `Anomaly detection is ${detector ?? 'in an unknown state'}, so misuse may have raised no finding.`;
+  const routine = [...Map.groupBy(report.routine, ({ reason }) => reason)]
+    .map(([reason, rows]) => `${reason} ${formatCount(rows.reduce((all, { count }) => all + count, 0))}`)
+    .join(', ');
   const sections = part.sectionsOf({
     '': [
       { type: 'stats', stats },
@@ -43,19 +45,22 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
     Use: timeline ? [timeline] : [],
     'Busiest workloads': bars(report.workloads),
     'Busiest keys': bars(report.keys),
-    'Refused requests': table(report.refused, {
-      Caller: ({ workload }) => code(workload),
-      Request: ({ operation, key }) => [operation === '*' ? 'various' : operation, key && [' ', code(key)]],
-      Reason: ({ reason }) => reason || 'various',
-      Count: ({ count }) => count,
-      Latest: cited,
-    }),
+    'Refused requests': [
+      table(report.refused, {
+        Caller: ({ workload }) => (workload ? code(workload) : 'unauthenticated'),
+        Request: ({ operation, key }) => [operation === '*' ? 'various' : operation, key && [' ', code(key)]],
+        Reason: ({ reason }) => reason || 'various',
+        Count: ({ count }) => count,
+        Latest: cited,
+      }),
+      routine ? paragraph(`Not counted, as routine or broker faults: ${routine}.`) : [],
+    ],
     Findings: [
-      detector === 'running' ? [] : notice('warning', undetected),
+      part.detectorNotice(detector),
       table(findings, {
         When: when,
         Signal: ({ signal }) => signal,
-        Finding: part.findingText,
+        Finding: (one) => [one.workload && [code(one.workload), ': '], part.findingText(one)],
         State: ({ acknowledged: by }) => (by ? `acknowledged: ${by.reason}` : { text: 'open', tone: 'bad' }),
       }),
     ],
@@ -65,7 +70,8 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
     }),
     'Access changes': table(report.accessChanges.toReversed(), {
       When: when,
-      Change: changeText,
+      Change: describeChange,
+      Details: changeText,
       By: part.actor,
     }),
   });
@@ -88,6 +94,5 @@ function changeText(change: Change): string {
   // Indented lines are the fields of the item above them.
   const differences = listOf(change.detail['differences']).filter((line) => !String(line).startsWith(' '));
   const isCut = differences.length > 3 || change.detail['furtherDifferences'];
-  const summary = [...differences.slice(0, 3), ...(isCut ? ['and more'] : [])].join('; ') || change.reason;
-  return `${describeChange(change)}${summary && `: ${summary}`}`;
+  return [...differences.slice(0, 3), ...(isCut ? ['and more'] : [])].join('; ') || change.reason;
 }

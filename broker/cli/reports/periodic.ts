@@ -2,19 +2,31 @@
 
 import { FAILURE_REASONS } from '../../audit/query/denials.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
+import { USED } from '../../incident/impact/log-snapshot.ts';
+import type { Reason } from '../../proto/reasons.ts';
 import { activity, type ClosedPeriod } from '../document/activity.ts';
 import type { Timeline } from '../document/document.ts';
 import { formatTime } from '../document/format.ts';
 import { type Change, changesOf, countsOf, entriesOf, findingsOf, gapsOf, type Logs } from './log-records.ts';
 import type { overdueRotations } from './overdue-rotations.ts';
 
-/** Other denials, such as a finding or a rejected policy file, are not requests. */
+/** Refusals that a legitimate caller meets, or that are the broker's fault. Every other reason counts as misuse. */
+const ROUTINE: readonly string[] = [
+  ...FAILURE_REASONS,
+  ...(['APPROVAL_REQUIRED', 'CONFLICT', 'REQUEST_INVALID', 'OPERATION_UNSUPPORTED'] satisfies Reason[]),
+  ...(['SVID_EXPIRED', 'SVID_NOT_YET_VALID', 'CREDENTIAL_EXPIRED', 'CREDENTIAL_INVALID'] satisfies Reason[]),
+  ...(['EVIDENCE_EXPIRED', 'EVIDENCE_CHALLENGE_INVALID', 'EVIDENCE_UNVERIFIABLE'] satisfies Reason[]),
+  'PROOF_EXPIRED' satisfies Reason,
+  // Reasons for refusing a connection.
+  ...['expired', 'not-yet-valid', 'broker-not-believed', 'handshake-timeout', 'too-many-connections'],
+];
+/** Other denials, such as a finding, are not requests. A key use that waits or fails has `decision: allow`. */
 const REFUSED = {
   kind: ['key-use', 'attestation', 'method', 'approval'],
-  decision: 'deny',
-  not: { reason: ['', ...FAILURE_REASONS] },
+  anyOf: [{ decision: 'deny' }, { kind: 'key-use', reason: ROUTINE }],
+  not: { reason: '' },
 };
-const OWN_CALLS = ['Admin.ListRotations', 'Admin.ListKeyVersions'];
+const OWN_CALLS = ['Admin.ListRotations', 'Admin.ListKeyVersions', 'Admin.GetKey', 'Admin.ListTokens'];
 
 export type PeriodicReport = Awaited<ReturnType<typeof gatherPeriod>> & {
   /** The anomaly detector's state, as in Audit.ListFindings. Null if it could not be read. */
@@ -45,7 +57,7 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod) {
   const own = sum(current.refused.filter(({ operation }) => OWN_CALLS.includes(operation)));
   if (own > 0)
     notes.push(
-      `Refused requests include ${own} for ${OWN_CALLS.join(' or ')}, which every run of this report calls.`,
+      `Refused requests include ${own} for ${OWN_CALLS.join(', ')}, which reports and the console also call.`,
     );
   const gaps = await gapsOf(logs, period);
   // A gap of both periods, such as a scope, still allows a comparison of the visible parts.
@@ -55,13 +67,15 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod) {
 }
 
 async function summarize(logs: Logs, period: ClosedPeriod, changes: readonly Change[]) {
-  const uses = await countsOf(logs, { kind: 'key-use', decision: 'allow', ...period }, 'workload', 'key');
+  const uses = await countsOf(logs, { ...USED, ...period }, 'workload', 'key');
   const rank = (by: 'workload' | 'key') =>
     [...Map.groupBy(uses, (row) => row[by])]
       .flatMap(([name, rows]) => (name ? { name, count: sum(rows) } : []))
       .sort((one, other) => other.count - one.count);
   const workloads = rank('workload');
-  const refused = await refusals(logs, period);
+  const { refused = [], routine = [] } = Object.groupBy(await refusals(logs, period), ({ reason }) =>
+    ROUTINE.includes(reason) ? 'routine' : 'refused',
+  );
   const findings = await findingsOf(logs, changes, { ...period });
   const accessChanges = changes
     .filter(({ time }) => time >= period.since && time < period.until)
@@ -73,7 +87,7 @@ async function summarize(logs: Logs, period: ClosedPeriod, changes: readonly Cha
     findings: findings.length,
     accessChanges: accessChanges.length,
   };
-  return { ...period, totals, workloads, keys: rank('key'), refused, findings, accessChanges };
+  return { ...period, totals, workloads, keys: rank('key'), refused, routine, findings, accessChanges };
 }
 
 /** The broker also logs an activation when it starts with the same policy. */
@@ -85,10 +99,15 @@ function isAccessChange({ kind, operation, detail }: Change): boolean {
 /** Includes merged repeats. Each row cites its latest entry. */
 async function refusals(logs: Logs, period: ClosedPeriod) {
   const single = await countsOf(logs, { ...REFUSED, ...period }, 'workload', 'operation', 'key', 'reason');
-  const merged = await entriesOf(logs, { kind: 'refusals', not: { reason: FAILURE_REASONS }, ...period });
+  const merged = await entriesOf(logs, { kind: 'refusals', ...period });
   const rows = [
     ...single.map((one) => ({ ...one, leaf: one.lastLeaf })),
-    ...merged.map((one) => ({ ...one, workload: one.subject, count: Number(one.detail['count']) || 0 })),
+    ...merged.flatMap(({ subject, reason = '', detail: { reasons, count }, ...one }) =>
+      // Refused connections have no caller, and a count for each reason.
+      Object.entries(reasons ?? { [reason]: count }).map(([reason, n]) => {
+        return { ...one, workload: reasons ? '' : subject, reason, count: Number(n) || 0 };
+      }),
+    ),
   ].map(({ origin, workload, operation, key = '', reason = '', count, leaf }) => {
     return { request: { origin, workload, operation, key, reason }, count, leaf };
   });
@@ -100,7 +119,7 @@ async function refusals(logs: Logs, period: ClosedPeriod) {
 
 /** Returns the key uses of all logs over time. */
 export async function usesOverTime(logs: Logs, period: ClosedPeriod): Promise<Timeline> {
-  const each = await Promise.all(logs.map(async ({ log }) => (await activity(log, {}, period)).timeline));
+  const each = await Promise.all(logs.map(async ({ log }) => (await activity(log, USED, period)).timeline));
   const intervals = each[0]!.intervals.map(({ start }, i) => ({
     start,
     values: [each.reduce((all, one) => all + one.intervals[i]!.values[0]!, 0)],

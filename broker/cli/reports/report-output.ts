@@ -15,6 +15,9 @@ type Format = (typeof FORMATS)[number];
 
 const BY_EXTENSION: Readonly<Record<string, Format>> = { '.html': 'html', '.htm': 'html', '.json': 'json' };
 
+const ROLE_HINT =
+  'complete reports need a role in the policy without a `scope`, with `allow: { methods: [Audit.*, Admin.GetKey, Admin.ListKeyVersions, Admin.ListRotations, Admin.ListTokens] }`; these Admin methods only read';
+
 export interface ReportFlags {
   readonly format?: Format;
   readonly out?: string;
@@ -57,6 +60,8 @@ export async function writeReport(
   const text = format === 'json' ? json(data) : (format === 'html' ? renderHtml : renderMarkdown)(document);
   await writeOutput(context, out, [Buffer.from(text)], 0o600);
   if (out !== '-' && flags.json !== true) await write(context.stderr, `wrote ${printable(out)}\n`);
-  if (document.gaps.length > 0)
-    throw new CliError(EXIT.incomplete, `the report is incomplete: ${document.gaps.join('; ')}`);
+  if (document.gaps.length === 0) return;
+  const isDenied = document.gaps.some((gap) => gap.startsWith('your role'));
+  const message = `the report is incomplete: ${document.gaps.join('; ')}`;
+  throw new CliError(EXIT.incomplete, message, isDenied ? { advice: ROLE_HINT } : {});
 }

@@ -61,7 +61,7 @@ async function finding(workload = THIEF, text = 'first use', firstAt = now(), si
 function logs(coverage: Partial<Coverage> = {}) {
   const whole = log.reader.questions();
   const queries: LogQueries = {
-    page: async (...asked) => ({ ...(await whole.page(...asked)), ...coverage }),
+    page: async (...asked) => ({ ...(await whole.page(...asked)), origin: 'a', ...coverage }),
     count: async (...asked) => ({ ...(await whole.count(...asked)), ...coverage }),
   };
   return [{ origin: 'a', log: queries }];
@@ -250,13 +250,35 @@ describe('incident report', () => {
     }
   });
 
+  it('is incomplete if the freeze that it lifted is older than the log', async () => {
+    const start = { prunedBefore: 1, retainedSince: now() };
+    pass(30 * DAY);
+    await use();
+    await admin('DrainToken', { why: 'INC-12' });
+    const recent = await incident('INC-12', {}, logs({ start }));
+    expect(recent.gaps).toEqual([]);
+    expect(renderMarkdown(incidentDocument(recent))).toContain('Older commands with this reference');
+    await unfreeze('INC-12');
+    expect((await incident('INC-12', {}, logs({ start }))).gaps.join()).toContain('pruned');
+  });
+
+  it('is incomplete on a copy that does not end with a shutdown', async () => {
+    await use();
+    await freeze('INC-12');
+    const copy = [{ origin: 'a', log: log.reader.questions() }];
+    expect((await incident('INC-12', {}, copy)).gaps).toEqual([
+      expect.stringContaining('the copy of a ends'),
+    ]);
+    await expect(incident('INC-9', {}, copy)).rejects.toMatchObject({ exitCode: 5 });
+  });
+
   it('combines several logs, and names the log of each entry', async () => {
     await use();
     const other = new AuditLogFixture();
     const first = logs({ otherOrigins: ['b'] });
     log = await other.open();
     await freeze('INC-12');
-    const report = await incident('INC-12', {}, [...first, { origin: 'b', log: log.reader.questions() }]);
+    const report = await incident('INC-12', {}, [...first, { ...logs()[0]!, origin: 'b' }]);
     await other.close();
     expect(report).toMatchObject({
       gaps: [],
@@ -307,8 +329,39 @@ describe('audit report', () => {
     expect(previous.totals).toEqual({ uses: 1, workloads: 1, refused: 0, findings: 0, accessChanges: 0 });
     expect(refused).toMatchObject([{ workload: THIEF, count: 41 }]);
     expect(await markdown()).toMatch(
-      /Key uses:\*\* 3 \(up from 1\).*Anomaly detection is off.*rule r is added/s,
+      /Key uses:\*\* 3 \(up from 1\).*Anomaly detection is off.*thief.*first use.*rule r is added/s,
     );
+  });
+
+  it('counts routine refusals neither as misuse nor as uses', async () => {
+    await use('a');
+    await use('a', { reason: 'APPROVAL_REQUIRED', performed: 'no' });
+    await use('a', { kind: 'refusals', decision: 'deny', reason: 'APPROVAL_REQUIRED', detail: { count: 5 } });
+    await use('b', { reason: 'TOKEN_UNREACHABLE', performed: 'no' });
+    for (const reason of ['CREDENTIAL_EXPIRED', 'EVIDENCE_UNVERIFIABLE', 'EVIDENCE_REPLAYED'])
+      await use('b', { kind: 'attestation', decision: 'deny', reason });
+    const detail = { count: 9, reasons: { untrusted: 2, 'too-many-connections': 7 } };
+    await use('', { kind: 'refusals', operation: 'gateway.handshake', decision: 'deny', detail });
+    pass(MINUTE);
+    const { totals, refused } = await gatherPeriod(logs(), period(1));
+    expect(totals).toMatchObject({ uses: 1, workloads: 1, refused: 3 });
+    expect(refused.map(({ reason }) => reason)).toEqual(['untrusted', 'EVIDENCE_REPLAYED']);
+    expect(await markdown()).toMatch(/Not counted.*connections.* 7.*APPROVAL.*REQUIRED.* 6/);
+    const { intervals } = await usesOverTime(logs(), period(1));
+    expect(intervals.flatMap(({ values }) => values).filter(Boolean)).toEqual([1]);
+  });
+
+  it('is incomplete for the period in which an accepted log may have lost entries', async () => {
+    const gaps = async (days: number, until = now()) =>
+      (await gatherPeriod(logs(), { ...period(days), until })).gaps;
+    const before = now();
+    pass(DAY);
+    await use();
+    pass(DAY);
+    await use('', { kind: 'log', operation: 'log.accept', detail: { why: 'the disk failed' } });
+    pass(DAY);
+    expect(await gaps(2)).toEqual([expect.stringContaining('may be lost')]);
+    expect([await gaps(0.5), await gaps(9, before)]).toEqual([[], []]);
   });
 
   it('lists the denials of methods that the report also calls, and says how many there are', async () => {

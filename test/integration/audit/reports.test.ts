@@ -11,6 +11,7 @@ import { typeIn } from '../../fakes/terminal.ts';
 
 const LONG = { timeout: 120_000 };
 const TEAM = 'spiffe://example.org/human/team';
+const READER = 'spiffe://example.org/human/reader';
 let instance: RunningInstance;
 const path = (name: string) => join(instance.directory, name);
 
@@ -37,6 +38,10 @@ beforeAll(async () => {
     past,
     (yaml) => {
       yaml.addIn(['roles'], yaml.createNode({ id: 'team', members: [TEAM], allow }));
+      yaml.addIn(
+        ['roles'],
+        yaml.createNode({ id: 'log', members: [READER], allow: { methods: ['Audit.*'] } }),
+      );
       yaml.set('keys', [
         { id: 'aged', keys: ['billing/invoices'], rotation: { every: '3d', windows: closed() } },
         { id: 'used', keys: ['payments/jwt'], rotation: { afterUses: 1, windows: closed() } },
@@ -76,14 +81,20 @@ it('gives the auditor and the operator the same incident report', LONG, async ()
   await run('incident report INC-12 --json --format html', 2);
 });
 
-it('lists overdue keys for both roles, and paused rotations only for the operator', LONG, async () => {
+it('lists overdue keys from the log alone, and names the methods that a role lacks', LONG, async () => {
   await run('keys rotate payments/data --overlap 1h --reason planned');
   await run('keys rotation pause payments/data --reason wait');
-  expect((await data('audit report --as operator')).overdueRotations).toMatchObject({
+  expect((await data('audit report --as auditor')).overdueRotations).toMatchObject({
     keys: [{ key: 'billing/invoices' }, { key: 'payments/jwt' }],
     stalled: [{ key: 'payments/data' }],
   });
-  const { gaps, overdueRotations } = await data('audit report --as auditor', 5);
+  await issueSvid(instance, 'reader', { spiffeId: READER });
+  const { out, err } = await run(
+    'audit report --json --certificate pki/reader.crt --private-key pki/reader.key',
+    5,
+  );
+  const { gaps, overdueRotations } = JSON.parse(out);
+  expect(err).toMatch(/role.*Admin.GetKey, Admin.ListKeyVersions, Admin.ListRotations/);
   expect(gaps).toEqual([expect.stringContaining('may not call Admin.ListRotations')]);
   expect(overdueRotations).toMatchObject({
     keys: [{ key: 'billing/invoices' }, { key: 'payments/jwt' }],
@@ -94,7 +105,7 @@ it('lists overdue keys for both roles, and paused rotations only for the operato
 it("includes the detector's finding, and measures from its request", LONG, async () => {
   await run('sign legacy/master message --as billing', 1);
   const canary = async () =>
-    (await data('audit report --as auditor', 5)).findings.find(
+    (await data('audit report --as auditor')).findings.find(
       ({ signal }: { signal: string }) => signal === 'canary',
     );
   await expect.poll(canary, { timeout: 60_000, interval: 500 }).toBeDefined();

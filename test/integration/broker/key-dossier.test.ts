@@ -58,7 +58,7 @@ lifecycle:
 afterAll(() => instance?.stop());
 
 it('covers every version, and does not call a key on a software token protected', async () => {
-  const dossier = JSON.parse(await done(`keys dossier ${KEY} --json`));
+  const dossier = JSON.parse(await done(`keys dossier ${KEY} --json --as auditor`));
   expect(dossier).toMatchObject({
     verdict: 'unproven',
     gaps: [],
@@ -72,6 +72,7 @@ it('covers every version, and does not call a key on a software token protected'
     { operation: 'Admin.PrepareKeyVersion', version: 2, by: ADMINISTRATOR, outcome: 'done' },
   ]);
   expect(dossier.reconciliation.reduce((sum, { calls }) => sum + calls.entries, 0)).toBe(1);
+  expect(dossier.reconciliation).toMatchObject(Array(2).fill({ lastLeaf: expect.any(Number) }));
   expect(dossier.unproven.join()).not.toContain('records its creation');
   expect(dossier.unproven.join('\n')).toMatch(/software token.*Direct use of token/s);
 });
@@ -84,12 +85,17 @@ it('names who approved a key', async () => {
   const { events, receipts } = JSON.parse(await done('keys dossier vault/root --json'));
   expect(events).toMatchObject([{ error: 'APPROVAL_REQUIRED' }, { approvers: [{ approver: 'alice' }] }]);
   expect(receipts.map(({ leaf }) => leaf)).toContain(events[1].approvers[0].leaf);
+  expect(await done('keys dossier vault/root')).toContain('Create key vault/root');
+  const { refused } = JSON.parse(await done('audit report --json --as auditor'));
+  const reasons = refused.map(({ reason }) => reason);
+  expect(reasons).toContain('POLICY_DENIED');
+  expect(reasons).not.toContain('APPROVAL_REQUIRED');
 });
 
 it.each([
-  ['auditor', KEY, /may not call Admin.GetKey/],
-  ['auditor', 'payments/typo', /check its name/],
-  ['scoped', KEY, /only part of the audit log/],
+  ['scoped', KEY, /may not call Admin.GetKey/],
+  ['scoped', 'billing/typo', /check its name/],
+  ['scoped', KEY, /only part of the/],
 ])('is incomplete for %s and %s', async (profile, key, gap) => {
   const { code, out } = await run(`keys dossier ${key} --as ${profile} --json`);
   expect(code).toBe(5);
@@ -134,6 +140,11 @@ it('lists the reconciliation findings about the key and its tokens, with their a
       { text: expect.stringContaining(`bypass: token ${name}: 3 calls`), acknowledged },
     ],
   });
+});
+
+it('reports a compromised version that still decrypts', async () => {
+  await done('keys compromise payments/data@1 --still-decrypt --reason INC-2');
+  expect(await done('keys dossier payments/data')).toContain('Version 1 was marked compromised');
 });
 
 it('reports a compromised version, and keeps markup as text', async () => {
@@ -184,4 +195,20 @@ it('fails for a changed entry, a changed receipt, a truncated file or another ke
   expect((await verify('dossier.json', other)).code).toBe(4);
   expect((await offline('audit verify --dossier dossier.json')).code).toBe(2);
   expect((await verify('policy.yaml')).code).toBe(2);
+});
+
+it('reports a quarantined token, although the log key on it can sign no new receipt', async () => {
+  const { tokens } = JSON.parse(await readFile(path('dossier.json'), 'utf8'));
+  const detail = { token: tokens.find(({ name }) => name === 'a').serial, finding: 'a wrong signature' };
+  const log = await openLogOf(instance.directory);
+  await log.append({ kind: 'token', subject: 'lastmile', operation: 'quarantine', decision: 'deny', detail });
+  await log.close();
+  instance = await instance.serveAgain();
+  await done(`freeze key ${KEY} --reason INC-3`);
+  const { code, out, err } = await run(`keys dossier ${KEY} --json`);
+  expect(code, err).toBe(5);
+  expect(JSON.parse(out)).toMatchObject({
+    quarantines: [{ serial: detail.token, finding: detail.finding }],
+    gaps: [expect.stringContaining('have no receipt')],
+  });
 });

@@ -14,6 +14,7 @@ const PROTECTED = {
   selfTests: [selfTest],
   reconciliation: [counted],
   findings: [],
+  quarantines: [],
 };
 const withVersion = (more) => ({ versions: [{ ...version, ...more }] });
 const withReplica = (more) => withVersion({ replicas: [{ ...replica, ...more }] });
@@ -32,6 +33,7 @@ it.each([
   ['no longer checks', withReplica({ state: 'taken-off' })],
   ['no passed self-test', withReplica({ serial: 'other' })],
   ['records its creation', { events: [] }],
+  ['missing from the catalog', { selfTests: [selfTest, { ...selfTest, version: 2 }] }],
   ['is unknown', { events: [creation, { ...creation, outcome: 'unknown' }] }],
   ['software token', { selfTests: [{ ...selfTest, custody: 'software' }] }],
   ['not known to keep', { selfTests: [{ ...selfTest, custody: 'unknown' }] }],
@@ -49,6 +51,8 @@ it.each([
   ['marked compromised', withVersion({ state: 'compromised' })],
   ['marked compromised', { events: [creation, { ...creation, state: 'compromised' }] }],
   ['(acknowledged): bypass', { findings: [{ leaf: 7, text: 'bypass', acknowledged: { leaf: 8 } }] }],
+  ['marked compromised', withVersion({ state: 'compromised-decrypts' })],
+  ['hsm was quarantined', { quarantines: [{ leaf: 7, serial: 's', finding: 'wrong signature' }] }],
   ['failed a self-test', { selfTests: [selfTest, { ...selfTest, passed: false }] }],
 ])('reports a concern, even in an incomplete dossier: %s', (text, change) => {
   expect(assess({ ...PROTECTED, ...change, gaps: ['pruned'] } as never)).toMatchObject({

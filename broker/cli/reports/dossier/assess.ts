@@ -1,21 +1,15 @@
 /** Judges whether the facts show that a key was protected through its whole life, and lists what they cannot prove. */
 
-import type { KeyFacts } from './collect.ts';
+import { creationOf, type KeyFacts } from './collect.ts';
 
-const CREATIONS = ['init', 'Admin.CreateKey', 'Admin.ImportKey', 'Admin.PrepareKeyVersion'];
 const SOFTWARE = 'is a software token. Anyone with its files and PIN, or its memory, can copy the key';
 const LIMITS = [
   "Attributes, hardware custody and usage counts are the tokens' own reports. Lastmile does not check a vendor's key attestation.",
+  'Direct use of a token after its latest usage count, which the Reconciliation table dates, is not detected yet.',
   "Backups and clones made with the HSM vendor's tools leave no entry in the audit log.",
   "Origin, attributes and current state come from the broker's catalog, and no receipt covers them.",
   'A receipt proves that an entry is in the log. It does not prove the totals, or that this dossier omits no entry.',
 ];
-
-export function creationOf({ events }: KeyFacts, version: number) {
-  return events.find(
-    (one) => one.version === version && one.outcome === 'done' && CREATIONS.includes(one.operation),
-  );
-}
 
 export function tokenName({ tokens }: KeyFacts, serial: string): string {
   return tokens.find((token) => token.serial === serial)?.name ?? serial;
@@ -26,7 +20,7 @@ export function assess(facts: KeyFacts) {
   const { versions, events, selfTests, findings, reconciliation } = facts;
   const name = (serial: string): string => tokenName(facts, serial);
   // A destroyed version no longer shows that it was compromised, and pruning can remove the entry that does.
-  const marked = [...versions, ...events].filter(({ state }) => state === 'compromised');
+  const marked = [...versions, ...events].filter(({ state }) => state?.startsWith('compromised'));
   const compromised = new Map(marked.map((one) => [one.version, 'leaf' in one ? one.leaf : undefined]));
   const concerns: { text: string; leaf: number | undefined }[] = [];
   const doubt = (leaf: number | undefined, text: string) => concerns.push({ text, leaf });
@@ -35,8 +29,14 @@ export function assess(facts: KeyFacts) {
     doubt(leaf, `Reconciliation finding (${acknowledged ? 'acknowledged' : 'open'}): ${text}.`);
   for (const { version, serial, finding, lastLeaf } of selfTests.filter(({ passed }) => !passed))
     doubt(lastLeaf, `Version ${version} failed a self-test on token ${name(serial)}: ${finding}.`);
+  for (const { leaf, serial, finding } of facts.quarantines)
+    doubt(leaf, `Token ${name(serial)} was quarantined for a wrong result: ${finding}.`);
 
   const unproven = new Set<string>();
+  // A restore can lose a version that a token still holds.
+  for (const { version } of selfTests)
+    if (versions.length > 0 && !versions.some((one) => one.version === version))
+      unproven.add(`Version ${version} is in the log but missing from the catalog, so it is not assessed.`);
   for (const { version, provenance, extraUsages, replicas } of versions) {
     const add = (text: string) => unproven.add(`Version ${version} ${text}`);
     if (provenance === 'replicated')

@@ -22,7 +22,7 @@ async function dossierWith(coverage) {
 it.each([
   ['were pruned', { start: { prunedBefore: 256, retainedSince: LATER } }],
   ['created by a restore', { start: { restoredAt: LATER, predecessor: 'old' } }],
-  ['are not included: other', { otherOrigins: ['other'] }],
+  ['brokers other are not included', { otherOrigins: ['other'] }],
 ])('is incomplete and says: %s', async (gap, coverage) => {
   expect(await dossierWith(coverage)).toMatchObject({
     code: 5,
@@ -31,9 +31,9 @@ it.each([
   });
 });
 
-it('is complete if the pruned entries are older than the key', async () => {
+it("is incomplete if a pruned log lacks the key's creation, whatever date the catalog gives", async () => {
   const start = { prunedBefore: 256, retainedSince: '2025-01-01T00:00:00.000Z' };
-  expect(await dossierWith({ start })).toMatchObject({ code: 0, gaps: [] });
+  expect(await dossierWith({ start })).toMatchObject({ code: 5, verdict: 'incomplete' });
 });
 
 it('proves nothing from an empty log', async () => {

@@ -4,12 +4,21 @@ import type { Filter } from '../../../audit/query/filter.ts';
 import { allEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { RECORD_OPERATION } from '../../../audit/tlog/reconciled/record.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
+import { commandName } from '../../../common/command-hint.ts';
 import { brokerQueries } from '../../audit/query/broker-queries.ts';
-import { coverageGaps } from '../../document/activity.ts';
-import { changesOf, countsOf, type Detail, findingsOf, listOf, unlessDenied } from '../log-records.ts';
+import * as records from '../log-records.ts';
+import { type Change, changesOf, countsOf, type Detail, listOf, unlessDenied } from '../log-records.ts';
 
 export type KeyFacts = Awaited<ReturnType<typeof collectFacts>>;
 type Calls = Record<'entries' | 'own' | 'token', number>;
+
+const CREATIONS = ['init', 'Admin.CreateKey', 'Admin.ImportKey', 'Admin.PrepareKeyVersion'];
+
+export function creationOf<Event extends Change>({ events }: { events: Event[] }, version: number) {
+  return events.find(
+    (one) => one.version === version && one.outcome === 'done' && CREATIONS.includes(one.operation),
+  );
+}
 
 const isVersionOf = (key: string, id: unknown): boolean => String(id).replace(/#\d+$/, '') === key;
 
@@ -28,11 +37,7 @@ export async function collectFacts(
   const versions = catalog?.versions ?? [];
 
   const whole = brokerQueries(client, onProgress);
-  const coverage = await whole.page({ key }, { limit: 1 });
-  const { origin = '', logSize } = coverage;
-  gaps.push(
-    ...(await coverageGaps(whole, coverage, { since: versions.map((one) => one.createdAt).sort()[0] })),
-  );
+  const { origin = '', logSize } = await whole.page({ key }, { limit: 1 });
   // Every query ends at the same entry, so the parts agree with each other.
   const log: LogQueries = {
     page: (filter, request) => whole.page(filter, { before: logSize, ...request }),
@@ -48,7 +53,7 @@ export async function collectFacts(
     { kind: ['freeze', 'unfreeze'] },
     { operation: 'Admin.TakeOffReplicas' },
   ];
-  const events = [];
+  const events: (Change & { approvers: { approver: string; leaf: number }[] })[] = [];
   for (const change of await changesOf(logs, {}, { anyOf })) {
     const { what, whom, takenOff, approval } = change.detail;
     const isNamed = (what === 'key' && whom === key) || listOf(takenOff).some((id) => isVersionOf(key, id));
@@ -92,15 +97,24 @@ export async function collectFacts(
   for (const serial of serials) reconciliation.push(await sumRecords(log, key, serial, from));
   const closing = await changesOf(logs, { operation: 'Admin.AcknowledgeFindings' });
   const about: Filter = { kind: 'token', anyOf: [{ key }, { key: '', token: [...serials] }] };
-  const findings = (await findingsOf(logs, closing, about)).filter(
+  const findings = (await records.findingsOf(logs, closing, about)).filter(
     (one) => one.key === key || one.leaf >= from,
   );
+  const quarantined = { kind: 'token', operation: 'quarantine', token: [...serials] };
+  const quarantines = (await records.entriesOf(logs, quarantined))
+    .filter(({ leaf }) => leaf >= from)
+    .map(({ leaf, detail }) => ({ leaf, serial: String(detail['token']), finding: detail.finding }));
 
   const uses = { key, kind: 'key-use', decision: 'allow' };
   const users = await countsOf(logs, uses, 'workload', 'version', 'operation', 'performed');
   const denied = { key, kind: ['key-use', 'refusals'], decision: 'deny' };
   const denials = await countsOf(logs, denied, 'workload', 'reason');
-  const history = { events, selfTests, users, denials, reconciliation, findings };
+  // No receipt covers the catalog's dates, so only the creation entries show that older entries do not matter.
+  const isWhole = versions.every(({ version }) => creationOf({ events }, version));
+  const since = isWhole ? versions.map((one) => one.createdAt).sort()[0] : undefined;
+  const include = `read them with ${commandName('audit query')} and --directory DIR`;
+  gaps.push(...(await records.gapsOf([{ origin, log: whole }], { since }, true, include)));
+  const history = { events, selfTests, users, denials, reconciliation, findings, quarantines };
   return { key, origin, logSize, gaps, versions, tokens, ...history };
 }
 
@@ -109,13 +123,16 @@ async function sumRecords(log: LogQueries, key: string, serial: string, from: nu
   const calls: Calls = { entries: 0, own: 0, token: 0 };
   const sum = { serial, records: 0, uncounted: 0, calls };
   let [countedSince, countedUntil, lastLeaf]: [string?, string?, number?] = [];
+  let record: number | undefined;
   const filter = { kind: 'token', operation: RECORD_OPERATION, token: serial };
   for await (const { entry } of allEntries(log, filter, { from, oldestFirst: true })) {
     const { part = 1, since, until, problem, keys }: Detail = entry.detail ?? {};
     for (const row of listOf(keys) as Partial<Calls & { key: string }>[])
       if (isVersionOf(key, row.key))
         for (const name of ['entries', 'own', 'token'] as const) calls[name] += row[name] ?? 0;
-    if (part > 1) continue;
+    // `part` numbers the adjacent entries of all tokens, so a token's first part is not always 1.
+    if (record === entry.leaf - part) continue;
+    record = entry.leaf - part;
     sum.records++;
     if (until === undefined || problem !== undefined) sum.uncounted++;
     [countedSince, countedUntil, lastLeaf] = [countedSince ?? since, until ?? countedUntil, entry.leaf];

@@ -8,8 +8,8 @@ import { formatCount, formatTime } from '../../document/format.ts';
 import * as part from '../blocks.ts';
 import { actor, cited, list, when } from '../blocks.ts';
 import { describeChange } from '../log-records.ts';
-import { type assess, creationOf, tokenName } from './assess.ts';
-import type { KeyFacts } from './collect.ts';
+import { type assess, tokenName } from './assess.ts';
+import { creationOf, type KeyFacts } from './collect.ts';
 import { armour, type Receipt } from './receipts.ts';
 
 export type Dossier = KeyFacts & ReturnType<typeof assess> & { createdAt: string; receipts: Receipt[] };
@@ -37,13 +37,18 @@ const SPAN = {
   Last: ({ lastAt, lastLeaf }: Span) => when({ time: lastAt, leaf: lastLeaf }),
 };
 
-const table: typeof part.table = (rows, columns, what) =>
-  part.table(rows, columns, `This log records no ${what}.`, Infinity);
 const approvers = (event: KeyFacts['events'][number]): Inline =>
   joined(event.approvers.map(({ approver, leaf }) => [`${approver} `, { leaf }]));
 
 export function dossierDocument(dossier: Dossier, file: string): Document {
   const { verdict, concerns, versions, selfTests, users, receipts } = dossier;
+  const table: typeof part.table = (rows, columns, what) =>
+    part.table(
+      rows,
+      columns,
+      dossier.gaps.length > 0 ? part.noneIn(dossier) : `This log records no ${what}.`,
+      Infinity,
+    );
   const Token = ({ serial }: { serial: string }): string => tokenName(dossier, serial);
   const Workload = ({ workload }: { workload: string }): Inline => code(workload);
   const stats: Stat[] = [
@@ -102,8 +107,8 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
     'Denied requests': table(dossier.denials, { Workload, Reason: (one) => one.reason, ...SPAN }, 'denial'),
     Reconciliation: part.table(dossier.reconciliation, {
       Token,
-      'Calls in the log': ({ records, calls }) => (records ? calls.entries : ''),
-      "Broker's own calls": ({ records, calls }) => (records ? calls.own : ''),
+      'Logged uses': ({ records, calls }) => (records ? calls.entries : ''),
+      'Own calls': ({ records, calls }) => (records ? calls.own : ''),
       'Counted by the token': ({ calls, countedUntil: time }) =>
         time ? [`${formatCount(calls.token)} until `, when({ time })] : 'no usage count',
       Records: ({ records }) => records,

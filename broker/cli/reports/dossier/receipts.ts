@@ -23,6 +23,8 @@ export interface Receipt {
 
 /** Each request for a receipt writes an audit entry. */
 const MAX_RECEIPTS = 1000;
+/** Denied, pruned meanwhile, or unsigned because the log key's token is unavailable. */
+const NO_RECEIPT = ['POLICY_DENIED', 'REQUEST_INVALID', 'CONFLICT', 'TOKEN_UNREACHABLE'];
 const MAX_FILE_BYTES = 256 * 1024 * 1024;
 const BEGIN = '-----BEGIN LASTMILE RECEIPTS-----';
 const END = '-----END LASTMILE RECEIPTS-----';
@@ -33,6 +35,7 @@ export async function fetchReceipts({ onProgress }: CliContext, client: ControlC
   const cited = new Set([
     ...events.flatMap(({ leaf, approvers }) => [leaf, ...approvers.map((vote) => vote.leaf)]),
     ...findings.flatMap(({ leaf, acknowledged }) => [leaf, acknowledged?.leaf ?? leaf]),
+    ...facts.quarantines.map(({ leaf }) => leaf),
     ...reconciliation.flatMap(({ lastLeaf }) => lastLeaf ?? []),
     ...[...selfTests, ...users, ...denials].flatMap(({ firstLeaf, lastLeaf }) => [firstLeaf, lastLeaf]),
   ]);
@@ -46,8 +49,7 @@ export async function fetchReceipts({ onProgress }: CliContext, client: ControlC
         receipts.push({ leaf, entry: Buffer.from(entry.entry).toString(), receipt });
       else why = 'no signed checkpoint covers them';
     } catch (error) {
-      if (!(error instanceof LastmileError) || !['POLICY_DENIED', 'REQUEST_INVALID'].includes(error.reason))
-        throw error;
+      if (!(error instanceof LastmileError) || !NO_RECEIPT.includes(error.reason)) throw error;
       why = error.message;
       if (error.reason === 'POLICY_DENIED') break;
     }

@@ -1,0 +1,16 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { CommandLine } from '../../../test/fakes/command-line.ts';
+import { refusal } from '../../../test/fakes/fake-broker.ts';
+
+it('reports a stalled detector as a gap, because findings may be missing', async () => {
+  const cli = await CommandLine.start();
+  onTestFinished(() => cli.stop());
+  cli.answers('Query', { start: {} });
+  for (const method of ['Count', 'ListRotations']) cli.answers(method, {});
+  cli.broker.answers.set('GetAccess', () => {
+    throw refusal('POLICY_DENIED', 'no', 'denied');
+  });
+  cli.answers('ListFindings', { state: 'stalled', problems: ['anomaly detection is stalled'] });
+  const { out } = await cli.run('audit report --json --timeout 60'.split(' '));
+  expect(JSON.parse(out).gaps).toContain('anomaly detection is stalled');
+});

@@ -1,0 +1,74 @@
+/** Runs the three reports on one broker whose log is first pruned, and then replaced by a restore. */
+
+import { existsSync, mkdirSync, renameSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { PAYMENTS } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { backdate } from '../../fakes/instance-log.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { until } from '../../fault/broker/harness.ts';
+
+let instance: RunningInstance;
+const path = (name) => join(instance.directory, name);
+
+async function run(line, exitCode = 0) {
+  const env = { LASTMILE_INSTANCE: instance.directory };
+  const { code, out, err } = await typeIn(instance.directory, line.split(' '), 'message', env);
+  expect(code, `${line}\n${out}${err}`).toBe(exitCode);
+  return out;
+}
+const report = async (line, exitCode = 0) => JSON.parse(await run(`${line} --json --as auditor`, exitCode));
+const gaps = async (line) => (await report(line, 5)).gaps.join('\n');
+
+beforeAll(async () => {
+  instance = await startInstance({ prepare: backdate });
+  await run('keys create new/key --purpose sign --algorithm ES256 --token a');
+  await run('sign payments/jwt --as payments');
+  await run(`freeze workload ${PAYMENTS} --reason INC-1`);
+  await run('audit checkpoint');
+  mkdirSync(path('archive'));
+  await editYaml(instance, (yaml) => yaml.setIn(['audit', 'retention'], { keep: '7d', archive: 'archive' }));
+  await run('config reload');
+  await until('the log is pruned', () => !existsSync(path('audit/tile/entries/001')), 120_000);
+});
+afterAll(() => instance?.stop());
+
+it('is incomplete only if the report reaches back to the pruned entries', async () => {
+  for (const line of ['incident report INC-1', 'audit report --since 7d', 'keys dossier new/key'])
+    expect((await report(line)).gaps).toEqual([]);
+  for (const line of [
+    'incident report INC-1 --since 60d',
+    'audit report --since 60d',
+    'keys dossier payments/jwt',
+  ])
+    expect(await gaps(line)).toContain('entries before #512');
+});
+
+it('is incomplete after a restore, until the whole old log is added', async () => {
+  await run('backup create backup');
+  await instance.end();
+  for (const name of ['state', 'audit', 'archive']) renameSync(path(name), path(`old-${name}`));
+  mkdirSync(path('archive'));
+  const { origin } = JSON.parse(await run('restore backup --reason INC-1 --json'));
+  await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], origin));
+  instance = await instance.serveAgain();
+
+  for (const line of ['incident report INC-1', 'audit report --since 7d', 'keys dossier new/key'])
+    expect(await gaps(line)).toContain('created by a restore');
+  expect(await run('keys dossier payments/jwt', 5)).not.toContain('records no use');
+  expect(await gaps('incident report INC-1 --also backup/log')).toContain('in between are missing');
+  expect(await run('incident report INC-1 --directory backup/log', 5)).toContain('later entries are missing');
+
+  // Both logs record the freeze.
+  const { actions, impact } = await report('incident report INC-1 --also ./old-audit');
+  expect(actions).toMatchObject([
+    { operation: 'Admin.Freeze', byBroker: false },
+    { operation: 'log.restore' },
+  ]);
+  expect(impact).toMatchObject([{ uses: 0 }, { uses: 1 }]);
+  const { totals, accessChanges } = await report('audit report --since 7d --also ./old-audit');
+  expect(totals.uses).toBe(1);
+  expect(accessChanges.filter(({ kind }) => kind === 'freeze')).toHaveLength(1);
+});
