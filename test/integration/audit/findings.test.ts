@@ -111,7 +111,7 @@ test('findings survive a crash and an upgrade, and a scoped auditor sees only it
   expect((await guide.run('lastmile findings list --as auditor')).code).toBe(3);
   await editYaml(
     instance,
-    (yaml) => yaml.setIn(['roles', 0, 'allow', 'scope'], { workloads: [BILLING] }),
+    (yaml) => yaml.setIn(['roles', 0, 'allow'], { methods: ['Audit.*'], scope: { workloads: [BILLING] } }),
     'policy.yaml',
   );
   instance = await instance.serveAgain();
