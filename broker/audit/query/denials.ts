@@ -17,3 +17,6 @@ export const FAILURE_REASONS: readonly string[] = [
 
 /** Matches the operations of `refusals` entries that are not requests to use a key. */
 export const NOT_KEY_USE: RegExp = /^(?:Admin|Audit|Approvals|Attestation|gateway)\./;
+
+/** These denials do not prove that the caller is the workload, so they must not count against it. */
+export const UNAUTHENTICATED: RegExp = /^(?:SVID|CREDENTIAL|EVIDENCE|PROOF)_/;

@@ -26,6 +26,7 @@ export interface Activity {
   /** Selects the entries that were counted. */
   readonly requests: Filter;
   readonly timeline: Timeline;
+  readonly scoped: boolean;
   /** For `Document.gaps`. */
   readonly gaps: string[];
 }
@@ -43,7 +44,8 @@ export async function activity(log: LogQueries, filter: Filter, period: ClosedPe
     [1, 2, 3, 6].map((hours) => hours * HOUR_MS).find((ms) => ms >= shortest) ??
     Math.ceil(shortest / DAY_MS) * DAY_MS;
   const requests = await requestFilter(log, { ...filter, ...period });
-  const { groups, gaps } = await countRequests(log, requests, ['decision', stepMs < DAY_MS ? 'hour' : 'day']);
+  const unit = stepMs < DAY_MS ? 'hour' : 'day';
+  const { groups, gaps, scoped } = await countRequests(log, requests, ['decision', unit]);
   const first = since - (since % Math.min(stepMs, DAY_MS));
   const intervals = Array.from({ length: Math.ceil((until - first) / stepMs) }, (_, i) => {
     const start = first + i * stepMs;
@@ -64,15 +66,15 @@ export async function activity(log: LogQueries, filter: Filter, period: ClosedPe
   }
   const series = [{ name: 'Uses' }, { name: 'Denials', tone: 'bad' as const }];
   const timeline: Timeline = { type: 'timeline', series, stepMs, intervals };
-  return { uses: totals[0]!, denials: totals[1]!, requests, timeline, gaps };
+  return { uses: totals[0]!, denials: totals[1]!, requests, timeline, scoped, gaps };
 }
 
-/** Excludes only the failures and operations that occur, which keeps links short. */
-async function requestFilter(log: LogQueries, filter: Filter): Promise<Filter> {
+/** Excludes only the failures, operations and `ignored` reasons that occur, which keeps links short. */
+export async function requestFilter(log: LogQueries, filter: Filter, ignored?: RegExp): Promise<Filter> {
   const denied = { ...filter, kind: ['key-use', 'refusals'], decision: 'deny' };
   const { groups } = await countAll(log, denied, ['kind', 'reason', 'operation']);
   const seen = (i: number): string[] => [...new Set(groups.map(({ values }) => values[i]!))];
-  const reason = seen(1).filter((name) => FAILURE_REASONS.includes(name));
+  const reason = seen(1).filter((name) => FAILURE_REASONS.includes(name) || ignored?.test(name));
   const operation = seen(2).filter((name) => NOT_KEY_USE.test(name));
   const anyOf = [
     ...(reason.length > 0 ? [{ decision: 'deny', reason }] : []),

@@ -89,7 +89,7 @@ function renderBlock(block: Block, link: Linker, shell?: Shell): Markup {
     case 'form':
       return html`${shell && form(block)}`;
     case 'command':
-      return html`<div class="command"><p>${inline(block.purpose, link)}</p><div><pre>${lines(block.command + (shell?.commandOptions ?? ''))}</pre>${shell && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
+      return html`<div class="command"><p>${inline(block.purpose, link)}</p><div><pre>${shell ? withWholeOptions(block.command + shell.commandOptions) : lines(block.command)}</pre>${shell && html`<button type="button" aria-live="polite" hidden>Copy</button>`}</div></div>`;
     case 'details':
       return html`<details><summary>${block.summary}</summary><pre>${lines(block.text)}</pre></details>`;
   }
@@ -115,6 +115,11 @@ function withCode(text: string): Markup {
 /** Lets an identifier wrap after a slash. */
 function breakable(text: string): Markup {
   return html`${text.split(/(?<=\/)(?!\/)/).map((part, i) => html`${i > 0 && html`<wbr>`}${part}`)}`;
+}
+
+/** Keeps a line from wrapping after the dashes of an option. */
+function withWholeOptions(text: string): Markup {
+  return html`${text.split(/(?<= )(--[a-z-]{1,20})/).map((part, i) => (i % 2 === 0 ? lines(part) : html`<span>${part}</span>`))}`;
 }
 
 function lines(text: string): Markup {

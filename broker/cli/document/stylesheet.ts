@@ -13,7 +13,7 @@ body { background: var(--page); color: var(--text); overflow-wrap: anywhere; fon
   font: 14px/1.5 Inter, system-ui, "Segoe UI", Roboto, "Liberation Sans", sans-serif; }
 a { color: var(--link); text-decoration: none; } a:hover, p a { text-decoration: underline; }
 :focus-visible { outline: 2px solid var(--link); outline-offset: 2px; }
-code, pre, .leaf { font: 12.5px/1.55 var(--mono); } pre { white-space: pre-wrap; } .leaf { white-space: nowrap; }
+code, pre, .leaf { font: 12.5px/1.55 var(--mono); } pre { white-space: pre-wrap; } .leaf, pre span { white-space: nowrap; }
 header { background: #111b2e; color: #fff; --link: #a9c5ff; }
 header > div, main { max-width: 1240px; margin: auto; padding: 0 24px; }
 header > div { display: flex; flex-wrap: wrap; align-items: center; gap: 0 28px; }
@@ -24,7 +24,7 @@ header nav a:hover, header nav [aria-current] { color: #fff; text-decoration: no
 header small { margin-left: auto; color: #b9c4d8; } .skip:not(:focus) { position: absolute; top: -99px; }
 main { display: grid; grid-template-columns: 1fr 1fr; gap: 16px; padding-block: 24px 48px; }
 main > * { grid-column: 1 / -1; } main > .half { grid-column: auto; }
-.heading { display: flex; flex-wrap: wrap; justify-content: space-between; align-items: end; gap: 12px 24px; }
+.heading { display: flex; flex-wrap: wrap; justify-content: space-between; align-items: end; gap: 12px 24px; } .heading > div { flex: 1 1 400px; }
 h1 { font-size: 24px; line-height: 1.25; letter-spacing: -.015em; } h2 { font-size: 15px; } .heading p { color: var(--muted); margin-top: 2px; }
 .card, .stats > div, .period { background: var(--card); border: 1px solid var(--line); border-radius: 10px; }
 .card { padding: 18px 20px; } section > * + * { margin-top: 12px; } ul { padding-left: 20px; } li + li { margin-top: 4px; }
@@ -37,6 +37,7 @@ h1 { font-size: 24px; line-height: 1.25; letter-spacing: -.015em; } h2 { font-si
 .stats > div { padding: 14px 18px; } dt, .stats dd, .empty, figcaption, th, label span { color: var(--muted); } .stats dd { font-size: 12.5px; }
 .stats .value { font-size: 28px; line-height: 1.3; font-weight: 650; letter-spacing: -.02em; color: var(--tone, var(--text)); }
 .stats .long { font-size: 18px; line-height: 2; } .value a { color: inherit; }
+.value a:not(:hover), .bars b a:not(:hover) { text-decoration: underline dotted var(--muted) 1px; text-underline-offset: .18em; }
 .fields { display: grid; grid-template-columns: fit-content(35%) 1fr; gap: 7px 24px; } dt { overflow-wrap: break-word; }
 .notice, .badge { background: color-mix(in srgb, var(--tone) 10%, var(--card)); }
 .notice { padding: 11px 16px; border-radius: 8px; border: 1px solid color-mix(in srgb, var(--tone) 45%, var(--card)); }
@@ -54,7 +55,7 @@ figcaption i { display: inline-block; width: 10px; height: 10px; margin-right: 6
 .marker line { stroke: var(--pin); stroke-dasharray: 3 3; pointer-events: none; } .marker circle { fill: var(--pin); stroke: var(--card); stroke-width: 2; }
 .command > div, details pre { margin-top: 5px; padding: 8px 12px; background: var(--page); border: 1px solid var(--line); border-radius: 8px; }
 .command > div { display: flex; justify-content: space-between; align-items: center; gap: 12px; } summary { cursor: pointer; color: var(--link); }
-form { display: flex; flex-wrap: wrap; align-items: end; gap: 12px; } label { display: grid; gap: 3px; flex: 1 1 200px; } label span { font-size: 12.5px; }
+form { display: flex; flex-wrap: wrap; align-items: end; gap: 12px; } label { display: grid; gap: 3px; flex: 1 1 240px; } label span { font-size: 12.5px; }
 input, select, button, ::file-selector-button { font: inherit; color: inherit; background: var(--card); padding: 6px 10px; border: 1px solid light-dark(#8994a7, #66738a); border-radius: 7px; }
 select, input[type=text], form button { height: 36px; } button { flex: none; cursor: pointer; } .command button { padding: 2px 10px; font-size: 12.5px; }
 form button { padding-inline: 18px; background: var(--link); border-color: var(--link); color: var(--card); font-weight: 600; }

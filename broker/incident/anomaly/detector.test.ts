@@ -119,7 +119,7 @@ test('a denial burst includes coalesced counts and cites the first denial', () =
       signal: 'denial-burst',
       count: 510,
       leaves: [400, 402],
-      text: 'Had 510 denials in 5 minutes. Its usual peak is 0, and the threshold is 10.',
+      text: 'Had 510 denials in the 5 minutes from 10:00 UTC. Its usual peak is 0, and the threshold is 10.',
     },
   ]);
 });

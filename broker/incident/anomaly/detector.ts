@@ -295,9 +295,9 @@ export class AnomalyDetector {
     const finding = this.#merge(signal, '', cause) ?? this.#raise(signal, '', cause, '', window);
     if (count <= (finding.peaks[slot] ?? 0)) return;
     finding.peaks[slot] = count;
-    const hour = `${String(Math.floor(seen.time / HOUR_MS) % 24).padStart(2, '0')}:00 UTC`;
-    const period =
-      meter.windowMs === HOUR_MS ? `the hour from ${hour}` : `${meter.windowMs / 60_000} minutes`;
+    // The console links the count to this window.
+    const start = new Date(window.number * meter.windowMs).toISOString().slice(11, 16);
+    const period = `the ${meter.windowMs === HOUR_MS ? 'hour' : `${meter.windowMs / 60_000} minutes`} from ${start} UTC`;
     finding.text = isNewHour
       ? `Made ${count} key use${count === 1 ? '' : 's'} in ${period}. In ${ageOf(workload, seen)} it made none within an hour of that time of day.`
       : `Had ${count} ${meter.noun} in ${period}. Its usual peak${meter === HOURLY_USES ? ' at that time of day' : ''} is ${peak}, and the threshold is ${threshold}.`;

@@ -1,7 +1,7 @@
 /** Turns rows of the audit index into the detector's observations. It parses only the rare entries that need it. */
 
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
-import { FAILURE_REASONS, NOT_KEY_USE } from '../../audit/query/denials.ts';
+import { FAILURE_REASONS, NOT_KEY_USE, UNAUTHENTICATED } from '../../audit/query/denials.ts';
 import { BLOCK_ROWS, type Column, valuesAt } from '../../audit/query/index/block.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import type { Observation } from '../anomaly/signals.ts';
@@ -12,8 +12,6 @@ export interface FeedTarget {
   acknowledge(entry: Entry): void;
 }
 
-/** These denials do not prove that the caller is the workload, so they must not count against it. */
-const UNAUTHENTICATED = /^(?:SVID|CREDENTIAL|EVIDENCE|PROOF)_/;
 const MAX_DENIED_WORKLOADS = 50_000;
 /** Longer than the hour for which a subject over its quota has all its denials in one count. */
 const MIXED_COUNT_MS = 2 * 3_600_000;

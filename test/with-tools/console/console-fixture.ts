@@ -18,6 +18,7 @@ export async function openConsole({ directory }: At, args: readonly string[] = [
   const { address } = JSON.parse(String(output)) as { address: string };
   const browser = await openBrowser(readFileSync(join(directory, 'pki', 'ca.crt'), 'utf8'));
   const { page, context, complaints } = await browser.visit();
+  page.setDefaultTimeout(120_000);
   await page.goto(address);
   const base = page.url();
   return {
@@ -26,6 +27,10 @@ export async function openConsole({ directory }: At, args: readonly string[] = [
     complaints,
     /** Opens a console address, such as `/key?name=payments/jwt`. */
     go: (path: string) => page.goto(base + path.slice(1)),
+    /** Waits until the page that `action` opens has loaded and run its script. Playwright's actions return earlier. */
+    async follow(action: () => Promise<unknown>): Promise<void> {
+      await Promise.all([page.waitForEvent('load'), action()]);
+    },
     /** Fails if the page scrolls sideways. Saves screenshots if LASTMILE_TEST_PICTURES names a directory. */
     async checkLayouts(name: string): Promise<void> {
       const pictures = process.env['LASTMILE_TEST_PICTURES'];

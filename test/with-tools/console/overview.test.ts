@@ -59,19 +59,19 @@ test('shows activity, tokens and rotations with one request, and does not count 
 });
 
 test('copies a command and changes the period by keyboard', async () => {
-  const { page, context } = opened;
+  const { page, context, follow } = opened;
   await context.grantPermissions(['clipboard-read', 'clipboard-write']);
   await section('Rotations under way').getByRole('button', { name: 'Copy' }).press('Enter');
   await page.getByRole('button', { name: 'Copied' }).waitFor();
   expect(await page.evaluate('navigator.clipboard.readText()')).toBe(
     `lastmile keys rotation resume ${KEY} --reason '…' --instance ${instance.directory}`,
   );
-  await page.getByRole('link', { name: '7 days' }).press('Enter');
+  await follow(() => page.getByRole('link', { name: '7 days' }).press('Enter'));
   await page.getByText('3 h per bar').waitFor();
   await page.getByText('Custom', { exact: true }).press('Enter');
   await page.getByLabel('Start (UTC)').fill('2020-01-01');
   await page.getByLabel('End (UTC)').fill('2020-01-02 06:00');
-  await page.keyboard.press('Enter');
+  await follow(() => page.keyboard.press('Enter'));
   await page.getByText('2020-01-01 00:00 UTC to 2020-01-02 06:00 UTC').waitFor();
   expect(await section('Uses and denials').textContent()).toContain('No activity');
 });

@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { afterAll, afterEach, beforeAll, expect, test } from 'vitest';
+import { afterAll, afterEach, beforeAll, expect, test, vi } from 'vitest';
 import { BILLING, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { startInstanceWithWeek, type WeekInstance } from '../../incident-demo/week.ts';
@@ -36,13 +36,18 @@ beforeAll(async () => {
         'policy.yaml',
       ),
   });
+  await using billing = await workload(instance, 'billing');
+  // This denial is found by its time, so the next one comes only after the large file is hashed and signed.
+  await refusal(billing.sign({ key: MARKUP, algorithm: 'ES256', message: Buffer.from('x') }));
   await using payments = await workload(instance, 'payments');
   const digest = hash('sha256', LARGE, 'buffer');
   await payments.sign({ key: 'payments/jwt', algorithm: 'ES256', digest }, { context: { reason: MARKUP } });
   ({ jwt } = await payments.signJwt({ key: 'payments/statements', claims: {}, lifetimeSeconds: 900 }));
-  await using billing = await workload(instance, 'billing');
   await refusal(billing.sign({ key: 'decoy/root', algorithm: 'ES256', digest }));
   await using admin = await operator(instance);
+  // The detector reads the week first, and then the log once a second.
+  const signals = async () => (await admin.audit('ListFindings', {})).findings.map(({ signal }) => signal);
+  await vi.waitUntil(async () => (await signals()).includes('canary'), { interval: 500, timeout: 120_000 });
   await admin.admin('Freeze', { kind: 'workload', subject: BILLING, reason: MARKUP });
   opened = await openConsole(instance);
   opened.page.on('request', (request) => requests.push(request.url()));
@@ -60,27 +65,36 @@ afterEach(async () => {
   expect(await page.locator('img').count()).toBe(0);
 });
 
-/** Checks the layouts, then follows the first number in each table, ranking and group of figures. */
+/** Checks the layouts, then follows the numbers in each notice, group of figures, and first row or bar. */
 async function check(name: string) {
-  const { page, checkLayouts } = opened;
+  const { page, context, checkLayouts } = opened;
   await checkLayouts(name);
-  const links: [string, string][] = [];
-  for (const block of await page.locator('table, .bars, .stats').all()) {
-    const [link] = await block.locator('a[href^="./search"]', { hasText: /^[\d,]+$/ }).all();
-    if (link) links.push([(await link.textContent())!, (await link.getAttribute('href'))!]);
-  }
+  const counts = page
+    .locator('.notice, .stats, tbody tr:first-child, .bars li:first-child')
+    .locator('a[href^="./search"]', { hasText: /^[\d,]+$/ });
+  const links = await counts.all();
   expect(links).not.toEqual([]);
-  for (const [number, href] of links) {
-    await opened.go(href.slice(1));
-    expect(await page.locator('h2').last().textContent(), href).toMatch(
-      new RegExp(`^${number} matching|for ${number} requests`),
-    );
+  for (const link of links) {
+    const [number, href] = [await link.textContent(), await link.getAttribute('href')];
+    const found = await context.request.get(new URL(href!, page.url()).href, { timeout: 120_000 });
+    const [heading] = /<h2>[\d,]+ matching[^<]*/.exec(await found.text()) ?? [found.statusText()];
+    expect(heading, href!).toMatch(new RegExp(`>${number} matching|for ${number} requests`));
   }
 }
 
+const click = (locator) => opened.follow(() => locator.click());
+const submit = () => opened.follow(() => opened.page.keyboard.press('Enter'));
+
+test('shows the week on the Overview', async () => {
+  await opened.go('/?period=7d');
+  expect(await textOf('Open findings')).toContain('canary');
+  await check('week');
+});
+
 test('lists workloads, and shows one with its freeze, denials and finding', async () => {
   const { page, go } = opened;
-  await page.getByRole('link', { name: 'Workloads', exact: true }).click();
+  await go('/');
+  await click(page.getByRole('link', { name: 'Workloads', exact: true }));
   expect(await page.locator('tr', { hasText: BILLING }).textContent()).toContain('frozen');
   await check('workloads');
   await go(`/workload?id=${BILLING}&period=7d`);
@@ -89,13 +103,15 @@ test('lists workloads, and shows one with its freeze, denials and finding', asyn
   expect(await textOf('Open findings')).toContain('canary');
   expect(await textOf('Actions')).toContain(`lastmile unfreeze workload ${BILLING}`);
   await check('workload');
+  await click(section('Keys').locator('tr', { hasText: MARKUP }).getByRole('link').last());
+  expect(await textOf('1 matching entry')).toContain(MARKUP);
 });
 
 test("leads from a workload's evidence to the impact of a claim", async () => {
   const { page, go, checkLayouts } = opened;
   await go(`/workload?id=${JOB}&period=7d`);
   await checkLayouts('evidence');
-  await section('Evidence').getByRole('link', { name: 'acme/payments', exact: true }).click();
+  await click(section('Evidence').getByRole('link', { name: 'acme/payments', exact: true }));
   expect(await textOf('What to do')).toContain('lastmile freeze claim github:repository=acme/payments');
   expect(await page.locator('h2').first().textContent()).toBe('What to do');
   await check('impact-claim');
@@ -118,7 +134,7 @@ test('shows a finding on its timeline with its entries', async () => {
   const { page, go, checkLayouts } = opened;
   await go('/findings');
   await checkLayouts('findings');
-  await page.locator('tr', { hasText: 'canary' }).getByRole('link').first().click();
+  await click(page.locator('tr', { hasText: 'canary' }).getByRole('link').first());
   expect(await textOf('Cited entries')).toContain('decoy/root');
   expect(await textOf('Actions')).toContain('lastmile findings acknowledge canary-');
   expect(await page.locator('.marker').count()).toBe(1);
@@ -134,8 +150,9 @@ test('assesses a workload and a key from the form', async () => {
     await go('/impact');
     await page.getByLabel('Compromised item').selectOption(kind!);
     await page.getByLabel('Its name').fill(name!);
-    await page.keyboard.press('Enter');
+    await submit();
     expect(await textOf('What to do')).toContain(step);
+    expect(await page.locator('.notice a').first().textContent()).toMatch(/^[\d,]+$/);
     await check(`impact-${kind}`);
   }
 });
@@ -145,18 +162,18 @@ test('searches by keyboard, pages, and shows an entry with its markup as text', 
   await go('/search');
   await checkLayouts('search');
   await page.getByLabel('Key', { exact: true }).fill('payments/*');
-  await page.keyboard.press('Enter');
-  await page.waitForURL(/key=payments/);
+  await submit();
+  expect(page.url()).toContain('key=payments');
   const newest = await page.locator('.leaf').first().textContent();
-  await page.getByRole('link', { name: 'Older entries' }).press('Enter');
+  await opened.follow(() => page.getByRole('link', { name: 'Older entries' }).press('Enter'));
   await page.getByRole('link', { name: 'Newest entries' }).waitFor();
   expect(await page.locator('.leaf').allTextContents()).not.toContain(newest);
   await page.getByLabel('Another field').selectOption('contextReason');
   await page.getByLabel('Its value').fill(MARKUP);
-  await page.keyboard.press('Enter');
+  await submit();
   expect(await textOf('1 matching entry')).toContain('payments/jwt');
   expect(await textOf('Filter')).toContain(MARKUP);
-  await page.locator('.leaf').click();
+  await click(page.locator('.leaf'));
   expect(await main()).toMatch(/<img src=x.*lastmile audit show \d+/s);
   await checkLayouts('entry');
 });
@@ -165,11 +182,12 @@ test('finds the signer of a large file that is chosen by keyboard, and of a drop
   const { page, go, checkLayouts } = opened;
   const file = join(instance.directory, 'release.tar');
   await writeFile(file, LARGE);
-  await go('/search');
+  // Listen before the page loads, because Playwright starts to intercept the dialog asynchronously.
   const chooser = page.waitForEvent('filechooser');
+  await go('/search');
   await page.getByLabel('Drop or choose').press('Enter');
   await (await chooser).setFiles(file);
-  await page.getByRole('button', { name: 'Find the signer' }).press('Enter');
+  await opened.follow(() => page.getByRole('button', { name: 'Find the signer' }).press('Enter'));
   expect(await textOf('release.tar')).toMatch(/Made here.*payments\/sa\/api/s);
   await checkLayouts('signer');
   for (const [name, content, result] of [
@@ -179,7 +197,7 @@ test('finds the signer of a large file that is chosen by keyboard, and of a drop
     const dataTransfer = await page.evaluateHandle(
       `{ const one = new DataTransfer(); one.items.add(new File(['${content}'], '${name}')); one }`,
     );
-    await page.locator('label.file').dispatchEvent('drop', { dataTransfer });
+    await opened.follow(() => page.locator('label.file').dispatchEvent('drop', { dataTransfer }));
     expect(await textOf(name)).toMatch(result);
   }
 });

@@ -1,10 +1,12 @@
 /** States the result of an impact assessment in a few sentences. */
 
 import type { ImpactReport } from '../../../incident/impact/report.ts';
+import type { Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
 import { changesIn, mustBeWithdrawn, nextSteps } from './next-steps.ts';
 
-export function conclusionOf(reports: readonly ImpactReport[]): string {
+/** @param hrefs the links of the key uses, the data keys, the valid certificates and JWTs, and the changes */
+export function conclusionOf(reports: readonly ImpactReport[], hrefs: readonly string[] = []): Inline {
   const sum = (of: (report: ImpactReport) => number): number =>
     reports.reduce((total, report) => total + of(report), 0);
   const isPartial = reports.some(({ gaps }) => gaps.length > 0);
@@ -40,9 +42,9 @@ export function conclusionOf(reports: readonly ImpactReport[]): string {
     : 'No key use through the broker is affected.';
   return [
     ...(uses === 0 ? [none] : []),
-    ...clauses
-      .filter(([count]) => count > 0)
-      .map(([count, one, many, rest]) => `${formatCount(count)} ${count === 1 ? one : many} ${rest}`)
-      .map((sentence) => `${sentence.trimEnd()}.`),
-  ].join(' ');
+    ...clauses.flatMap(([count, one, many, rest], i) => {
+      const words = ` ${count === 1 ? one : many} ${rest}`.trimEnd();
+      return count > 0 ? [[{ text: formatCount(count), href: hrefs[i] }, `${words}.`]] : [];
+    }),
+  ].map((sentence, i) => [i > 0 ? ' ' : '', sentence]);
 }

@@ -33,7 +33,7 @@ export function reportText(reports: readonly ImpactReport[], limit: number): str
   const isAlone = reports.length === 1;
   const warnings = gapsOf(reports).map((gap) => paragraph('INCOMPLETE: ', gap));
   return [
-    warnings.join('') + paragraph('Conclusion: ', conclusionOf(reports)),
+    warnings.join('') + paragraph('Conclusion: ', plainText(conclusionOf(reports))),
     isAlone ? summaryText(reports[0]!) : totalsText(reports),
     list('Remaining steps', nextSteps(reports)),
     ...reports.flatMap((report) => [

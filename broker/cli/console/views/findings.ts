@@ -1,13 +1,16 @@
 /** The Findings views: the detector's findings, and one finding on its workload's timeline. */
 
-import { lastmileLine } from '../../../common/command-hint.ts';
+import { valuesOf } from '../../../audit/query/dimensions.ts';
+import type { LogQueries } from '../../../audit/query/queries.ts';
+import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, fields, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Link, Timeline } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
-import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
+import { keyLink, viewLink, workloadLink } from '../../document/links.ts';
+import { findingRepeats, findingText } from './finding-links.ts';
 import { freezeState } from './freezes.ts';
 import * as part from './parts.ts';
 import type { ViewRequest } from './view.ts';
@@ -37,9 +40,9 @@ export async function findings({ client, log, period }: ViewRequest): Promise<Do
     ],
     gaps: [...problems, ...gaps],
     sections: [
-      { title: 'Open, from any period', blocks: findingTable(open) },
+      { title: 'Open, from any period', blocks: await findingTable(log, open) },
       { title: 'Findings on the timeline', blocks: [{ ...timeline, markers }] },
-      { title: 'Acknowledged, from this period', blocks: findingTable(closed) },
+      { title: 'Acknowledged, from this period', blocks: await findingTable(log, closed) },
     ],
   };
 }
@@ -59,7 +62,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
     since: new Date(Date.parse(firstAt) - DAY_MS).toISOString(),
     until: new Date(Math.max(last + 1, Math.min(Date.now(), last + DAY_MS / 4))).toISOString(),
   };
-  const [{ timeline, requests, gaps }, ...pages] = await Promise.all([
+  const [{ timeline, gaps }, ...pages] = await Promise.all([
     activity(request.log, { workload }, period),
     ...leaves.map((leaf) => part.entryAt(request.log, leaf)),
   ]);
@@ -69,13 +72,10 @@ export async function finding(request: ViewRequest): Promise<Document> {
   const related = credentials.map((one) => `credential ${one}`);
   const { notices, action, freezes } = await freezeState(request, 'workload', workload, related);
   const impact = (of: object): string => viewLink('/impact', { ...of, since: period.since });
-  const seen = {
-    ...requests,
-    key: key || undefined,
-    since: firstAt,
-    until: new Date(last + 1).toISOString(),
-  };
-  const repeats = found.count > 1 ? [' (seen ', countLink(found.count, seen), ' times)'] : '';
+  const peer = [...new Set(cited.flatMap((entry) => valuesOf(entry, 'peer')))];
+  const like = found.signal === 'new-network' ? { peer } : { credential: credentials };
+  const repeats = await findingRepeats(request.log, found, like);
+  const text = await findingText(request.log, found);
   const details: [string, Inline][] = [
     ['Workload', code(workload, viewLink('/workload', { id: workload, ...period }))],
     [
@@ -114,7 +114,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
     subtitle: signalBadge(found),
     gaps,
     sections: [
-      { blocks: [notice(acknowledged ? 'good' : 'warning', found.text), ...notices] },
+      { blocks: [notice(acknowledged ? 'good' : 'warning', text), ...notices] },
       { title: 'Actions', half: true, blocks: actions },
       { title: 'Details', half: true, blocks: [fields(details)] },
       { title: "The workload's uses and denials", blocks: [{ ...timeline, markers: markersOf([found]) }] },
@@ -123,14 +123,22 @@ export async function finding(request: ViewRequest): Promise<Document> {
   };
 }
 
-export function findingTable(rows: readonly Finding[], empty = 'No findings.'): Block[] {
-  return part.table(rows, empty, {
+export async function findingTable(
+  log: LogQueries,
+  rows: readonly Finding[],
+  empty = 'No findings.',
+): Promise<Block[]> {
+  const shown: (Finding & { linked: Inline })[] = [];
+  for (const row of rows.slice(0, part.MAX_ROWS)) shown.push({ ...row, linked: await findingText(log, row) });
+  const blocks = part.table(shown, empty, {
     Finding: ({ id }) => ({ text: id, href: viewLink('/finding', { id }) }),
     Signal: signalBadge,
     Workload: ({ workload }) => workloadLink(workload),
-    'What happened': ({ text }) => text,
+    'What happened': ({ linked }) => linked,
     'Last seen': ({ lastAt }) => formatTime(lastAt),
   });
+  const more = `Showing ${shown.length} of ${rows.length} rows. ${lastmile`findings list --all`} lists them all.`;
+  return rows.length > shown.length ? [...blocks, paragraph(more)] : blocks;
 }
 
 export function markersOf(rows: readonly Finding[]): NonNullable<Timeline['markers']> {

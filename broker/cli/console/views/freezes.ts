@@ -27,6 +27,7 @@ export async function freezeState(
   kind: 'workload' | 'key',
   name: string,
   related: readonly string[] = [],
+  isScoped = false,
 ): Promise<{ stat: Stat; notices: Block[]; action: Block; freezes: Freeze[] }> {
   const all = await activeFreezes(request);
   const subjects = new Set([`${kind} ${name}`, ...related]);
@@ -42,8 +43,8 @@ export async function freezeState(
   const value = isFrozen ? 'Frozen' : freezes.length > 0 ? 'Restricted' : 'Not frozen';
   return {
     stat:
-      all === undefined
-        ? { label: 'State', value: 'Unknown', note: 'Your role cannot read freezes' }
+      all === undefined || (isScoped && freezes.length === 0)
+        ? { label: 'State', value: 'Unknown', note: 'Your role cannot read every freeze' }
         : { label: 'State', value, tone: freezes.length > 0 ? 'bad' : undefined },
     notices: freezes.map(({ kind, subject, since, by, reason }) => {
       const state = since ? ` has been frozen since ${formatTime(since)} by ${by}: ${reason}` : ' is frozen.';

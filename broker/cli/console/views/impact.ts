@@ -10,12 +10,12 @@ import { conclusionOf } from '../../audit/impact/conclusion.ts';
 import { nextSteps } from '../../audit/impact/next-steps.ts';
 import { suspectNamed } from '../../audit/impact/selectors.ts';
 import { type Table, tablesOf } from '../../audit/impact/tables.ts';
-import { code, command, fields, hiddenFields, notice, paragraph } from '../../document/builders.ts';
+import { code, command, fields, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Section, Stat } from '../../document/document.ts';
-import { formatTime } from '../../document/format.ts';
+import { formatPeriod, formatTime } from '../../document/format.ts';
 import { searchLink, viewLink, workloadLink } from '../../document/links.ts';
 import * as part from './parts.ts';
-import { periodParameters } from './period.ts';
+import { periodFields } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
 const KINDS = [...SUSPECT_KINDS, 'measurement'] as const;
@@ -47,9 +47,10 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
     text: 'Assess the whole log',
     href: viewLink('/impact', { [kind]: text, since: '1970-01-01' }),
   };
+  const when = until ? `from ${formatPeriod(period)}` : `since ${formatTime(period.since)}`;
   const tone = report.uses > 0 ? 'bad' : steps.length + report.gaps.length > 0 ? 'warning' : 'good';
   const sections: Section[] = [
-    { blocks: [notice(tone, conclusionOf([report]))] },
+    { blocks: [notice(tone, conclusionOf([report], conclusionLinks(report, within)))] },
     { title: 'What to do', blocks: actions },
     { blocks: [{ type: 'stats', stats: statsOf(report, within) }] },
     ...reachOf(report, within),
@@ -58,7 +59,7 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
   ];
   return {
     title: 'Impact',
-    subtitle: [`If the ${kind} `, code(text), ` is compromised since ${formatTime(period.since)}. `, all],
+    subtitle: [`If the ${kind} `, code(text), ` is compromised ${when}. `, all],
     gaps: report.gaps,
     sections: sections.filter(({ blocks }) => blocks.length > 0),
   };
@@ -68,7 +69,7 @@ function chooserOf(params: URLSearchParams, kind: string, name: string): Section
   const fields = [
     { name: 'kind', label: 'Compromised item', options: KINDS, value: kind },
     { name: 'name', label: 'Its name', value: name },
-    ...hiddenFields(Object.entries(periodParameters(params))),
+    ...periodFields(params),
   ];
   const text =
     'Name a workload by its SPIFFE ID, a key as KEY or KEY@VERSION, a credential by its SHA-256, and a measurement or other claim as ISSUER:NAME=VALUE. The period is the time of the compromise.';
@@ -96,6 +97,24 @@ function stepBlock(step: string, i: number): Block {
 
 function hrefOf(within: Filter, { allOf = [], ...filter }: Filter): string {
   return searchLink({ ...filter, ...within, allOf: [...within.allOf!, ...allOf] });
+}
+
+/** Selects results by digest if the report lists them all. Otherwise a link lists every candidate. */
+function conclusionLinks(report: ImpactReport, within: Filter): string[] {
+  const logged = (hex = ''): string => Buffer.from(hex, 'hex').toString('base64url');
+  const { listed, unwrapped } = report.dataKeys;
+  const input = listed.filter((one) => one.operation === 'decrypt').map((one) => logged(one.wrapped));
+  const decrypted = { operation: 'decrypt', ...(input.length === unwrapped && { input }) };
+  const valid = [report.certificates, report.sshCertificates, report.jwts];
+  const output = valid.flatMap((kind) => kind.listed.map((one) => logged(one.output)));
+  const operation = valid.flatMap((kind) => kind.listed[0]?.operation ?? []);
+  const begun = { decision: 'allow', performed: 'unknown', not: { kind: ['key-use', 'freeze'] } };
+  return [
+    USED,
+    { ...RELEASED, anyOf: [{ operation: 'generate-data-key' }, ...(unwrapped > 0 ? [decrypted] : [])] },
+    { ...RELEASED, operation, ...(valid.every(({ count }) => count <= LIMIT) && { output }) },
+    { anyOf: [begun, { ...USED, kind: 'freeze' }] },
+  ].map((filter) => hrefOf(within, filter));
 }
 
 function statsOf(report: ImpactReport, within: Filter): Stat[] {

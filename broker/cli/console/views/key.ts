@@ -12,11 +12,12 @@ import type { KeyVersion__Output } from '../../../proto/gen/lastmile/v1/KeyVersi
 import { activity } from '../../document/activity.ts';
 import { code, command, joined, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Link } from '../../document/document.ts';
-import { formatTime } from '../../document/format.ts';
+import { formatPeriod, formatTime } from '../../document/format.ts';
 import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';
 import { freezeState } from './freezes.ts';
 import * as part from './parts.ts';
+import { periodFields } from './period.ts';
 import { panel, type ViewRequest } from './view.ts';
 
 export async function key(request: ViewRequest): Promise<Document> {
@@ -37,12 +38,14 @@ export async function key(request: ViewRequest): Promise<Document> {
   const byToken = part.usageBars(tokens, code, 'No token used it in this period.');
   const actions = [
     paragraph({ text: 'What would its compromise reach?', href: viewLink('/impact', own) }),
-    command('Rotate the key', lastmileLine`keys rotate ${name} --reason '…'`),
-    action,
+    // Any workload can request such a name, and a command would read it as an option.
+    ...(name.startsWith('-')
+      ? [paragraph('The name starts with a dash. In a command, put it last, after --.')]
+      : [command('Rotate the key', lastmileLine`keys rotate ${name} --reason '…'`), action]),
   ];
   return {
     title: 'Key',
-    subtitle: code(name),
+    subtitle: [code(name), `, ${formatPeriod(period)}`],
     gaps: totals.gaps,
     sections: [
       { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(totals), stat] }] },
@@ -77,11 +80,20 @@ async function keyList(request: ViewRequest): Promise<Document> {
   const fields = [{ name: 'name', label: 'Open any key', placeholder: 'payments/jwt' }];
   return {
     title: 'Keys',
-    subtitle: 'Busiest first',
+    subtitle: `${formatPeriod(request.period)}, busiest first`,
     gaps: [...totals.gaps, ...(catalog ? [] : ['your role cannot list keys, so unused keys are omitted'])],
     sections: [
       { blocks: part.table(names, 'No key was requested in this period.', columns) },
-      { blocks: [{ type: 'form', action: '/key', submit: 'Open', fields }] },
+      {
+        blocks: [
+          {
+            type: 'form',
+            action: '/key',
+            submit: 'Open',
+            fields: [...fields, ...periodFields(request.params)],
+          },
+        ],
+      },
     ],
   };
 }

@@ -5,7 +5,7 @@ import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v
 import { activity } from '../../document/activity.ts';
 import { command, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Stat, Tone } from '../../document/document.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
+import { formatCount, formatPeriod, formatTime } from '../../document/format.ts';
 import { keyLink, searchLink, workloadLink } from '../../document/links.ts';
 import { findingTable, markersOf } from './findings.ts';
 import * as part from './parts.ts';
@@ -26,7 +26,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     part.usageBy(log, { ...USES, ...period, not: { key: '' } }, 'key'),
     panel(async () => {
       detector = await client.audit('ListFindings', {});
-      return findingBlocks(detector);
+      return await findingBlocks(request, detector);
     }),
     panel(() => tokenBlocks(request)),
     panel(() => rotationBlocks(request)),
@@ -45,7 +45,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     part.usageBars(rows.slice(0, TOP), label, 'No key was used in this period.');
   return {
     title: 'Overview',
-    subtitle: `${formatTime(period.since)} to ${formatTime(period.until)}`,
+    subtitle: formatPeriod(period),
     gaps: [...totals.gaps, ...(detector?.problems ?? [])],
     sections: [
       { blocks: [{ type: 'stats', stats }] },
@@ -69,10 +69,11 @@ function findingStat(detector: ListFindingsResponse__Output | undefined): Omit<S
   return { value: state === 'off' ? '–' : 0, note, tone: isClear ? 'good' : undefined };
 }
 
-function findingBlocks({ findings, state, learningUntil }: ListFindingsResponse__Output): Block[] {
+async function findingBlocks({ log }: ViewRequest, detector: ListFindingsResponse__Output): Promise<Block[]> {
+  const { findings, state, learningUntil } = detector;
   const learning = learningUntil && ` The detector is learning until ${formatTime(learningUntil)}.`;
   const empty = state === 'off' ? 'Anomaly detection is off.' : `No open findings.${learning}`;
-  const blocks = findingTable(findings.slice(0, MAX_FINDINGS), empty);
+  const blocks = await findingTable(log, findings.slice(0, MAX_FINDINGS), empty);
   const all = { text: `Show all ${formatCount(findings.length)} open findings`, href: '/findings' };
   if (findings.length > MAX_FINDINGS) blocks.push(paragraph(all));
   if (findings[0] !== undefined)

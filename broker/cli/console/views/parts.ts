@@ -1,5 +1,6 @@
 /** Builds the tables and figures that several views share. */
 
+import { isKeyName } from '../../../../policy/names/key-name.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import type { Field } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
@@ -13,7 +14,7 @@ import type { Block, Inline, Link, Stat } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import { countLink, keyLink, searchLink, workloadLink } from '../../document/links.ts';
 
-const MAX_ROWS = 100;
+export const MAX_ROWS = 100;
 
 /** Returns a table of the first rows, and says so if it omits any. */
 export function table<Row>(
@@ -67,7 +68,10 @@ export type Usage = ReturnType<typeof rowsOf>[number] & { name: string; uses: Li
 export async function usageBy(log: LogQueries, filter: Filter, ...by: Field[]): Promise<Usage[]> {
   const { groups } = await countRequests(log, filter, withDecision(by));
   return rowsOf(groups, by).map((row) => {
-    const own = { ...filter, ...Object.fromEntries(by.map((name, i) => [name, row.values[i]])) };
+    let own: Filter = { ...filter, ...Object.fromEntries(by.map((name, i) => [name, row.values[i]])) };
+    // A denial records the key name as requested. No filter accepts a malformed one, so select its time instead.
+    const until = new Date(Date.parse(row.lastAt) + 1).toJSON();
+    if (own.key && !isKeyName(`${own.key}`)) own = { ...own, key: undefined, since: row.firstAt, until };
     const uses = countLink(row.allowed, { ...own, decision: 'allow' });
     return {
       ...row,

@@ -4,6 +4,7 @@ import { parseDuration } from '../../../../policy/names/duration.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ClosedPeriod } from '../../document/activity.ts';
 import { hiddenFields } from '../../document/builders.ts';
+import type { Form } from '../../document/document.ts';
 import { form } from '../../document/html.ts';
 import { html, type Markup, relative } from '../../document/markup.ts';
 import { parseTime } from '../../input/time.ts';
@@ -15,6 +16,11 @@ const PARAMETERS = ['period', 'since', 'until'];
 /** Returns the parameters that select the period, for links to other views. */
 export function periodParameters(params: URLSearchParams): Record<string, string> {
   return Object.fromEntries([...params].filter(([name, value]) => PARAMETERS.includes(name) && value !== ''));
+}
+
+/** Keeps the period when a form is submitted. */
+export function periodFields(params: URLSearchParams): Form['fields'] {
+  return hiddenFields(Object.entries(periodParameters(params)));
 }
 
 /** Adds the period in `params` to an address that has none of its own. */

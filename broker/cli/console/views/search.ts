@@ -6,11 +6,11 @@ import { firstEntries } from '../../../audit/query/queries.ts';
 import { countRequests } from '../../document/activity.ts';
 import { code, hiddenFields, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Form, Inline } from '../../document/document.ts';
-import { formatCount, formatTime } from '../../document/format.ts';
+import { formatCount, formatPeriod } from '../../document/format.ts';
 import { conditionsIn, filterIn, filterText, leafIn } from './entry-links.ts';
 import { UPLOAD_FORM } from './find.ts';
 import { entryTable } from './parts.ts';
-import { periodParameters } from './period.ts';
+import { periodFields, periodParameters } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
 const FIELDS: Form['fields'] = [
@@ -44,7 +44,8 @@ export async function search(request: ViewRequest): Promise<Document> {
     ...FIELDS.map((field, i) => ({ ...field, value: shown[i]?.[1] })),
     { name: 'field', label: 'Another field', options: OTHER_FIELDS, value: 'operation' },
     { name: 'value', label: 'Its value' },
-    ...hiddenFields([...others, ...Object.entries(periodParameters(params))]),
+    ...hiddenFields(others),
+    ...periodFields(params),
   ];
   const removable = others.map((condition): Block => {
     const [name, value] = condition;
@@ -65,7 +66,7 @@ export async function search(request: ViewRequest): Promise<Document> {
   );
   return {
     title: 'Search',
-    subtitle: `${formatTime(period.since)} to ${formatTime(period.until)}`,
+    subtitle: formatPeriod(period),
     gaps: counts.gaps,
     sections: [
       ...(isBlank ? [UPLOAD_FORM] : []),

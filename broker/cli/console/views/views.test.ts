@@ -1,8 +1,11 @@
+import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { AgedLog, signatureDraft } from '../../../../test/fakes/aged-log.ts';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
+import { AnomalyDetector } from '../../../incident/anomaly/detector.ts';
+import { IndexFeed } from '../../../incident/findings/feed.ts';
 import { renderMarkdown } from '../../document/markdown.ts';
 import { gatherIncident } from '../../reports/incident.ts';
 import { gatherPeriod } from '../../reports/periodic.ts';
@@ -37,8 +40,12 @@ afterEach(() => fixture.close());
 
 function show(address, coverage = {}, upload?) {
   const queries = log.reader.questions({});
-  const call = async (name) =>
-    answers[name] ?? Promise.reject(new LastmileError('POLICY_DENIED', `no ${name}`, { performed: 'no' }));
+  const call = async (name, { id = '' }) => {
+    if (answers[name] === undefined)
+      throw new LastmileError('POLICY_DENIED', `no ${name}`, { performed: 'no' });
+    const findings = answers[name]['findings'] as { id: string }[];
+    return id ? { findings: findings.filter((one) => one.id === id) } : answers[name];
+  };
   const { pathname, searchParams: params } = new URL(address, 'http://console');
   return ROUTES.get(pathname)!({
     client: { admin: call, audit: call },
@@ -96,6 +103,35 @@ it.each([
   expect(await text('/find', coverage, fileOf('x'))).toContain('may still have');
 });
 
+/** Follows each number that links to a search, expects the same number there, and returns the numbers above zero. */
+async function followCounts(content) {
+  const numbers = partsOf(content)
+    .filter(({ href }) => href?.startsWith('/search'))
+    .map(({ href, text, value, values }) => [href, Number(value ?? text ?? values[0] + values[1])])
+    .filter(([, number]) => !Number.isNaN(number));
+  for (const [href, number] of numbers)
+    expect((await show(href)).sections.at(-1)!.title, href).toMatch(
+      new RegExp(`^${number} matching|for ${number} requests`),
+    );
+  return numbers.map(([, number]) => number).filter(Boolean);
+}
+
+/** Lists the findings that the real detector raises for the log. */
+async function detect() {
+  const detector = new AnomalyDetector({ learningMs: 3_600_000 });
+  const target = { observe: (seen) => detector.observe(seen), acknowledge: () => undefined };
+  await new IndexFeed(log.reader).read(log.size, [], target);
+  const time = (ms) => new Date(ms).toISOString();
+  const findings = detector
+    .findings()
+    .map((one) => ({ ...one, leafIndex: 0, firstAt: time(one.firstAt), lastAt: time(one.lastAt) }));
+  answers['ListFindings']!['findings'] = findings;
+  return findings;
+}
+
+const appendMany = (count, more = {}) =>
+  Promise.all(Array.from({ length: count }, () => log.append(draftOf('api', more))));
+
 it('links every number to a search that gives the same number', async () => {
   await log.append(draftOf('api'));
   fixture.clock.jump(25 * 3_600_000);
@@ -113,16 +149,111 @@ it('links every number to a search that gives the same number', async () => {
   ];
   for (const draft of drafts) await log.append(draft);
   for (const address of ['/workload', '/key', ...DETAILS, '/impact?key=payments/jwt@1']) {
-    const links = partsOf(await show(address)).filter(({ href }) => href?.startsWith('/search'));
-    const numbers = links
-      .map(({ href, text, value, values }) => [href, Number(value ?? text ?? values[0] + values[1])])
-      .filter(([, number]) => !Number.isNaN(number));
-    expect(numbers.filter(([, number]) => number > 0).length, address).toBeGreaterThan(1);
-    for (const [href, number] of numbers)
-      expect((await show(href)).sections.at(-1)!.title, href).toMatch(
-        new RegExp(`^${number} matching|for ${number} requests`),
-      );
+    expect((await followCounts(await show(address))).length, address).toBeGreaterThan(1);
   }
+});
+
+it("links the counts in a finding's text, and its repeats, to exactly their entries", async () => {
+  await appendMany(1, { operation: 'decrypt' });
+  fixture.clock.jump(24 * 3_600_000);
+  const denial = { decision: 'deny', reason: 'POLICY_DENIED' };
+  await appendMany(23, { operation: 'decrypt' });
+  await appendMany(1, { operation: 'decrypt', key: 'other/key' });
+  await appendMany(2);
+  await appendMany(1, { ...denial, key: 'other/key' });
+  await appendMany(1, { ...denial, kind: 'refusals', detail: { count: 40 } });
+  await appendMany(1, { ...denial, kind: 'refusals', operation: 'Admin.ListTokens', detail: { count: 3 } });
+  for (const reason of ['BUSY', 'CREDENTIAL_FROZEN']) await appendMany(1, { ...denial, reason });
+  await appendMany(1, denial);
+  const counts = {};
+  for (const { id, signal } of await detect()) {
+    const [top, , details] = (await show(`/finding?id=${id}`)).sections;
+    counts[signal] = await followCounts([top, details]);
+  }
+  expect(counts).toEqual({
+    'decryption-spike': [24, 24],
+    'unusual-rate': [26, 26],
+    'denial-burst': [42, 42],
+    'first-use': [],
+  });
+  for (const address of ['/', '/findings', DETAILS[0]]) {
+    const open = (await show(address)).sections.find(({ title }) => title?.startsWith('Open'));
+    expect(await followCounts(open), address).toEqual(expect.arrayContaining([24, 26]));
+  }
+});
+
+it('links a burst to its worst window, and a baseline to the week before', async () => {
+  await appendMany(12);
+  fixture.clock.jump(36 * 3_600_000 - 600_000);
+  for (const count of [12, 30, 15]) {
+    await appendMany(count, { decision: 'deny', reason: 'POLICY_DENIED' });
+    fixture.clock.jump(300_000);
+  }
+  const [{ id }] = await detect();
+  const [top, , details] = (await show(`/finding?id=${id}`)).sections;
+  expect(await followCounts([top, details])).toEqual([30, 57]);
+  expect(await text(`/finding?id=${id}`)).toMatch(/5 minutes from 23:55 UTC.*seen 37 times; 57 related/s);
+  expect(decodeURIComponent(partsOf(top).find((part) => part.text === '0').href)).toBe(
+    `/workload?id=${API}&since=2026-02-23T23:50:00.000Z&until=2026-03-02T23:50:00.000Z`,
+  );
+});
+
+it('links the counts in the conclusion of an impact to exactly their entries', async () => {
+  const used = { version: 1, performed: 'yes' } as const;
+  const wrapped = signatureDraft('other', 'wrapped').output;
+  await log.append(draftOf('other', { ...used, operation: 'generate-data-key', output: wrapped }));
+  await appendMany(1, { ...used, operation: 'decrypt', input: wrapped });
+  await appendMany(1, { ...used, operation: 'decrypt' });
+  await appendMany(1, { ...used, operation: 'generate-data-key' });
+  for (const expires of [1, 9e12, 9e12 + 1, 9e12 + 2])
+    await log.append({ ...signatureDraft('api', `${expires}`), operation: 'sign-jwt', inputs: { expires } });
+  for (const performed of ['unknown', 'yes'])
+    await appendMany(1, { kind: 'method', operation: 'Admin.RotateKey', performed });
+  const [conclusion] = (await show(DETAILS[2])).sections;
+  expect(await followCounts(conclusion)).toEqual([7, 2, 3, 1]);
+});
+
+it('links the denials of a malformed key name to a valid search', async () => {
+  for (const key of ['<b> x', 'payments/*', 'payments/jwt']) {
+    await appendMany(1, { decision: 'deny', reason: 'REQUEST_INVALID', key });
+    fixture.clock.jump(1000);
+  }
+  expect(await followCounts((await show('/key')).sections)).toEqual([1, 1, 1]);
+});
+
+it('states the end of the period that an answer covers', async () => {
+  for (const address of ['/workload?', '/key?', ...DETAILS])
+    expect(await text(`${address}&since=2026-02-01&until=2026-02-03`), address).toContain(
+      '2026-02-01 00:00 UTC to 2026-02-03 00:00 UTC',
+    );
+});
+
+it.each(['/workload', '/key'])('keeps the period in the form of %s', async (path) => {
+  expect(partsOf(await show(`${path}?period=7d`))).toContainEqual(
+    expect.objectContaining({ name: 'period', value: '7d', input: 'hidden' }),
+  );
+});
+
+it('offers no command in which a requested key name would be an option', async () => {
+  expect(partsOf(await show('/key?name=--json')).filter(({ type }) => type === 'command')).toEqual([]);
+});
+
+it('keeps the value of an invisible character in a copied command', async () => {
+  const value = "a\u00a0'b\u202e\tc";
+  await appendMany(1, { attested: { evidence: [{ issuer: 'ci', claims: { ref: value } }] } });
+  const page = await text(`/impact?measurement=${encodeURIComponent(`ci:ref=${value}`)}`);
+  const [, words] = /^lastmile freeze claim (.*) --reason/m.exec(page)!;
+  expect(execFileSync('bash', ['-c', `printf %s ${words}`], { encoding: 'utf8' })).toBe(`ci:ref=${value}`);
+});
+
+it('does not tell a tenant, who sees only its own freezes, that a workload is not frozen', async () => {
+  expect(await text(DETAILS[0], { scoped: true })).toContain('State:** Unknown');
+});
+
+it('names the command that lists the findings beyond the first hundred', async () => {
+  addFinding({});
+  answers['ListFindings']!['findings'] = Array(101).fill(answers['ListFindings']!['findings']![0]);
+  expect(await text('/findings')).toMatch(/Showing 100 of 101 rows. `lastmile findings list --all` /);
 });
 
 it('counts repeated denials in totals and rows, but no failures', async () => {
@@ -203,7 +334,7 @@ it('shows a finding with its cited entries, and says if one is missing', async (
 it("offers to freeze a finding's credential, and links its repeats", async () => {
   const { leafIndex } = await log.append(draftOf('api', { credential: PCR }));
   await log.append(draftOf('api', { credential: PCR }));
-  addFinding({ leaves: [leafIndex], count: 2 });
+  addFinding({ leaves: [leafIndex], count: 2, key: 'payments/jwt' });
   expect(await text('/finding?id=F-9')).toMatch(
     /freeze credential abab.*freeze workload.*Credential:\*\* `abab/s,
   );

@@ -11,12 +11,13 @@ import { regroup } from '../../../incident/impact/log-snapshot.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, fields, paragraph } from '../../document/builders.ts';
 import type { Block, Document } from '../../document/document.ts';
-import { formatTime } from '../../document/format.ts';
+import { formatPeriod, formatTime } from '../../document/format.ts';
 import { keyLink, searchLink, viewLink, workloadLink } from '../../document/links.ts';
 import { evidenceFields } from './entry.ts';
 import { findingTable, markersOf } from './findings.ts';
 import { activeFreezes, freezeState } from './freezes.ts';
 import * as part from './parts.ts';
+import { periodFields } from './period.ts';
 import type { ViewRequest } from './view.ts';
 
 /** Short-lived credentials would otherwise fill the page. */
@@ -35,17 +36,18 @@ export async function workload(request: ViewRequest): Promise<Document> {
     part.ifAllowed(client.audit('ListFindings', own)),
   ]);
   const keys = await part.usageBy(log, totals.requests, 'key');
-  const { stat, notices, action } = await freezeState(request, 'workload', id, identity.subjects);
+  const { subjects } = identity;
+  const { stat, notices, action } = await freezeState(request, 'workload', id, subjects, totals.scoped);
   const findings = found?.findings ?? [];
   const impact = { text: 'What would its compromise reach?', href: viewLink('/impact', own) };
   const tail = command('Follow its requests', lastmileLine`audit tail --workload ${id}`);
   return {
     title: 'Workload',
-    subtitle: code(id),
+    subtitle: [code(id), `, ${formatPeriod(period)}`],
     gaps: [...totals.gaps, ...(found?.problems ?? ['your role cannot list findings'])],
     sections: [
       { blocks: [...notices, { type: 'stats', stats: [...part.activityStats(totals), stat] }] },
-      ...(findings.length > 0 ? [{ title: 'Open findings', blocks: findingTable(findings) }] : []),
+      ...(findings.length > 0 ? [{ title: 'Open findings', blocks: await findingTable(log, findings) }] : []),
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers: markersOf(findings) }] },
       { title: 'Keys', blocks: part.usageTable(keys, 'Key', keyLink, 'It requested no key in this period.') },
       { title: 'Denials', blocks: denials },
@@ -67,11 +69,20 @@ async function workloadList(request: ViewRequest): Promise<Document> {
   const inputs = [{ name: 'id', label: 'Open any workload', placeholder: 'spiffe://example.org/ns/…' }];
   return {
     title: 'Workloads',
-    subtitle: 'Workloads that requested a key in this period, busiest first',
+    subtitle: `Workloads that requested a key, ${formatPeriod(request.period)}, busiest first`,
     gaps: totals.gaps,
     sections: [
       { blocks: part.usageTable(rows, 'Workload', label, 'No workload requested a key.') },
-      { blocks: [{ type: 'form', action: '/workload', submit: 'Open', fields: inputs }] },
+      {
+        blocks: [
+          {
+            type: 'form',
+            action: '/workload',
+            submit: 'Open',
+            fields: [...inputs, ...periodFields(request.params)],
+          },
+        ],
+      },
     ],
   };
 }
