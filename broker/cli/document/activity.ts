@@ -11,6 +11,7 @@ import {
   firstEntries,
   type LogQueries,
 } from '../../audit/query/queries.ts';
+import { USED } from '../../incident/impact/log-snapshot.ts';
 import type { Timeline } from './document.ts';
 import { searchLink } from './links.ts';
 
@@ -69,18 +70,23 @@ export async function activity(log: LogQueries, filter: Filter, period: ClosedPe
   return { uses: totals[0]!, denials: totals[1]!, requests, timeline, scoped, gaps };
 }
 
-/** Excludes only the failures, operations and `ignored` reasons that occur, which keeps links short. */
+/** Excludes only the failures, waits, operations and `ignored` reasons that occur, which keeps links short. */
 export async function requestFilter(log: LogQueries, filter: Filter, ignored?: RegExp): Promise<Filter> {
-  const denied = { ...filter, kind: ['key-use', 'refusals'], decision: 'deny' };
-  const { groups } = await countAll(log, denied, ['kind', 'reason', 'operation']);
-  const seen = (i: number): string[] => [...new Set(groups.map(({ values }) => values[i]!))];
+  const kinds = ['key-use', 'refusals'];
+  const unserved = { ...filter, kind: kinds, allOf: [...(filter.allOf ?? []), { not: USED }] };
+  const { groups } = await countAll(log, unserved, ['kind', 'reason', 'operation', 'decision']);
+  const seen = (i: number, decision = 'deny'): string[] => [
+    ...new Set(groups.flatMap(({ values }) => (values[3] === decision ? values[i]! : []))),
+  ];
+  const unperformed = seen(1, 'allow');
   const reason = seen(1).filter((name) => FAILURE_REASONS.includes(name) || ignored?.test(name));
   const operation = seen(2).filter((name) => NOT_KEY_USE.test(name));
   const anyOf = [
     ...(reason.length > 0 ? [{ decision: 'deny', reason }] : []),
+    ...(unperformed.length > 0 ? [{ decision: 'allow', performed: 'no', reason: unperformed }] : []),
     ...(operation.length > 0 ? [{ operation }] : []),
   ];
-  const kind = seen(0).includes('refusals') ? denied.kind : 'key-use';
+  const kind = seen(0).includes('refusals') ? kinds : 'key-use';
   return { ...filter, kind, ...(anyOf.length > 0 && { not: { anyOf } }) };
 }
 
@@ -109,7 +115,7 @@ export async function countRequests(
   return { ...counts, groups: [...counts.groups, ...repeats], gaps };
 }
 
-/** Covers a pruned or restored log, a scoped role, and the other logs of a cluster. */
+/** Covers a pruned, restored or truncated log, a scoped role, and the other logs of a cluster. */
 export async function coverageGaps(log: LogQueries, answer: Coverage, period: Period): Promise<string[]> {
   const gaps = await findGaps([{ origin: '', log }], [answer], period, 'query it with --directory DIR');
   const others = answer.otherOrigins ?? [];

@@ -26,10 +26,10 @@ export async function key(request: ViewRequest): Promise<Document> {
   if (!name) return await keyList(request);
   if (!isKeyName(name)) throw new CliError(EXIT.usage, `\`${name}\` is not a key name`);
   const own = { key: name };
-  const allowed = { ...own, kind: 'key-use', decision: 'allow', ...period };
-  const [totals, tokens, versions, { stat, notices, action }] = await Promise.all([
-    activity(log, own, period),
-    part.usageBy(log, { ...allowed, not: { token: '' } }, 'token'),
+  const totals = await activity(log, own, period);
+  const allowed = part.usesOf(totals);
+  const [tokens, versions, { stat, notices, action }] = await Promise.all([
+    part.usageBy(log, { ...allowed, allOf: [{ not: { token: '' } }] }, 'token'),
     panel(() => versionsOf(request, name, allowed)),
     freezeState(request, 'key', name),
   ]);

@@ -11,7 +11,6 @@ import { findingTable, markersOf } from './findings.ts';
 import * as part from './parts.ts';
 import { panel, type ViewRequest } from './view.ts';
 
-const USES = { kind: 'key-use', decision: 'allow' };
 const PERCENT = new Intl.NumberFormat('en-US', { style: 'percent', maximumSignificantDigits: 2 });
 const TOKEN_TONES: Readonly<Record<string, Tone>> = { ready: 'good', down: 'bad', blocked: 'bad' };
 const TOP = 5;
@@ -20,10 +19,11 @@ const MAX_FINDINGS = 3;
 export async function overview(request: ViewRequest): Promise<Document> {
   const { client, log, period } = request;
   let detector: ListFindingsResponse__Output | undefined;
-  const [totals, workloads, keys, findings, tokens, rotations] = await Promise.all([
-    activity(log, {}, period),
-    part.usageBy(log, { ...USES, ...period }, 'workload'),
-    part.usageBy(log, { ...USES, ...period, not: { key: '' } }, 'key'),
+  const totals = await activity(log, {}, period);
+  const allowed = part.usesOf(totals);
+  const [workloads, keys, findings, tokens, rotations] = await Promise.all([
+    part.usageBy(log, allowed, 'workload'),
+    part.usageBy(log, { ...allowed, allOf: [{ not: { key: '' } }] }, 'key'),
     panel(async () => {
       detector = await client.audit('ListFindings', {});
       return await findingBlocks(request, detector);
@@ -34,7 +34,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
   const share = PERCENT.format(totals.denials / Math.max(1, totals.uses + totals.denials));
   const [uses, denials] = part.activityStats(totals);
   const stats: Stat[] = [
-    { ...uses, note: 'allowed by the policy' },
+    { ...uses, note: 'allowed and performed' },
     { ...denials, note: `${share} of requests`, tone: undefined },
     { label: 'Active workloads', value: workloads.length, note: 'used a key', href: '/workload' },
     { label: 'Active keys', value: keys.length, note: 'were used', href: '/key' },

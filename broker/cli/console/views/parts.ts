@@ -54,6 +54,11 @@ export function entryAt(log: LogQueries, leaf: number): ReturnType<typeof firstE
   return firstEntries(log, {}, { from: leaf, before: leaf + 1 });
 }
 
+/** Selects the entries that `activity` counted as uses. */
+export function usesOf({ requests }: Activity): Filter {
+  return { ...requests, kind: 'key-use', decision: 'allow' };
+}
+
 export function activityStats({ uses, denials, requests }: Activity): [Stat, Stat] {
   const href = (decision: string): string => searchLink({ ...requests, decision });
   return [
