@@ -144,7 +144,7 @@ function subjectOf(id: string, freezes: readonly Change[]) {
 }
 
 function unknownReference(reference: string, gaps: readonly string[]): CliError {
-  const message = `no audit entry has \`${reference}\` in its reason`;
+  const message = `no command in the audit log has \`${reference}\` in its reason`;
   if (gaps.length > 0)
     return new CliError(EXIT.incomplete, `${message}, but the search is incomplete: ${gaps.join('; ')}`);
   return new CliError(EXIT.failed, message, {

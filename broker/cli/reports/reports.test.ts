@@ -81,7 +81,7 @@ describe('incident report', () => {
     for (const why of [...matching, 'INC-12', 'ZINC-1', 'INC-1a', 'INC-1.2', 'INC-1-2', 'truncated INC-1…'])
       await admin('DrainToken', { why });
     expect((await incident('INC-1')).actions.map(({ reason }) => reason)).toEqual(matching);
-    await expect(incident('INC.1')).rejects.toThrow('no audit entry has `INC.1` in its reason');
+    await expect(incident('INC.1')).rejects.toThrow('no command in the audit log has `INC.1` in its reason');
   });
 
   it('counts neither failed commands, dry runs, denials nor claims of workloads as actions', async () => {

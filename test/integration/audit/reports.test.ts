@@ -77,7 +77,9 @@ it('gives the auditor and the operator the same incident report', LONG, async ()
       timeToFreeze: { ms: null },
       timeToRotate: { ms: expect.any(Number) },
     });
-  expect((await run('incident report INC-1', 1)).err).toContain('no audit entry has `INC-1` in its reason');
+  expect((await run('incident report INC-1', 1)).err).toContain(
+    'no command in the audit log has `INC-1` in its reason',
+  );
   await run('incident report INC-12 --json --format html', 2);
 });
 
