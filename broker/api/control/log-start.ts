@@ -4,8 +4,13 @@ import { logStartOf } from '../../audit/query/completeness.ts';
 import type { LogStart } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 
+/** `audit accept` needs a stopped broker, so a reader's losses do not change. */
+const losses = new WeakMap<object, LogStart['losses']>();
+
 /** Ignores the caller's scope, because every role must learn that a response is incomplete. */
 export async function startOfLog(log: Pick<LogReader, 'questions'>): Promise<LogStart> {
   const whole = log.questions({});
-  return await logStartOf(whole, await whole.page({}, { before: 0 }));
+  const start = await logStartOf(whole, await whole.page({}, { before: 0 }), losses.get(log));
+  losses.set(log, start.losses);
+  return start;
 }

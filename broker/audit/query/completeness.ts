@@ -2,7 +2,14 @@
 
 import type { Entry } from '../entry/entry-format.ts';
 import type { NamedLog } from './multi-log.ts';
-import { type Coverage, firstEntries, type LogQueries, type LogStart } from './queries.ts';
+import {
+  allEntries,
+  type Coverage,
+  firstEntries,
+  type LogLoss,
+  type LogQueries,
+  type LogStart,
+} from './queries.ts';
 
 /** RFC 3339 in UTC with milliseconds, as in entries. An absent or empty bound is open. */
 export interface Period {
@@ -12,7 +19,7 @@ export interface Period {
 
 export interface Gap {
   /** `unread` comes from a command that could not read one of its sources. */
-  readonly cause: 'pruned' | 'restored' | 'unread';
+  readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
   readonly message: string;
 }
 
@@ -32,7 +39,7 @@ const RESTORE_ENTRY_BEFORE = 256;
 
 /** Returns the parts of `period` that the log lacks. `include` tells the user how to add a predecessor in `DIR`. */
 export function gapsIn(
-  { prunedBefore = 0, retainedSince, restoredAt, predecessor }: LogStart,
+  { prunedBefore = 0, retainedSince, restoredAt, predecessor, losses = [] }: LogStart,
   { since = '', until }: Period,
   include: string,
   copy?: PredecessorCopy,
@@ -43,6 +50,12 @@ export function gapsIn(
       cause: 'pruned',
       message: `entries before #${prunedBefore}${retainedSince ? ` (${retainedSince})` : ''} were pruned, and the period reaches back to them`,
     });
+  for (const loss of losses)
+    if (since <= loss.until && (!until || until > loss.since))
+      gaps.push({
+        cause: 'lost',
+        message: `entries ${loss.since && `from ${loss.since} `}until ${loss.until} may be lost, because #${loss.leaf} accepts a truncated or changed log. Look in another copy of the log, or in a sink's export`,
+      });
   if (!restoredAt || since >= restoredAt) return gaps;
   const name = predecessor ? `the predecessor log ${predecessor}` : 'the predecessor log';
   if (copy === undefined)
@@ -84,18 +97,35 @@ async function predecessorCopy(
   return { endsAt, isFinal: isClosed && !isBackup && endsAt >= knownUntil };
 }
 
-/** Prefers the broker's response to a query, because the role's scope does not limit it. */
+/**
+ * Prefers the broker's response to a query, because the role's scope does not limit it.
+ * @param losses those of an earlier call, which saves searching the whole log
+ */
 export async function logStartOf(
   log: LogQueries,
   { start, prunedBefore }: Pick<Coverage, 'start' | 'prunedBefore'>,
+  losses?: readonly LogLoss[],
 ): Promise<LogStart> {
   if (start !== undefined) return start;
   const restore = { kind: 'log', operation: 'log.restore' };
   const [first] = (await firstEntries(log, restore, { before: RESTORE_ENTRY_BEFORE, limit: 1 })).entries;
-  const restored = first && restoreIn(first.entry);
-  if (prunedBefore === 0) return { ...restored };
+  const known = { ...(first && restoreIn(first.entry)), losses: losses ?? (await lossesIn(log)) };
+  if (prunedBefore === 0) return known;
   const [oldest] = (await firstEntries(log, {}, { from: prunedBefore, oldestFirst: true, limit: 1 })).entries;
-  return { ...restored, prunedBefore, retainedSince: oldest?.entry.time ?? '' };
+  return { ...known, prunedBefore, retainedSince: oldest?.entry.time ?? '' };
+}
+
+async function lossesIn(log: LogQueries): Promise<LogLoss[]> {
+  const losses: LogLoss[] = [];
+  for await (const { entry } of allEntries(log, { kind: 'log', operation: 'log.accept' })) {
+    // Only the policy was in dispute, so the log has every entry that was signed.
+    if (entry.detail?.['policy'] && entry.detail['policy'] === entry.detail['finding']) continue;
+    // Skips `log` entries, because `audit accept` itself writes `log.open` first.
+    const [previous] = (await firstEntries(log, { not: { kind: 'log' } }, { before: entry.leaf, limit: 1 }))
+      .entries;
+    losses.push({ leaf: entry.leaf, since: previous?.entry.time ?? '', until: entry.time });
+  }
+  return losses;
 }
 
 export function restoreIn({ kind, operation, time, detail }: Partial<Entry>): LogStart | undefined {

@@ -40,6 +40,14 @@ export interface LogStart {
   readonly predecessor?: string;
   /** Time of the last entry of the predecessor that the restore read. */
   readonly knownUntil?: string;
+  readonly losses?: readonly LogLoss[];
+}
+
+/** The time between a `log.accept` entry and the last activity before it. */
+export interface LogLoss {
+  readonly leaf: number;
+  readonly since: string;
+  readonly until: string;
 }
 
 export interface Coverage {

@@ -5,7 +5,7 @@ import { findGaps, logStartOf, type Period, WITH_ALSO } from '../../audit/query/
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
-import { allEntries, firstEntries } from '../../audit/query/queries.ts';
+import { allEntries } from '../../audit/query/queries.ts';
 import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import type { Citation } from '../../incident/impact/report.ts';
 import { METHODS } from '../../proto/methods.ts';
@@ -158,19 +158,12 @@ export async function gapsOf(logs: Logs, period: Period, withScope = true, inclu
   const answers = await Promise.all(logs.map(({ log }) => log.page({}, { limit: 1 })));
   const gaps = (await findGaps(logs, answers, period, include ?? WITH_ALSO)).flat().map((gap) => gap.message);
   const starts = await Promise.all(logs.map(({ log }, i) => logStartOf(log, answers[i]!)));
-  const { since = '', until } = period;
-  const endsAfter = (time: string): boolean => until === undefined || until > time;
-  for (const [i, { origin, log, isBackup }] of logs.entries()) {
-    const timeBefore = async (before: number) =>
-      (await firstEntries(log, {}, { before, limit: 1 })).entries[0]?.entry.time ?? '';
-    for await (const { entry } of allEntries(log, { kind: 'log', operation: 'log.accept' }))
-      if (since <= entry.time && endsAfter(await timeBefore(entry.leaf)))
-        gaps.push(`entries of ${origin} may be lost: #${entry.leaf} accepts a truncated or changed log`);
+  for (const [i, { origin, isBackup }] of logs.entries()) {
     // `findGaps` covers the copy of a predecessor.
     if (answers[i]!.origin !== undefined || starts.some(({ predecessor }) => predecessor === origin))
       continue;
     const { operation, time = '' } = answers[i]!.entries[0]?.entry ?? {};
-    if ((isBackup || operation !== 'log.close') && endsAfter(time))
+    if ((isBackup || operation !== 'log.close') && (period.until === undefined || period.until > time))
       gaps.push(`the copy of ${origin} ends at ${time || 'its start'}: any later entries are missing`);
   }
   if (!withScope) return gaps;

@@ -26,6 +26,7 @@ import type { GetProofRequest as _lastmile_v1_GetProofRequest, GetProofRequest__
 import type { GetProofResponse as _lastmile_v1_GetProofResponse, GetProofResponse__Output as _lastmile_v1_GetProofResponse__Output } from './lastmile/v1/GetProofResponse.ts';
 import type { ListFindingsRequest as _lastmile_v1_ListFindingsRequest, ListFindingsRequest__Output as _lastmile_v1_ListFindingsRequest__Output } from './lastmile/v1/ListFindingsRequest.ts';
 import type { ListFindingsResponse as _lastmile_v1_ListFindingsResponse, ListFindingsResponse__Output as _lastmile_v1_ListFindingsResponse__Output } from './lastmile/v1/ListFindingsResponse.ts';
+import type { LogLoss as _lastmile_v1_LogLoss, LogLoss__Output as _lastmile_v1_LogLoss__Output } from './lastmile/v1/LogLoss.ts';
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
 import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from './lastmile/v1/LogStart.ts';
 import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from './lastmile/v1/LoggedEntry.ts';
@@ -78,6 +79,7 @@ export interface ProtoGrpcType {
       GetProofResponse: MessageTypeDefinition<_lastmile_v1_GetProofResponse, _lastmile_v1_GetProofResponse__Output>
       ListFindingsRequest: MessageTypeDefinition<_lastmile_v1_ListFindingsRequest, _lastmile_v1_ListFindingsRequest__Output>
       ListFindingsResponse: MessageTypeDefinition<_lastmile_v1_ListFindingsResponse, _lastmile_v1_ListFindingsResponse__Output>
+      LogLoss: MessageTypeDefinition<_lastmile_v1_LogLoss, _lastmile_v1_LogLoss__Output>
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
       LogStart: MessageTypeDefinition<_lastmile_v1_LogStart, _lastmile_v1_LogStart__Output>
       LoggedEntry: MessageTypeDefinition<_lastmile_v1_LoggedEntry, _lastmile_v1_LoggedEntry__Output>

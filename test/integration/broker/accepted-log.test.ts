@@ -9,6 +9,8 @@ import { type RunningInstance, runLastmile, startInstance } from '../../fakes/in
 let instance: RunningInstance;
 let log: string;
 let backup: string;
+/** A time between the backup's last entry and `audit accept`. */
+let lostAt: string;
 
 beforeAll(async () => {
   instance = await startInstance();
@@ -18,6 +20,7 @@ beforeAll(async () => {
   await cp(log, backup, { recursive: true });
   instance = await instance.serveAgain();
   expect(await instance.end()).toBe(0);
+  lostAt = new Date().toISOString();
   await restore();
 });
 
@@ -89,6 +92,29 @@ it('audit accept keeps a copy, audits the decision and lets the broker start', a
   expect(await runLastmile(['audit', 'verify', ...as])).toMatch(/^result: +valid$/m);
 });
 
+function run(...args) {
+  return runLastmile([...args, '--as', 'operator', '--instance', instance.directory]);
+}
+
+it.each([
+  ['audit', 'query', '--key', 'payments/jwt'],
+  ['audit', 'query', '--count-by', 'kind'],
+  ['audit', 'impact', '--key', 'payments/jwt', '--since', '1d'],
+  ['audit', 'report', '--since', '1d'],
+  ['keys', 'uses', 'payments/jwt@1'],
+])('%s %s %s says that entries may be lost', async (...args) => {
+  await expect(run(...args)).rejects.toThrow(/ended with 5:.*may\s+be\s+lost/s);
+});
+
+it('the loss reaches back to the last entry of the backup', async () => {
+  await expect(run('audit', 'query', '--until', lostAt, '--count-by', 'kind')).rejects.toThrow('may be lost');
+});
+
+it('a period that starts after the loss is complete', async () => {
+  const since = new Date().toISOString();
+  expect(await run('audit', 'query', '--since', since, '--count-by', 'kind')).not.toContain('lost');
+});
+
 it('audit accept fails while the broker runs, and if the log is consistent', async () => {
   await expect(accept('again')).rejects.toThrow('is another broker running on it');
   expect(await instance.end()).toBe(0);
@@ -104,6 +130,7 @@ it('audit accept resolves and audits a policy mismatch between the log and the s
   state.close();
   expect(await serving()).toContain('the log and the state disagree about the active policy');
 
+  const since = new Date().toISOString();
   const accepted = JSON.parse(await accept('the state is the wrong one'));
   expect(accepted.policy).toMatch(/the log has (sha256:\w+) without `governance`, the state has \1 with/);
   expect(accepted.finding).toBe(accepted.policy);
@@ -113,4 +140,5 @@ it('audit accept resolves and audits a policy mismatch between the log and the s
     await runLastmile(['audit', 'show', `${accepted.leafIndex}`, ...as, '--json']),
   );
   expect(entry.detail).toMatchObject({ why: 'the state is the wrong one', policy: accepted.policy });
+  expect(await run('audit', 'query', '--since', since, '--kind', 'log')).not.toContain('lost');
 });

@@ -79,7 +79,7 @@ it('without a quorum, a new log takes over the keys, and is governed again', LON
 
   await signWith('bob', 'carol');
   expect(await at.types('decrypt payments/data message.enc --as payments')).toBe('a message');
-  expect(await at.types('audit query --operation log.accept --format jsonl')).toMatch(
+  expect(await at.types('audit query --operation log.accept --format jsonl', 5)).toMatch(
     /follows example\.org\/lastmile\/development \d+ /,
   );
   appendFileSync(join(at.instance.directory, 'policy.yaml'), '# by one person alone\n');

@@ -48,6 +48,7 @@ it.each([24, 7 * 24, 90 * 24])('links each count of %i hours to exactly its entr
     fixture.clock.jump((hours / 5) * HOUR);
     await log.append(draftOf('api', { decision }));
     await log.append(draftOf('auditor', { kind: 'method', operation: 'Audit.Count' }));
+    await log.append(draftOf('waiting', { reason: 'APPROVAL_REQUIRED', performed: 'no' }));
   }
   const blocks = (await show({}, hours)).sections.flatMap((section) => section.blocks);
   const counts = blocks.flatMap((block): { href?; value }[] => {
@@ -68,6 +69,7 @@ it.each([24, 7 * 24, 90 * 24])('links each count of %i hours to exactly its entr
 it.each([
   [{ start: { prunedBefore: 9 } }, 'were pruned'],
   [{ start: { restoredAt: '2999-01-01T00:00:00.000Z' } }, 'created by a restore'],
+  [{ start: { losses: [{ leaf: 7, since: '', until: '2999-01-01T00:00:00.000Z' }] } }, 'may be lost'],
   [{ scoped: true }, 'only part of the audit log'],
   [{ otherOrigins: ['example.org/b'] }, 'example.org/b'],
 ])('says that the answer is incomplete for %j', async (coverage, why) => {

@@ -1,5 +1,6 @@
 // Original file: broker/proto/lastmile/v1/audit.proto
 
+import type { LogLoss as _lastmile_v1_LogLoss, LogLoss__Output as _lastmile_v1_LogLoss__Output } from '../../lastmile/v1/LogLoss.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface LogStart {
@@ -8,6 +9,7 @@ export interface LogStart {
   'restoredAt'?: (string);
   'predecessor'?: (string);
   'knownUntil'?: (string);
+  'losses'?: (_lastmile_v1_LogLoss)[];
 }
 
 export interface LogStart__Output {
@@ -16,4 +18,5 @@ export interface LogStart__Output {
   'restoredAt': (string);
   'predecessor': (string);
   'knownUntil': (string);
+  'losses': (_lastmile_v1_LogLoss__Output)[];
 }
