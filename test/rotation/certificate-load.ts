@@ -20,18 +20,25 @@ export function certificateLoad(ca: IssuingCa, admin: ControlClient, table: Tabl
     if (verdict !== 'good' && verdict !== 'revoked') throw new Error(`no verdict by its CRL: ${verdict}`);
     return verdict === expected;
   };
+  /** Returns the problem of the issuing version's CRL, if any. The broker waits for the CRL until half of the deadline. */
+  const revoke = async (leaf: X509Certificate, version: number): Promise<string | undefined> => {
+    const request = { serials: [leaf.serialNumber], reasonCode: 'superseded', reason: 'renewed' };
+    const { crls } = await admin.admin('RevokeCertificates', request, { deadlineMs: STEP_LIMIT_MS });
+    return crls.find((crl) => crl.version === version)?.problem;
+  };
   const repeat = async (): Promise<void> => {
     while (!isOver)
       await table.count('certificates, good by openssl and their CRL', async (counted) => {
         const { leaf, version } = await ca.issue(LIFETIME_SECONDS, counted);
         if (!(await check(leaf, 'good'))) return false;
         issuing = Math.max(issuing, version);
-        await table.count('revocations, found by openssl in that CRL', async () => {
-          await admin.admin('RevokeCertificates', {
-            serials: [leaf.serialNumber],
-            reasonCode: 'superseded',
-            reason: 'renewed',
-          });
+        await table.count('revocations, found by openssl in that CRL', async ({ onRetry }) => {
+          // A broker that is being replaced stores the revocation, and asks for the request again to sign the CRL.
+          const problem = await revoke(leaf, version);
+          if (problem) {
+            onRetry(1, new Error(problem));
+            await revoke(leaf, version);
+          }
           return check(leaf, 'revoked');
         });
         return true;
