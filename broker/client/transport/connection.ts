@@ -5,7 +5,7 @@ import { ChannelRotator } from './channel-rotator.ts';
 import { LastmileError, Retryable } from './errors.ts';
 import { type Probe, parseTargets, probe, probeToError, type Target } from './handshake.ts';
 import { uriNames } from './names.ts';
-import { type CallContext, deadlineExceeded } from './retry.ts';
+import { type CallContext, deadlineExceeded, withinDeadline } from './retry.ts';
 import type { Svid, SvidClocks, SvidSource } from './svid.ts';
 import { findSvidFault } from './svid-faults.ts';
 
@@ -75,7 +75,7 @@ export class Connection implements Routes {
       {
         make: (next) =>
           new Channel(this.#targets[this.#targetIndex]!, options.brokerId, next, maxResponseBytes),
-        diagnose: async (channel) => this.#probeError(await this.#probe(channel, PROBE_TIMEOUT_MS), channel),
+        diagnose: async (channel) => this.#probeError(await this.#probe(channel), channel),
         now: this.#now,
         wall: seams.wall ?? (() => Date.now()),
       },
@@ -175,23 +175,28 @@ export class Connection implements Routes {
   /**
    * gRPC reports UNAVAILABLE for a rejected certificate, an untrusted server and an unreachable one alike. A separate
    * TLS handshake, which concurrent calls share, distinguishes them.
+   *
+   * @throws LastmileError if the deadline passes or the signal aborts during that handshake
    */
   async diagnoseFailure(
     channel: Channel,
     context: CallContext,
     cause?: LastmileError,
   ): Promise<LastmileError> {
-    const remainingMs = context.deadlineAt - performance.now();
-    if (remainingMs <= 0) return deadlineExceeded('no', cause);
+    if (performance.now() >= context.deadlineAt) return deadlineExceeded('no', cause);
     const { target } = channel;
     if (!this.#diagnoses.has(target))
       this.#diagnoses.set(
         target,
-        this.#probe(channel, Math.min(PROBE_TIMEOUT_MS, remainingMs)).finally(() =>
-          this.#diagnoses.delete(target),
-        ),
+        this.#probe(channel).finally(() => this.#diagnoses.delete(target)),
       );
-    const result = await this.#diagnoses.get(target)!;
+    // Other calls share the handshake, so this call's deadline ends only its own wait.
+    const result = await withinDeadline(this.#diagnoses.get(target)!, context, 'no').catch(
+      (error: unknown) => {
+        if (!channel.isReady) this.#failOver(channel);
+        throw error;
+      },
+    );
     // If the SVID was renewed after the channel was created, retry with the new one.
     const svid = await this.#source.refresh();
     if (this.#channels.isClosed) return clientClosed();
@@ -218,8 +223,8 @@ export class Connection implements Routes {
     return svidRenewedError(error);
   }
 
-  async #probe({ target, svid }: Channel, timeoutMs: number): Promise<Probe> {
-    const shakeHands = (): Promise<Probe> => probe(target, svid, this.#brokerId, timeoutMs);
+  async #probe({ target, svid }: Channel): Promise<Probe> {
+    const shakeHands = (): Promise<Probe> => probe(target, svid, this.#brokerId, PROBE_TIMEOUT_MS);
     const result = await shakeHands();
     const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
     // A gateway that exits mid-handshake looks like a silent rejection. Probe again: only a rejection repeats.

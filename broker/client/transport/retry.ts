@@ -2,7 +2,7 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { deferred } from './deferred.ts';
-import { isRetryable, LastmileError, retryAfterMs } from './errors.ts';
+import { isRetryable, LastmileError, Retryable, retryAfterMs } from './errors.ts';
 
 export interface CallContext {
   /** The deadline, as a `performance.now()` value. */
@@ -22,6 +22,8 @@ export interface RetryPolicy {
 
 const BASE_MS = 20;
 const CAP_MS = 1000;
+/** A retry is late if it has less time than this, and less than the call has already taken. */
+const LATE_RETRY_MS = 1000;
 
 /** Exponential backoff with full jitter, so that clients that failed together do not retry together. */
 export function jitteredBackoff(n: number, random: () => number = Math.random): number {
@@ -45,6 +47,9 @@ export function deadlineExceeded(performed: 'no' | 'unknown', cause?: unknown): 
 /**
  * Retries transient errors until the deadline, but a request that may have run only with `hasRequestId`. Throws the
  * last error, with `performed: unknown` instead of `no` if an earlier attempt may have run.
+ *
+ * Jitter can start a retry just before the deadline. If such a late retry times out, the call reports the failure that
+ * it was retrying, so that an outage does not randomly appear as DEADLINE_EXCEEDED.
  */
 export async function withRetries<T>(
   attempt: () => Promise<T>,
@@ -52,12 +57,16 @@ export async function withRetries<T>(
   context: CallContext,
   hasRequestId = false,
 ): Promise<T> {
+  const startedAt = performance.now();
   let mayHaveRun = false;
+  let lateRetryCause: unknown;
   for (let n = 0; ; n++) {
     if (context.signal?.aborted) throw cancelled(context.signal, mayHaveRun ? 'unknown' : 'no');
     try {
       return await attempt();
     } catch (error) {
+      if (lateRetryCause && error instanceof LastmileError && error.reason === 'DEADLINE_EXCEEDED')
+        throw error.performed === 'no' ? lateRetryCause : afterUnknown(lateRetryCause);
       const worst = mayHaveRun ? afterUnknown(error) : error;
       const retryAfter = retryAfterMs(error);
       if ((retryAfter === undefined && !isRetryable(error, hasRequestId)) || n + 1 >= policy.maxAttempts)
@@ -68,6 +77,11 @@ export async function withRetries<T>(
       mayHaveRun ||= error instanceof LastmileError && error.performed !== 'no';
       context.onRetry?.(n + 1, error);
       await pause(waitMs, context.signal, mayHaveRun ? 'unknown' : 'no');
+      const now = performance.now();
+      const isLate = context.deadlineAt - now < Math.min(LATE_RETRY_MS, now - startedAt);
+      // After a renewal or a refilled limit, the error no longer applies.
+      const isResolved = error instanceof Retryable || retryAfter !== undefined;
+      lateRetryCause = isLate && !isResolved ? worst : undefined;
     }
   }
 }

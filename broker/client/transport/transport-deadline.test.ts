@@ -47,6 +47,17 @@ describe('deadline and abort', () => {
     silent.close();
   });
 
+  it('an abort ends the wait for the diagnosis of a failed connection', async () => {
+    const abort = new AbortController();
+    let connections = 0;
+    // The first connection is gRPC's, and the second is the diagnosis.
+    const server = net.createServer((socket) => (++connections === 1 ? socket.destroy() : abort.abort()));
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const t = await fixture.open({ target: `127.0.0.1:${server.address().port}`, maxAttempts: 1 });
+    const outcome = random(t, { signal: abort.signal, deadlineMs: 60_000 }).finally(() => server.close());
+    await expect(outcome).rejects.toMatchObject({ reason: 'CANCELLED', performed: 'no' });
+  });
+
   it.each([30, 365_000])('F12: of %i days reaches the broker as a long one', async (days) => {
     const seen = Promise.withResolvers<Date | number>();
     fixture.broker.answers.set('GenerateRandom', (_request, call) => {
