@@ -13,6 +13,7 @@ it('`npm run demo:incident`: the theft is detected, frozen, scoped and reported,
   expect(stdout).toContain('Used the network 127.66.0.0/24 for the first time');
   expect(stdout).toContain('The thief is refused: CREDENTIAL_FROZEN');
   expect(stdout).toContain('221 key uses are affected');
+  expect(stdout).toContain('Notify the data owners');
   // The columns are requests, retries, failed and wrong.
   expect(stdout.match(/ [1-9]\d* +\d+ +0 +0$/gm)).toHaveLength(4);
   expect(stdout).toMatch(/result: +valid/);
@@ -30,6 +31,7 @@ it('`npm run demo:incident`: the theft is detected, frozen, scoped and reported,
     'INC-12: stolen SVID',
     credential,
     '127.66.0.7',
+    'Notify the data owners',
     'payments/statements@1',
     ...findings,
   ]) {

@@ -6,7 +6,6 @@ import { assessImpact } from '../../incident/impact/impact.ts';
 import type { Citation, ImpactQuery, ImpactReport, Suspect } from '../../incident/impact/report.ts';
 import { SUSPECT_KINDS } from '../../incident/impact/report.ts';
 import { nextSteps } from '../audit/impact/next-steps.ts';
-import { formatCount } from '../document/format.ts';
 import * as records from './log-records.ts';
 import { byTime, type Change, citationOf, type Finding, type Logs } from './log-records.ts';
 
@@ -258,10 +257,7 @@ function impactSteps(impact: ImpactReport[], subjects: Subject[], rotations: Rot
   const names = lifted.map(({ kind, name }) => (kind === 'claim' ? name.split(':')[0] : name));
   const isSuspect = ({ name }: Suspect) => !names.includes(name);
   const remaining = impact.map((one) => ({ ...one, uses: 0, suspects: one.suspects.filter(isSuspect) }));
-  const disclosed = impact.reduce((sum, one) => sum + one.decrypted.count + one.dataKeys.generated, 0);
-  const notify = `Notify the data owners: ${formatCount(disclosed)} plaintexts or data keys were disclosed, which no rotation undoes.`;
   return [
-    ...(disclosed > 0 ? [notify] : []),
     ...nextSteps(remaining).filter((step) => !rotating.some((key) => step.startsWith(`Rotate ${key}:`))),
     ...rotating.map((key) => `Finish the rotation of ${key}: ${lastmile`keys rotation list`}`),
   ];

@@ -181,9 +181,9 @@ describe('incident report', () => {
     await freeze('INC-12');
     expect((await incident()).open.join()).not.toContain('Notify');
     for (const _ of [1, 2]) await use('thief', { operation: 'decrypt', key: 'payments/data' });
-    expect((await incident()).open.filter((step) => /notify/i.test(step))).toEqual([
-      expect.stringContaining('2'),
-    ]);
+    const { open, impact } = await incident();
+    expect(open.filter((step) => /notify/i.test(step))).toHaveLength(1);
+    expect(impact).toMatchObject([{ decrypted: { count: 2 } }]);
   });
 
   it('follows its rotations through steps with other reasons, but not into the next rotation', async () => {

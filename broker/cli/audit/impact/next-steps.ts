@@ -45,6 +45,8 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
     ...keys
       .filter(mustBeWithdrawn)
       .flatMap((key) => replacement({ ...key, ciphertexts: ciphertextsOf(key) })),
+    any(({ decrypted, dataKeys }) => decrypted.count + dataKeys.generated > 0) &&
+      'Notify the data owners: plaintexts or data keys are exposed, which no rotation undoes.',
     any(({ uses }) => uses > 0) &&
       `Preserve the evidence: --entries FILE writes every affected entry, and ${commandName('audit show')} proves one.`,
   ];
