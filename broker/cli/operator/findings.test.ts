@@ -43,3 +43,10 @@ test.each([[['list']], [['show', 'canary-1']]])(
     expect(out.replaceAll(/\s/g, '')).toContain(`${'word'.repeat(60)}${'x'.repeat(250)}end`);
   },
 );
+
+test.each([[['list']], [['show', 'canary-1']]])('%j says whether a finding was misuse', async (words) => {
+  for (const misuse of [true, false]) {
+    const { out } = await run(words, { findings: [{ id: 'canary-1', acknowledged: true, misuse }] });
+    expect(out.includes('acknowledged as misuse')).toBe(misuse);
+  }
+});

@@ -95,7 +95,7 @@ function summary(finding: AnomalyFinding__Output): string {
   const marks = [
     count > 1 && `${count} times`,
     frozen && 'froze the workload',
-    acknowledged && 'acknowledged',
+    acknowledged && verdictOf(finding),
   ];
   return (
     wrapped([[id, signal, lastAt, ...marks].filter(Boolean).join('  ')]) + wrapped([workload, text], '  ')
@@ -114,7 +114,7 @@ function details(finding: AnomalyFinding__Output, origin: string): string {
     lastmileLine`findings acknowledge ${id} --reason '…'`,
   ];
   const described = wrappedFields([
-    ['finding', `${id} (${acknowledged ? 'acknowledged' : 'open'})`],
+    ['finding', `${id} (${acknowledged ? verdictOf(finding) : 'open'})`],
     ['signal', finding.signal],
     ['workload', workload],
     ['key', finding.key],
@@ -148,4 +148,8 @@ function requireComplete(answer: ListFindingsResponse__Output, text = 'findings 
 
 function wrapped(texts: readonly string[], indent = ''): string {
   return texts.map((text) => paragraph(indent, text)).join('');
+}
+
+function verdictOf({ misuse }: { readonly misuse: boolean }): string {
+  return misuse ? 'acknowledged as misuse' : 'acknowledged';
 }

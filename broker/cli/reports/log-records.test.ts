@@ -12,3 +12,21 @@ test('a finding that the broker acknowledged itself is not reported as open', as
   const findings = await findingsOf([{ origin: 'a', log: log.reader.questions() }], []);
   expect(findings.map(({ acknowledged }) => acknowledged?.reason).sort()).toEqual(['pinned', undefined]);
 });
+
+test.each([true, undefined])(
+  'a finding keeps the verdict of an acknowledgement with misuse %s',
+  async (misuse) => {
+    const fixture = new AuditLogFixture();
+    onTestFinished(() => fixture.close());
+    const log = await fixture.open();
+    await log.append(findingEntry({ id: 'a', signal: 'canary', key: '' } as FindingDetail));
+    const closing = {
+      leaf: 99,
+      outcome: 'done',
+      operation: 'Admin.AcknowledgeAnomalies',
+      detail: { ids: ['a'], misuse },
+    };
+    const findings = await findingsOf([{ origin: 'a', log: log.reader.questions() }], [closing]);
+    expect(findings).toMatchObject([{ acknowledged: { leaf: 99 }, misuse: misuse === true }]);
+  },
+);

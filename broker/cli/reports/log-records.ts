@@ -137,6 +137,7 @@ export async function findingsOf(logs: Logs, changes: readonly Change[], filter:
       firstAt: textOf(detail['firstAt']) || entry.time,
       leaves: listOf(detail['leaves']).map(Number),
       acknowledged: acknowledged && { ...citationOf(acknowledged), reason: acknowledged.reason },
+      misuse: closed?.detail['misuse'] === true,
     };
   });
 }

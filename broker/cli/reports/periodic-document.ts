@@ -61,7 +61,8 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
         When: when,
         Signal: ({ signal }) => signal,
         Finding: (one) => [one.workload && [code(one.workload), ': '], part.findingText(one)],
-        State: ({ acknowledged: by }) => (by ? `acknowledged: ${by.reason}` : { text: 'open', tone: 'bad' }),
+        State: ({ acknowledged: by, misuse }) =>
+          by ? `acknowledged${misuse ? ' as misuse' : ''}: ${by.reason}` : { text: 'open', tone: 'bad' },
       }),
     ],
     'Overdue rotations, as of now': table([...(overdue.keys ?? []), ...(overdue.stalled ?? [])], {

@@ -257,6 +257,7 @@ test.each([
   expect(restarted.findings()[0]).toMatchObject({
     acknowledgedBy: id('human/alice'),
     acknowledgedReason: 'planned',
+    misuse: misuse === true,
   });
 });
 

@@ -36,6 +36,7 @@ export interface FindingRecord extends FindingDetail {
   readonly acknowledgedBy?: string;
   readonly acknowledgedAt?: string;
   readonly acknowledgedReason?: string;
+  readonly misuse?: boolean;
 }
 
 /** The key by which a role's scope applies. The other signals' figures cover all of the workload's keys. */
@@ -108,6 +109,7 @@ export class FindingRecords {
         acknowledgedBy: subject,
         acknowledgedAt: time,
         acknowledgedReason: String(detail['why']),
+        misuse: detail['misuse'] === true,
       });
   }
 }

@@ -114,7 +114,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
     subtitle: signalBadge(found),
     gaps,
     sections: [
-      { blocks: [notice(acknowledged ? 'good' : 'warning', text), ...notices] },
+      { blocks: [notice(found.misuse ? 'bad' : acknowledged ? 'good' : 'warning', text), ...notices] },
       { title: 'Actions', half: true, blocks: actions },
       { title: 'Details', half: true, blocks: [fields(details)] },
       { title: "The workload's uses and denials", blocks: [{ ...timeline, markers: markersOf([found]) }] },
@@ -149,6 +149,7 @@ export function markersOf(rows: readonly Finding[]): NonNullable<Timeline['marke
   }));
 }
 
-function signalBadge({ signal, frozen, acknowledged }: Finding): Link {
+function signalBadge({ signal, frozen, acknowledged, misuse }: Finding): Link {
+  if (misuse) return { text: `${signal} (misuse)`, tone: 'bad' };
   return { text: signal, tone: acknowledged ? 'good' : frozen || signal === 'canary' ? 'bad' : 'warning' };
 }

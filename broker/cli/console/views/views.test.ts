@@ -323,6 +323,14 @@ it('shows a freeze, a related freeze, and a role that cannot read freezes', asyn
   expect(await text(DETAILS[0])).toMatch(/cannot list findings.*Unknown/s);
 });
 
+it.each([
+  [true, { text: 'canary (misuse)', tone: 'bad' }],
+  [false, { text: 'canary', tone: 'good' }],
+])('marks a finding that was acknowledged with misuse %s', async (misuse, badge) => {
+  addFinding({ acknowledged: true, acknowledgedAt: '2026-01-01T00:00:00Z', misuse });
+  expect((await show('/finding?id=F-9')).subtitle).toEqual(badge);
+});
+
 it('shows a finding with its cited entries, and says if one is missing', async () => {
   const { leafIndex } = await log.append(draftOf('api', { operation: 'decrypt' }));
   addFinding({ leaves: [leafIndex, 999] });

@@ -18,6 +18,7 @@ export interface AnomalyFinding {
   'acknowledgedBy'?: (string);
   'acknowledgedAt'?: (string);
   'acknowledgedReason'?: (string);
+  'misuse'?: (boolean);
 }
 
 export interface AnomalyFinding__Output {
@@ -36,4 +37,5 @@ export interface AnomalyFinding__Output {
   'acknowledgedBy': (string);
   'acknowledgedAt': (string);
   'acknowledgedReason': (string);
+  'misuse': (boolean);
 }
