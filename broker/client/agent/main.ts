@@ -88,8 +88,8 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
   return await runCommand(services, settings, positionals);
 }
 
-// Under load, V8 would grow its young generation by about 50 MiB.
-setFlagsFromString('--semi-space-growth-factor=1');
+// Under load, V8's defaults would add about 50 MiB to the young generation and 30 MiB to the old one.
+setFlagsFromString('--semi-space-growth-factor=1 --heap-growing-percent=60');
 // Without a listener, SIGUSR1 opens the inspector, which would expose the workload's private key.
 process.on('SIGUSR1', () => undefined);
 // A closed log must not stop the agent.
