@@ -17,7 +17,7 @@ import { median } from '../statistics.ts';
 import type { Row } from '../targets.ts';
 import { Connection, newHolder, perSecond } from './attesting.ts';
 
-const ROUNDS = 12;
+const ROUNDS = 48;
 const WARM_UP_ROUNDS = 3;
 const CALLS = 1000;
 const pcr = (index: number): string => nitroPcrs().get(index)!.toString('hex');
