@@ -24,16 +24,22 @@ const failures = (outcomes: readonly Outcome[]) =>
   );
 const signed = (outcomes: readonly Outcome[]) => outcomes.filter(({ signature }) => signature !== undefined);
 
-/** Load for so long, with `act` at work meanwhile. Whatever happened, what must hold does. */
+/** Runs `act` under load, then checks the invariants. Calls through its `sign` are counted among the outcomes. */
 async function meanwhile(
-  act: () => Promise<void>,
+  act: (sign: FaultyTokens['sign']) => Promise<void>,
   { lanes = 12, deadlineMs }: { lanes?: number; deadlineMs?: number } = {},
 ): Promise<Outcome[]> {
   let isOver = false;
-  const acting = act().finally(() => {
+  const direct: Outcome[] = [];
+  const acting = act(async (deadline) => {
+    const outcome = await all.sign(deadline);
+    direct.push(outcome);
+    return outcome;
+  }).finally(() => {
     isOver = true;
   });
-  const [outcomes] = await Promise.all([all.load(lanes, () => isOver, deadlineMs), acting]);
+  const [load] = await Promise.all([all.load(lanes, () => isOver, deadlineMs), acting]);
+  const outcomes = load.concat(direct);
   expect(all.findings(outcomes)).toEqual([]);
   return outcomes;
 }
@@ -65,21 +71,19 @@ describe('a worker that dies in the middle of signatures', () => {
   it('with its only companion: at once UNAVAILABLE, and back with the first that is back', async () => {
     const [one, two] = await start();
     for (const { module } of [one, two]) module.fail('C_Initialize', 'CKR_GENERAL_ERROR', ALWAYS);
-    const outcomes = await meanwhile(async () => {
+    const outcomes = await meanwhile(async (sign) => {
       for (const { module, adapter } of [one, two]) {
         module.crash('C_Sign');
         await becomes(adapter, ({ state }) => state === 'down');
       }
       // The test would time out if the call waited for a token or for its deadline.
-      const { failure } = await all.sign(3_600_000);
+      const { failure } = await sign(3_600_000);
       expect(failure).toMatchObject({ reason: 'TOKEN_UNREACHABLE', performed: 'no' });
       two.module.heal();
       await becomes(two.adapter, ({ state }) => state === 'ready');
       await all.keys.settled();
-      const again = await all.sign();
+      const again = await sign();
       expect(again.failure).toBeUndefined();
-      all.log.entries.pop();
-      all.log.refusals.pop();
     });
     expect(new Set(failures(outcomes))).toEqual(
       new Set(['TOKEN_UNREACHABLE no', 'TOKEN_UNREACHABLE unknown']),
