@@ -1,5 +1,5 @@
 // Summarises vitest's JSON report for .ci/run. Prints "passed failed skipped", then one line per test area with its own
-// time budget ("part SECONDS NAME"), per file ("file SECONDS NAME") and per failure ("failed NAME").
+// time budget ("part SECONDS NAME"), per file ("file SECONDS NAME") and per failure ("failed NAME: ERROR").
 // Arguments: the report's path and vitest's exit code.
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
@@ -22,12 +22,14 @@ try {
   );
   process.exit();
 }
-const failures = report.testResults.flatMap(({ name, status, assertionResults }) => {
+const failures = report.testResults.flatMap(({ name, status, message, assertionResults }) => {
   const file = relative(process.cwd(), name);
   const failed = assertionResults.filter((test) => test.status === 'failed');
   // A file that failed to load, or whose hooks failed, counts as one failure.
-  if (status === 'failed' && failed.length === 0) return [file];
-  return failed.map((test) => `${file} > ${[...test.ancestorTitles, test.title].join(' > ')}`);
+  if (status === 'failed' && failed.length === 0) return [withError(file, message)];
+  return failed.map((test) =>
+    withError([file, ...test.ancestorTitles, test.title].join(' > '), test.failureMessages?.[0]),
+  );
 });
 if (failures.length === 0 && (code !== '0' || report.success !== true))
   failures.push(`vitest ended with ${code} though no test failed: see its output`);
@@ -41,7 +43,16 @@ for (const [part, where] of Object.entries(PARTS)) {
 }
 for (const { name, startTime, endTime } of report.testResults)
   process.stdout.write(`file ${Math.ceil((endTime - startTime) / 1000)} ${relative(process.cwd(), name)}\n`);
-for (const failure of failures) process.stdout.write(`failed ${oneLine(failure)}\n`);
+for (const failure of failures) process.stdout.write(`failed ${failure}\n`);
+
+/** Appends the error and its first stack frame in the project, because a CI service may keep only the end of the log. */
+function withError(name, error) {
+  if (!error) return oneLine(name);
+  const [message, ...frames] = error.split(/\n +at /);
+  const root = `${process.cwd()}/`;
+  const frame = frames.find((line) => line.includes(root) && !line.includes('/node_modules/'));
+  return `${oneLine(name)}: ${oneLine(message)}${frame ? ` at ${oneLine(frame.replace(root, ''))}` : ''}`;
+}
 
 function oneLine(text) {
   return String(text).replaceAll(/\s+/g, ' ').slice(0, 300);

@@ -33,17 +33,25 @@ interface File {
   readonly seconds?: number;
   readonly passed?: readonly string[];
   readonly failed?: readonly string[];
+  /** The error of each failed test, or of the file if no test failed. */
+  readonly error?: string;
 }
 
 function report(script: string, files: readonly File[]): void {
-  const results = files.map(({ file, seconds = 1, passed = [], failed = [] }) => ({
+  const results = files.map(({ file, seconds = 1, passed = [], failed = [], error }) => ({
     name: join(clone, file),
-    status: failed.length > 0 ? 'failed' : 'passed',
+    status: failed.length > 0 || error ? 'failed' : 'passed',
+    message: error,
     startTime: 0,
     endTime: seconds * 1000,
     assertionResults: [
       ...passed.map((title) => ({ title, ancestorTitles: [], status: 'passed' })),
-      ...failed.map((title) => ({ title, ancestorTitles: ['a subject'], status: 'failed' })),
+      ...failed.map((title) => ({
+        title,
+        ancestorTitles: ['a subject'],
+        status: 'failed',
+        failureMessages: [error],
+      })),
     ],
   }));
   const count = (status: string): number =>
@@ -97,6 +105,19 @@ describe('.ci/run', () => {
       '3 passed, 3 failed',
     ]);
     expect(code).toBe(1);
+  });
+
+  test('gives the error and source line of each failure', async () => {
+    const stack = `\n    at ${clone}/node_modules/chai.js:1:1\n    at ${clone}/a.test.ts:87:37`;
+    report('test', [
+      { file: 'a.test.ts', failed: ['signs'], error: `AssertionError: expected 0\nto be 1${stack}` },
+      { file: 'b.test.ts', error: 'the broker did not start' },
+    ]);
+    expect((await run()).last.slice(-3)).toEqual([
+      '  npm run test: a.test.ts > a subject > signs: AssertionError: expected 0 to be 1 at a.test.ts:87:37',
+      '  npm run test: b.test.ts: the broker did not start',
+      '4 passed, 2 failed',
+    ]);
   });
 
   test('warns about an exceeded budget without failing, for tests that are spread over steps too', async () => {
