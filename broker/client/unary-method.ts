@@ -15,6 +15,8 @@ export type ResponseOf<Definition> =
     ? Output
     : never;
 
+const READ_METHOD = /^(?:Get|List|Watch)/;
+
 /** Describes a `lastmile.v1` method. `messages` is the prefix of its request and response type names. */
 export function unaryMethod<In extends object, Out extends object>(
   service: 'KeyUse' | 'Attestation' | 'Admin' | 'Audit' | 'Approvals',
@@ -25,6 +27,7 @@ export function unaryMethod<In extends object, Out extends object>(
   return {
     path: `/lastmile.v1.${service}/${name}`,
     hasRequestId: 'requestId' in type.fields,
+    isReadOnly: service === 'KeyUse' && READ_METHOD.test(name),
     // Only KeyUse requests come from SDK users, so only they need run-time checks.
     ...(service === 'KeyUse' ? { check: (request: In) => checkedMessage(type, request) } : {}),
     request: codec<In, never>(`lastmile.v1.${messages}Request`),

@@ -92,15 +92,15 @@ export function invalidRequest(message: string): LastmileError {
   return new LastmileError('REQUEST_INVALID', message, { code: 'INVALID_ARGUMENT', performed: 'no' });
 }
 
-/** True if the error is transient, and the request provably did not run or has an idempotency key. */
-export function isRetryable(error: unknown, hasRequestId = false): error is LastmileError {
+/** True if the error is transient, and the request provably did not run or is idempotent. */
+export function isRetryable(error: unknown, isIdempotent = false): error is LastmileError {
   if (!(error instanceof LastmileError)) return false;
   // The broker shut down while the call was waiting for approval. Resume the wait at the next broker.
   if (error.reason === 'APPROVAL_REQUIRED') return error.metadata['ask_again'] === 'true';
   const isTemporary =
     error instanceof Retryable || isTransient(error.reason) || error.reason === 'BROKER_UNREACHABLE';
   if (error.performed === 'no') return isTemporary;
-  return hasRequestId && (isTemporary || error.reason === 'CONNECTION_LOST');
+  return isIdempotent && (isTemporary || error.reason === 'CONNECTION_LOST');
 }
 
 /** Returns the milliseconds until a rate limit refills, or undefined for other errors and exhausted budgets. */

@@ -45,7 +45,7 @@ export function deadlineExceeded(performed: 'no' | 'unknown', cause?: unknown): 
 }
 
 /**
- * Retries transient errors until the deadline, but a request that may have run only with `hasRequestId`. Throws the
+ * Retries transient errors until the deadline, but a request that may have run only if `isIdempotent`. Throws the
  * last error, with `performed: unknown` instead of `no` if an earlier attempt may have run.
  *
  * Jitter can start a retry just before the deadline. If such a late retry times out, the call reports the failure that
@@ -55,7 +55,7 @@ export async function withRetries<T>(
   attempt: () => Promise<T>,
   policy: RetryPolicy,
   context: CallContext,
-  hasRequestId = false,
+  isIdempotent = false,
 ): Promise<T> {
   const startedAt = performance.now();
   let mayHaveRun = false;
@@ -69,7 +69,7 @@ export async function withRetries<T>(
         throw error.performed === 'no' ? lateRetryCause : afterUnknown(lateRetryCause);
       const worst = mayHaveRun ? afterUnknown(error) : error;
       const retryAfter = retryAfterMs(error);
-      if ((retryAfter === undefined && !isRetryable(error, hasRequestId)) || n + 1 >= policy.maxAttempts)
+      if ((retryAfter === undefined && !isRetryable(error, isIdempotent)) || n + 1 >= policy.maxAttempts)
         throw worst;
       // Refusals cost the broker work, so wait until the limit refills, and add jitter to spread the retries.
       const waitMs = (retryAfter ?? 0) + policy.backoff(n);

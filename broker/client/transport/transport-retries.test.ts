@@ -97,15 +97,30 @@ describe('retries', () => {
     expect(ids).toEqual([ids[0], ids[0]]);
   });
 
-  it('are not made of a call without an id that may have been performed', async () => {
+  it.each(['ListKeys', 'WatchKeys', 'GetPublicKey', 'GetReceipt', 'GetTrail'])(
+    'repeat %s after a lost connection',
+    async (name) => {
+      let calls = 0;
+      fixture.broker.answers.set(name, () => {
+        if (++calls > 1) return {};
+        fixture.broker.cut();
+        return new Promise(() => undefined);
+      });
+      const t = await fixture.open();
+      await t.unary(unaryMethod('KeyUse', name), {}, {});
+      expect(calls).toBe(2);
+    },
+  );
+
+  it('do not repeat a change that has no id and may have run', async () => {
     let calls = 0;
-    fixture.broker.answers.set('ListKeys', () => {
+    fixture.broker.answers.set('CreateKey', () => {
       calls++;
       fixture.broker.cut();
       return new Promise(() => undefined);
     });
     const t = await fixture.open();
-    await expect(t.unary(unaryMethod('KeyUse', 'ListKeys'), {}, {})).rejects.toMatchObject({
+    await expect(t.unary(unaryMethod('Admin', 'CreateKey'), {}, {})).rejects.toMatchObject({
       reason: 'CONNECTION_LOST',
       performed: 'unknown',
     });

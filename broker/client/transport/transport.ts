@@ -116,6 +116,8 @@ export interface UnaryMethod<In extends object, Out extends object> {
   readonly path: string;
   /** True if requests carry an idempotency key, which makes it safe to retry after a lost response. */
   readonly hasRequestId: boolean;
+  /** True for a workload's reads, which use no key and are safe to retry without an idempotency key. */
+  readonly isReadOnly?: boolean;
   /** Converts each field to its protobuf type. @throws LastmileError REQUEST_INVALID */
   readonly check?: (request: In) => In;
   readonly request: Codec<In, never>;
@@ -216,7 +218,7 @@ export class Transport {
         () => this.#attempt(method, bytes, context),
         this.#retry,
         context,
-        method.hasRequestId,
+        method.hasRequestId || method.isReadOnly,
       );
     });
   }
