@@ -2,6 +2,7 @@
 
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { FAILURE_REASONS } from '../../../audit/query/denials.ts';
 import type { Field } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
@@ -45,7 +46,7 @@ export function entryTable(entries: readonly Entry[], empty: string): Block[] {
 }
 
 export function outcomeBadge(entry: Entry): Link {
-  const text = outcomeOf({ ...entry });
+  const text = FAILURE_REASONS.includes(entry.reason ?? '') ? 'failed' : outcomeOf({ ...entry });
   return { text, tone: text === 'allow' ? 'good' : text === 'deny' ? 'bad' : 'warning' };
 }
 

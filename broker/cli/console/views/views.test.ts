@@ -267,6 +267,10 @@ it('counts repeated denials in totals and rows, but no failures', async () => {
   expect(await text(DETAILS[0])).toMatch(/Denials:\*\* 41.*\| 41 \|.*POLICY_DENIED.*\| 41 \|/s);
   for (const address of ['/workload', '/key', DETAILS[1]]) expect(await text(address)).toContain('| 41 |');
   expect(await text('/search?decision=deny')).toContain('4 matching entries, for 49 requests');
+  const outcomes = async (reason) =>
+    partsOf(await show(`/search?reason=${reason}`)).flatMap(({ text, tone }) => (tone ? text : []));
+  expect(await outcomes('POLICY_DENIED')).toEqual(['deny', 'deny']);
+  expect(await outcomes('BUSY')).toEqual(['failed', 'failed']);
 });
 
 it('pages through every match once, and keeps the total', async () => {
