@@ -11,6 +11,14 @@ const P11_KIT = { what: P11_KIT_CLIENT, from: 'Debian: apt-get install p11-kit-m
 const demo = (PATH: string) =>
   must(process.execPath, [`${ROOT}test/integrations-demo/main.ts`], { env: { PATH } });
 
+function pathWithout(...tools) {
+  const folder = mkdtempSync(join(tmpdir(), 'lastmile-path-'));
+  onTestFinished(() => rmSync(folder, { recursive: true }));
+  for (const name of readdirSync('/usr/bin'))
+    if (!tools.includes(name)) symlinkSync(join('/usr/bin', name), join(folder, name));
+  return folder;
+}
+
 counterpart('npm run demo:integrations', [MICROMAMBA, JAVAC, P11_KIT], () => {
   it('signs a JAR after two approvals and a file with cosign, and finds both in the audit log', async () => {
     const printed = await demo(pathWithAgent(await condaBin('cosign=3.0.4')));
@@ -21,12 +29,12 @@ counterpart('npm run demo:integrations', [MICROMAMBA, JAVAC, P11_KIT], () => {
   });
 
   it('names a missing tool with its install command, and runs the other part', async () => {
-    const folder = mkdtempSync(join(tmpdir(), 'lastmile-path-'));
-    onTestFinished(() => rmSync(folder, { recursive: true }));
-    for (const name of readdirSync('/usr/bin'))
-      if (name !== 'jarsigner') symlinkSync(join('/usr/bin', name), join(folder, name));
-    const printed = await demo(`${await condaBin('cosign=3.0.4')}:${folder}`);
+    const printed = await demo(`${await condaBin('cosign=3.0.4')}:${pathWithout('jarsigner')}`);
     expect(printed).toContain('jarsigner is missing. Install it with: apt-get install default-jdk-headless');
     expect(printed).toMatch(/skipped +missing: jarsigner\n.* ok +audit entry/);
+  });
+
+  it('exits 1 if no part can run', async () => {
+    await expect(demo(pathWithout('jarsigner', 'cosign'))).rejects.toThrow(/ended with 1:.*No part ran/s);
   });
 });

@@ -1,4 +1,4 @@
-/** `npm run demo:integrations`: signs with jarsigner and cosign through the agent. Exit code 1 if a part fails. */
+/** `npm run demo:integrations`: signs with jarsigner and cosign through the agent. Exit code 1 if a part fails or none runs. */
 
 import { existsSync } from 'node:fs';
 import { delimiter, join, resolve } from 'node:path';
@@ -65,3 +65,7 @@ for (const { name, run, needs } of PARTS) {
   }
 }
 print(`\n${table(['PART', 'RESULT', 'DETAIL'], rows)}`);
+if (rows.every(([, result]) => result === 'skipped')) {
+  print('No part ran. Install the missing tools and run the demo again.');
+  process.exitCode = 1;
+}
