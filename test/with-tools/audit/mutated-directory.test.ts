@@ -37,13 +37,22 @@ const note = String(files.get('checkpoint'));
 files.set('witnessed', Buffer.from(note + witnesses.map((witness) => witness.cosign(note)).join('')));
 const witnessPolicy = parseWitnessPolicy(witnessPolicyText(witnesses, 1));
 
+const [origin, size] = String(files.get('treehead')).split('\n');
+/** The verifier cannot distinguish a tree head with an increased size from a copy that lacks the newest entries. */
+function claimsMoreEntries(treeHead: Buffer): boolean {
+  const [, claimed] = /^[^\n]+\n(\d+)\n[^\n]{44}\n$/.exec(String(treeHead)) ?? [];
+  return Number(claimed) > Number(size);
+}
+
 const mutations = [...files].flatMap(([path, bytes]) => {
   const change = fc.tuple(
     fc.constantFrom('flip', 'cut out', 'cut off', 'insert'),
     fc.nat(bytes.length - 1),
     fc.nat(255),
   );
-  return fc.sample(change, MUTATIONS_OF_A_FILE).map(([how, at, value]) => {
+  const changes = fc.sample(change, MUTATIONS_OF_A_FILE);
+  if (path === 'treehead') changes.push(['insert', origin!.length + 1, '1'.charCodeAt(0)]);
+  return changes.map(([how, at, value]) => {
     const rest = {
       flip: [Buffer.of(bytes[at]! ^ (1 << (value % 8))), bytes.subarray(at + 1)],
       'cut out': [bytes.subarray(at + 1)],
@@ -56,6 +65,8 @@ const mutations = [...files].flatMap(([path, bytes]) => {
       changed,
       what: `${path}: ${how} at ${at} (${value})`,
       ...PARTS.find(({ file }) => file.test(path))!,
+      ...(path === 'treehead' &&
+        claimsMoreEntries(changed) && { named: new RegExp(`^entries ${size} to \\d+ are missing`) }),
     };
   });
 });
