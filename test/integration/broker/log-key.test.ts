@@ -35,6 +35,8 @@ it('switches to ES256, which serves receipts, the monitor, the key status list, 
   let instance: RunningInstance = await startPublishingInstance();
   onTestFinished(async () => void (await instance.stop()));
   const { cwd, run } = terminalOf(instance);
+  // For a second after the start, the newest checkpoint ends with `log.close`, which the monitor reports as an outage.
+  await run('audit checkpoint');
   await run(
     'audit verifier-key --out log.vkey\naudit monitor --once --state monitor.db --verifier-key @log.vkey',
   );
