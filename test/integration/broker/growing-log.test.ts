@@ -71,8 +71,9 @@ async function copyTiles(copy: string): Promise<void> {
   }
 }
 
-/** Each publishes anew, so that the tiles of the tree head before it go. */
+/** Appends an entry and publishes a larger tree, which removes the previous tree's partial tiles. */
 async function grow(): Promise<void> {
+  await client.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('another order') });
   await admin.audit('GetCheckpoint', { fresh: true });
 }
 
