@@ -260,6 +260,8 @@ describe('SignStream', () => {
     stream.on('error', () => undefined);
     stream.cancel();
     other.close();
+    // The gateway may forward more messages until the connection closes, and the next test would count them.
+    await broker.until(() => broker.closed.includes(fromStream[0]!.request.connection));
   });
 
   it('that is cancelled cancels everything it still waits for', async () => {
