@@ -4,6 +4,7 @@ import { hash } from 'node:crypto';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { freePort } from '../../fakes/free-port.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { BILLING, operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
@@ -34,6 +35,9 @@ const records = (text: string) =>
 beforeAll(async () => {
   instance = await startInstance({
     prepare: async (directory) => {
+      // `audit tail` reconnects to this address after a restart.
+      const control = `127.0.0.1:${await freePort()}`;
+      await editYaml({ directory }, (yaml) => yaml.setIn(['listen', 'control'], control));
       await editYaml({ directory }, (yaml) => yaml.set('attestation', attestationOf(directory, [people])));
       await endPolicyWith(
         directory,
@@ -166,7 +170,6 @@ it('find answers for a whole release store, and takes no list that it cannot rea
 });
 
 it('tail has each entry once across a restart', async () => {
-  await editYaml(instance, (yaml) => yaml.setIn(['listen', 'control'], `127.0.0.1:${instance.controlPort}`));
   await done('sign payments/jwt --as payments --out t.sig', 'earlier');
   const tail = done(`audit tail ${RELEASES} --last 1 --limit 3 --json`);
   {

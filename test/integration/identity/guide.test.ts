@@ -10,6 +10,7 @@ import { parse } from 'yaml';
 import { connect } from '../../../broker/client/client.ts';
 import type { WorkloadSvid } from '../../../broker/client/workload-api/messages.ts';
 import { words } from '../../conformance/lastmile-program.ts';
+import { freePort } from '../../fakes/free-port.ts';
 import { startGitHubRunner } from '../../fakes/github-runner.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
@@ -40,7 +41,15 @@ beforeAll(async () => {
     jwtBundles: { 'example.org': jwtSvids.jwks },
     jwtSvid: (aud) => jwtSvids.mint({ aud }),
   });
-  instance = await startInstance();
+  instance = await startInstance({
+    // Clients keep these addresses across restarts.
+    prepare: async (directory) => {
+      for (const listener of ['workloads', 'control']) {
+        const address = `127.0.0.1:${await freePort()}`;
+        await editYaml({ directory }, (yaml) => yaml.setIn(['listen', listener], address));
+      }
+    },
+  });
   await writeProfiles(instance);
   cwd = dirname(instance.directory);
   symlinkSync(instance.directory, join(cwd, '.lastmile'));
@@ -107,10 +116,6 @@ it('SPIRE: the same command signs, and the old files are worth nothing', async (
   await follow();
   await follow();
   await instance.end();
-  await editYaml(instance, (yaml) => {
-    yaml.setIn(['listen', 'workloads'], `127.0.0.1:${instance.workloadsPort}`);
-    yaml.setIn(['listen', 'control'], `127.0.0.1:${instance.controlPort}`);
-  });
   await follow();
   await follow();
   expect(await reasonOf('lastmile identity show --as billing --trust-bundle ci/bundle.pem')).toBe(
