@@ -85,7 +85,6 @@ describe.skipIf(!canMount())('a full disk (needs the right to mount)', () => {
     expect(during.warnings.join()).toContain('key use is stopped');
 
     // What was signed already waits for its entry, and is given up: performed, and withheld.
-    const held = load.held.length;
     await until('results that wait are given up', () => 'AUDIT_UNAVAILABLE yes' in load.reasons());
     for (const call of [
       () => client.sign({ key: KEY, algorithm: 'ES256', message }),
@@ -103,7 +102,8 @@ describe.skipIf(!canMount())('a full disk (needs the right to mount)', () => {
         performed: 'no',
       });
     }
-    expect(load.held.length).toBe(held);
+    // Responses for the last durable entries can arrive after the status, which takes another gateway.
+    expect(load.held.filter(({ leafIndex }) => leafIndex >= during.logSize)).toEqual([]);
     expect(Object.keys(load.reasons()).filter((name) => !name.startsWith('AUDIT_UNAVAILABLE '))).toEqual([]);
 
     free();
