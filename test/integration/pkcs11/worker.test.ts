@@ -290,7 +290,8 @@ describe('a token worker on SoftHSM', () => {
   it('finishes what runs and refuses what waits when it is stopped', async () => {
     const stopping = new TestWorker(token, { sessions: 1 });
     await stopping.logIn();
-    const { ckaId } = await make({ type: 'rsa', modulusBits: 2048 }, 'sign');
+    // A fast CPU signs with RSA-2048 within SHORT_MS (call-placement.ts), so the worker could sign inline.
+    const { ckaId } = await make({ type: 'rsa', modulusBits: 4096 }, 'sign');
     await stopping.bind(1, ckaId, 'private');
     // After a few the worker knows that they take long, and leaves them to its threads.
     for (let signed = 0; signed < 8; signed += 1) await stopping.sign(1, 'RS256', Buffer.alloc(32, 7));
