@@ -221,6 +221,14 @@ describe('N18: prove.py', () => {
     expect(head.treeSize).toBeGreaterThan(0);
   });
 
+  test.each(['{', '\n{', '{"'])('reads a binary signature that starts with %j', async (prefix) => {
+    await writeFile(at('binary'), Buffer.alloc(64, 0xff).fill(prefix, 0, prefix.length));
+    expect(await prove('--log', 'log', '--signature', 'binary')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('is of this signature'),
+    });
+  });
+
   test('says no to a signature that no entry is of, and to another content', async () => {
     await writeFile(at('strange'), Buffer.alloc(64, 7));
     expect(await prove('--log', 'log', '--signature', 'strange')).toMatchObject({

@@ -140,7 +140,8 @@ def read_signed(data):
     jws = re.fullmatch(r"([A-Za-z0-9_-]+\.[A-Za-z0-9_-]*)\.([A-Za-z0-9_-]+)", text)
     if jws:
         return [(base64_of(jws.group(2)), jws.group(1).encode())]
-    if text.startswith("{"):
+    # One binary signature in 256 also starts with a brace, but it is not valid UTF-8.
+    if text.startswith("{") and data.decode("utf-8", "ignore").encode() == data:
         envelope = json.loads(text)
         payload, kind = base64_of(envelope["payload"]), envelope["payloadType"].encode()
         # The pre-authentication encoding of DSSE, "Signature Definition".
