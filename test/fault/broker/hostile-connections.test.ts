@@ -65,8 +65,9 @@ function tls(localAddress: string, name: 'payments' | 'billing' = 'billing'): TL
   return socket;
 }
 
+/** A reset counts too. `once(socket, 'close')` would reject on its ECONNRESET. */
 const closed = (socket: Socket): Promise<unknown> =>
-  socket.closed ? Promise.resolve() : once(socket, 'close');
+  socket.closed ? Promise.resolve() : new Promise((resolve) => socket.once('close', resolve));
 
 /** Somebody who was not there before is let in and served. */
 async function expectNewcomerServed(): Promise<void> {

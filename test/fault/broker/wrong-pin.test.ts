@@ -67,11 +67,14 @@ async function expectServing(names: readonly string[]): Promise<void> {
   try {
     const now = await untilStatus(asOperator, (status) => names.every((name) => isServing(status, name)));
     const message = Buffer.from('a message');
-    for (let i = 0; i < 20; i++) await client.sign({ key: KEY, algorithm: 'ES256', message });
-    const used = await entries(asOperator, { kind: 'key-use', limit: 20 });
-    expect(new Set(used.map(({ attempts }) => attempts?.at(-1)?.token))).toEqual(
-      new Set(names.map((name) => tokenOf(now, name).serial)),
-    );
+    const used = new Set();
+    // The pool prefers the faster token, and tries the other only occasionally.
+    while (used.size < names.length) {
+      for (let i = 0; i < 20; i++) await client.sign({ key: KEY, algorithm: 'ES256', message });
+      for (const { attempts } of await entries(asOperator, { kind: 'key-use', limit: 20 }))
+        used.add(attempts?.at(-1)?.token);
+    }
+    expect(used).toEqual(new Set(names.map((name) => tokenOf(now, name).serial)));
   } finally {
     client.close();
     asOperator.close();

@@ -281,8 +281,8 @@ describe('governance itself', () => {
     await activate(proposed.policyHash);
     expect(await readFile(file('policy.yaml'), 'utf8')).toBe(next);
     // From here on the file decides again; and it can be put back under governance by one who may write it.
-    await writeFile(file('policy.yaml'), current);
     const governed = (await admin.admin('ListPolicies', { limit: 10 })).activations[1]?.policyHash;
+    await writeFile(file('policy.yaml'), current);
     await untilStatus(admin, ({ policyHash }) => policyHash === governed);
     await writeFile(file('policy.yaml'), next);
     await untilStatus(admin, ({ policyRefusal }) => policyRefusal.includes('governance'));
