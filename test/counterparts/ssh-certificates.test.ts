@@ -11,10 +11,10 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
+import { freePort } from '../fakes/free-port.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { SERVER_ENV, SSHD } from './debian-tools.ts';
@@ -40,10 +40,7 @@ beforeAll(async () => {
   });
   for (const step of ['1.', '2.', '3.']) await guide.follow(step);
 
-  const probe = createServer().listen(0, '127.0.0.1');
-  await once(probe, 'listening');
-  const { port } = probe.address() as AddressInfo;
-  await once(probe.close(), 'close');
+  const port = await freePort();
   for (const file of ['ca.pub', 'host_key', 'host_key-cert.pub'])
     copyFileSync(join(cwd, file), join(etc, file));
   const settings = `ListenAddress 127.0.0.1:${port}\nPidFile none\nAuthorizedKeysFile none\nRevokedKeys ${etc}/revoked.krl`;

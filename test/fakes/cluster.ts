@@ -12,7 +12,7 @@ import { promisify } from 'node:util';
 import type { Document } from 'yaml';
 import { ensureMemberKey } from '../../broker/server/cluster/member-key.ts';
 import { words } from '../conformance/lastmile-program.ts';
-import { MAIN, type RunningInstance, serveInstance, startInstance } from './instance.ts';
+import { fixPorts, MAIN, type RunningInstance, serveInstance, startInstance } from './instance.ts';
 import { operator, type ProfileName, workload } from './instance-clients.ts';
 import { editYaml } from './instance-config.ts';
 import { NetworkPath } from './network-path.ts';
@@ -66,11 +66,6 @@ export class ClusterBroker {
    * @throws with what it said
    */
   async start(preload?: string): Promise<void> {
-    const { workloadsPort, controlPort } = this.instance;
-    await editYaml(this, (yaml) => {
-      yaml.setIn(['listen', 'workloads'], `127.0.0.1:${workloadsPort}`);
-      yaml.setIn(['listen', 'control'], `127.0.0.1:${controlPort}`);
-    });
     const { directory } = this;
     const args = [MAIN, 'serve', '--instance', directory];
     this.instance = await (preload === undefined
@@ -171,5 +166,6 @@ async function layOut(
       yaml.set('cluster', yaml.createNode({ name: 'test', key: 'secrets/cluster.key', members, database }));
       configure?.(yaml, i, broker.directory);
     });
+  for (const { directory } of brokers) await fixPorts(directory);
   return brokers;
 }

@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { freePort } from './free-port.ts';
 
 /**
  * A whole Lastmile, as its users have it: `lastmile init` and `lastmile serve` as processes of their own, on ports
@@ -46,6 +47,8 @@ export interface InstanceSettings {
   readonly inherited?: readonly ('ignore' | number)[];
   /** Keeps the approvers' pages that `lastmile init` turns on. By default they are removed, for a faster start. */
   readonly pages?: boolean;
+  /** Keeps the workload and control ports across restarts, so that clients can reconnect. */
+  readonly fixedPorts?: boolean;
   /** Called between the two, to edit the instance's files. */
   readonly prepare?: (directory: string) => Promise<void>;
 }
@@ -69,6 +72,7 @@ export async function startInstance(settings: InstanceSettings = {}): Promise<Ru
     const config = join(directory, 'lastmile.yaml');
     if (!settings.pages)
       await writeFile(config, (await readFile(config, 'utf8')).replace(/^ {2}pages: .*\n/m, ''));
+    if (settings.fixedPorts) await fixPorts(directory);
     await settings.prepare?.(directory);
     const args = ['serve', '--instance', directory, ...(settings.serve ?? [])];
     return await serveInstance({ parent, directory, args, program, inherited: settings.inherited });
@@ -76,6 +80,15 @@ export async function startInstance(settings: InstanceSettings = {}): Promise<Ru
     await rm(parent, { recursive: true, force: true });
     throw error;
   }
+}
+
+/** Replaces port 0 before the first start. Another test could take an ephemeral port while the broker restarts. */
+export async function fixPorts(directory: string): Promise<void> {
+  const config = join(directory, 'lastmile.yaml');
+  let text = await readFile(config, 'utf8');
+  for (const listener of ['workloads', 'control'])
+    text = text.replace(`${listener}: 127.0.0.1:0`, `${listener}: 127.0.0.1:${await freePort()}`);
+  await writeFile(config, text);
 }
 
 /** `lastmile init` takes seconds: the tests of a run copy one instance, with its CA, serials and keys. */

@@ -14,7 +14,7 @@ import { FaultyCryptoki } from '../fakes/faulty-cryptoki.ts';
 import { runLastmile, startInstance } from '../fakes/instance.ts';
 import { allowPayments, operator, workload } from '../fakes/instance-clients.ts';
 import { initialiseAgain } from '../fakes/instance-tokens.ts';
-import { edit, keepPorts } from '../fault/broker/harness.ts';
+import { edit } from '../fault/broker/harness.ts';
 import { isSignedBy, MESSAGE, publicKeysOf } from './answers.ts';
 import { faultsOf, type Request, type Row, Table } from './table.ts';
 import { belowReplicaCount } from './zeroised-token.ts';
@@ -39,6 +39,7 @@ export async function advisory(count: number, say: (text: string) => void): Prom
   const device = () => opened.adopt(new FaultyCryptoki(SOFTHSM), (one) => one.remove());
   const devices = { a: device(), b: device() };
   let instance = await startInstance({
+    fixedPorts: true,
     prepare: async (directory) => {
       await allowPayments(directory, 'fleet', 'fleet/**');
       configureNextPins(directory);
@@ -50,7 +51,6 @@ export async function advisory(count: number, say: (text: string) => void): Prom
     },
   });
   opened.defer(async () => void (await instance.stop()));
-  keepPorts(instance);
   const { directory } = instance;
   const lastmile = async (line: string): Promise<void> => {
     const printed = await runLastmile([...line.split(' '), '--instance', directory, '--as', 'operator']);

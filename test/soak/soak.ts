@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { runLastmile, startInstance } from '../fakes/instance.ts';
 import { operator, PAYMENTS, workload } from '../fakes/instance-clients.ts';
-import { keepPorts, until, verifyAudit } from '../fault/broker/harness.ts';
+import { until, verifyAudit } from '../fault/broker/harness.ts';
 import { findings } from './check.ts';
 import { FAULTS, type Fault, Faults, randomFrom } from './faults.ts';
 import { ONCE_KEY, PLAIN_KEY, SoakLoad } from './load.ts';
@@ -37,10 +37,9 @@ export interface SoakReport {
  */
 export async function soak({ seconds, inFlight, faultEveryMs, seed }: SoakOptions): Promise<SoakReport> {
   const random = randomFrom(seed);
-  const started = await startInstance({ prepare: addRules });
+  const started = await startInstance({ fixedPorts: true, prepare: addRules });
   const faults = new Faults(started, random);
   try {
-    keepPorts(started);
     for (const key of [PLAIN_KEY, ONCE_KEY]) {
       const make = ['keys', 'create', key, '--purpose', 'sign', '--algorithm', 'ES256', '--as', 'operator'];
       await runLastmile([...make, '--instance', started.directory]);

@@ -16,7 +16,7 @@ import {
   workload,
 } from '../../fakes/instance-clients.ts';
 import { canMount } from '../../fakes/mounting.ts';
-import { findings, KEY, keepPorts, Load, publicKeyOf, until, verifyAudit, wholeLog } from './harness.ts';
+import { findings, KEY, Load, publicKeyOf, until, verifyAudit, wholeLog } from './harness.ts';
 
 /** More than the log keeps free for allowed operations: refusals have room too while nothing else fills it. */
 const SIZE = '80m';
@@ -52,6 +52,7 @@ const isStopped = ({ state, auditFailure }: Status): boolean =>
 describe.skipIf(!canMount())('a full disk (needs the right to mount)', () => {
   beforeAll(async () => {
     instance = await startInstance({
+      fixedPorts: true,
       prepare: async (directory) => {
         audit = join(directory, 'audit');
         renameSync(audit, `${audit}.made`);
@@ -61,7 +62,6 @@ describe.skipIf(!canMount())('a full disk (needs the right to mount)', () => {
         await cp(`${audit}.made`, audit, { recursive: true });
       },
     });
-    keepPorts(instance);
     client = await workload(instance, 'payments', { maxAttempts: 1 });
     asOperator = await operator(instance);
     publicKey = await publicKeyOf(client);

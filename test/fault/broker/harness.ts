@@ -1,9 +1,8 @@
 import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { type LastmileClient, LastmileError } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { type RunningInstance, runLastmile } from '../../fakes/instance.ts';
+import { runLastmile } from '../../fakes/instance.ts';
 import {
   type At,
   type Entry,
@@ -254,14 +253,4 @@ export function edit(path: string, pattern: string | RegExp, replacement: string
   const after = before.replace(pattern, replacement);
   if (after === before) throw new Error(`${path} has no ${String(pattern)}`);
   writeFileSync(path, after);
-}
-
-/** From now on the instance listens where it does now, so that clients find it again after a restart. */
-export function keepPorts(instance: RunningInstance): void {
-  const path = join(instance.directory, 'lastmile.yaml');
-  // Not before: a running broker refuses a file with other addresses, on record.
-  void instance.ended.then(() => {
-    edit(path, 'workloads: 127.0.0.1:0', `workloads: 127.0.0.1:${instance.workloadsPort}`);
-    edit(path, 'control: 127.0.0.1:0', `control: 127.0.0.1:${instance.controlPort}`);
-  });
 }

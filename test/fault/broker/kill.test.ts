@@ -9,7 +9,6 @@ import {
   findings,
   isRunning,
   isServing,
-  keepPorts,
   Load,
   processOf,
   publicKeyOf,
@@ -24,8 +23,7 @@ let asOperator: ControlClient;
 let publicKey: KeyObject;
 
 beforeAll(async () => {
-  instance = await startInstance();
-  keepPorts(instance);
+  instance = await startInstance({ fixedPorts: true });
   // One attempt: what the broker and its processes make of a death shall be seen, not what the SDK repairs.
   client = await workload(instance, 'payments', { maxAttempts: 1 });
   asOperator = await operator(instance);

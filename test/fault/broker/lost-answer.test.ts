@@ -9,7 +9,7 @@ import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { MAIN, type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { type Entry, entries, operator, PAYMENTS } from '../../fakes/instance-clients.ts';
 import { approve, type InstancePerson, lastmile, makePerson } from '../../fakes/instance-people.ts';
-import { keepPorts, processOf, until, verifyAudit } from './harness.ts';
+import { processOf, until, verifyAudit } from './harness.ts';
 
 /**
  * L1: what becomes of a use that people approved once, of a number that has to rise, when somebody dies while it is under
@@ -23,6 +23,7 @@ let seq = 0;
 
 beforeAll(async () => {
   instance = await startInstance({
+    fixedPorts: true,
     prepare: async (directory) => {
       people = [await makePerson(directory, 'alice'), await makePerson(directory, 'bob')];
       await appendFile(
@@ -41,7 +42,6 @@ groups: { treasury: [alice, bob] }
       );
     },
   });
-  keepPorts(instance);
   asOperator = await operator(instance);
   await asOperator.admin('CreateKey', { key: KEY, purpose: 'sign', algorithms: ['ES256'] });
 });

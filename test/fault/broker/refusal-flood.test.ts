@@ -14,7 +14,7 @@ import {
   untilStatus,
   workload,
 } from '../../fakes/instance-clients.ts';
-import { edit, keepPorts, Load, verifyAudit } from './harness.ts';
+import { edit, Load, verifyAudit } from './harness.ts';
 
 const REQUESTS = 20_000;
 /** Each of them costs a whole handshake. */
@@ -91,9 +91,8 @@ const residentOf = ({ processes }: Status, role: string): number =>
 describe('thousands of forbidden requests of one workload', () => {
   // The broker takes its time for refusals: 500 a second.
   it('are all refused, take little of the log, are all counted, and nobody else notices', async () => {
-    let instance = await startInstance();
+    let instance = await startInstance({ fixedPorts: true });
     try {
-      keepPorts(instance);
       const { codes, others, bytes, entries, before, after } = await floodBeside(instance, REQUESTS);
       expect(codes).toEqual({ [PERMISSION_DENIED]: REQUESTS });
       expect(others.reasons()).toEqual({});

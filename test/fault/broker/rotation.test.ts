@@ -3,12 +3,11 @@ import type { ControlClient } from '../../../broker/client/control-client.ts';
 import type { Step } from '../../../broker/keys/rotation/rotation-state.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { operator } from '../../fakes/instance-clients.ts';
-import { keepPorts, until, verifyAudit } from './harness.ts';
+import { until, verifyAudit } from './harness.ts';
 
 let instance: RunningInstance;
 beforeAll(async () => {
-  instance = await startInstance();
-  keepPorts(instance);
+  instance = await startInstance({ fixedPorts: true });
 });
 afterAll(async () => {
   await instance?.stop();

@@ -4,16 +4,7 @@ import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { entries, operator, status, tokenOf, untilStatus, workload } from '../../fakes/instance-clients.ts';
-import {
-  edit,
-  findings,
-  isServing,
-  keepPorts,
-  Load,
-  publicKeyOf,
-  verifyAudit,
-  wholeLog,
-} from '../broker/harness.ts';
+import { edit, findings, isServing, Load, publicKeyOf, verifyAudit, wholeLog } from '../broker/harness.ts';
 
 /** A module that never loads beside two tokens that serve. */
 const NEVER_STARTS = `
@@ -29,6 +20,7 @@ let asOperator: ControlClient;
 
 beforeAll(async () => {
   instance = await startInstance({
+    fixedPorts: true,
     prepare: async (directory) =>
       edit(
         join(directory, 'lastmile.yaml'),
@@ -36,7 +28,6 @@ beforeAll(async () => {
         `${NEVER_STARTS}\n# If the broker starts as root`,
       ),
   });
-  keepPorts(instance);
   client = await workload(instance, 'payments', { maxAttempts: 1 });
   asOperator = await operator(instance);
 });

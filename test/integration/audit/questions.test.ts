@@ -4,7 +4,6 @@ import { hash } from 'node:crypto';
 import { cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { freePort } from '../../fakes/free-port.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { BILLING, operator, PAYMENTS, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
@@ -34,10 +33,8 @@ const records = (text: string) =>
 
 beforeAll(async () => {
   instance = await startInstance({
+    fixedPorts: true,
     prepare: async (directory) => {
-      // `audit tail` reconnects to this address after a restart.
-      const control = `127.0.0.1:${await freePort()}`;
-      await editYaml({ directory }, (yaml) => yaml.setIn(['listen', 'control'], control));
       await editYaml({ directory }, (yaml) => yaml.set('attestation', attestationOf(directory, [people])));
       await endPolicyWith(
         directory,

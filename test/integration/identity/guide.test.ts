@@ -10,7 +10,6 @@ import { parse } from 'yaml';
 import { connect } from '../../../broker/client/client.ts';
 import type { WorkloadSvid } from '../../../broker/client/workload-api/messages.ts';
 import { words } from '../../conformance/lastmile-program.ts';
-import { freePort } from '../../fakes/free-port.ts';
 import { startGitHubRunner } from '../../fakes/github-runner.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
@@ -41,15 +40,7 @@ beforeAll(async () => {
     jwtBundles: { 'example.org': jwtSvids.jwks },
     jwtSvid: (aud) => jwtSvids.mint({ aud }),
   });
-  instance = await startInstance({
-    // Clients keep these addresses across restarts.
-    prepare: async (directory) => {
-      for (const listener of ['workloads', 'control']) {
-        const address = `127.0.0.1:${await freePort()}`;
-        await editYaml({ directory }, (yaml) => yaml.setIn(['listen', listener], address));
-      }
-    },
-  });
+  instance = await startInstance({ fixedPorts: true });
   await writeProfiles(instance);
   cwd = dirname(instance.directory);
   symlinkSync(instance.directory, join(cwd, '.lastmile'));

@@ -3,6 +3,7 @@ import { connect } from 'node:net';
 import { join } from 'node:path';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { ModuleUnderTest } from '../../conformance/adapters/module-under-test.ts';
+import { freePorts } from '../../fakes/free-port.ts';
 import { Daemon } from './daemon.ts';
 import { give, LIBRARIES, needs, ownDirectory, pinFile, removeDirectory, run } from './machine.ts';
 
@@ -128,7 +129,7 @@ async function startTpm(
   daemons: Daemon[],
 ): Promise<number> {
   for (let attempt = 0; ; attempt += 1) {
-    const port = 20_000 + 2 * Math.floor(Math.random() * 6_000);
+    const port = await freePorts();
     try {
       daemons.push(
         await Daemon.start(

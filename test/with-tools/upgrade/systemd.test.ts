@@ -13,13 +13,12 @@ import { workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { notifySocket } from '../../fakes/notify-socket.ts';
 import { probe } from '../../fakes/scraper.ts';
-import { KEY, keepPorts } from '../../fault/broker/harness.ts';
+import { KEY } from '../../fault/broker/harness.ts';
 
 let instance: RunningInstance;
 beforeAll(async () => {
-  instance = await startInstance();
+  instance = await startInstance({ fixedPorts: true });
   await instance.end();
-  keepPorts(instance);
 });
 afterAll(() => instance?.stop());
 

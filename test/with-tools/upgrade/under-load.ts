@@ -9,7 +9,6 @@ import { operator, status, workload } from '../../fakes/instance-clients.ts';
 import {
   findings,
   isRunning,
-  keepPorts,
   Load,
   publicKeyOf,
   readIfThere,
@@ -21,8 +20,7 @@ export type UnderLoad = Awaited<ReturnType<typeof startUnderLoad>>;
 
 export async function startUnderLoad(settings: InstanceSettings = {}) {
   const builds = new Builds();
-  const first = await startInstance({ ...settings, program: builds.installed });
-  keepPorts(first);
+  const first = await startInstance({ fixedPorts: true, ...settings, program: builds.installed });
   const client = await workload(first, 'payments', { deadlineMs: 120_000 });
   const admin = await operator(first);
   const publicKey = await publicKeyOf(client);
