@@ -94,6 +94,11 @@ export default defineConfig({
       ),
       project('integration-sources', { include: FROM_SOURCES, exclude: SMOKE }),
       project('all', { include: ['test/with-tools/**/*.test.ts', CLUSTER_FAULTS] }, [CHILDREN]),
+      project('journeys', {
+        include: ['test/journeys/**/*.test.ts'],
+        testTimeout: 1_200_000,
+        hookTimeout: 1_200_000,
+      }),
       // Where nothing is cached, each counterpart is built first.
       project('counterparts', { include: ['test/counterparts/*.test.ts'], hookTimeout: 600_000 }),
       project('counterparts-slow', {

@@ -94,7 +94,7 @@ it('upgrades: a limit stays spent, and a call that waits for an approval gets it
     onRetry: (_: number, error: unknown) => retried.push(error),
   });
   const before = descendants(instance.pid);
-  builds.make('0.2.0');
+  builds.make('0.3.0');
   await guide.next();
 
   expect(before.filter(isRunning)).toEqual([]);
