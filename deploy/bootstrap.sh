@@ -3,13 +3,15 @@
 # It is idempotent, and silent if nothing is missing. It changes only node_modules/ and, through apt-get, Debian or
 # Ubuntu packages. Without the rights to install those, it prints the commands and stops.
 #
-# Usage: bash deploy/bootstrap.sh [--all] [--tools] [--opensc] [--pyjwt] [--postgresql] [--tpm] [--fresh] [--build] [-- COMMAND ...]
+# Usage: bash deploy/bootstrap.sh [--all] [--tools] [--hsm] [--opensc] [--pyjwt] [--postgresql] [--tpm] [--fresh] [--build] [-- COMMAND ...]
 #   --all         for `npm run test:all`, add OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose,
 #                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
 #                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
 #   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
 #                 engine, a JDK, apksigner, osslsigncode) and their verifiers; unpack nginx and sshd without installing them;
 #                 as root, also create the `sshd` system account
+#   --hsm         for `npm run test:journeys`, add Yubico's and Nitrokey's PKCS#11 modules, from newer Debian suites if
+#                 necessary, without changing apt's sources; --all and --tools include it
 #   --opensc      for `npm run test:integration`, add pkcs11-tool
 #   --pyjwt       for `npm run rotate-all`, add Python's JWT library
 #   --postgresql  for `npm run demo:cluster`, add PostgreSQL
@@ -24,6 +26,7 @@ cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 all=false
 tools=false
+hsm=false
 opensc=false
 pyjwt=false
 postgresql=false
@@ -33,8 +36,9 @@ build=false
 command=()
 while [ "$#" -gt 0 ]; do
   case "$1" in
-    --all) all=true ;;
-    --tools) tools=true ;;
+    --all) all=true hsm=true ;;
+    --tools) tools=true hsm=true ;;
+    --hsm) hsm=true ;;
     --opensc) opensc=true ;;
     --pyjwt) pyjwt=true ;;
     --postgresql) postgresql=true ;;
@@ -42,7 +46,7 @@ while [ "$#" -gt 0 ]; do
     --fresh) fresh=true ;;
     --build) build=true ;;
     --) shift; command=("$@"); break ;;
-    -h | --help) sed -n '2,21p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
+    -h | --help) sed -n '2,23p' deploy/bootstrap.sh | sed 's/^# \{0,1\}//'; exit 0 ;;
     *) echo "bootstrap: unknown argument $1 (try --help)" >&2; exit 2 ;;
   esac
   shift
@@ -173,7 +177,7 @@ missing_packages() {
     # The cluster's database. Tests start their own servers from its binaries.
     if ! compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null; then echo postgresql; fi
   fi
-  if { $all || $opensc; } && ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
+  if { $hsm || $opensc; } && ! command -v pkcs11-tool >/dev/null; then echo opensc; fi
   if $tools; then tool_packages | not_installed; fi
   if $tpm && ! $all; then module_packages | grep -E '^(swtpm|tpm2-tools|libtss2-tcti-swtpm0) ' | not_installed; fi
   if $all; then
@@ -224,7 +228,9 @@ install_packages() {
     fi
   fi
   apt() { "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" </dev/null >&2; }
-  install() { apt install -y --no-install-recommends "${packages[@]}" 2>"$1"; }
+  # Do not register the two vendors' modules with p11-kit: every program that uses it would load them and look for a device.
+  local unregistered=(-oDPkg::Options::=--path-exclude=/usr/share/p11-kit/modules/{yubihsm,nethsm}_pkcs11.module)
+  install() { apt "${unregistered[@]}" install -y --no-install-recommends "${packages[@]}" 2>"$1"; }
 
   say "installing ${packages[*]}"
   local problems
@@ -312,6 +318,57 @@ if [ -n "$packages" ]; then
     exit 1
   fi
 fi
+
+# Installs the named packages from Debian suite $1, and their dependencies from the machine's own sources. The suite's
+# package lists are temporary, and apt verifies them against Debian's archive keys.
+install_from_suite() {
+  local suite="$1" mirror scratch
+  shift
+  # shellcheck disable=SC2016 # apt expands these
+  mirror="$(apt-get indextargets --no-release-info --format '$(RELEASE) $(COMPONENT) $(REPO_URI)' |
+    awk -v release="$codename" '$1 == release && $2 == "main" && !found++ { print $3 }')"
+  if [ -z "$mirror" ]; then
+    say "apt has no source for $codename main to take a mirror from; install $* from Debian's $suite yourself"
+    exit 1
+  fi
+  say "downloading $* from $suite"
+  scratch="$(mktemp -d)"
+  chmod 755 "$scratch"
+  mkdir -p "$scratch/lists/partial"
+  (umask 077 && echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg target=Packages] $mirror $suite main" >"$scratch/sources.list")
+  suite_apt() {
+    apt-get -qq -o Dir::Etc::SourceList="$scratch/sources.list" -o Dir::Etc::SourceParts=/dev/null \
+      -o Dir::State::Lists="$scratch/lists" -o Dir::Cache="$scratch" -o APT::Default-Release= -o APT::Sandbox::User=root "$@" </dev/null >&2
+  }
+  if ! (cd "$scratch" && suite_apt update --error-on=any && suite_apt download "$@"); then
+    rm -rf "$scratch"
+    say "apt-get could not download $* from $suite; the reason is above"
+    exit 1
+  fi
+  rm -rf "$scratch/lists" "$scratch/sources.list"
+  install_packages "$scratch"/*.deb
+  rm -rf "$scratch"
+}
+
+install_hsm_modules() {
+  local yubihsm="$libraries/pkcs11/yubihsm_pkcs11.so" nethsm="$libraries/pkcs11/libnethsm_pkcs11.so" http="$libraries/libyubihsm_http.so.2" codename
+  if [ -e "$yubihsm" ] && [ -e "$http" ] && [ -e "$nethsm" ]; then return; fi
+  if ! grep -qsx ID=debian /etc/os-release; then
+    say "not on Debian: for test/journeys, install the vendors' modules as $yubihsm and $nethsm"
+    return
+  fi
+  codename="$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)"
+  if [ ! -e "$yubihsm" ] || [ ! -e "$http" ]; then
+    if [ "$codename" = bookworm ]; then
+      install_from_suite bookworm-backports yubihsm-pkcs11 libyubihsm2 libyubihsm-http2
+    else
+      install_packages yubihsm-pkcs11 libyubihsm-http2
+    fi
+  fi
+  if [ ! -e "$nethsm" ]; then install_from_suite unstable nethsm-pkcs11; fi
+}
+
+if $hsm; then install_hsm_modules; fi
 
 make_npm_packages_ready() {
   local stamp
