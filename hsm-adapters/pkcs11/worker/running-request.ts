@@ -175,7 +175,12 @@ export class EncryptRequest extends RunningRequest {
 
   protected override begin(session: Session): void {
     if (generatesIv(this.admission.profile)) this.#encrypt(session, undefined);
-    else this.draw(session, GCM_IV_BYTES, (iv) => this.#encrypt(session, iv));
+    else
+      this.admission.random.ivThen(
+        session.handle.handle,
+        (iv) => this.#encrypt(session, iv),
+        (error) => this.failed(session, error, 'before'),
+      );
   }
 
   #encrypt(session: Session, ownIv: Buffer | undefined): void {

@@ -1,4 +1,5 @@
-import { describe, expect, it } from 'vitest';
+import crypto from 'node:crypto';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import type { Cryptoki, SessionHandle } from '../cryptoki/cryptoki.ts';
 import { RandomBroken, TokenRandom } from './token-random.ts';
 
@@ -33,5 +34,87 @@ describe('token random', () => {
     const random = randomOf((output) => output.fill(9));
     random.draw(session, 1);
     expect(() => random.draw(session, 64)).toThrow(RandomBroken);
+  });
+});
+
+describe.each([false, true])('IVs, with isRemote %s', (isRemote) => {
+  /** A token whose generator is a seeded stream. `fault` may throw or change the output. */
+  function token(fault: (output: Buffer) => unknown = () => undefined) {
+    const stream = crypto.createCipheriv('aes-128-ctr', Buffer.alloc(16), Buffer.alloc(16));
+    const sizes: number[] = [];
+    const random = (_, output) => {
+      sizes.push(output.length);
+      stream.update(output).copy(output);
+      fault(output);
+    };
+    const randomOffThread = (_, output, done) => Promise.try(random, _, output).then(done, done);
+    const source = new TokenRandom({ isRemote, random, randomOffThread } as unknown as Cryptoki);
+    const iv = () => new Promise<Buffer>((resolve, reject) => source.ivThen(session, resolve, reject));
+    const ivs = async (count) => {
+      const drawn: string[] = [];
+      while (drawn.length < count) drawn.push((await iv()).toString('hex'));
+      return drawn;
+    };
+    return { sizes, iv, ivs };
+  }
+
+  function fixProcessState({ generator = true, clock = true } = {}) {
+    onTestFinished(() => void vi.restoreAllMocks());
+    if (generator) vi.spyOn(crypto, 'randomBytes').mockImplementation((bytes) => Buffer.alloc(bytes));
+    if (clock) vi.spyOn(process.hrtime, 'bigint').mockReturnValue(0n);
+  }
+
+  it('come from blocks of at most 1,024 bytes', async () => {
+    const { sizes, iv, ivs } = token();
+    expect(await iv()).toHaveLength(12);
+    await ivs(200);
+    expect(sizes).toEqual([16, 128, 1024, 1024, 1024]);
+  });
+
+  it('never share the token’s bytes between concurrent requests, and waste no block', async () => {
+    fixProcessState();
+    const { sizes, ivs } = token();
+    const drawn = await Promise.all(Array.from({ length: 16 }, () => ivs(200)));
+    expect(new Set(drawn.flat()).size).toBe(3200);
+    expect(sizes.length).toBeLessThan(100);
+  });
+
+  it.each([
+    ['a restart', { generator: false }],
+    ['a restored memory snapshot', { clock: false }],
+  ])('differ after %s, even with the same bytes from the token', async (_, fixed) => {
+    fixProcessState(fixed);
+    expect(new Set([...(await token().ivs(100)), ...(await token().ivs(100))]).size).toBe(200);
+  });
+
+  it.each([16, 255])('keep coming from a device that refuses more than %i bytes', async (limit) => {
+    const { sizes, ivs } = token((output) => {
+      if (output.length > limit) throw new Error('too long');
+    });
+    expect(new Set(await ivs(100)).size).toBe(100);
+    expect(sizes.filter((size) => size > limit)).toHaveLength(1);
+  });
+
+  it('use nothing from a failed call, and return to full blocks after an outage', async () => {
+    let isDown = false;
+    const { sizes, iv, ivs } = token(() => {
+      if (isDown) throw new Error('down');
+    });
+    await iv();
+    isDown = true;
+    await expect(iv()).rejects.toThrow('down');
+    await expect(iv()).rejects.toThrow('down');
+    isDown = false;
+    await ivs(20);
+    expect(sizes.at(-1)).toBe(1024);
+  });
+
+  it.each<[string, (output: Buffer) => unknown]>([
+    ['ends in zeros', (output) => output.fill(0, 112)],
+    ['repeats within itself', (output) => output.copy(output, 96, 16, 32)],
+  ])('stop at a block that %s', async (_, damage) => {
+    const { iv } = token((output) => output.length > 16 && damage(output));
+    await iv();
+    await expect(iv()).rejects.toThrow(RandomBroken);
   });
 });
