@@ -1,7 +1,7 @@
 /** Defines the HSM profile, which describes a PKCS#11 module's capabilities and quirks. */
 
 import type { AdapterReason, Custody } from '../adapter.ts';
-import type { Algorithm, KeySpec } from '../algorithms.ts';
+import type { Algorithm, KeyPurpose, KeySpec } from '../algorithms.ts';
 
 /**
  * Profiles are plain data. The broker can read them without loading a native add-on.
@@ -113,6 +113,14 @@ export interface Profile {
   readonly maxMessageBytes?: number;
   /** HMAC keys need a type such as CKK_SHA256_HMAC instead of CKK_GENERIC_SECRET. */
   readonly typedHmacKeys?: boolean;
+  /** Applied in order to the templates of new keys. */
+  readonly templates?: readonly TemplateChange[];
+  /** The form of a new key's CKA_ID. Defaults to 16 `binary` bytes. */
+  readonly idFormat?: 'binary' | 'alphanumeric';
+  readonly idBytes?: number;
+  /** The form of a new key's CKA_LABEL. Defaults to `text` of at most 255 bytes. */
+  readonly labelFormat?: 'text' | 'alphanumeric';
+  readonly maxLabelBytes?: number;
   /** The usage flags are constants, and only CKA_ALLOWED_MECHANISMS says how a key can be used. */
   readonly usageFromMechanisms?: boolean;
   /** All processes of a host share one login, so only one may be logged in at a time. */
@@ -142,11 +150,28 @@ export type ProfileOverrides = Partial<
     | 'gcmMechanism'
     | 'maxMessageBytes'
     | 'typedHmacKeys'
+    | 'crossedUsages'
+    | 'templates'
+    | 'idFormat'
+    | 'idBytes'
+    | 'labelFormat'
+    | 'maxLabelBytes'
     | 'usageFromMechanisms'
     | 'sharedLogin'
     | 'deepBind'
   > & { readonly keyWrap: Partial<Profile['keyWrap']>; readonly readOnlySessions: boolean }
 >;
+
+/** Sets or removes one attribute, in the templates that match every selector given. */
+export interface TemplateChange {
+  /** A CKA_ name, or a number such as `0x80000001`. */
+  readonly attribute: string;
+  /** A CK_BBOOL, a CK_ULONG, `hex:` followed by bytes, or `omit`. */
+  readonly value: boolean | number | string;
+  readonly object?: 'public' | 'private' | 'secret' | undefined;
+  readonly keys?: readonly (KeySpec['type'] | 'P-256' | 'P-384' | 'P-521')[] | undefined;
+  readonly purpose?: KeyPurpose | undefined;
+}
 
 export const OMITTABLE_ATTRIBUTES = [
   'CKA_COPYABLE',

@@ -32,6 +32,7 @@ export function findProfile(name: string, overrides?: ProfileOverrides): Profile
     ...profile,
     ...fields,
     refinements: { ...profile.refinements, ...fields.refinements },
+    ...(fields.templates && { templates: [...(profile.templates ?? []), ...fields.templates] }),
     keyWrap: { ...profile.keyWrap, ...keyWrap },
     sessions: { ...profile.sessions, readOnly: readOnlySessions },
     custody,

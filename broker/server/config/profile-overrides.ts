@@ -4,11 +4,41 @@ import { z } from 'zod';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
 import { OMITTABLE_ATTRIBUTES, type ProfileOverrides } from '../../../hsm-adapters/profiles/profile.ts';
 import { RETURN_CODES } from '../../../hsm-adapters/profiles/return-codes.ts';
+import { changeProblem } from '../../../hsm-adapters/profiles/template-changes.ts';
 import { nearestName, quoteSource, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { isRecord } from '../../common/unknown.ts';
 
 const keyTypes = z.array(z.enum(['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac']));
 const mechanism = z.int().min(1).max(0xffff_ffff);
+const VALUE_FORMS = 'a boolean, a number, bytes such as `hex:0102`, or `omit`';
+const templateChange = z
+  .strictObject({
+    attribute: z
+      .string()
+      .regex(
+        /^(CKA_[A-Z_]+|0x[0-9a-f]{8})$/,
+        'expected a `CKA_` name, or a quoted number such as "0x80000001"',
+      )
+      .describe('A `CKA_` name or a quoted hex number.'),
+    value: z
+      .union([
+        z.boolean(),
+        z.int().min(0).max(0xffff_ffff),
+        z.string().regex(/^(omit|hex:([0-9a-fA-F]{2})+)$/, `expected ${VALUE_FORMS}`),
+      ])
+      .describe(`The new value: ${VALUE_FORMS}.`),
+    object: z.enum(['public', 'private', 'secret']).optional().describe('Only for this class of key object.'),
+    keys: z
+      .array(z.enum([...keyTypes.element.options, 'P-256', 'P-384', 'P-521']))
+      .min(1)
+      .optional()
+      .describe('Only for these key types or curves.'),
+    purpose: z.enum(['sign', 'encrypt', 'mac']).optional().describe('Only for keys with this purpose.'),
+  })
+  .superRefine((change, context) => {
+    const message = changeProblem(change);
+    if (message !== undefined) context.addIssue({ code: 'custom', message });
+  });
 
 export const overridesSchema = z
   .strictObject({
@@ -45,6 +75,22 @@ export const overridesSchema = z
       .min(256)
       .describe('The longest message that the device accepts for EdDSA, ML-DSA, HMAC and AES-GCM.'),
     typed_hmac_keys: z.boolean().describe('Create HMAC keys with a type such as CKK_SHA256_HMAC.'),
+    templates: z
+      .array(templateChange)
+      .describe(
+        'Attributes to set in, or omit from, the templates of new keys. Adds to the profile’s. A key that reads back as less protected is destroyed.',
+      ),
+    id_format: z.enum(['binary', 'alphanumeric']).describe('The form of a new key’s CKA_ID.'),
+    id_bytes: z
+      .int()
+      .min(1)
+      .max(64)
+      .describe('The length of a new key’s CKA_ID. Below 16, its label gets a random suffix.'),
+    label_format: z.enum(['text', 'alphanumeric']).describe('The form of a new key’s CKA_LABEL.'),
+    max_label_bytes: z.int().min(8).max(255).describe('A new key’s CKA_LABEL is shortened to this length.'),
+    crossed_usages: z
+      .boolean()
+      .describe('CKA_SIGN and CKA_ENCRYPT share one flag, as do CKA_DECRYPT and CKA_VERIFY.'),
     usage_from_mechanisms: z
       .boolean()
       .describe('Read a key’s usage from CKA_ALLOWED_MECHANISMS instead of its flags.'),
@@ -60,6 +106,7 @@ export const overridesSchema = z
           .describe('The hashes that RSA-OAEP unwrapping accepts.'),
         wraps: keyTypes.describe('Key types that the token can wrap for replication.'),
         unwraps: keyTypes.describe('Key types that the token can unwrap.'),
+        hides_unwrapped_length: z.boolean().describe('CKA_VALUE_LEN of an unwrapped secret key reads as 0.'),
         value_len_on_unwrap: z.boolean().describe('Send CKA_VALUE_LEN when unwrapping a secret key.'),
       })
       .partial()

@@ -14,14 +14,14 @@ const CURVE_OID = {
 } as const;
 
 /** 1.3.6.1.4.1.11591.15.1, which named the curve before RFC 8410. Luna uses it. */
-export const LEGACY_ED25519_OID: Buffer = Buffer.from('06092b06010401da470f01', 'hex');
+const LEGACY_ED25519_OID = Buffer.from('06092b06010401da470f01', 'hex');
 
 /** id-Ed25519 (RFC 8410), the PrintableString `edwards25519`, which PKCS#11 v3 also allows, and the legacy name. */
-const ED25519_PARAMS = [
+export const ED25519_PARAMS: readonly [Buffer, ...Buffer[]] = [
   Buffer.from('06032b6570', 'hex'),
   Buffer.from('130c656477617264733235353139', 'hex'),
   LEGACY_ED25519_OID,
-] as const;
+];
 
 const COORDINATE_BYTES = { 'P-256': 32, 'P-384': 48, 'P-521': 66 } as const;
 

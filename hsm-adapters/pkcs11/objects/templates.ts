@@ -2,10 +2,11 @@
 
 import type { NewObject } from '../../adapter.ts';
 import type { KeyPurpose, KeySpec } from '../../algorithms.ts';
-import type { OmittedAttribute, Profile } from '../../profiles/profile.ts';
+import type { OmittedAttribute, Profile, TemplateChange } from '../../profiles/profile.ts';
+import { attributeType, safeValue } from '../../profiles/template-changes.ts';
 import { CKA, CKK, CKM, CKO, CKP_ML_DSA } from '../cryptoki/constants.ts';
 import { type Attribute, type Mechanism, mechanism } from '../cryptoki/cryptoki.ts';
-import { ecParams, LEGACY_ED25519_OID, type PublicMaterial } from './public-key.ts';
+import { ED25519_PARAMS, ecParams, type PublicMaterial } from './public-key.ts';
 
 /**
  * Templates set every flag, because defaults are unsafe: SoftHSM's keys are non-sensitive with all usages. A private
@@ -59,6 +60,33 @@ function immutableFlags(profile: Profile): Attribute[] {
   ].filter(({ type }) => !isOmitted(profile, type));
 }
 
+/** Applies the profile's `templates`. Only permanent keys are read back, so the others keep their protective flags. */
+function changed(
+  template: readonly Attribute[],
+  object: TemplateChange['object'],
+  { spec, purpose }: Pick<NewObject, 'spec'> & Partial<NewObject>,
+  permanent: boolean,
+  profile: Profile,
+): Attribute[] {
+  let result = [...template];
+  for (const change of profile.templates ?? []) {
+    const isSelected =
+      (change.object ?? object) === object &&
+      (change.purpose ?? purpose) === purpose &&
+      (change.keys?.some((one) => one === spec.type || (spec.type === 'ec' && one === spec.curve)) ?? true);
+    if (!isSelected || (!permanent && safeValue(change) !== undefined)) continue;
+    const [type, { value }] = [attributeType(change), change];
+    result = result.filter((one) => one.type !== type);
+    if (value === 'omit') continue;
+    const at = type === CKA.MODIFIABLE ? result.length : 0;
+    result.splice(at, 0, {
+      type,
+      value: typeof value === 'string' ? Buffer.from(value.slice('hex:'.length), 'hex') : value,
+    });
+  }
+  return result;
+}
+
 export function keyType(spec: KeySpec): number {
   switch (spec.type) {
     case 'ec':
@@ -110,7 +138,7 @@ export function usagesOf(purpose: KeyPurpose): readonly string[] {
  */
 export function privateTemplate(object: NewObject, lifetime: Lifetime, profile: Profile): Attribute[] {
   const permanent = lifetime === 'permanent';
-  return [
+  const template = [
     { type: CKA.CLASS, value: CKO.PRIVATE_KEY },
     { type: CKA.KEY_TYPE, value: keyType(object.spec) },
     ...identity(object),
@@ -130,6 +158,7 @@ export function privateTemplate(object: NewObject, lifetime: Lifetime, profile: 
     ),
     ...immutableFlags(profile),
   ];
+  return changed(template, 'private', object, permanent, profile);
 }
 
 function publicFlags(object: NewObject, permanent: boolean, profile: Profile): Attribute[] {
@@ -171,7 +200,13 @@ export function publicTemplate(object: NewObject, lifetime: Lifetime, profile: P
   } else if (spec.type === 'ml-dsa') {
     template.push({ type: CKA.PARAMETER_SET, value: CKP_ML_DSA[spec.set] });
   }
-  return [...template, ...immutableFlags(profile)];
+  return changed(
+    [...template, ...immutableFlags(profile)],
+    'public',
+    object,
+    lifetime === 'permanent',
+    profile,
+  );
 }
 
 /** For C_CreateObject, because unwrapping a private key creates no public key object. */
@@ -193,7 +228,7 @@ export function publicObjectTemplate(
       { type: CKA.EC_POINT, value: material.point },
     );
   }
-  return [...template, ...immutableFlags(profile)];
+  return changed([...template, ...immutableFlags(profile)], 'public', object, true, profile);
 }
 
 const TYPED_HMAC = { 32: CKK.SHA256_HMAC, 48: CKK.SHA384_HMAC, 64: CKK.SHA512_HMAC } as const;
@@ -236,22 +271,23 @@ export function secretTemplate(
   ) {
     template.push({ type: CKA.VALUE_LEN, value: spec.bytes });
   }
-  return [...template, ...immutableFlags(profile)];
+  return changed([...template, ...immutableFlags(profile)], 'secret', object, permanent, profile);
 }
 
 /**
- * Returns an equivalent generation template to try once if the module refuses the standard one. Luna has another name
- * for Ed25519's curve. YubiHSM 2 derives an HMAC key's length from its type. The result is read back either way.
+ * Returns equivalent generation templates to try if the module refuses the first. Ed25519's curve has three names, and a
+ * typed HMAC key's length may follow from its type. The result is read back either way.
  */
-export function vendorVariant(
+export function vendorVariants(
   spec: KeySpec,
   template: readonly Attribute[],
   profile: Profile,
-): Attribute[] | undefined {
-  if (spec.type === 'ed25519')
-    return template.map((one) => (one.type === CKA.EC_PARAMS ? { ...one, value: LEGACY_ED25519_OID } : one));
-  if (spec.type !== 'hmac' || profile.typedHmacKeys !== true) return undefined;
-  return template.filter(({ type }) => type !== CKA.VALUE_LEN);
+): Attribute[][] {
+  const standard = template.findIndex(({ value }) => value === ED25519_PARAMS[0]);
+  if (standard >= 0)
+    return ED25519_PARAMS.slice(1).map((value) => template.with(standard, { type: CKA.EC_PARAMS, value }));
+  if (spec.type !== 'hmac' || profile.typedHmacKeys !== true) return [];
+  return [template.filter(({ type }) => type !== CKA.VALUE_LEN)];
 }
 
 const KEY_GENERATION = {
@@ -269,7 +305,7 @@ export function generationMechanism(spec: KeySpec): Mechanism {
 
 /** A one-time AES-256 key encryption key for one destination. The `wrapping` KEK is extractable, to be wrapped itself. */
 export function kekTemplate(role: 'wrapping' | 'unwrapping' | 'local', profile: Profile): Attribute[] {
-  return [
+  const template = [
     { type: CKA.CLASS, value: CKO.SECRET_KEY },
     { type: CKA.KEY_TYPE, value: CKK.AES },
     ...flags(
@@ -290,6 +326,7 @@ export function kekTemplate(role: 'wrapping' | 'unwrapping' | 'local', profile: 
     ),
     ...(role === 'unwrapping' ? [] : [{ type: CKA.VALUE_LEN, value: 32 }]),
   ];
+  return changed(template, 'secret', { spec: { type: 'aes', bytes: 32 } }, false, profile);
 }
 
 /** The transport public key can only wrap, both where it is generated and where it is imported. */
@@ -313,7 +350,7 @@ export function transportTemplates(
   modulusBits: number,
   profile: Profile,
 ): { publicKey: Attribute[]; privateKey: Attribute[] } {
-  return {
+  const { publicKey, privateKey } = {
     publicKey: [
       { type: CKA.CLASS, value: CKO.PUBLIC_KEY },
       { type: CKA.MODULUS_BITS, value: modulusBits },
@@ -338,14 +375,26 @@ export function transportTemplates(
       ),
     ],
   };
+  const key = { spec: { type: 'rsa', modulusBits } } as const;
+  return {
+    publicKey: changed(publicKey, 'public', key, false, profile),
+    privateKey: changed(privateKey, 'private', key, false, profile),
+  };
 }
 
 export function transportPublicTemplate(modulus: Buffer, exponent: Buffer, profile: Profile): Attribute[] {
-  return [
+  const template = [
     { type: CKA.CLASS, value: CKO.PUBLIC_KEY },
     { type: CKA.KEY_TYPE, value: CKK.RSA },
     { type: CKA.MODULUS, value: modulus },
     { type: CKA.PUBLIC_EXPONENT, value: exponent },
     ...transportPublicFlags(profile),
   ];
+  return changed(
+    template,
+    'public',
+    { spec: { type: 'rsa', modulusBits: 8 * modulus.length } },
+    false,
+    profile,
+  );
 }

@@ -2,7 +2,9 @@
 
 import { commandName } from '../../../broker/common/command-hint.ts';
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
+import { isShortId } from '../../profiles/identifiers.ts';
 import type { Profile } from '../../profiles/profile.ts';
+import { attributeType } from '../../profiles/template-changes.ts';
 import { ckr, ckrName, ckrPerformed, ckrReason } from '../cryptoki/ckr.ts';
 import { CKA } from '../cryptoki/constants.ts';
 import {
@@ -26,7 +28,7 @@ import {
   privateTemplate,
   publicTemplate,
   secretTemplate,
-  vendorVariant,
+  vendorVariants,
 } from './templates.ts';
 
 /**
@@ -70,8 +72,8 @@ export class TokenObjects {
 
   /** Rejects an invalid or unsupported key before anything is created. */
   check(object: NewObject, origin: 'made' | 'imported'): void {
-    if (!/^[0-9a-f]{32}$/.test(object.ckaId))
-      throw refusal('REQUEST_INVALID', 'CKA_ID must be 16 bytes of hex');
+    if (!/^([0-9a-f]{2}){1,64}$/.test(object.ckaId))
+      throw refusal('REQUEST_INVALID', 'CKA_ID must be 1 to 64 bytes of hex');
     const labelBytes = Buffer.byteLength(object.label);
     if (labelBytes === 0 || labelBytes > 255)
       throw refusal('REQUEST_INVALID', 'a label must have 1 to 255 bytes');
@@ -118,16 +120,20 @@ export class TokenObjects {
     const template = isSecret(spec)
       ? secretTemplate(object, lifetime, profile, 'generated')
       : publicTemplate(object, lifetime, profile);
-    let made: ReturnType<typeof make>;
-    try {
-      made = make(template);
-    } catch (error) {
-      const variant = vendorVariant(spec, template, profile);
-      if (variant === undefined || !mayBeTemplateRefusal(error)) throw error;
-      // A vendor's code does not prove that nothing was created.
-      if (cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1).length > 0) throw error;
-      made = make(variant);
-    }
+    const attempt = (
+      first: readonly Attribute[],
+      [next, ...rest]: Attribute[][],
+    ): ReturnType<typeof make> => {
+      try {
+        return make(first);
+      } catch (error) {
+        if (next === undefined || !mayBeTemplateRefusal(error)) throw error;
+        // A vendor's code does not prove that nothing was created.
+        if (cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1).length > 0) throw error;
+        return attempt(next, rest);
+      }
+    };
+    const made = attempt(template, vendorVariants(spec, template, profile));
     if (lifetime !== 'permanent') this.requireTemporary(session, made.key, made.publicKey);
     return made;
   }
@@ -162,7 +168,7 @@ export class TokenObjects {
     }
   }
 
-  /** Reads the object back and checks it. On failure, destroys everything with its CKA_ID, which was checked as unused. */
+  /** Reads the object back and checks it. On failure, destroys what was created. */
   create(
     session: SessionHandle,
     object: NewObject,
@@ -171,10 +177,13 @@ export class TokenObjects {
   ): ObjectAttributes {
     const taken = this.cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1);
     if (taken.length > 0) throw refusal('KEY_UNUSABLE', `CKA_ID ${object.ckaId} is taken`);
+    let handle: ObjectHandle | undefined;
     try {
-      const handle = make();
+      handle = make();
       const attributes = this.read(session, handle, isSecret(object.spec) ? 'secret' : 'private');
-      const difference = attributeMismatch(object, origin, attributes);
+      const label = this.#isChanged(CKA.LABEL) ? attributes.label : object.label;
+      const difference =
+        attributeMismatch({ ...object, label }, origin, attributes) ?? this.#storageMismatch(session, handle);
       if (difference !== undefined) {
         throw new AdapterError(
           'KEY_UNUSABLE',
@@ -186,14 +195,50 @@ export class TokenObjects {
       }
       return attributes;
     } catch (error) {
-      this.#cleanUp(session, object.ckaId, error);
+      this.#cleanUp(session, object, handle, error);
       throw error;
     }
   }
 
-  #cleanUp(session: SessionHandle, ckaId: string, reason: unknown): void {
+  #isChanged(type: number): boolean {
+    return this.profile.templates?.some((change) => attributeType(change) === type) === true;
+  }
+
+  /** A template without these flags leaves them to the module's defaults. */
+  #storageMismatch(session: SessionHandle, key: ObjectHandle): string | undefined {
+    const name = (['TOKEN', 'PRIVATE'] as const).find(
+      (one) => this.#isChanged(CKA[one]) && this.cryptoki.attribute(session, key, CKA[one])?.[0] !== 1,
+    );
+    return name && `CKA_${name} is false, not true`;
+  }
+
+  /** Destroys the objects of a new key, and no foreign object that has the same short CKA_ID. */
+  destroyNew(session: SessionHandle, ckaId: string, label: string): void {
+    const find = (): ObjectHandle[] =>
+      this.cryptoki
+        .findObjects(session, tokenObjectTemplate(ckaId), 8)
+        .filter(
+          (one) =>
+            !isShortId(ckaId) || this.cryptoki.attribute(session, one, CKA.LABEL)?.toString() === label,
+        );
     try {
-      this.destroyAll(session, this.cryptoki.findObjects(session, tokenObjectTemplate(ckaId), 8));
+      this.destroyAll(session, find());
+    } catch (error) {
+      // The public key may have gone with the private key.
+      if (find().length > 0) throw error;
+    }
+  }
+
+  #cleanUp(
+    session: SessionHandle,
+    { ckaId, label }: NewObject,
+    key: ObjectHandle | undefined,
+    reason: unknown,
+  ): void {
+    try {
+      // The module may have changed the key's CKA_ID or label.
+      if (key !== undefined) this.destroyAll(session, [key]);
+      this.destroyNew(session, ckaId, label);
     } catch (cause) {
       const message = `objects with CKA_ID ${ckaId} may be left on the token: ${text(cause)}; original error: ${text(reason)}`;
       throw new AdapterError('INVARIANT_BROKEN', message, { performed: 'unknown', cause });

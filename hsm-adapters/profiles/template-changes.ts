@@ -1,0 +1,53 @@
+/** Decides which changes to the templates of new keys are allowed. */
+
+import { CKA } from './attribute-types.ts';
+import type { Profile, TemplateChange } from './profile.ts';
+
+const TYPES: ReadonlyMap<string, number> = new Map(
+  Object.entries(CKA).map(([name, type]) => [`CKA_${name}`, type]),
+);
+const USAGE = /^CKA_((SIGN|VERIFY)(_RECOVER)?|ENCRYPT|DECRYPT|WRAP|UNWRAP|DERIVE)$/;
+const SAFE_VALUES: Readonly<Record<string, boolean>> = {
+  CKA_TOKEN: true,
+  CKA_PRIVATE: true,
+  CKA_SENSITIVE: true,
+  CKA_EXTRACTABLE: false,
+  CKA_MODIFIABLE: false,
+  CKA_COPYABLE: false,
+};
+/** CKA_VALUE, CKA_TRUSTED, the key's CKA_ID and history, and the private parts of an RSA key. */
+const FIXED = [0x11, 0x86, 0x102, 0x163, 0x164, 0x165, 0x123, 0x124, 0x125, 0x126, 0x127, 0x128];
+
+export function attributeType({ attribute }: TemplateChange): number {
+  return TYPES.get(attribute) ?? Number(attribute);
+}
+
+/** Returns the value that protects a key, or undefined if the attribute is not about protection. */
+export function safeValue({ attribute }: TemplateChange): boolean | undefined {
+  return USAGE.test(attribute) ? false : SAFE_VALUES[attribute];
+}
+
+/** Returns the reason that the configuration refuses a change. Leaving a flag out is safe, because keys are read back. */
+export function changeProblem(change: TemplateChange): string | undefined {
+  const { attribute, value, object } = change;
+  const type = attributeType(change);
+  if (Number.isNaN(type)) return `unknown attribute ${attribute}: write its number, such as "0x80000001"`;
+  const name = [...TYPES].find(([, known]) => known === type)?.[0] ?? attribute;
+  if (name !== attribute) return `${attribute} is a standard attribute: write \`${name}\``;
+  if (type === CKA.ID || (type === CKA.LABEL && value !== 'omit'))
+    return `${name} identifies the key: use \`id_format\`, \`id_bytes\`, \`label_format\` or \`max_label_bytes\``;
+  if (value === 'omit') return undefined;
+  // A nested template, such as CKA_WRAP_TEMPLATE, consists of pointers.
+  if (FIXED.includes(type) || type >>> 8 === 0x40_0002) return `${name} cannot be set by an override`;
+  const safe = safeValue(change);
+  if (safe === undefined || value === safe || (object === 'public' && type !== CKA.TOKEN)) return undefined;
+  return `that value of ${name} would weaken the key: write \`${safe}\` or \`omit\``;
+}
+
+/** Returns the attributes whose effect reading a key back may not reveal. */
+export function unverifiedAttributes({ omits, templates = [] }: Profile): readonly string[] {
+  const changed = templates.filter(
+    ({ attribute, value }) => !TYPES.has(attribute) || (USAGE.test(attribute) && value === 'omit'),
+  );
+  return [...new Set([...omits, ...changed.map(({ attribute }) => attribute)])];
+}
