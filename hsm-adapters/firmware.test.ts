@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { isFirmwareCondition, matchesFirmware } from './firmware.ts';
+import { isFirmwareCondition, matchesFirmware, unmetRequirements } from './firmware.ts';
 
 describe('firmware is compared number by number', () => {
   test.each([
@@ -36,5 +36,19 @@ describe('firmware is compared number by number', () => {
       expect(isFirmwareCondition(text)).toBe(false);
       expect(() => matchesFirmware('7.8', text)).toThrow('not a valid firmware condition');
     },
+  );
+});
+
+test.each([
+  ['YubiHSM', '2.20', '>=2.4', false],
+  ['YubiHSM', '2.40', '>=2.4', true],
+  ['YubiHSM', '2.31', '>=2.3.2', false],
+  ['YubiHSM', '2.4', '>=2.4', false],
+  ['YubiHSM', '2.4.0', '>=2.40', true],
+  ['YubiHSM', '2.3.2', '>=2.40', false],
+  ['another model', '2.20', '>=2.4', true],
+])('%s with reported firmware %s meets %s: %s', (model, firmware, condition, isMet) => {
+  expect(unmetRequirements({ model, firmware, mode: 'unknown' }, { firmware: condition })).toHaveLength(
+    isMet ? 0 : 1,
   );
 });

@@ -49,8 +49,12 @@ export class RuntimeManifests {
     { since = '', until }: Window,
   ): { readonly filter: Filter; readonly held: Filter } {
     const { kind, name } = suspect;
-    const had = ({ firmware, module }: TokenFacts) =>
-      kind === 'firmware' ? matchesFirmware(firmware, name) : module === '' ? undefined : module === name;
+    const had = ({ firmware, model, module }: TokenFacts) =>
+      kind === 'firmware'
+        ? matchesFirmware(firmware, name, model)
+        : module === ''
+          ? undefined
+          : module === name;
     const noteUnknown = (token: string) =>
       this.#inquiry.notes.add(
         `the log does not show whether ${token} had ${kind} ${name}: the report assumes that it did`,

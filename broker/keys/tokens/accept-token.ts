@@ -1,7 +1,7 @@
 /** Lets an operator accept a replacement device for a configured token. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { deviceText } from '../../../hsm-adapters/firmware.ts';
+import { deviceText, vendorFirmware } from '../../../hsm-adapters/firmware.ts';
 import { Failure } from '../../common/errors/failure.ts';
 
 /**
@@ -21,7 +21,8 @@ export async function acceptToken(
     throw invalid(`token ${name} has not been replaced by another device: there is nothing to accept`);
   if (token.stranger !== serial)
     throw invalid(`the token that waits to be accepted as ${name} has serial ${token.stranger}`);
-  const isNamed = device === undefined ? serial !== token.knownSerial : device === deviceText(token.info!);
+  const named = device?.replace(/[^/]+(?=\/\w+$)/, (firmware) => vendorFirmware({ ...token.info, firmware }));
+  const isNamed = named === undefined ? serial !== token.knownSerial : named === deviceText(token.info!);
   if (!isNamed)
     throw new Failure('CONFLICT', `that does not match what token ${name} reports: ${token.advice}`);
   const owner = tokens.find((other) => other !== token && other.knownSerial === serial);

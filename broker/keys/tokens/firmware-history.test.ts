@@ -48,3 +48,8 @@ it.each([
   const version = { createdAt, provenance, objects: [first], takenOff: others } as unknown as KeyVersion;
   expect(history.madeOn(version)).toEqual(expected);
 });
+
+it.each(['2.20', '2.2.0'])('reads a stored YubiHSM firmware %s as the vendor writes it', (firmware) => {
+  const entry = { time: '2026-01-01', detail: { tokens: [{ serial: '01', model: 'YubiHSM', firmware }] } };
+  expect(FirmwareHistory.of([entry]).latest('01').firmware).toBe('2.2.0');
+});

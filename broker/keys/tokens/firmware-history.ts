@@ -1,5 +1,6 @@
 /** Uses the audit log to find the firmware and module on which a key version was created and used. */
 
+import { vendorFirmware } from '../../../hsm-adapters/firmware.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { type KeyVersion, originalObjects } from '../key-catalog.ts';
 
@@ -21,6 +22,7 @@ interface LoggedGenerations {
 /** A token's entry in a runtime manifest. An empty string means unknown. */
 export interface TokenFacts {
   readonly serial: string;
+  readonly model?: string | undefined;
   readonly firmware: string;
   /** SHA-256 of the PKCS#11 module, hex. */
   readonly module: string;
@@ -104,10 +106,12 @@ function tokensOf({ detail }: Entry): readonly TokenFacts[] {
   const tokens = detail?.['tokens'];
   if (!Array.isArray(tokens)) return [];
   return tokens.flatMap((token: unknown) => {
-    const { serial, firmware, module } = (token ?? {}) as Partial<Record<keyof TokenFacts, unknown>>;
+    const { serial, model, firmware, module } = (token ?? {}) as Partial<Record<keyof TokenFacts, unknown>>;
     // An offline token has no serial or firmware.
-    return typeof serial === 'string' && typeof firmware === 'string'
-      ? [{ serial, firmware, module: typeof module === 'string' ? module : '' }]
-      : [];
+    if (typeof serial !== 'string' || typeof firmware !== 'string') return [];
+    const device = { serial, firmware, model: typeof model === 'string' ? model : undefined };
+    return [
+      { ...device, firmware: vendorFirmware(device), module: typeof module === 'string' ? module : '' },
+    ];
   });
 }

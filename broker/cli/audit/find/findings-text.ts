@@ -1,5 +1,6 @@
 /** Formats the results of `audit find` as text, a table or CSV. */
 
+import { vendorFirmware } from '../../../../hsm-adapters/firmware.ts';
 import { citedApproval, countingPolicy } from '../../../approvals/audit/used-approval.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf, valuesOf } from '../../../audit/query/dimensions.ts';
@@ -96,8 +97,9 @@ function entryText(entry: Entry, generations: Generations): string {
     [
       'token',
       valuesOf(entry, 'token').map((serial) => {
-        const { mode, firmware, module } = tokens.find((token) => token['serial'] === serial) ?? {};
-        return module === undefined ? serial : `${serial}: ${mode}, firmware ${firmware}, module ${module}`;
+        const { mode, model, firmware, module } = tokens.find((token) => token['serial'] === serial) ?? {};
+        const version = vendorFirmware({ model: String(model), firmware: String(firmware) });
+        return module === undefined ? serial : `${serial}: ${mode}, firmware ${version}, module ${module}`;
       }),
     ],
     [

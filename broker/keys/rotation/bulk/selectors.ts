@@ -114,7 +114,8 @@ function conditionOf(text: string, now: number, serials: Serials): Condition {
 
 function tokenTest(text: string): ((facts: TokenFacts) => Answer) | undefined {
   const [, condition = ''] = /^firmware(.+)$/.exec(text) ?? [];
-  if (isFirmwareCondition(condition)) return ({ firmware }) => matchesFirmware(firmware, condition);
+  if (isFirmwareCondition(condition))
+    return ({ firmware, model }) => matchesFirmware(firmware, condition, model);
   const [, digest] = /^module=sha256:([0-9a-f]{64})$/i.exec(text) ?? [];
   if (digest !== undefined)
     return ({ module }) => (module === '' ? undefined : module === digest.toLowerCase());
