@@ -68,6 +68,18 @@ export function isUnknownCode(error: unknown): error is AdapterError & { readonl
   );
 }
 
+/**
+ * The device refused a request with a code that names no cause, and has not been shown to be faulty. A retry may
+ * succeed. The reason says what it refused: the input, the key, or (SESSION_LIMIT) valid work for the moment.
+ */
+export class DeviceRefusal extends AdapterError {
+  declare readonly reason: 'REQUEST_INVALID' | 'CIPHERTEXT_REJECTED' | 'KEY_UNUSABLE' | 'SESSION_LIMIT';
+
+  constructor(reason: DeviceRefusal['reason'], error: AdapterError, performed: Performed = error.performed) {
+    super(reason, error.message, { performed, ckr: error.ckr });
+  }
+}
+
 /** A message exceeds the profile's `maxMessageBytes`. The token was not called. Callers may see the text. */
 export class MessageTooLong extends AdapterError {
   readonly bytes: number;
@@ -354,6 +366,8 @@ export interface TokenAdapter {
   decrypt(operation: DecryptOperation, context: OperationContext): Promise<Uint8Array>;
   /** Returns the XOR of the token's RNG and the worker's CSPRNG. */
   random(bytes: number, context: OperationContext): Promise<Uint8Array>;
+  /** Runs the profile's health probe, which uses no key. */
+  probe(context: OperationContext): Promise<unknown>;
 
   /** Calls `listener` after every change of `state` or `loginGeneration`. Returns a function that unsubscribes. */
   watch(listener: (token: TokenAdapter) => void): () => void;

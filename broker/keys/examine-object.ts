@@ -1,6 +1,11 @@
 /** Finds a key version's object on a token, compares its attributes with the catalog, and self-tests it. */
 
-import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import {
+  AdapterError,
+  DeviceRefusal,
+  type ObjectAttributes,
+  type TokenAdapter,
+} from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { Log } from '../common/telemetry/log.ts';
 import { catalogMismatch, kindOf } from './expected-attributes.ts';
@@ -14,6 +19,7 @@ export type Examined =
       readonly finding: string;
       /** True for a transient token error, which reveals nothing about the object. */
       readonly isTrouble: boolean;
+      readonly isRefused?: boolean;
       /** No object has its CKA_ID. */
       readonly isMissing: boolean;
     };
@@ -58,6 +64,7 @@ export async function examineObject(
     return {
       finding: ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`,
       isTrouble: isTransientTokenError(error),
+      isRefused: error instanceof DeviceRefusal && reason !== 'SESSION_LIMIT',
       isMissing: reason === 'KEY_MISSING_ON_TOKEN',
     };
   }

@@ -9,6 +9,7 @@ import {
   AdapterError,
   type AdapterReason,
   type DecryptOperation,
+  DeviceRefusal,
   isUnknownCode,
   type ObjectAttributes,
   type OperationContext,
@@ -47,7 +48,11 @@ const TRANSIENT_REASONS: ReadonlySet<AdapterReason> = new Set([
 ]);
 
 export function isTransientTokenError(error: unknown): boolean {
-  return isUnknownCode(error) || (error instanceof AdapterError && TRANSIENT_REASONS.has(error.reason));
+  return (
+    error instanceof DeviceRefusal ||
+    isUnknownCode(error) ||
+    (error instanceof AdapterError && TRANSIENT_REASONS.has(error.reason))
+  );
 }
 
 const SELF_TEST_TIMEOUT_MS = 10_000;

@@ -37,8 +37,8 @@ interface TokenKeysState {
   rounds: number;
   readonly refs: Map<string, Omit<Binding, 'token'>>;
   readonly unusable: Map<string, string>;
-  /** The unusable keys whose self-test hit a transient token error, and so had no result. */
-  readonly unproven: Set<string>;
+  /** The unusable keys to self-test again, because the token failed, refused the key, or lost its handle. */
+  readonly unproven: Map<string, 'failed' | 'refused' | 'lost'>;
   /** The key at which the last `retrySelfTests` stopped. The next run starts after it. */
   endedWith: string | undefined;
 }
@@ -82,7 +82,7 @@ export class TokenKeys {
       rounds: 0,
       refs: new Map(),
       unusable: new Map(),
-      unproven: new Set(),
+      unproven: new Map(),
       endedWith: undefined,
     });
     token.watch((changed) => this.#changed(changed));
@@ -214,7 +214,12 @@ export class TokenKeys {
   /** True if the object is missing or does not match the catalog. False after a transient error, which is retried. */
   isRefuted(token: TokenAdapter, keyId: string): boolean {
     const state = this.#states.get(token);
-    return state?.unusable.has(keyId) === true && !state.unproven.has(keyId);
+    return state?.unusable.has(keyId) === true && (state.unproven.get(keyId) ?? 'lost') === 'lost';
+  }
+
+  /** True if a working token refused the key's self-test, which is retried. */
+  isRefused(token: TokenAdapter, keyId: string): boolean {
+    return this.#states.get(token)?.unproven.get(keyId) === 'refused';
   }
 
   /** Drops a binding whose object turned out to be missing or wrong. Ignores a binding from an earlier login. */
@@ -223,6 +228,8 @@ export class TokenKeys {
     if (state === undefined || state.refs.get(keyId)?.object !== object) return;
     state.refs.delete(keyId);
     state.unusable.set(keyId, why);
+    // A device that has restarted may only have forgotten the handle, so search for the object once more.
+    state.unproven.set(keyId, 'lost');
     this.#options.log('error', 'key left service on a token', { token: token.name, key: keyId, why });
     this.#rebuild();
   }
@@ -343,7 +350,7 @@ export class TokenKeys {
     }
     // A transient token error does not undo an earlier successful self-test.
     if (examined.isTrouble && state.refs.has(key)) return;
-    if (examined.isTrouble) state.unproven.add(key);
+    if (examined.isTrouble) state.unproven.set(key, examined.isRefused ? 'refused' : 'failed');
     state.unusable.set(key, examined.finding);
     this.#options.log('error', 'key cannot be used on a token', {
       token: token.name,

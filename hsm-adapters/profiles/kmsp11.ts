@@ -17,8 +17,8 @@ export const kmsp11: Profile = {
   lacks: ['ES512', 'Ed25519', 'RS384', 'PS384', ...ML_DSA],
   // Generation accepts only a label and vendor attributes. Create keys in Cloud KMS and import them.
   makes: [],
-  // The library returns this code for every failed request, including a bad tag.
-  ambiguousRejections: { A256GCM: ['CKR_DEVICE_ERROR'], 'RSA-OAEP-256': [] },
+  // C_GenerateRandom is a billed remote call that needs its own permission.
+  probe: 'token-info',
   login: { pin: 'any text: the library ignores the PIN', lockout: 'none' },
   keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
   // CKM_CLOUDKMS_AES_GCM.

@@ -17,6 +17,9 @@ export const nethsm: Profile = {
   lacks: ['HS256', 'HS384', 'HS512', 'A256GCM', ...ML_DSA],
   // A generated RSA key can both sign and decrypt, whatever the template says.
   makes: ['ec', 'ed25519'],
+  loginPerSession: true,
+  // C_Login returns this for every failed request. From an operational device, it means a wrong passphrase.
+  refinements: { CKR_USER_TYPE_INVALID: 'TOKEN_LOGIN_BLOCKED' },
   login: { pin: 'the passphrase of the Operator', lockout: 'not documented: assume one attempt' },
   keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
   // CKA_LOCAL is false even for generated keys.

@@ -35,7 +35,10 @@ export interface Profile {
   readonly lacks: readonly Algorithm[];
   /** Key types that the module can generate. Existing keys of other types can be bound if their algorithms work. */
   readonly makes: readonly KeySpec['type'][];
-  /** Overrides the reasons in `return-codes.ts`, by CKR_ name or, for vendor codes, by hex number. */
+  /**
+   * Overrides the reasons in `return-codes.ts`, by CKR_ name or, for vendor codes, by hex number. At login, a code listed
+   * as TOKEN_UNREACHABLE uses no PIN retry, and one listed as TOKEN_LOGIN_BLOCKED means a wrong PIN.
+   */
   readonly refinements: Readonly<Record<string, AdapterReason>>;
   /**
    * Generic codes that the module also returns for a bad ciphertext. They become CIPHERTEXT_REJECTED if the key still
@@ -125,6 +128,10 @@ export interface Profile {
   readonly usageFromMechanisms?: boolean;
   /** All processes of a host share one login, so only one may be logged in at a time. */
   readonly sharedLogin?: boolean;
+  /** Each session needs its own C_Login, so the worker keeps the PIN in memory. */
+  readonly loginPerSession?: boolean;
+  /** The health probe: C_GenerateRandom by default, or C_GetTokenInfo where calls are billed or need a permission. */
+  readonly probe?: 'random' | 'token-info';
   /** False loads the module without RTLD_DEEPBIND, so that Node's OpenSSL overrides the one that it links. */
   readonly deepBind?: boolean;
   /** Requirements on the host, which `doctor` and `init --production` write into the configuration. */
@@ -158,6 +165,8 @@ export type ProfileOverrides = Partial<
     | 'maxLabelBytes'
     | 'usageFromMechanisms'
     | 'sharedLogin'
+    | 'loginPerSession'
+    | 'probe'
     | 'deepBind'
   > & { readonly keyWrap: Partial<Profile['keyWrap']>; readonly readOnlySessions: boolean }
 >;

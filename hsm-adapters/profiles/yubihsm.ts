@@ -14,6 +14,13 @@ export const yubihsm: Profile = {
   transport: { kind: 'authenticated and encrypted', says: 'an SCP03 session that ends in the device' },
   lacks: ['A256GCM', ...ML_DSA],
   makes: ['ec', 'ed25519', 'rsa', 'hmac'],
+  refinements: {
+    // A wrong password gives CKR_PIN_INCORRECT, so a login that fails with one of these two can be retried.
+    CKR_DEVICE_ERROR: 'TOKEN_UNREACHABLE',
+    CKR_FUNCTION_FAILED: 'TOKEN_UNREACHABLE',
+    // This refers to the secure channel, never to a caller's ciphertext.
+    CKR_ENCRYPTED_DATA_INVALID: 'SESSION_LOST',
+  },
   login: {
     pin: 'the id of an authentication key as four hex digits, followed by its password',
     lockout: 'not documented: assume one attempt',

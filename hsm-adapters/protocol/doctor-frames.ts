@@ -98,7 +98,7 @@ export type DoctorFinding =
   | { readonly kind: 'inventory'; readonly inventory: Inventory }
   | {
       readonly kind: 'login';
-      readonly outcome: 'accepted' | 'rejected' | 'error' | 'not-tried';
+      readonly outcome: 'accepted' | 'rejected' | 'deferred' | 'error' | 'not-tried';
       readonly why?: string;
     }
   | { readonly kind: 'sessions'; readonly opened: number; readonly refusedWith?: string | undefined }

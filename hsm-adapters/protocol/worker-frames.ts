@@ -18,11 +18,12 @@ import type { KeyPurpose, KeySpec } from '../algorithms.ts';
  * | Start       | broker →  | JSON `WorkerStart` |
  * | Found       | ← worker  | JSON `TokenInfo`: module loaded, token matched, not logged in |
  * | Login       | broker →  | empty: the attempt is recorded, so the worker may call C_Login once |
- * | LoggedIn    | ← worker  | JSON `{ outcome: 'accepted' \| 'rejected' \| 'error', ckr?, why? }`: if accepted, the session pool is open |
+ * | LoggedIn    | ← worker  | JSON `{ outcome: 'accepted' \| 'rejected' \| 'deferred' \| 'error', ckr?, why? }`: if accepted, the session pool is open |
  * | Sign        | broker →  | u32 object · u8 algorithm (index in ALGORITHMS) · u32 milliseconds left · data |
  * | Encrypt     | broker →  | u32 object · u32 milliseconds left · u32 associated data length · associated data · data |
  * | Decrypt     | broker →  | u32 object · u8 algorithm · u32 milliseconds left · u16 session to avoid (0xffff: none) · u8 IV length · IV · u32 associated data length · associated data · data |
  * | Random      | broker →  | u32 milliseconds left · u32 length |
+ * | TokenInfo   | broker →  | empty: calls C_GetTokenInfo as a health probe; Done is empty |
  * | Cancel      | broker →  | empty: drops the request with this id if it has not started; the request is still answered |
  * | Administer  | broker →  | JSON `AdministrationRequest` (bytes as base64) |
  * | Done        | ← worker  | result bytes; for Encrypt: u16 session · 12-byte IV · sealed |
@@ -56,6 +57,7 @@ export const WorkerFrame = {
   Stop: 16,
   Count: 17,
   Counted: 18,
+  TokenInfo: 19,
 } as const;
 
 export interface WorkerStart {

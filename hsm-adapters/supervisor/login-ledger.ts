@@ -2,6 +2,9 @@
 
 import type { Device } from '../adapter.ts';
 
+/** `deferred`: the device was busy or absent, so the attempt used no PIN retry and may be repeated. */
+export type LoginOutcome = 'accepted' | 'rejected' | 'deferred';
+
 /** The token's PIN retry flags. `isUncounted` is true if they are reliable and show no wrong PIN. */
 export interface PinFlags {
   readonly isUncounted: boolean;
@@ -35,7 +38,7 @@ export interface LoginLedger {
   ): Promise<number | 'rejected' | 'unfinished' | LoginConflict>;
   /** Records that the attempt's worker exited without an outcome, so that other brokers stop waiting for one. */
   recordNoOutcome?(tokenSerial: string): Promise<void>;
-  recordOutcome(tokenSerial: string, pinReference: string, outcome: 'accepted' | 'rejected'): Promise<void>;
+  recordOutcome(tokenSerial: string, pinReference: string, outcome: LoginOutcome): Promise<void>;
   lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'>;
   /** Clears the token's login attempts, for `tokens unblock`. */
   clear(tokenSerial: string): Promise<void>;

@@ -3,8 +3,8 @@
 import { lastmile } from '../../broker/common/command-hint.ts';
 import { messageOf } from '../../broker/common/unknown.ts';
 import type { Device, TokenConfig, TokenInfo } from '../adapter.ts';
-import { deviceText, unmetRequirements } from '../firmware.ts';
-import type { LoginLedger } from './login-ledger.ts';
+import { deviceText, unmetRequirements, vendorFirmware } from '../firmware.ts';
+import type { LoginLedger, LoginOutcome } from './login-ledger.ts';
 import type { PinSource } from './pin-source.ts';
 
 /** The cause of a block that lasts until `unblock`. `requirement` refers to `require` in lastmile.yaml. */
@@ -23,6 +23,7 @@ interface Refusal {
  * - A rejected PIN is never retried until an operator runs `tokens unblock`.
  * - The same holds after an attempt with an unknown outcome, such as one interrupted by a broker crash, unless the
  *   token's PIN flags are reliable and show no wrong PIN.
+ * - An attempt that a busy or absent device deferred is repeated.
  * - If the label now belongs to another serial, an operator must accept that device first. Otherwise an attacker who
  *   can plant a token would receive the PIN.
  * - An operator must also accept a drained or newly accepted token whose firmware or mode has changed.
@@ -98,13 +99,15 @@ export class PinRetryGate {
    * A token in service may change its firmware within `require` without being accepted again. Cloud providers update
    * firmware without notice, and all tokens would otherwise stop on the same day.
    */
-  unrecognisedDeviceHint(found: Device, isDrained: boolean): string | undefined {
+  unrecognisedDeviceHint(found: TokenInfo, isDrained: boolean): string | undefined {
     const { serial } = found;
     const known = this.#knownSerial ?? serial;
     const readmit = lastmile`tokens readmit ${this.#name} --accept ${deviceText(found)} --reason '…'`;
     if (known === serial) {
       const was = this.#devices.find((device) => device.serial === serial && device.firmware !== '');
-      const isChanged = was !== undefined && deviceText(was) !== deviceText(found);
+      const isChanged =
+        was !== undefined &&
+        (vendorFirmware({ ...found, ...was }) !== found.firmware || was.mode !== found.mode);
       if (!isChanged || !(isDrained || this.#isJustAccepted)) return undefined;
       return `login withheld: the token had firmware ${was.firmware} and mode ${was.mode}, and now has firmware ${found.firmware} and mode ${found.mode}; if you made this change, run ${readmit}; otherwise find out who did`;
     }
@@ -171,7 +174,7 @@ export class PinRetryGate {
   }
 
   /** Runs in the background, which is safe because the attempt counts as a used PIN retry until it is stored. */
-  recordOutcome(serial: string, outcome: 'accepted' | 'rejected'): void {
+  recordOutcome(serial: string, outcome: LoginOutcome): void {
     this.#pendingSerial = undefined;
     if (outcome === 'accepted') this.#isJustAccepted = false;
     this.#ledger

@@ -12,10 +12,13 @@ import {
 } from '../adapter.ts';
 import { ALGORITHMS } from '../algorithms.ts';
 import { type FrameChannel, FrameError, TIMED } from '../processes/frame-channel.ts';
+import type { Profile } from '../profiles/profile.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 import type { RequestTable } from './request-table.ts';
 import type { WorkerMeter } from './use-meter.ts';
 import { detach, readEncryptResult } from './worker-messages.ts';
+
+const PROBE_BYTES = 8;
 
 type Admit = () => FrameChannel | AdapterError;
 
@@ -26,11 +29,13 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
   readonly #requests: RequestTable;
   readonly #hangLimitMs: number;
   readonly #admit: Admit;
+  readonly #probe: Profile['probe'];
   /** Safe to reuse, because `FrameChannel.send` copies it immediately. */
   readonly #header: Buffer = Buffer.alloc(40);
 
   /** The module is considered hung if an operation has no reply after `hangLimitMs`. */
-  constructor(requests: RequestTable, hangLimitMs: number, admit: Admit) {
+  constructor(requests: RequestTable, hangLimitMs: number, admit: Admit, probe: Profile['probe']) {
+    this.#probe = probe;
     this.#requests = requests;
     this.#hangLimitMs = hangLimitMs;
     this.#admit = admit;
@@ -105,6 +110,15 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
     const metered = this.meter?.object(object);
     // A decryption can make two calls: after a failure, the worker may decrypt a known-good ciphertext.
     return this.#requests.operation<Uint8Array>(context, this.#hangLimitMs, detach, send, metered, 2);
+  }
+
+  probe(context: OperationContext): Promise<unknown> {
+    if (this.#probe !== 'token-info') return this.random(PROBE_BYTES, context);
+    const channel = this.#admit();
+    if (channel instanceof AdapterError) return Promise.reject(channel);
+    return this.#requests.operation(context, this.#hangLimitMs, detach, (id) =>
+      channel.send(WorkerFrame.TokenInfo, id),
+    );
   }
 
   random(bytes: number, context: OperationContext): Promise<Uint8Array> {

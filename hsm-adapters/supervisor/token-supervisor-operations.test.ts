@@ -190,9 +190,12 @@ describe('operations', () => {
       supervised.worker.say(WorkerFrame.Failed, id, failure('CIPHERTEXT_REJECTED', 'unknown')),
     );
     expect(supervised.token.state).toBe('ready');
-    await answer((id) =>
-      supervised.worker.say(WorkerFrame.Failed, id, failure('TOKEN_UNREACHABLE', 'unknown')),
-    );
+    const fault = { ...failure('TOKEN_UNREACHABLE', 'unknown'), ckr: 'CKR_DEVICE_ERROR' };
+    await answer(async (id) => {
+      supervised.worker.say(WorkerFrame.Failed, id, fault);
+      await new Promise(setImmediate);
+      supervised.worker.say(WorkerFrame.Failed, supervised.worker.received(WorkerFrame.Random)[0].id, fault);
+    });
     expect(supervised.token.state).toBe('degraded');
     for (let turn = 0; turn < 16; turn += 1)
       await answer((id) => supervised.worker.say(WorkerFrame.Done, id, DATA));

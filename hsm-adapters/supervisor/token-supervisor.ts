@@ -6,6 +6,7 @@ import {
   type DecryptOperation,
   type Device,
   type EncryptResult,
+  isPlaceholderSerial,
   MessageTooLong,
   type ObjectRef,
   type OperationContext,
@@ -16,6 +17,7 @@ import {
   type TokenInfo,
   type TokenState,
 } from '../adapter.ts';
+import { vendorFirmware } from '../firmware.ts';
 import {
   type ChildExit,
   type ChildHandlers,
@@ -28,6 +30,7 @@ import type { ChildUser } from '../processes/child-side.ts';
 import { type FrameChannel, FrameError, TIMED } from '../processes/frame-channel.ts';
 import { findProfile, PROFILE_NAMES } from '../profiles/profiles.ts';
 import { type AdministrationRequest, type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
+import { FaultCheck } from './fault-check.ts';
 import type { LoginLedger } from './login-ledger.ts';
 import { type BlockedBy, PinRetryGate } from './pin-retry-gate.ts';
 import { type PinSource, pinSource } from './pin-source.ts';
@@ -38,7 +41,6 @@ import { RsaGenerationTracker } from './rsa-generation.ts';
 import { findAccessProblems } from './token-files.ts';
 import { identityProblem } from './token-identity.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
-import { UnknownCodeCheck } from './unknown-codes.ts';
 import { type UseMeter, WorkerMeter } from './use-meter.ts';
 import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
 import { type PinChangeOptions, startMessage, workerSpec } from './worker-start.ts';
@@ -108,7 +110,7 @@ class TokenSupervisor implements PinChanger {
   readonly #worker: WorkerProcess;
   readonly #requests: RequestTable;
   readonly #operations: RemoteOperations;
-  readonly #checked: UnknownCodeCheck;
+  readonly #checked: FaultCheck;
   readonly #maxMessageBytes: number;
   readonly #status: TokenStatus;
   readonly #meter: UseMeter | undefined;
@@ -151,14 +153,16 @@ class TokenSupervisor implements PinChanger {
       cancel: (id) => this.#channel?.send(WorkerFrame.Cancel, id),
       hangs: () => this.#replaceWorker(`the module has not answered for ${config.hangLimitMs} ms`),
     });
-    this.#operations = new RemoteOperations(this.#requests, config.hangLimitMs, () => this.#admit());
-    this.#checked = new UnknownCodeCheck(this.#operations, {
-      now: () => this.#timers.now(),
-      faulty: (error, isPersistent) => {
-        this.#degrade(error);
-        if (isPersistent && this.#phase.kind === 'serving')
-          this.#replaceWorker(`known-good operations keep failing: ${withCode(error)}`);
-      },
+    this.#operations = new RemoteOperations(
+      this.#requests,
+      config.hangLimitMs,
+      () => this.#admit(),
+      profile.probe,
+    );
+    this.#checked = new FaultCheck(this.#operations, this.#timers, (error, needsWorker) => {
+      this.#degrade(error);
+      if (needsWorker && this.#phase.kind === 'serving')
+        this.#replaceWorker(`known-good operations keep failing: ${withCode(error)}`);
     });
     this.#maxMessageBytes = profile.maxMessageBytes ?? Number.POSITIVE_INFINITY;
     this.#occupation = new RsaGenerationTracker(this.#requests, (request, decode) =>
@@ -167,7 +171,7 @@ class TokenSupervisor implements PinChanger {
     this.administration = remoteAdministration(
       (request, decode) => {
         if (request.op === 'bind' || request.op === 'release') this.#checked.forget(request.ref);
-        return this.#occupation.administer(request, decode);
+        return this.#checked.administered(this.#occupation.administer(request, decode));
       },
       (error) => {
         // An AdapterError means that no worker is serving, so the reference is already invalid.
@@ -274,6 +278,10 @@ class TokenSupervisor implements PinChanger {
 
   random(bytes: number, context: OperationContext): Promise<Uint8Array> {
     return this.#checked.random(bytes, context);
+  }
+
+  probe(context: OperationContext): Promise<unknown> {
+    return this.#checked.probe(context);
   }
 
   changePin(): Promise<void> {
@@ -459,7 +467,8 @@ class TokenSupervisor implements PinChanger {
         this.#answered();
         break;
       case WorkerFrame.Failed:
-        this.#onFailure(id, readFailure(payload));
+        this.#requests.failed(id, readFailure(payload));
+        this.#answered();
         break;
       case WorkerFrame.Counted:
         if (this.#operations.meter === undefined)
@@ -500,7 +509,15 @@ class TokenSupervisor implements PinChanger {
       this.#block('requirement', problem);
       return;
     }
-    const info = { ...reported, serial: identity ?? reported.serial };
+    const firmware = vendorFirmware(reported);
+    const info = { ...reported, firmware, serial: identity ?? reported.serial };
+    // A module reports `unknown` while it cannot read the serial. Withhold the PIN, and look again.
+    if (info.serial === 'unknown' && !isPlaceholderSerial(this.#gate.knownSerial ?? '')) {
+      this.#replaceWorker(
+        'the module cannot read the token’s serial: the device is busy, or refuses the module’s credentials',
+      );
+      return;
+    }
     this.#info = { ...info, sessions: Math.min(info.sessions, this.#config.sessions) };
     const advice = this.#gate.unrecognisedDeviceHint(info, this.#isDrained);
     if (advice !== undefined) {
@@ -541,7 +558,7 @@ class TokenSupervisor implements PinChanger {
 
   #loggedIn(payload: Buffer): void {
     const { outcome, ckr, why } = readLoginOutcome(payload);
-    const code = [ckr ?? 'no code', ...(why === undefined ? [] : [why])].join(', ');
+    const code = [ckr, why].filter((part) => part !== undefined).join(', ') || 'no code';
     const info = this.#info;
     // Record the outcome even if the token was blocked or closed during C_Login.
     const isExpected = this.#phase.kind === 'logging-in';
@@ -568,6 +585,7 @@ class TokenSupervisor implements PinChanger {
       case 'rejected':
         this.#block('login', this.#gate.rejectedPinHint(code));
         break;
+      case 'deferred':
       case 'error':
         this.#replaceWorker(`login failed (${code})`);
         break;
@@ -580,9 +598,17 @@ class TokenSupervisor implements PinChanger {
     const text = withCode(failure);
     if (failure.reason === 'TOKEN_UNREACHABLE' && this.#phase.kind === 'starting') this.#checkFileAccess();
     this.#log(`the worker is exiting: ${text}`);
-    if (failure.reason === 'TOKEN_LOGIN_BLOCKED') this.#block('login', this.#gate.unusablePinHint(text));
+    if (failure.reason === 'TOKEN_LOGIN_BLOCKED' && this.#phase.kind === 'serving') this.#pinChanged(text);
+    else if (failure.reason === 'TOKEN_LOGIN_BLOCKED') this.#block('login', this.#gate.unusablePinHint(text));
     else if (failure.reason === 'INVARIANT_BROKEN') this.#leaveService(text);
     else this.#replaceWorker(text);
+  }
+
+  /** Handles a rejected login of a later session. During a planned change, the old PIN must not block the new one. */
+  #pinChanged(text: string): void {
+    const hold = this.#loginBlocker?.(this.#info!);
+    if (hold === undefined) this.#gate.recordOutcome(this.#info!.serial, 'rejected');
+    this.#block(hold === undefined ? 'login' : 'requirement', hold ?? this.#gate.unusablePinHint(text));
   }
 
   /** Checks file owners and modes, because a module reports an inaccessible token as a missing one. */
@@ -648,12 +674,6 @@ class TokenSupervisor implements PinChanger {
     this.#answered();
   }
 
-  #onFailure(id: number, failure: WorkerFailure): void {
-    this.#requests.failed(id, failure);
-    if (isTokenFault(failure)) this.#degrade(failure);
-    this.#answered();
-  }
-
   #degrade(failure: WorkerFailure): void {
     this.#log(`an operation failed: ${withCode(failure)}`);
     this.#successesToRecover = SUCCESSES_TO_RECOVER;
@@ -673,10 +693,6 @@ export function createTokenAdapter(options: TokenAdapterOptions): PinChanger {
 
 function withCode({ message, ckr }: WorkerFailure): string {
   return ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`;
-}
-
-function isTokenFault({ reason }: WorkerFailure): boolean {
-  return reason === 'TOKEN_UNREACHABLE' || reason === 'SESSION_LOST' || reason === 'SESSION_LIMIT';
 }
 
 function hasCause(error: Error | undefined): error is Error {

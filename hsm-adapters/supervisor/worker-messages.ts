@@ -73,7 +73,7 @@ function oneOf<T extends string>(known: readonly T[], json: Json, name: string):
 }
 
 interface LoginOutcome {
-  readonly outcome: 'accepted' | 'rejected' | 'error';
+  readonly outcome: 'accepted' | 'rejected' | 'deferred' | 'error';
   readonly ckr: string | undefined;
   readonly why: string | undefined;
 }
@@ -81,7 +81,8 @@ interface LoginOutcome {
 export function readLoginOutcome(payload: Buffer): LoginOutcome {
   const json = parse(payload);
   const outcome = json.outcome;
-  if (outcome !== 'accepted' && outcome !== 'rejected' && outcome !== 'error') throw malformed('outcome');
+  if (outcome !== 'accepted' && outcome !== 'rejected' && outcome !== 'deferred' && outcome !== 'error')
+    throw malformed('outcome');
   return { outcome, ckr: ckrOf(json), why: json.why === undefined ? undefined : text(json, 'why') };
 }
 

@@ -69,10 +69,10 @@ export class FakeLedger implements LoginLedger {
   async recordOutcome(
     tokenSerial: string,
     pinReference: string,
-    outcome: 'accepted' | 'rejected',
+    outcome: 'accepted' | 'rejected' | 'deferred',
   ): Promise<void> {
     this.events.push(`${outcome} ${tokenSerial} ${pinReference}`);
-    this.#known.set(`${tokenSerial} ${pinReference}`, outcome);
+    this.#known.set(`${tokenSerial} ${pinReference}`, outcome === 'deferred' ? 'accepted' : outcome);
   }
 
   async lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'> {

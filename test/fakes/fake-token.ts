@@ -318,6 +318,10 @@ export class FakeToken implements TokenAdapter {
     });
   }
 
+  probe(context: OperationContext): Promise<unknown> {
+    return this.random(8, context);
+  }
+
   random(bytes: number, context: OperationContext): Promise<Uint8Array> {
     return this.#operate('random', context, undefined, (_stored, fault) =>
       randomBytes(fault === 'short' ? bytes - 1 : bytes),

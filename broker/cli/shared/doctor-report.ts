@@ -50,7 +50,7 @@ export interface DoctorToken {
 
 export interface DoctorExamination {
   readonly token: string;
-  readonly login: 'accepted' | 'rejected' | 'error' | 'not-tried';
+  readonly login: 'accepted' | 'rejected' | 'deferred' | 'error' | 'not-tried';
   readonly loginDetail: string | undefined;
   readonly sessions: { readonly opened: number; readonly refusedWith: string | undefined } | undefined;
   readonly algorithms: readonly {

@@ -3,7 +3,7 @@
 import {
   AdapterError,
   type AdapterReason,
-  isUnknownCode,
+  DeviceRefusal,
   MessageTooLong,
   type TokenAdapter,
 } from '../../../hsm-adapters/adapter.ts';
@@ -42,11 +42,19 @@ const PUBLIC_FAILURES: Readonly<Record<AdapterReason, { reason: Reason; text: st
   CANCELLED: { reason: 'CANCELLED', text: 'the caller went away' },
 };
 
+export const KEY_REFUSED =
+  'the token refuses to use this key: ask your operator to check its permissions and quotas';
+const REFUSALS: Readonly<Partial<Record<AdapterReason, string>>> = {
+  KEY_UNUSABLE: KEY_REFUSED,
+  SESSION_LIMIT: 'the token refused the request, and may be busy or over its quota',
+};
+
 export function toFailure(error: unknown): Failure {
   if (error instanceof Failure) return error;
   if (error instanceof AdapterError) {
     const { reason, text } = PUBLIC_FAILURES[error.reason];
-    return new Failure(reason, error instanceof MessageTooLong ? error.message : text, {
+    const refusal = error instanceof DeviceRefusal ? REFUSALS[error.reason] : undefined;
+    return new Failure(reason, error instanceof MessageTooLong ? error.message : (refusal ?? text), {
       performed: error.performed,
       cause: error,
     });
@@ -65,7 +73,7 @@ export function isRetryableAdapterError(error: unknown): boolean {
     case 'KEY_MISSING_ON_TOKEN':
       return true;
     default:
-      return isUnknownCode(error);
+      return error instanceof DeviceRefusal;
   }
 }
 
@@ -85,7 +93,7 @@ export function toOperatorFailure(error: unknown, writing?: TokenAdapter): Failu
     failure.reason === 'INTERNAL' ? 'KEY_UNUSABLE' : failure.reason,
     writing !== undefined && isStorageSuspect
       ? `token ${writing.name}: ${detail}: the key was not created; check that the token responds and that its storage is not full or read-only, then create it again`
-      : detail,
+      : `${error instanceof DeviceRefusal ? 'the token refused the request: ' : ''}${detail}`,
     { performed, cause: error },
   );
 }

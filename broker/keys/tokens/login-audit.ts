@@ -1,5 +1,6 @@
 /** Audits token login attempts, merging rapid PIN retries into one entry with a count. */
 
+import type { LoginOutcome } from '../../../hsm-adapters/supervisor/login-ledger.ts';
 import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import type { Clock } from '../../audit/write/clock.ts';
 
@@ -47,7 +48,7 @@ export class LoginAuditor {
     this.#mergedAttempts += 1;
   }
 
-  ended(outcome: 'accepted' | 'rejected'): void {
+  ended(outcome: LoginOutcome): void {
     const note = this.#note(`login-${outcome}`, outcome === 'accepted' ? 'allow' : 'deny', outcome);
     if (this.#isAudited) this.#emit(note);
     else this.#pending = note;

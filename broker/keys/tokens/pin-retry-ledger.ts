@@ -1,7 +1,12 @@
 /** Protects a token's PIN retries by durably storing each login attempt and quarantine before it takes effect. */
 
 import type { Device } from '../../../hsm-adapters/adapter.ts';
-import type { LoginConflict, LoginLedger, PinFlags } from '../../../hsm-adapters/supervisor/login-ledger.ts';
+import type {
+  LoginConflict,
+  LoginLedger,
+  LoginOutcome,
+  PinFlags,
+} from '../../../hsm-adapters/supervisor/login-ledger.ts';
 import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { KnownTokenRows, TokenStore } from '../../state/tables/token-rows.ts';
 import type { SharedLogins } from './cluster/share.ts';
@@ -81,17 +86,14 @@ export class PinRetryLedger implements LoginLedger {
     return attempt;
   }
 
-  async recordOutcome(
-    tokenSerial: string,
-    pinReference: string,
-    outcome: 'accepted' | 'rejected',
-  ): Promise<void> {
+  async recordOutcome(tokenSerial: string, pinReference: string, outcome: LoginOutcome): Promise<void> {
     const { store, writes } = this.#options;
-    const write = (): Promise<void> => store.putLoginOutcome(tokenSerial, pinReference, outcome);
+    const write = (): Promise<void> =>
+      store.putLoginOutcome(tokenSerial, pinReference, outcome === 'deferred' ? 'cleared' : outcome);
     const login = this.#open.get(tokenSerial);
     const turns = this.shared?.turns;
     try {
-      if (outcome === 'accepted') await writes.inTurn(`login ${tokenSerial}`, write);
+      if (outcome !== 'rejected') await writes.inTurn(`login ${tokenSerial}`, write);
       else
         await Promise.all([
           turns?.refuse(tokenSerial, pinReference),

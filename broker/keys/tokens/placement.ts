@@ -2,6 +2,7 @@
 
 import { isServing, MessageTooLong } from '../../../hsm-adapters/adapter.ts';
 import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
+import { KEY_REFUSED } from '../../common/errors/adapter-failure.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { TokenKeys } from '../token-keys.ts';
@@ -27,6 +28,8 @@ export function noUsableTokenFailure(version: KeyVersion | undefined, keys: Toke
   if (holders.some((token) => token !== undefined && isServing(token) && keys.isRefuted(token, version.id))) {
     return new Failure('KEY_UNUSABLE', 'catalog and token disagree about the key: tell your operator');
   }
+  if (holders.some((token) => token !== undefined && isServing(token) && keys.isRefused(token, version.id)))
+    return new Failure('KEY_UNUSABLE', KEY_REFUSED);
   if (holders.length > 0 && holders.every((token) => token?.state === 'blocked')) {
     return new Failure('TOKEN_LOGIN_BLOCKED', "the token's login is blocked: an operator must unblock it");
   }

@@ -1,6 +1,6 @@
 /** Tracks each token's latency and runs its circuit breaker and health probe. */
 
-import { AdapterError, isServing, isUnknownCode, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { AdapterError, DeviceRefusal, isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 
 /** An `open` circuit gets no work for a while. A `half-open` one gets one trial operation at a time. */
 export type Circuit = 'closed' | 'open' | 'half-open';
@@ -153,7 +153,7 @@ export class TokenHealth {
     }
   }
 
-  /** Records the result of a probe, which requests random bytes and uses no key. */
+  /** Records the result of a probe, which uses no key. */
   probed(verdict: Verdict, now: number): void {
     if (verdict === 'answered') this.#progressAt = now;
     else if (verdict !== 'nothing') this.#open(now);
@@ -192,8 +192,8 @@ export function verdictOf(error: unknown): Verdict {
   if (error === undefined) return 'answered';
   // A broker error: the token was not called or is not at fault.
   if (!(error instanceof AdapterError)) return 'nothing';
-  // The cause is unknown, so the failure neither counts against the token nor makes it look fast.
-  if (isUnknownCode(error)) return 'nothing';
+  // A refusal neither counts against the token nor makes it look fast.
+  if (error instanceof DeviceRefusal) return 'nothing';
   switch (error.reason) {
     case 'TOKEN_UNREACHABLE':
     case 'SESSION_LOST':
@@ -221,7 +221,6 @@ export function verdictOf(error: unknown): Verdict {
 const IDLE_PROBE_MS = 5000;
 const POLL_MS = 250;
 const PROBE_DEADLINE_MS = 2000;
-const PROBE_BYTES = 8;
 
 /** Probes idle and unhealthy tokens, one probe each at a time, to replace a hung worker before a caller reaches it. */
 export class TokenProbe {
@@ -263,7 +262,7 @@ export class TokenProbe {
 
   async #probe(token: TokenAdapter, health: TokenHealth): Promise<void> {
     try {
-      await token.random(PROBE_BYTES, { deadline: performance.now() + PROBE_DEADLINE_MS });
+      await token.probe({ deadline: performance.now() + PROBE_DEADLINE_MS });
       health.probed('answered', performance.now());
     } catch (error) {
       health.probed(verdictOf(error), performance.now());

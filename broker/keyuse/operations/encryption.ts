@@ -1,7 +1,12 @@
 /** Implements encryption, decryption, re-encryption and data keys. */
 
 import { hash as digestNow } from 'node:crypto';
-import { AdapterError, type DecryptOperation, type OperationContext } from '../../../hsm-adapters/adapter.ts';
+import {
+  AdapterError,
+  type DecryptOperation,
+  DeviceRefusal,
+  type OperationContext,
+} from '../../../hsm-adapters/adapter.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { ciphertextRejected, Failure } from '../../common/errors/failure.ts';
@@ -369,6 +374,13 @@ async function decryptAsCheck(
     return await token.decrypt(operation, context);
   } catch (error) {
     if (!(error instanceof AdapterError)) throw error;
+    // A refusal, such as a quota, does not show that the ciphertext is wrong.
+    if (error instanceof DeviceRefusal)
+      throw new DeviceRefusal(
+        error.reason === 'KEY_UNUSABLE' ? error.reason : 'SESSION_LIMIT',
+        error,
+        'unknown',
+      );
     if (error.reason === 'CIPHERTEXT_REJECTED' || error.reason === 'REQUEST_INVALID') return undefined;
     throw new AdapterError(error.reason, error.message, {
       performed: 'unknown',

@@ -61,7 +61,9 @@ export const overridesSchema = z
           'OPERATION_UNSUPPORTED',
         ]),
       )
-      .describe('The meaning of return codes, by `CKR_` name or quoted hex number. Adds to the profile’s.'),
+      .describe(
+        'The meaning of return codes, by `CKR_` name or quoted hex number. Adds to the profile’s. A login that fails with a code listed as `TOKEN_UNREACHABLE` is retried, so never list the code for a wrong PIN.',
+      ),
     private_public_keys: z.boolean().describe('The value of CKA_PRIVATE for public key objects.'),
     gcm_iv: z
       .enum(['caller', 'parameter', 'prefix', 'suffix'])
@@ -95,6 +97,12 @@ export const overridesSchema = z
       .boolean()
       .describe('Read a key’s usage from CKA_ALLOWED_MECHANISMS instead of its flags.'),
     shared_login: z.boolean().describe('All processes of the host share one login, so workers take turns.'),
+    login_per_session: z
+      .boolean()
+      .describe('Each session needs its own login, so the worker keeps the PIN in memory.'),
+    probe: z
+      .enum(['random', 'token-info'])
+      .describe('The call that checks an idle token: C_GenerateRandom or C_GetTokenInfo.'),
     deep_bind: z.boolean().describe('`false` lets Node’s OpenSSL override the one that the module links.'),
     read_only_sessions: z.boolean().describe('Whether the module supports read-only sessions.'),
     key_wrap: z

@@ -75,6 +75,7 @@ interface Attempt extends EntryPosition {
 const OUTCOMES: Readonly<Record<string, Attempt['outcome']>> = {
   login: 'unfinished',
   'login-accepted': 'clear',
+  'login-deferred': 'clear',
   'login-rejected': 'rejected',
 };
 

@@ -37,7 +37,11 @@ export class TokenRows {
   }
 
   /** Records the outcome of the last attempt. A rejection stays until it is cleared, even if a late result arrives. */
-  putLoginOutcome(tokenSerial: string, pinReference: string, outcome: 'accepted' | 'rejected'): void {
+  putLoginOutcome(
+    tokenSerial: string,
+    pinReference: string,
+    outcome: 'accepted' | 'rejected' | 'cleared',
+  ): void {
     this.#store
       .sql(
         `INSERT INTO login_attempt (token_serial, pin_reference, outcome, at, number) VALUES (?, ?, ?, ?, 1)

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import { CKR_CODES, ckr, ckrName, ckrPerformed, ckrReason, isFatal } from './ckr.ts';
+import { CKR_CODES, ckr, ckrName, ckrPerformed, ckrReason } from './ckr.ts';
 import { ckrText } from './ckr-text.ts';
 import { CkrError } from './cryptoki.ts';
 
@@ -73,15 +73,5 @@ describe('CKR table', () => {
     expect(ckrName(2 ** 64)).toBe('CKR_VENDOR_DEFINED');
     expect(ckrReason(0x80000012)).toBe('INVARIANT_BROKEN');
     expect(ckrPerformed(0x80000012, 'run')).toBe('unknown');
-  });
-
-  it('holds a lost token against the process, a bad request never', () => {
-    expect(
-      CKR_CODES.filter(isFatal).every((code) =>
-        ['TOKEN_UNREACHABLE', 'SESSION_LOST'].includes(ckrReason(code)),
-      ),
-    ).toBe(true);
-    expect(isFatal(ckr('CKR_GENERAL_ERROR'))).toBe(false);
-    expect(isFatal(ckr('CKR_DATA_INVALID'))).toBe(false);
   });
 });

@@ -53,22 +53,3 @@ export function ckrPerformed(code: number, phase: CallPhase): Performed {
   if (phase === 'before') return 'no';
   return MEANINGS.get(code)?.beforeUse === true ? 'no' : 'unknown';
 }
-
-/** Codes that mean that the library, the token or the process-wide login is lost. Only a new worker can recover. */
-const FATAL: ReadonlySet<number> = new Set(
-  [
-    'CKR_SLOT_ID_INVALID',
-    'CKR_DEVICE_ERROR',
-    'CKR_DEVICE_REMOVED',
-    'CKR_TOKEN_NOT_PRESENT',
-    'CKR_TOKEN_NOT_RECOGNIZED',
-    'CKR_USER_NOT_LOGGED_IN',
-    'CKR_CRYPTOKI_NOT_INITIALIZED',
-    'CKR_FIPS_SELF_TEST_FAILED',
-    'CKR_LIBRARY_LOAD_FAILED',
-  ].map(ckr),
-);
-
-export function isFatal(code: number): boolean {
-  return FATAL.has(code);
-}

@@ -343,7 +343,7 @@ class TokenProbe {
         failed: (id, failure) => settle(id, failure),
       },
       // Report each failure and carry on. The operator decides whether the token is usable.
-      trouble: { gone: () => undefined, suspect: () => undefined, fine: () => undefined },
+      trouble: { gone: () => undefined, suspect: () => undefined },
       random: new TokenRandom(this.#cryptoki),
     });
     return { admission, pool };

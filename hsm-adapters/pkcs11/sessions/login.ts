@@ -1,4 +1,4 @@
-/** Reads the PIN and performs the worker's only C_Login, with no PIN retries. */
+/** Reads the PIN and calls C_Login, with no PIN retries. */
 
 import fs from 'node:fs';
 import type { WorkerStart } from '../../protocol/worker-frames.ts';
@@ -113,8 +113,9 @@ function errorCode(error: unknown): string {
   return typeof code === 'string' ? code : 'unknown error';
 }
 
-interface LoginResult {
-  readonly outcome: 'accepted' | 'rejected' | 'error';
+export interface LoginResult {
+  /** `deferred`: the device could not take a login, so no PIN retry was used. After `error`, one may have been. */
+  readonly outcome: 'accepted' | 'rejected' | 'deferred' | 'error';
   readonly ckr?: string;
   readonly why?: string;
 }
@@ -131,6 +132,19 @@ const REJECTED: ReadonlySet<number> = new Set(
     'CKR_NEXT_OTP',
   ].map(ckr),
 );
+/** The device is busy or absent. Generic codes are not listed, because some modules return them for a wrong PIN. */
+const UNAVAILABLE: ReadonlySet<number> = new Set(
+  [
+    'CKR_SESSION_COUNT',
+    'CKR_SESSION_CLOSED',
+    'CKR_SESSION_HANDLE_INVALID',
+    'CKR_HOST_MEMORY',
+    'CKR_DEVICE_MEMORY',
+    'CKR_TOKEN_RESOURCE_EXCEEDED',
+    'CKR_DEVICE_REMOVED',
+    'CKR_TOKEN_NOT_PRESENT',
+  ].map(ckr),
+);
 const USER_ALREADY_LOGGED_IN = ckr('CKR_USER_ALREADY_LOGGED_IN');
 
 /**
@@ -145,7 +159,7 @@ export function login(cryptoki: Cryptoki, session: SessionHandle, pin: Pin): Log
     if (!(error instanceof CkrError)) throw error;
     // Login state is process-wide, so an earlier login in this process succeeded.
     if (error.ckr === USER_ALREADY_LOGGED_IN) return { outcome: 'accepted' };
-    const outcome = REJECTED.has(error.ckr) ? 'rejected' : 'error';
+    const outcome = REJECTED.has(error.ckr) ? 'rejected' : UNAVAILABLE.has(error.ckr) ? 'deferred' : 'error';
     return { outcome, ckr: ckrName(error.ckr), why: ckrText(error.ckr) };
   }
 }

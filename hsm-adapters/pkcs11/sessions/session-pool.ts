@@ -3,13 +3,13 @@
 import type { AdapterReason } from '../../adapter.ts';
 
 /**
- * Login state is process-wide (PKCS#11 v3.1, section 5.6), so the pool never calls C_Login or C_Logout. The anchor
- * session, which keeps the login alive, is outside the pool.
+ * The pool never calls C_Login or C_Logout: its source opens sessions that are logged in. The anchor session, which
+ * keeps a process-wide login alive, is outside the pool.
  *
  * Invariants:
  * - idle + lent + being opened or closed <= limit
  * - One borrower holds a session from before C_*Init until the operation's last call has settled.
- * - A session whose operation failed is closed and never reused.
+ * - A discarded session is closed and never reused.
  * - Each borrower gets exactly one callback: `granted` or `refused`.
  *
  * The pool uses no promises or timers, because it runs tens of thousands of times per second under load.

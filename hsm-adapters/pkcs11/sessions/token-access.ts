@@ -4,8 +4,9 @@ import { AdapterError } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { ckr } from '../cryptoki/ckr.ts';
 import { CkrError, Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
+import { type LoginResult, login, type Pin } from './login.ts';
 import { type PoolOptions, SessionPool, type SessionSource } from './session-pool.ts';
-import { type FoundToken, findToken, type TokenChoice } from './token.ts';
+import { type FoundToken, findToken, isPresent, type TokenChoice } from './token.ts';
 import { WorkerSession } from './worker-session.ts';
 
 /** Workers and `doctor` share this path, so that `doctor` sees the same behaviour as a worker. */
@@ -30,15 +31,66 @@ function libraryParameters({ name, libraryParameters: variable }: Profile): stri
   );
 }
 
+/** Logs a new session in, for modules with `loginPerSession`. */
+const sessionLogins = new WeakMap<Cryptoki, (session: SessionHandle) => void>();
+
+/**
+ * Tries the PIN once on `session`. With `loginPerSession`, keeps an accepted PIN and logs in every session that is
+ * opened later. Those logins are synchronous, so the first to fail is the last: it drops the PIN and calls `lost`.
+ */
+export function logInToToken(
+  cryptoki: Cryptoki,
+  slot: SlotHandle,
+  profile: Profile,
+  session: SessionHandle,
+  pin: Pin,
+  lost?: (error: AdapterError) => void,
+): LoginResult {
+  const kept = profile.loginPerSession ? pin.copy() : undefined;
+  const result = login(cryptoki, session, pin);
+  if (result.outcome !== 'accepted') kept?.forget();
+  else if (kept !== undefined) {
+    let failure: AdapterError | undefined;
+    sessionLogins.set(cryptoki, (next) => {
+      if (failure === undefined) {
+        const { outcome, ckr, why } = login(cryptoki, next, kept.copy());
+        if (outcome === 'accepted') return;
+        kept.forget();
+        const reason = outcome === 'rejected' ? 'TOKEN_LOGIN_BLOCKED' : 'TOKEN_UNREACHABLE';
+        const error = new AdapterError(reason, `a new session cannot log in: ${why}`, {
+          performed: 'no',
+          ckr,
+        });
+        // The caller may still be using the module.
+        queueMicrotask(() => lost?.(error));
+        failure = new AdapterError('TOKEN_UNREACHABLE', `${error.message} (${ckr})`, { performed: 'no' });
+      }
+      throw failure;
+    });
+  }
+  if (result.outcome !== 'error') return result;
+  const meaning = profile.refinements[result.ckr ?? ''];
+  if (meaning === 'TOKEN_UNREACHABLE' || !isPresent(cryptoki, slot))
+    return { ...result, outcome: 'deferred' };
+  return meaning === 'TOKEN_LOGIN_BLOCKED'
+    ? { ...result, outcome: 'rejected', why: 'the PIN is wrong' }
+    : result;
+}
+
+function loggedIn(cryptoki: Cryptoki, session: SessionHandle): SessionHandle {
+  sessionLogins.get(cryptoki)?.(session);
+  return session;
+}
+
 export function openForUse(cryptoki: Cryptoki, slot: SlotHandle, profile: Profile): SessionHandle {
-  return cryptoki.openSession(slot, accessForUse(profile));
+  return loggedIn(cryptoki, cryptoki.openSession(slot, accessForUse(profile)));
 }
 
 const accessForUse = ({ sessions }: Profile) => (sessions.readOnly ? 'read-only' : 'read-write');
 
 /** Some tokens require a read-write session even for session objects. */
 export function openForObjects(cryptoki: Cryptoki, slot: SlotHandle): SessionHandle {
-  return cryptoki.openSession(slot, 'read-write');
+  return loggedIn(cryptoki, cryptoki.openSession(slot, 'read-write'));
 }
 
 const SESSION_COUNT = ckr('CKR_SESSION_COUNT');
@@ -51,9 +103,16 @@ export function openPool(
 ): SessionPool<WorkerSession> {
   const offThread: SessionSource<WorkerSession>['offThread'] = {
     open: (opened, failed) =>
-      cryptoki.openSessionOffThread(slot, accessForUse(profile), (error, handle) =>
-        error === undefined ? opened(new WorkerSession(handle)) : failed(error),
-      ),
+      cryptoki.openSessionOffThread(slot, accessForUse(profile), (error, handle) => {
+        try {
+          if (error !== undefined) throw error;
+          loggedIn(cryptoki, handle);
+        } catch (cause) {
+          failed(cause);
+          return;
+        }
+        opened(new WorkerSession(handle));
+      }),
     close: ({ handle }, done) => cryptoki.closeSessionOffThread(handle, done),
   };
   return new SessionPool<WorkerSession>(

@@ -29,6 +29,7 @@ type PresentToken = Pick<FoundToken, 'slot' | 'raw'>;
 
 /** Sessions outside the pool: the anchor session and one for key administration. */
 const RESERVED_SESSIONS = 2;
+const CKF_TOKEN_PRESENT = 0x1;
 
 /** Throws TOKEN_UNREACHABLE, listing the tokens found, if none matches or the match is ambiguous. */
 export function findToken(cryptoki: Cryptoki, choice: TokenChoice): FoundToken {
@@ -64,8 +65,22 @@ export function findToken(cryptoki: Cryptoki, choice: TokenChoice): FoundToken {
     const way = choice.serial === undefined ? '; select one by `serial` in lastmile.yaml' : '';
     throw unreachable(`${matches.length} tokens with ${asked}: ${list(matches)}${way}`);
   }
+  // A locked NetHSM is still listed, and reports no serial. That must not look like another device or a wrong PIN.
+  if (!isPresent(cryptoki, match.slot))
+    throw unreachable(`the token with ${asked} is not ready: it may be locked, busy or starting`);
   const namesakes = matches.filter((other) => other !== match).map(({ raw }) => raw.serial);
   return { ...match, namesakes };
+}
+
+/** True if the slot reports a token, and the token answers. */
+export function isPresent(cryptoki: Cryptoki, slot: SlotHandle): boolean {
+  try {
+    cryptoki.tokenInfo(slot);
+    return (cryptoki.slotFlags(slot) & CKF_TOKEN_PRESENT) !== 0;
+  } catch (error) {
+    if (!(error instanceof CkrError)) throw error;
+    return false;
+  }
 }
 
 function list(tokens: readonly PresentToken[]): string {

@@ -64,7 +64,6 @@ beforeEach(() => {
     trouble: {
       gone: (failure) => suspicions.push(failure),
       suspect: (failure) => suspicions.push(failure),
-      fine: () => undefined,
     },
     random: {} as TokenRandom,
   });

@@ -1,11 +1,11 @@
 /** Validates key-use requests for one token, queues them for sessions and classifies their failures. */
 
-import type { AdapterReason, Performed, PermittedAlgorithms } from '../../adapter.ts';
+import { AdapterError, type AdapterReason, type Performed, type PermittedAlgorithms } from '../../adapter.ts';
 import { ALGORITHMS, type Algorithm, type KeySpec } from '../../algorithms.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import type { WorkerFailure } from '../../protocol/worker-frames.ts';
 import { MeasuredPlacement } from '../cryptoki/call-placement.ts';
-import { type CallPhase, ckrName, ckrPerformed, ckrReason, isFatal } from '../cryptoki/ckr.ts';
+import { type CallPhase, ckrName, ckrPerformed, ckrReason } from '../cryptoki/ckr.ts';
 import { CkrError, type Cryptoki, type ObjectHandle } from '../cryptoki/cryptoki.ts';
 import {
   GCM_IV_BYTES,
@@ -71,7 +71,6 @@ interface HealthListener {
   gone(failure: WorkerFailure): void;
   /** An operation failed in a way that may mean that the token is lost. The owner probes it and calls `gone` if so. */
   suspect(failure: WorkerFailure): void;
-  fine(): void;
 }
 
 type Pool = SessionPool<WorkerSession>;
@@ -267,7 +266,7 @@ export class RequestDispatcher {
     }
     const performed: Performed = phase === 'before' ? 'no' : 'unknown';
     const message = error instanceof Error ? error.message : 'not an error';
-    return { reason: 'INVARIANT_BROKEN', performed, message };
+    return { reason: error instanceof AdapterError ? error.reason : 'INVARIANT_BROKEN', performed, message };
   }
 
   /** Answers a request with a failure, and notifies the owner if the token itself may have failed. */
@@ -275,9 +274,7 @@ export class RequestDispatcher {
     const failure = this.failureOf(error, phase);
     this.replies.failed(id, failure);
     if (error instanceof RandomBroken) this.trouble.gone(failure);
-    else if (!(error instanceof CkrError)) return;
-    else if (isFatal(error.ckr)) this.trouble.gone({ ...failure, reason: 'TOKEN_UNREACHABLE' });
-    else if (SUSPICIOUS.has(failure.reason)) this.trouble.suspect(failure);
+    else if (error instanceof CkrError && SUSPICIOUS.has(failure.reason)) this.trouble.suspect(failure);
   }
 
   #object(id: number, ref: number): BoundObject | undefined {

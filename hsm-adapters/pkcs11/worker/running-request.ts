@@ -77,13 +77,23 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
   }
 
   protected end(session: Session): void {
-    this.admission.trouble.fine();
     this.admission.pool.giveBack(session);
   }
 
   protected failed(session: Session, error: unknown, phase: CallPhase = 'run'): void {
-    this.admission.pool.discard(session);
+    this.releaseAfter(session, error);
     this.admission.fail(this.id, error, phase);
+  }
+
+  /**
+   * Closes the session, because its state is unknown. If a new one would cost a login, relies on PKCS#11 instead: an
+   * error ends the operation, and a session that is still unusable says so next time.
+   */
+  protected releaseAfter(session: Session, error: unknown): void {
+    const { pool, profile } = this.admission;
+    if (profile.loginPerSession && this.admission.failureOf(error, 'run').reason !== 'SESSION_LOST')
+      pool.giveBack(session);
+    else pool.discard(session);
   }
 }
 
@@ -290,7 +300,7 @@ export class DecryptRequest extends RunningRequest {
     // The caller chooses the IV's length, so a token that refuses an unusual one has not failed.
     const isLongIv = this.#message.iv.length > GCM_IV_BYTES;
     if ((isLongIv && BAD_PARAMETER.includes(name)) || (phase === 'run' && BAD_DATA.includes(name))) {
-      this.admission.pool.discard(session);
+      this.releaseAfter(session, error);
       this.#reject(name);
       return;
     }

@@ -15,14 +15,14 @@ import type { Profile } from '../../profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../profiles/profiles.ts';
 import { type WorkerFailure, WorkerFrame, type WorkerStart } from '../../protocol/worker-frames.ts';
 import { ckrName, ckrReason } from '../cryptoki/ckr.ts';
-import { CkrError, type Cryptoki, type SessionHandle } from '../cryptoki/cryptoki.ts';
+import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
 import { Administration } from '../objects/administration.ts';
 import { modeOf } from '../objects/fips-mode.ts';
-import { login, Pin } from '../sessions/login.ts';
+import { Pin } from '../sessions/login.ts';
 import { type PinChange, preparePinChange } from '../sessions/pin-change.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
 import { describeToken, type FoundToken } from '../sessions/token.ts';
-import { loadToken, openForUse, openPool } from '../sessions/token-access.ts';
+import { loadToken, logInToToken, openForUse, openPool } from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
 import { RequestDispatcher } from './request-dispatcher.ts';
 import {
@@ -49,8 +49,6 @@ const LOAD_REPORT_MS = 500;
 const DRAIN_CHECK_MS = 5;
 const RESULTS_AT_ONCE = 8;
 const RESULT_MS = 1;
-/** The token is lost after this many consecutive TOKEN_UNREACHABLE failures. A single one may be transient. */
-const MAX_CONSECUTIVE_FAILURES = 3;
 
 interface Loaded {
   readonly kind: 'found';
@@ -70,6 +68,7 @@ interface Serving {
   readonly pool: SessionPool<WorkerSession>;
   /** Stays open, because closing a token's last session logs out. */
   readonly anchor: SessionHandle;
+  readonly slot: SlotHandle;
   readonly inspect: () => TokenInfo;
   readonly changePin: (() => void) | undefined;
 }
@@ -79,7 +78,6 @@ type State = { readonly kind: 'new' } | Loaded | Serving | { readonly kind: 'ove
 const child = readChildArguments();
 await startLifeline();
 let state: State = { kind: 'new' };
-let consecutiveFailures = 0;
 let isProbing = false;
 const stopwatch = new Stopwatch();
 let expiryCheck: NodeJS.Timeout | undefined;
@@ -117,6 +115,11 @@ function serve(serving: Serving, type: number, id: number, payload: Buffer): voi
       break;
     case WorkerFrame.Random:
       decodeRandom(admission, id, payload, performance.now());
+      break;
+    case WorkerFrame.TokenInfo:
+      serving.cryptoki.probeOffThread(serving.slot, (error) =>
+        error === undefined ? channel.send(WorkerFrame.Done, id) : admission.fail(id, error, 'before'),
+      );
       break;
     case WorkerFrame.Cancel:
       admission.cancel(id);
@@ -166,9 +169,12 @@ function begin(start: WorkerStart): void {
 }
 
 function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
+  let anchor: SessionHandle | undefined;
   try {
-    const anchor = openForUse(cryptoki, token.slot, profile);
-    const result = login(cryptoki, anchor, pin);
+    anchor = openForUse(cryptoki, token.slot, profile);
+    const result = logInToToken(cryptoki, token.slot, profile, anchor, pin, (error) =>
+      gone(failureOf(error)),
+    );
     channel.send(WorkerFrame.LoggedIn, 0, encodeJson(result));
     if (result.outcome !== 'accepted') {
       exitWorker();
@@ -203,10 +209,7 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
       },
       trouble: {
         gone,
-        suspect: (failure) => suspect(cryptoki, token, failure),
-        fine: () => {
-          consecutiveFailures = 0;
-        },
+        suspect: () => suspect(cryptoki, token),
       },
       random: new TokenRandom(cryptoki),
     });
@@ -214,11 +217,25 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
     const inspect = () =>
       describeToken(cryptoki, { ...token, raw: cryptoki.tokenInfo(token.slot) }, profile, info);
     const changePin = change && (() => change(cryptoki, token.slot));
-    state = { kind: 'serving', cryptoki, admission, administration, pool, anchor, inspect, changePin };
+    state = {
+      kind: 'serving',
+      cryptoki,
+      admission,
+      administration,
+      pool,
+      anchor,
+      slot: token.slot,
+      inspect,
+      changePin,
+    };
     reportLoad(pool);
   } catch (error) {
     pin.forget();
-    gone(failureOf(error));
+    const failure = failureOf(error);
+    // Without a session, C_Login was never called.
+    if (anchor === undefined)
+      channel.send(WorkerFrame.LoggedIn, 0, encodeJson({ outcome: 'deferred', why: failure.message }));
+    gone(anchor === undefined ? { ...failure, reason: 'TOKEN_UNREACHABLE' } : failure);
   }
 }
 
@@ -238,9 +255,8 @@ function answerCount({ admission, cryptoki, anchor }: Serving, payload: Buffer):
   channel.send(WorkerFrame.Counted, 0, encodeJson({ calls: admission.counters.report(), counters }));
 }
 
-/** Probes the token after a suspicious failure. The token is lost if it does not respond or keeps failing. */
-function suspect(cryptoki: Cryptoki, token: FoundToken, failure: WorkerFailure): void {
-  if (failure.reason === 'TOKEN_UNREACHABLE') consecutiveFailures += 1;
+/** Exits if the token does not respond. Otherwise the supervisor's `FaultCheck` finds the cause of the failure. */
+function suspect(cryptoki: Cryptoki, token: FoundToken): void {
   const lost = (error: unknown) =>
     // Ask for a new worker regardless of the return code, vendor codes included.
     gone({ ...failureOf(error), reason: 'TOKEN_UNREACHABLE' });
@@ -258,8 +274,6 @@ function suspect(cryptoki: Cryptoki, token: FoundToken, failure: WorkerFailure):
       if (error !== undefined) lost(error);
     });
   }
-  if (consecutiveFailures >= MAX_CONSECUTIVE_FAILURES)
-    gone({ ...failure, message: `${consecutiveFailures} failures in a row, the last: ${failure.message}` });
 }
 
 function gone(failure: WorkerFailure): void {

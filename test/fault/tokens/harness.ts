@@ -30,6 +30,8 @@ import { catalogIn, consumersIn, encryptionsIn, freezesIn, minDecryptIn } from '
 import { MODULE, makeDirectory, makeToken, type SoftToken } from '../../integration/pkcs11/soft-token.ts';
 
 export interface FaultySettings {
+  readonly profile?: string;
+  readonly overrides?: object;
   readonly tokens?: readonly string[];
   readonly sessions?: number;
   readonly hangLimitMs?: number;
@@ -270,7 +272,8 @@ export class FaultyTokens extends KeyUseUnderLoad {
       const config = {
         name: label,
         module: module.module,
-        profile: 'softhsm2',
+        profile: settings.profile ?? 'softhsm2',
+        overrides: settings.overrides,
         label,
         pin: { kind: 'file', path: soft.pinFile },
         sessions,

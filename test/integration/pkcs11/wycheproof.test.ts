@@ -92,7 +92,6 @@ describe.runIf(present)(`Wycheproof through a token${suffix}`, () => {
       trouble: {
         gone: (failure) => gone.push(failure),
         suspect: (failure) => gone.push(failure),
-        fine: () => undefined,
       },
       random: new TokenRandom(cryptoki),
     });

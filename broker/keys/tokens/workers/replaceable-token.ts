@@ -205,6 +205,7 @@ export class ReplaceableToken implements TokenAdapter {
     this.#holderOf(object).adapter.encrypt(object, plaintext, associatedData, context);
   readonly decrypt: TokenAdapter['decrypt'] = (operation, context) =>
     this.#holderOf(operation.object).adapter.decrypt(operation, context);
+  readonly probe: TokenAdapter['probe'] = (context) => this.#current.adapter.probe(context);
   readonly random: TokenAdapter['random'] = (bytes, context) => this.#current.adapter.random(bytes, context);
   readonly accept: TokenAdapter['accept'] = (serial) => this.#current.adapter.accept(serial);
 

@@ -1,0 +1,141 @@
+import { beforeEach, describe, expect, it } from 'vitest';
+import {
+  answered,
+  DATA,
+  failureOf,
+  openToken,
+  serve,
+  sign,
+} from '../../test/fakes/token-supervisor-fixture.ts';
+import { WorkerFrame } from '../protocol/worker-frames.ts';
+
+const SELF_TEST = Buffer.from('self-test');
+const OWN = { deadline: Number.POSITIVE_INFINITY, isOwn: true };
+const CODES = [
+  ['0x80000004', 'INVARIANT_BROKEN'],
+  ['CKR_ARGUMENTS_BAD', 'INVARIANT_BROKEN'],
+  ['CKR_DEVICE_ERROR', 'TOKEN_UNREACHABLE'],
+  ['CKR_DEVICE_REMOVED', 'TOKEN_UNREACHABLE'],
+  ['CKR_USER_NOT_LOGGED_IN', 'SESSION_LOST'],
+];
+let supervised: ReturnType<typeof openToken>;
+let code: { ckr: string; reason: string };
+
+const sent = (frame = WorkerFrame.Sign) => supervised.worker.received(frame);
+const health = () => [supervised.token.state, supervised.worker.kills];
+const selfTest = (object = 7) => supervised.token.sign({ object, algorithm: 'ES256', data: SELF_TEST }, OWN);
+
+async function reply(outcome, frame = WorkerFrame.Sign) {
+  const { id } = sent(frame).at(-1);
+  if (outcome === 'passes') supervised.worker.say(WorkerFrame.Done, id, DATA.subarray(0, 8));
+  else supervised.worker.say(WorkerFrame.Failed, id, { ...code, performed: 'unknown', message: 'the call' });
+  await answered();
+}
+
+const passSelfTest = (object) => Promise.all([selfTest(object), reply('passes')]);
+
+/** Fails a signature, and answers the replays that follow it. */
+async function request(...replays) {
+  const failure = failureOf(sign(supervised));
+  await reply('fails');
+  for (const outcome of replays) {
+    expect(sent().at(-1).payload.subarray(9)).toEqual(SELF_TEST);
+    await reply(outcome);
+  }
+  return await failure;
+}
+
+beforeEach(async () => {
+  code = { ckr: 'CKR_DEVICE_ERROR', reason: 'TOKEN_UNREACHABLE' };
+  supervised = await serve(openToken({ config: { overrides: { maxMessageBytes: 256 } } }));
+});
+
+describe.each(CODES)('%s', (ckr, reason) => {
+  beforeEach(() => {
+    code = { ckr, reason };
+  });
+
+  it('is a temporary refusal while the key passes its self-test', async () => {
+    await passSelfTest();
+    for (let i = 0; i < 10; i++)
+      expect(await request('passes')).toMatchObject({ reason: 'SESSION_LIMIT', ckr });
+    expect(health()).toEqual(['ready', []]);
+  });
+
+  it('rejects a ciphertext while the canary decrypts', async () => {
+    const operation = { object: 7, algorithm: 'A256GCM', iv: DATA, sealed: DATA, associatedData: DATA };
+    await Promise.all([supervised.token.decrypt(operation, OWN), reply('passes', WorkerFrame.Decrypt)]);
+    const failure = failureOf(supervised.token.decrypt(operation, { deadline: 2000 }));
+    await reply('fails', WorkerFrame.Decrypt);
+    await reply('passes', WorkerFrame.Decrypt);
+    expect([(await failure).reason, ...health()]).toEqual(['CIPHERTEXT_REJECTED', 'ready', []]);
+  });
+
+  it('is a refusal of one key while another key works', async () => {
+    for (const object of [7, 8]) await passSelfTest(object);
+    for (let i = 0; i < 10; i++) expect((await request('fails', 'passes')).reason).toBe('KEY_UNUSABLE');
+    expect(supervised.worker.kills).toEqual([]);
+  });
+
+  it('never restarts the worker for a key that fails its first self-test', async () => {
+    for (let i = 0; i < 5; i++) {
+      const [failure] = await Promise.all([
+        failureOf(selfTest()),
+        reply('fails').then(() => reply('passes', WorkerFrame.Random)),
+      ]);
+      expect(failure.reason).toBe('KEY_UNUSABLE');
+    }
+    expect(health()).toEqual(['ready', []]);
+  });
+});
+
+it('blames the token if no key works, and replaces the worker the third time', async () => {
+  for (const object of [7, 8]) await passSelfTest(object);
+  for (let i = 0; i < 2; i++) expect((await request('fails', 'fails')).reason).toBe('TOKEN_UNREACHABLE');
+  expect(health()).toEqual(['degraded', []]);
+  await request('fails', 'fails');
+  expect(supervised.worker.kills).toEqual([expect.stringContaining(code.ckr)]);
+});
+
+it('replaces the worker as soon as a lost login is confirmed', async () => {
+  code = { ckr: 'CKR_USER_NOT_LOGGED_IN', reason: 'SESSION_LOST' };
+  await passSelfTest();
+  await request('fails');
+  expect(supervised.worker.kills).toHaveLength(1);
+});
+
+it('answers by the caller’s deadline, and finishes the check afterwards', async () => {
+  await passSelfTest();
+  const failure = failureOf(sign(supervised));
+  await reply('fails');
+  supervised.timers.advance(500);
+  expect([(await failure).reason, supervised.token.state]).toEqual(['SESSION_LIMIT', 'ready']);
+  await reply('fails');
+  expect(supervised.token.state).toBe('degraded');
+});
+
+it('reports a key command that a working token refuses as a refusal', async () => {
+  const failure = failureOf(supervised.token.administration.destroy({ ckaId: '01', kind: 'private' }));
+  await answered();
+  await reply('fails', WorkerFrame.Administer);
+  await reply('passes', WorkerFrame.Random);
+  expect([(await failure).reason, ...health()]).toEqual(['KEY_UNUSABLE', 'ready', []]);
+});
+
+it('probes Cloud KMS without asking for random bytes', async () => {
+  supervised = await serve(openToken({ config: { profile: 'kmsp11' } }));
+  await Promise.all([supervised.token.probe(OWN), reply('passes', WorkerFrame.TokenInfo)]);
+  expect(sent(WorkerFrame.Random)).toEqual([]);
+});
+
+it('sends a message of exactly the device’s limit to the worker, and no longer one', async () => {
+  const signBytes = (bytes: number) =>
+    supervised.token.sign({ object: 7, algorithm: 'HS256', data: Buffer.alloc(bytes) }, { deadline: 2000 });
+  expect(await failureOf(signBytes(257))).toMatchObject({
+    reason: 'OPERATION_UNSUPPORTED',
+    performed: 'no',
+    message: expect.stringMatching(/257 bytes.*at most 256 for HS256: send a hash/),
+  });
+  await Promise.all([signBytes(256), reply('passes')]);
+  expect(sent()).toHaveLength(1);
+});

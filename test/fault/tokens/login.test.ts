@@ -1,0 +1,78 @@
+// Logins on a token whose PIN flags cannot show that an attempt was harmless.
+
+import { afterEach, expect, it } from 'vitest';
+import { ALWAYS } from '../../fakes/faulty-cryptoki.ts';
+import { callerOf, callFor } from '../../fakes/key-use-fixture.ts';
+import { becomes, FaultyTokens } from './harness.ts';
+
+let all: FaultyTokens;
+afterEach(() => all?.close());
+
+async function start(overrides = {}) {
+  all = await FaultyTokens.start({ tokens: ['one'], profile: 'generic', overrides });
+  return all.tokens[0];
+}
+
+it('logs in by itself after the device was busy or absent', async () => {
+  const { module, adapter } = await start({ refinements: { CKR_DEVICE_ERROR: 'TOKEN_UNREACHABLE' } });
+  for (const [call, code] of [
+    ['C_Login', 'CKR_SESSION_COUNT'],
+    ['C_Login', 'CKR_DEVICE_REMOVED'],
+    ['C_Login', 'CKR_DEVICE_ERROR'],
+    ['C_OpenSession', 'CKR_SESSION_COUNT'],
+  ]) {
+    const fired = module.fired(call);
+    module.fail(call, code, 2);
+    await adapter.reconnect();
+    await becomes(adapter, ({ state }) => state === 'ready' || state === 'blocked');
+    expect([code, adapter.state, module.fired(call)]).toEqual([code, 'ready', fired + 2]);
+    await all.keys.settled();
+  }
+});
+
+it('does not repeat a login whose error may mean a wrong PIN', async () => {
+  const { module, adapter } = await start();
+  module.fail('C_Login', 'CKR_FUNCTION_FAILED', ALWAYS);
+  await adapter.reconnect();
+  await becomes(adapter, ({ state }) => state === 'blocked');
+  expect(module.fired('C_Login')).toBe(1);
+});
+
+it('with a login per session, refusals cause no login and a changed PIN is tried once', async () => {
+  const { module, adapter } = await start({ loginPerSession: true });
+  const logins = module.calls('C_Login');
+  expect(logins).toBeGreaterThan(1);
+  for (let i = 0; i < 5; i++) {
+    module.fail('C_Sign', 'CKR_DEVICE_ERROR');
+    expect((await all.sign()).failure).toBeUndefined();
+  }
+  expect(module.calls('C_Login')).toBe(logins);
+
+  module.fail('C_Login', 'CKR_PIN_INCORRECT', ALWAYS);
+  module.fail('C_Sign', 'CKR_USER_NOT_LOGGED_IN', ALWAYS);
+  await all.load(12, () => adapter.state === 'blocked');
+  expect(module.fired('C_Login')).toBe(1);
+});
+
+it('finds a key again after the device forgot its handle', async () => {
+  const { module } = await start();
+  module.fail('C_SignInit', 'CKR_KEY_HANDLE_INVALID');
+  expect((await all.sign()).failure).toBeDefined();
+  all.keys.retrySelfTests();
+  await all.keys.settled();
+  expect((await all.sign()).failure).toBeUndefined();
+});
+
+it('does not quarantine a token that refuses the check of an encryption', async () => {
+  const { module, adapter } = await start();
+  module.fail('C_Decrypt', 'CKR_DEVICE_ERROR');
+  const request = {
+    key: 'app/box',
+    version: 0,
+    algorithm: 'A256GCM',
+    plaintext: Buffer.from('text'),
+    associatedData: Buffer.alloc(0),
+  };
+  await all.keyUse.encryption.encrypt(callerOf(), callFor(), request);
+  expect([module.fired('C_Decrypt'), adapter.state]).toEqual([1, 'ready']);
+});
