@@ -254,7 +254,7 @@ export interface ObjectPage {
 }
 
 export interface NewObject {
-  /** CKA_ID in hex, 16 random bytes chosen by the broker. */
+  /** CKA_ID in hex, from `newIdentifiers`. */
   readonly ckaId: string;
   readonly label: string;
   readonly spec: KeySpec;
@@ -307,7 +307,7 @@ export interface TokenAdministration {
   importWrapped(request: WrappedImport): Promise<ObjectAttributes>;
   /** Returns a few keys or certificates, possibly none. An empty cursor starts a listing. */
   list(cursor: string): Promise<ObjectPage>;
-  /** Destroys an object that a failed creation left behind. */
+  /** Destroys an object that a failed creation left behind. A short CKA_ID comes with the label, and both must match. */
   destroy(query: ObjectQuery): Promise<void>;
   /**
    * Destroys only `ref`'s object and the public objects that match `publicKey` (DER SPKI, empty for a secret key), not

@@ -1,6 +1,5 @@
 /** Creates, imports and binds keys on tokens, and adds them to the catalog after a self-test. */
 
-import { randomBytes } from 'node:crypto';
 import {
   isServing,
   type NewObject,
@@ -40,6 +39,7 @@ import {
   specSatisfies,
   templateVersion,
 } from './new-key-request.ts';
+import { withNewObject } from './new-object.ts';
 import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
@@ -242,21 +242,26 @@ export class KeyAdministration {
     state: 'active' | 'pre-activation',
   ): Promise<KeyVersion> {
     // Do not await after validation: a version that a peer adds meanwhile must cause a conflict, not be skipped.
-    const number = await this.#catalog.nextNumber(request.name);
-    const named: NewObject = {
-      ckaId: randomBytes(16).toString('hex'),
-      label: `${request.name}#${number}`,
-      spec: request.spec,
-      purpose: request.purpose,
-    };
-    await this.#unfinished?.begin(request.name, number, named, tokens);
+    const numbered = { ...request, number: await this.#catalog.nextNumber(request.name) };
+    return withNewObject(numbered, tokens, this.#catalog, (named) =>
+      this.#generateAs(named, numbered, tokens, state),
+    );
+  }
+
+  async #generateAs(
+    named: NewObject,
+    request: NewKeyRequest & { readonly number: number },
+    tokens: readonly TokenAdapter[],
+    state: 'active' | 'pre-activation',
+  ): Promise<KeyVersion> {
+    await this.#unfinished?.begin(request.name, request.number, named, tokens);
     const made: TokenAdapter[] = [];
     let isMade = false;
     try {
       const objects = await createReplicas(named, tokens, made);
       isMade = true;
       const version = await this.#adopt(
-        { ...request, number },
+        request,
         objects,
         tokens.length > 1 && !needsKeyPerToken(request.spec) ? 'replicated' : 'created',
         state,
@@ -355,21 +360,22 @@ export class KeyAdministration {
         if (mechanism === undefined)
           throw new Failure('REQUEST_INVALID', `mechanism must be one of ${WRAP_MECHANISMS.join(', ')}`);
         const number = await this.#catalog.nextNumber(request.name);
-        const object: NewObject = {
-          ckaId: randomBytes(16).toString('hex'),
-          label: `${request.name}#${number}`,
-          spec: request.spec,
-          purpose: request.purpose,
-        };
-        await this.#unfinished?.begin(request.name, number, object, [token]);
-        attributes = await token.administration.importWrapped({
-          object,
-          blob: source.blob,
-          unwrappingKeyId: source.unwrappingKeyId,
-          mechanism,
-          publicKey: given,
-        });
-        unwrapped = object;
+        [attributes, unwrapped] = await withNewObject(
+          { ...request, number },
+          [token],
+          this.#catalog,
+          async (object) => {
+            await this.#unfinished?.begin(request.name, number, object, [token]);
+            const imported = await token.administration.importWrapped({
+              object,
+              blob: source.blob,
+              unwrappingKeyId: source.unwrappingKeyId,
+              mechanism,
+              publicKey: given,
+            });
+            return [imported, object] as const;
+          },
+        );
       } else {
         attributes = await findExisting(token, request, source, given, options, (found) =>
           this.#checkNarrowing(options, request, { token, attributes: found }),

@@ -13,6 +13,7 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import { kindOf } from './expected-attributes.ts';
+import { ownershipLabel } from './new-object.ts';
 
 export interface ObjectOnToken {
   readonly token: TokenAdapter;
@@ -69,8 +70,9 @@ export async function createReplicas(
 }
 
 export async function removeObjects(object: NewObject, tokens: readonly TokenAdapter[]): Promise<void> {
+  const query = { ckaId: object.ckaId, label: ownershipLabel(object), kind: kindOf(object) };
   for (const token of tokens) {
-    await token.administration.destroy({ ckaId: object.ckaId, kind: kindOf(object) }).catch((error) => {
+    await token.administration.destroy(query).catch((error) => {
       // The object may never have been created. `UnfinishedObjects` retries any other failure.
       if (!(error instanceof AdapterError)) throw error;
     });

@@ -14,6 +14,7 @@ import { asFailure } from '../common/errors/failure.ts';
 import { isFileMissing, replaceFile } from '../common/fs/replace-file.ts';
 import { kindOf } from './expected-attributes.ts';
 import { everyObject, type KeyCatalog } from './key-catalog.ts';
+import { ownershipLabel } from './new-object.ts';
 import { isLoggedIn, type TokenKeys } from './token-keys.ts';
 
 const FILE = 'unfinished-objects.json';
@@ -23,6 +24,8 @@ interface Unfinished {
   readonly key: string;
   readonly version: number;
   readonly ckaId: string;
+  /** See `ownershipLabel`. */
+  readonly label?: string | undefined;
   readonly kind: 'private' | 'secret';
   readonly serial: string;
 }
@@ -66,7 +69,7 @@ export class UnfinishedObjects {
     object: NewObject,
     tokens: readonly TokenAdapter[],
   ): Promise<void> {
-    const common = { key, version, ckaId: object.ckaId, kind: kindOf(object) };
+    const common = { key, version, ckaId: object.ckaId, label: ownershipLabel(object), kind: kindOf(object) };
     try {
       await this.#write([
         ...(await this.#read()),
@@ -105,17 +108,22 @@ export class UnfinishedObjects {
   }
 
   /** @returns why the object has to stay on the list; undefined when it is gone or belongs to a key */
-  async #remove({ key, version, ckaId, kind, serial }: Unfinished): Promise<string | undefined> {
+  async #remove({ key, version, ckaId, label, kind, serial }: Unfinished): Promise<string | undefined> {
     const { catalog, keys, audit, isCluster } = this.#options;
     if (catalog.all().some((one) => everyObject(one).some((object) => object.ckaId === ckaId)))
       return undefined;
     const token = keys.tokenOf(serial);
     if (token === undefined || !isLoggedIn(token)) return 'the token is not available';
     try {
-      await token.administration.bind(REF, { ckaId, kind });
+      await token.administration.bind(REF, label === undefined ? { ckaId, kind } : { label, kind });
       token.administration.release(REF);
     } catch (error) {
-      if (error instanceof AdapterError && error.reason === 'KEY_MISSING_ON_TOKEN') return undefined;
+      // A token that refuses to search for a CKA_ID has no object with it.
+      if (
+        error instanceof AdapterError &&
+        ['KEY_MISSING_ON_TOKEN', 'OPERATION_UNSUPPORTED'].includes(error.reason)
+      )
+        return undefined;
       throw error;
     }
     // A peer can import the object at any moment, so even a fresh replica cannot prove that it is unused.
@@ -127,7 +135,7 @@ export class UnfinishedObjects {
     await auditedChange(
       audit,
       { kind: 'token', subject: 'lastmile', operation: 'remove-unfinished', key, decision: 'allow', detail },
-      () => token.administration.destroy({ ckaId, kind }),
+      () => token.administration.destroy({ ckaId, label, kind }),
     );
     return undefined;
   }

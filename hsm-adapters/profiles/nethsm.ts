@@ -25,6 +25,10 @@ export const nethsm: Profile = {
   // CKA_LOCAL is false even for generated keys.
   omits: ['CKA_COPYABLE', 'CKA_LOCAL'],
   usageFromMechanisms: true,
+  // Every version of the module accepts these forms. It validates a label like an ID, and then discards it.
+  idFormat: 'alphanumeric',
+  labelFormat: 'alphanumeric',
+  maxLabelBytes: 62,
   sessions: {
     ...generic.sessions,
     threads: 'safe',

@@ -1,7 +1,7 @@
 /** Decides which changes to the templates of new keys are allowed. */
 
 import { CKA } from './attribute-types.ts';
-import type { Profile, TemplateChange } from './profile.ts';
+import type { Profile, ProfileOverrides, TemplateChange } from './profile.ts';
 
 const TYPES: ReadonlyMap<string, number> = new Map(
   Object.entries(CKA).map(([name, type]) => [`CKA_${name}`, type]),
@@ -45,7 +45,10 @@ export function changeProblem(change: TemplateChange): string | undefined {
 }
 
 /** Returns the attributes whose effect reading a key back may not reveal. */
-export function unverifiedAttributes({ omits, templates = [] }: Profile): readonly string[] {
+export function unverifiedAttributes(
+  { omits }: Profile,
+  { templates = [] }: ProfileOverrides = {},
+): readonly string[] {
   const changed = templates.filter(
     ({ attribute, value }) => !TYPES.has(attribute) || (USAGE.test(attribute) && value === 'omit'),
   );

@@ -28,6 +28,20 @@ export const yubihsm: Profile = {
   // Replication needs session keys, which the device does not have.
   keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
   typedHmacKeys: true,
+  templates: [
+    // Before 2.7.2, the module generates a wrap key if the template has this flag, even as false.
+    { attribute: 'CKA_UNWRAP', value: 'omit', object: 'private', keys: ['rsa'] },
+    // The PrintableString `edwards25519`.
+    {
+      attribute: 'CKA_EC_PARAMS',
+      value: 'hex:130c656477617264733235353139',
+      object: 'public',
+      keys: ['ed25519'],
+    },
+  ],
+  // The module stores any other ID, or a longer label, in a second of the device's 256 objects.
+  idBytes: 2,
+  maxLabelBytes: 40,
   // One command holds 2,048 bytes including its framing. Firmware 2.4 raises that to 3,136.
   maxMessageBytes: 2019,
   sessions: {

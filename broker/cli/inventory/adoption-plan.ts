@@ -68,7 +68,7 @@ function segmentOf(label: string): string {
 /** Predicts a refusal from the listing. `ImportKey` makes the binding checks. */
 function objectProblem(object: InventoryObject, sameId: readonly InventoryObject[]): string | undefined {
   const { kind, ckaId, label, flags, unreadFlags, algorithm } = object;
-  if (ckaId.length === 32 && /#\d+$/.test(label))
+  if ((ckaId.length === 32 ? /#\d+$/ : /#\d+~[0-9a-f]{8}$/).test(label))
     return "a Lastmile broker created it, but it is not in this broker's catalog";
   if (object.algorithms.length === 0) return `Lastmile has no algorithm for this ${algorithm} key`;
   if (flags.includes('extractable')) return 'it is extractable';

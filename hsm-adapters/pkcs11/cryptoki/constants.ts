@@ -7,6 +7,8 @@ export const CKF = {
   /** HW is a mechanism flag and HW_SLOT a slot flag. */
   HW: 0x1,
   HW_SLOT: 0x4,
+  TOKEN_PRESENT: 0x1,
+  LOGIN_REQUIRED: 0x4,
   RW_SESSION: 0x2,
   SERIAL_SESSION: 0x4,
   OS_LOCKING_OK: 0x2,
@@ -32,6 +34,7 @@ export const CKK = {
   ML_DSA: 0x4a,
 } as const;
 
+// biome-ignore lint/performance/noBarrelFile: the broker needs this table too, and may not import pkcs11/.
 export { CKA } from '../../profiles/attribute-types.ts';
 
 export const CKM = {

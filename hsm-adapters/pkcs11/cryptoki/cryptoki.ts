@@ -3,9 +3,9 @@
 import pkcs11js from 'pkcs11js';
 import type { Profile } from '../../profiles/profile.ts';
 import type { Placement } from './call-placement.ts';
-import { type CallPhase, ckrName } from './ckr.ts';
+import { type CallPhase, ckr, ckrName } from './ckr.ts';
 import { ckrText } from './ckr-text.ts';
-import { CKF } from './constants.ts';
+import { CKA, CKF } from './constants.ts';
 import { loadModule, OPERATIONS, SHIM_PATH, type StartCall } from './shim.ts';
 
 /**
@@ -145,6 +145,12 @@ type NativeCall = (
 type Access = 'read-only' | 'read-write';
 const SESSION_FLAGS = { 'read-only': CKF.SERIAL_SESSION, 'read-write': CKF.SERIAL_SESSION | CKF.RW_SESSION };
 
+/** Codes about the device, the session or the object. Any other may be about one attribute. */
+const NOT_ABOUT_ATTRIBUTE =
+  /^CKR_(SESSION_|TOKEN_|SLOT_|USER_|CRYPTOKI_|DEVICE_(REMOVED|MEMORY)|\w+_HANDLE_INVALID)/;
+/** CKS_RO_PUBLIC_SESSION and CKS_RW_PUBLIC_SESSION. */
+const LOGGED_OUT = [0, 2];
+
 const UNAVAILABLE = 0xffffffff;
 /** An empty buffer with a non-null address. */
 const EMPTY_INPUT: Buffer = Buffer.allocUnsafeSlow(1).subarray(0, 0);
@@ -221,6 +227,16 @@ export class Cryptoki {
 
   slotFlags(slot: SlotHandle): number {
     return this.#sync('C_GetSlotInfo', () => this.#native.C_GetSlotInfo(slot)).flags;
+  }
+
+  /** Throws if the token or the login is lost. A search cannot tell: it may then succeed, empty or from a cache. */
+  requirePresent(session: SessionHandle): void {
+    const { slotID, state } = this.#sync('C_GetSessionInfo', () => this.#native.C_GetSessionInfo(session));
+    const slot = slotID as SlotHandle;
+    if ((this.slotFlags(slot) & CKF.TOKEN_PRESENT) === 0)
+      throw new CkrError(ckr('CKR_TOKEN_NOT_PRESENT'), 'C_GetSlotInfo');
+    if ((this.tokenInfo(slot).flags & CKF.LOGIN_REQUIRED) !== 0 && LOGGED_OUT.includes(state))
+      throw new CkrError(ckr('CKR_USER_NOT_LOGGED_IN'), 'C_GetSessionInfo');
   }
 
   mechanismFlags(slot: SlotHandle, type: number): number {
@@ -431,15 +447,36 @@ export class Cryptoki {
     }
   }
 
-  /** Lends the module to graphene. Returns undefined if one of the attributes is absent or sensitive. */
-  tryAttributes<T>(read: (library: pkcs11js.PKCS11) => T): T | undefined {
-    try {
-      return this.#sync('C_GetAttributeValue', () => read(this.#native));
-    } catch (error) {
-      // graphene throws a TypeError or RangeError if the module returns success without a valid value.
-      if (error instanceof CkrError && error.ckr !== 0x11 && error.ckr !== 0x12) throw error;
-      return undefined;
+  /** Lends the module to graphene. Returns undefined if one of the attributes cannot be read. */
+  tryAttributes<T>(
+    session: SessionHandle,
+    object: ObjectHandle,
+    read: (library: pkcs11js.PKCS11) => T,
+  ): T | undefined {
+    return (
+      this.#optional(session, object, () => this.#sync('C_GetAttributeValue', () => read(this.#native))) ??
+      undefined
+    );
+  }
+
+  /** Like `attribute`, but returns null if the module fails to read this attribute and can still read the object. */
+  optionalAttribute(session: SessionHandle, object: ObjectHandle, type: number): Buffer | undefined | null {
+    return this.#optional(session, object, () => this.attribute(session, object, type));
+  }
+
+  /** Reads twice, so that a passing fault of the device is not taken for a property of the object. */
+  #optional<T>(session: SessionHandle, object: ObjectHandle, read: () => T): T | null {
+    for (let attempt = 0; attempt < 2; attempt += 1) {
+      try {
+        return read();
+      } catch (error) {
+        // graphene throws a TypeError or RangeError if the module returns success without a valid value.
+        if (!(error instanceof CkrError) || error.ckr === 0x11 || error.ckr === 0x12) break;
+        if (NOT_ABOUT_ATTRIBUTE.test(error.name)) throw error;
+        this.attribute(session, object, CKA.CLASS);
+      }
     }
+    return null;
   }
 
   /** Returns undefined if the attribute is absent or sensitive. */

@@ -24,6 +24,7 @@ import { narrow } from './narrowing.ts';
 import { refusal, tokenObjectTemplate } from './new-objects.ts';
 import { findObjects, findOne } from './objects.ts';
 import { Replicas } from './replicas.ts';
+import { keyType as typeOf } from './templates.ts';
 import { TokenObjects } from './token-objects.ts';
 import { importWrapped } from './wrapped-import.ts';
 
@@ -77,7 +78,7 @@ export class Administration {
     return this.#objects.inSession((session) => {
       const handle = findOne(this.#cryptoki, session, query);
       const ckaId = this.#cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);
-      const keyType = this.#cryptoki.attribute(session, handle, CKA.KEY_TYPE);
+      const keyType = this.#cryptoki.optionalAttribute(session, handle, CKA.KEY_TYPE) ?? undefined;
       const halves =
         query.kind === 'private' && keyType !== undefined
           ? publicObjects(this.#cryptoki, session, ckaId, readNumber(keyType))
@@ -105,6 +106,8 @@ export class Administration {
   /** Destroys a key and its public key objects. Succeeds if the key does not exist. */
   destroy(query: ObjectQuery): void {
     this.#objects.inSession((session) => {
+      if (query.ckaId !== undefined && query.label !== undefined)
+        return this.#objects.destroyNew(session, query.ckaId, query.label);
       const found = findObjects(this.#cryptoki, session, query);
       if (found.length === 0) {
         // Remove any orphaned public key object.
@@ -135,16 +138,22 @@ export class Administration {
     const { handle, spec } = bound;
     this.#objects.inSession((session) => {
       const ckaId = this.#cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);
-      const keyType = this.#cryptoki.attribute(session, handle, CKA.KEY_TYPE);
-      const beside =
-        publicKey.length === 0 || keyType === undefined
+      const halves = (): ObjectHandle[] =>
+        publicKey.length === 0
           ? []
-          : publicObjects(this.#cryptoki, session, ckaId, readNumber(keyType));
-      for (const half of beside) {
-        if (holdsPublicKey(this.#cryptoki, session, spec.type, half, publicKey))
-          this.#cryptoki.destroyObject(session, half);
+          : publicObjects(this.#cryptoki, session, ckaId, typeOf(spec)).filter((half) =>
+              holdsPublicKey(this.#cryptoki, session, spec.type, half, publicKey),
+            );
+      const before = halves();
+      let isRefused = false;
+      try {
+        this.#objects.destroyAll(session, before);
+      } catch {
+        // On Cloud KMS and YubiHSM 2, the public key is a view of the private key, and goes only with it.
+        isRefused = true;
       }
       this.#cryptoki.destroyObject(session, handle);
+      if (isRefused) this.#objects.destroyAll(session, halves());
     });
   }
 

@@ -15,7 +15,7 @@ export function readAllowedMechanisms(
   session: SessionHandle,
   handle: ObjectHandle,
 ): ReadonlySet<number> | undefined {
-  return mechanismsIn(cryptoki.attribute(session, handle, CKA.ALLOWED_MECHANISMS));
+  return mechanismsIn(cryptoki.optionalAttribute(session, handle, CKA.ALLOWED_MECHANISMS) ?? undefined);
 }
 
 const SIGNING = ['sign', 'verify'];

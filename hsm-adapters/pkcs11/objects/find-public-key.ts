@@ -30,7 +30,7 @@ export function publicObjects(
   ofSameId = findWithSameId(cryptoki, session, ckaId, CKO.PUBLIC_KEY),
 ): readonly ObjectHandle[] {
   return ofSameId.filter((handle) => {
-    const type = cryptoki.attribute(session, handle, CKA.KEY_TYPE);
+    const type = cryptoki.optionalAttribute(session, handle, CKA.KEY_TYPE) ?? undefined;
     return type === undefined || readNumber(type) === keyType;
   });
 }

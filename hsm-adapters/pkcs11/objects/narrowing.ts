@@ -42,7 +42,7 @@ export function narrow(
   purpose: KeyPurpose,
 ): readonly string[] {
   const isTrue = (handle: ObjectHandle, type: number): boolean =>
-    cryptoki.attribute(session, handle, type)?.[0] === 1;
+    cryptoki.optionalAttribute(session, handle, type)?.[0] === 1;
   const allowed = usagesOf(purpose);
   const excess = (handle: ObjectHandle): Change[] =>
     USAGE_FLAGS.filter(([usage, type]) => !allowed.includes(usage) && isTrue(handle, type)).map(
@@ -61,7 +61,7 @@ export function narrow(
     ...publicHalves.map((handle) => ({ handle, changes: excess(handle), what: 'its public key object' })),
   ].filter((one) => one.changes.length > 0);
   for (const { handle, what } of changes) {
-    if (cryptoki.attribute(session, handle, CKA.MODIFIABLE)?.[0] === 0)
+    if (cryptoki.optionalAttribute(session, handle, CKA.MODIFIABLE)?.[0] === 0)
       throw refused(`${what} cannot be modified (CKA_MODIFIABLE is false)`);
   }
   for (const { handle, changes: of, what } of changes) {

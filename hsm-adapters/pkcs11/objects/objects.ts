@@ -15,7 +15,7 @@ import {
 } from './find-public-key.ts';
 import { keyTypeName, readNumber, type TypedHmac, typedHmac } from './key-types.ts';
 import { curveOf, isEd25519Params, mlDsaSet, rsaSpki, withoutLeadingZeros } from './public-key.ts';
-import { isOmitted } from './templates.ts';
+import { isOmitted, TYPED_HMAC } from './templates.ts';
 
 /** Every value that this file returns is the token's own claim and is unverified. */
 
@@ -92,6 +92,12 @@ const USAGES = [
   ['verify-recover', CKA.VERIFY_RECOVER],
 ] as const;
 
+/** The usage flags that a class of key does not have, and that a module may therefore fail to read. */
+const OTHER_CLASSES: Readonly<Record<ReadOptions['kind'], readonly number[]>> = {
+  private: [CKA.VERIFY, CKA.ENCRYPT, CKA.WRAP, CKA.VERIFY_RECOVER],
+  secret: [CKA.SIGN_RECOVER, CKA.VERIFY_RECOVER],
+};
+
 /** Includes public key objects' flags. With `crossedUsages`, the private CKA_SIGN and CKA_DECRYPT imply their pairs. */
 function readUsages(
   { crossedUsages }: Profile,
@@ -127,13 +133,20 @@ export function readAttributes(
   const ckaId = cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);
   if (ckaId.length > MAX_ID_BYTES)
     throw unusable(`its CKA_ID has ${ckaId.length} bytes: give it one of at most ${MAX_ID_BYTES}`);
-  const keyType = readNumber(readExisting(cryptoki, session, handle, CKA.KEY_TYPE, 'CKA_KEY_TYPE'));
+  const own = (type: number) => cryptoki.optionalAttribute(session, handle, type);
+  const keyType = readKeyType(own, reading);
   const publicHandles =
     kind === 'private' ? publicObjects(cryptoki, session, ckaId, keyType, reading.beside) : [];
-  const isTrue = (object: ObjectHandle, type: number) => cryptoki.attribute(session, object, type)?.[0] === 1;
+  const isTrue = (object: ObjectHandle, type: number) =>
+    cryptoki.optionalAttribute(session, object, type)?.[0] === 1;
   // Fail closed: an unreadable attribute counts as having its unsafe value.
-  const unlessFalse = (type: number) =>
-    !isOmitted(profile, type) && cryptoki.attribute(session, handle, type)?.[0] !== 0;
+  const unlessFalse = (type: number) => !isOmitted(profile, type) && own(type)?.[0] !== 0;
+  const mayBeUsed = (type: number): boolean => {
+    const value = own(type);
+    return value === null
+      ? !isOmitted(profile, type) && !OTHER_CLASSES[kind].includes(type)
+      : value?.[0] === 1;
+  };
   const unlessOmitted = (type: number) => isOmitted(profile, type) || isTrue(handle, type);
   const { spec, spki, from } = readSpec(
     cryptoki,
@@ -141,22 +154,21 @@ export function readAttributes(
     { handle, keyType, ckaId, publicHandles },
     reading,
   );
-  const halves = [handle, ...publicHandles];
   const flagged = readUsages(
     profile,
-    (type) => halves.some((object) => isTrue(object, type)),
-    (type) => isTrue(handle, type),
+    (type) => mayBeUsed(type) || publicHandles.some((object) => isTrue(object, type)),
+    mayBeUsed,
   );
   const allowed = readAllowedMechanisms(cryptoki, session, handle);
   const typed = typedHmac(keyType);
   return {
     ckaId: ckaId.toString('hex'),
-    label: cryptoki.attribute(session, handle, CKA.LABEL)?.toString('utf8') ?? '',
+    label: own(CKA.LABEL)?.toString('utf8') ?? '',
     spec,
     usages: profile.usageFromMechanisms === true ? usagesWithin(allowed, flagged) : flagged,
     // No profile or override affects these two.
     sensitive: isTrue(handle, CKA.SENSITIVE),
-    extractable: cryptoki.attribute(session, handle, CKA.EXTRACTABLE)?.[0] !== 0,
+    extractable: own(CKA.EXTRACTABLE)?.[0] !== 0,
     neverExtractable: unlessOmitted(CKA.NEVER_EXTRACTABLE),
     alwaysSensitive: unlessOmitted(CKA.ALWAYS_SENSITIVE),
     local: unlessOmitted(CKA.LOCAL),
@@ -170,6 +182,20 @@ export function readAttributes(
         ? undefined
         : permittedBy(allowed, typed, spec, listed, profile.gcmMechanism),
   };
+}
+
+/** YubiHSM's module from 2.7.2 cannot report an HMAC key's type. Its length gives the type, which the self-test confirms. */
+function readKeyType(
+  own: (type: number) => Buffer | undefined | null,
+  { kind, profile }: ReadOptions,
+): number {
+  const value = own(CKA.KEY_TYPE);
+  if (value?.length) return readNumber(value);
+  const isTypedMac = kind === 'secret' && profile.typedHmacKeys === true && own(CKA.SIGN)?.[0] === 1;
+  const length = isTypedMac ? own(CKA.VALUE_LEN) : undefined;
+  const type = length ? TYPED_HMAC[readNumber(length)] : undefined;
+  if (type === undefined) throw unusable('CKA_KEY_TYPE cannot be read');
+  return type;
 }
 
 function readExisting(
@@ -262,8 +288,8 @@ function exponentOf(
   publicHandles: readonly ObjectHandle[],
 ): Buffer {
   for (const half of [handle, ...publicHandles]) {
-    const exponent = cryptoki.attribute(session, half, CKA.PUBLIC_EXPONENT);
-    if (exponent !== undefined && exponent.length > 0) return exponent;
+    const exponent = cryptoki.optionalAttribute(session, half, CKA.PUBLIC_EXPONENT);
+    if (exponent?.length) return exponent;
   }
   throw unusable('CKA_PUBLIC_EXPONENT cannot be read, and no public key object has the same CKA_ID');
 }

@@ -231,7 +231,11 @@ export function publicObjectTemplate(
   return changed([...template, ...immutableFlags(profile)], 'public', object, true, profile);
 }
 
-const TYPED_HMAC = { 32: CKK.SHA256_HMAC, 48: CKK.SHA384_HMAC, 64: CKK.SHA512_HMAC } as const;
+export const TYPED_HMAC: Readonly<Record<number, number>> = {
+  32: CKK.SHA256_HMAC,
+  48: CKK.SHA384_HMAC,
+  64: CKK.SHA512_HMAC,
+};
 
 export function secretTemplate(
   object: NewObject,
@@ -245,7 +249,7 @@ export function secretTemplate(
   const isTyped = spec.type === 'hmac' && profile.typedHmacKeys === true;
   const template: Attribute[] = [
     { type: CKA.CLASS, value: CKO.SECRET_KEY },
-    { type: CKA.KEY_TYPE, value: isTyped ? TYPED_HMAC[spec.bytes] : keyType(spec) },
+    { type: CKA.KEY_TYPE, value: isTyped ? TYPED_HMAC[spec.bytes]! : keyType(spec) },
     ...identity(object),
     ...flags(
       {

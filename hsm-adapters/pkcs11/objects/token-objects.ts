@@ -268,7 +268,8 @@ export class TokenObjects {
       let result: T;
       try {
         result = use(session);
-      } catch (error) {
+      } catch (thrown) {
+        const error = this.#asRefusal(session, thrown) ?? thrown;
         try {
           this.cryptoki.closeSession(session);
         } catch (cause) {
@@ -280,6 +281,25 @@ export class TokenObjects {
       this.cryptoki.closeSession(session);
       return result;
     });
+  }
+
+  /** Modules use the same generic codes for a refusal and for a lost device. A token that still answers has refused. */
+  #asRefusal(session: SessionHandle, error: unknown): AdapterError | undefined {
+    if (!(error instanceof CkrError)) return undefined;
+    const refined = this.profile.refinements[error.name];
+    if (refined !== undefined && refined !== ckrReason(error.ckr)) return undefined;
+    const [, what, hint] = REFUSALS.find(([pattern]) => pattern.test(error.message)) ?? [];
+    if (what === undefined) return undefined;
+    try {
+      this.cryptoki.requirePresent(session);
+    } catch {
+      return undefined;
+    }
+    return new AdapterError(
+      'OPERATION_UNSUPPORTED',
+      `the token refused ${what} (${error.message}): ${hint}`,
+      { performed: 'no', ckr: error.name, cause: error },
+    );
   }
 
   translated<T>(run: () => T): T {
@@ -321,6 +341,20 @@ const REFUSED = {
   cause: "the token refused the key's template",
   hint: DOCTOR_HINT,
 } as const;
+const GENERIC = '(CKR_(FUNCTION_FAILED|GENERAL_ERROR|DEVICE_ERROR|ARGUMENTS_BAD)|0x)';
+const REFUSALS = [
+  [
+    new RegExp(`${CREATING_CALL.source}\\w*: ${GENERIC}`),
+    "the key's template, CKA_ID or label, or to store the key",
+    `the key was not created; check that the token's user may create keys and that its storage is not full or read-only, then ${DOCTOR_HINT}`,
+  ],
+  [
+    /^C_FindObjectsInit: CKR_(ATTRIBUTE_VALUE_INVALID|ARGUMENTS_BAD)/,
+    'the form of the CKA_ID or label',
+    `for a new key, ${DOCTOR_HINT}`,
+  ],
+  [/^C_DestroyObject: CKR_USER_NOT_LOGGED_IN/, 'to destroy the key', 'check that its user may delete keys'],
+] as const;
 const FULL = {
   reason: 'KEY_UNUSABLE',
   cause: 'the token is full',
@@ -344,7 +378,7 @@ function mayBeTemplateRefusal(error: unknown): boolean {
   return (
     CREATION_FAILURES[error.name] === REFUSED ||
     ['CKR_CURVE_NOT_SUPPORTED', 'CKR_DOMAIN_PARAMS_INVALID'].includes(error.name) ||
-    error.ckr >= 0x8000_0000
+    new RegExp(GENERIC).test(error.name)
   );
 }
 

@@ -8,11 +8,27 @@ const SESSION = Buffer.alloc(8) as SessionHandle;
 const ulong = (value: number): Buffer => Buffer.from(new BigUint64Array([BigInt(value)]).buffer);
 
 /** A module with `count` AES keys, no CKA_COPYABLE and short search batches. Each read takes `readMs` of a fake clock. */
-function token(count: number, readMs: number, failure = (_at: number): string | undefined => undefined) {
+function token(
+  count: number,
+  readMs: number,
+  failure = (_at: number): string | undefined => undefined,
+  replaced = {},
+) {
   let now = 0;
   let left: Buffer[] = [];
   vi.spyOn(performance, 'now').mockImplementation(() => now);
   const calls = {
+    C_GetSessionInfo: () => ({ slotID: SESSION, state: 1 }),
+    C_GetSlotInfo: () => ({ flags: 1 }),
+    C_GetTokenInfo: () => ({
+      label: '',
+      manufacturerID: '',
+      model: '',
+      serialNumber: '',
+      flags: 4,
+      firmwareVersion: {},
+      hardwareVersion: {},
+    }),
     C_FindObjectsInit: (_: Buffer, [wanted]: { value: number }[]) => {
       left = wanted?.value === CKO.SECRET_KEY ? Array.from({ length: count }, (_one, at) => ulong(at)) : [];
     },
@@ -33,7 +49,7 @@ function token(count: number, readMs: number, failure = (_at: number): string | 
       return template.map(({ type }) => ({ type, value: values[type] ?? Buffer.of(0) }));
     },
   };
-  return Reflect.construct(Cryptoki, [calls]) as Cryptoki;
+  return Reflect.construct(Cryptoki, [{ ...calls, ...replaced }]) as Cryptoki;
 }
 
 function walk(cryptoki: Cryptoki): ObjectPage[] {
@@ -60,10 +76,32 @@ it('reports an attribute that the module lacks as unread', () => {
   ]);
 });
 
-it('omits an object that was destroyed meanwhile, but fails on any other error', () => {
-  const failing = (error: string) => token(3, 0, (at) => (at === 1 ? error : undefined));
-  expect(walk(failing('CKR_OBJECT_HANDLE_INVALID:130')).flatMap(({ objects }) => objects)).toHaveLength(2);
-  expect(() => walk(failing('CKR_DEVICE_ERROR:48'))).toThrow('CKR_DEVICE_ERROR');
+const second = (error: string) => (at: number) => (at === 1 ? error : undefined);
+const keyTypes = (cryptoki: Cryptoki) =>
+  walk(cryptoki).flatMap(({ objects }) => objects.map(({ keyType }) => keyType));
+
+it('omits an object that was destroyed meanwhile', () => {
+  const batches = [[], [0, 1, 2], [], [0, 2]];
+  const C_FindObjects = () => batches.shift()?.map(ulong) ?? [];
+  expect(keyTypes(token(3, 0, second('CKR_OBJECT_HANDLE_INVALID:130'), { C_FindObjects }))).toEqual([
+    'AES',
+    'AES',
+  ]);
+});
+
+it.each(['CKR_OBJECT_HANDLE_INVALID:130', 'CKR_DEVICE_ERROR:48'])(
+  'lists an object that exists but answers %s as unknown',
+  (error) => {
+    expect(keyTypes(token(3, 0, second(error)))).toEqual(['AES', 'unknown', 'AES']);
+  },
+);
+
+it.each([
+  ['CKR_DEVICE_REMOVED', 3, {}],
+  ['CKR_TOKEN_NOT_PRESENT', 1, { C_GetSlotInfo: () => ({ flags: 0 }) }],
+  ['CKR_USER_NOT_LOGGED_IN', 0, { C_GetSessionInfo: () => ({ slotID: SESSION, state: 0 }) }],
+])('fails with %s although every search succeeds', (name, count, calls) => {
+  expect(() => walk(token(count, 0, second('CKR_DEVICE_REMOVED:50'), calls))).toThrow(name);
 });
 
 it('rejects a cursor that it did not issue', () => {

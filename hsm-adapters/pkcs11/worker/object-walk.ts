@@ -4,7 +4,6 @@ import { randomUUID, X509Certificate } from 'node:crypto';
 import { registerAttribute, type Session, SessionObject } from 'graphene-pk11';
 import { AdapterError, type ListedObject, type ObjectPage } from '../../adapter.ts';
 import type { KeySpec } from '../../algorithms.ts';
-import { ckr } from '../cryptoki/ckr.ts';
 import { CKA, CKK, CKM, CKO } from '../cryptoki/constants.ts';
 import { CkrError, type Cryptoki, type ObjectHandle, type SessionHandle } from '../cryptoki/cryptoki.ts';
 import { permittedBy, readAllowedMechanisms } from '../objects/allowed-mechanisms.ts';
@@ -16,6 +15,7 @@ import { curveOf, isEd25519Params, mlDsaSet, withoutLeadingZeros } from '../obje
 const STEP_MS = 5;
 const STEP_OBJECTS = 64;
 const MAX_WALKS = 4;
+const LOST = /^CKR_(SESSION_|TOKEN_|DEVICE_REMOVED)/;
 
 registerAttribute('copyable', CKA.COPYABLE, 'boolean');
 const PROTECTION = 'sensitive extractable alwaysSensitive neverExtractable local modifiable copyable';
@@ -48,22 +48,28 @@ export function walkObjects(cryptoki: Cryptoki, session: SessionHandle, cursor: 
   const objects: ListedObject[] = [];
   const endAt = performance.now() + STEP_MS;
   const handles = found[at];
-  if (handles === undefined)
-    found[at] = cryptoki.findEvery(session, [
+  const search = (): ObjectHandle[] =>
+    cryptoki.findEvery(session, [
       { type: CKA.CLASS, value: objectClass.value },
       { type: CKA.TOKEN, value: true },
     ]);
+  found[at] ??= search();
   for (const handle of handles?.slice(offset, offset + STEP_OBJECTS) ?? []) {
     try {
       objects.push(readObject(cryptoki, session, handle, objectClass));
     } catch (error) {
-      // The object was destroyed after the search.
-      if (!(error instanceof CkrError) || error.ckr !== ckr('CKR_OBJECT_HANDLE_INVALID')) throw error;
+      if (!(error instanceof CkrError) || LOST.test(error.name)) throw error;
+      // Only a new search tells a destroyed object from an unreadable one, and both from a lost device.
+      if (search().some((one) => one.equals(handle))) objects.push(describe({}, objectClass));
+      cryptoki.requirePresent(session);
     }
     offset += 1;
     if (performance.now() >= endAt) break;
   }
-  if (offset >= found[at]!.length) [at, offset] = [at + 1, 0];
+  if (offset >= found[at]!.length) {
+    cryptoki.requirePresent(session);
+    [at, offset] = [at + 1, 0];
+  }
   return { objects, cursor: at < CLASSES.length ? `${id}:${at}:${offset}` : '' };
 }
 
@@ -87,7 +93,7 @@ function readValues(
   // graphene uses the worker's module and login, and needs only the session's handle.
   const borrowed = { handle: session } as unknown as Session;
   const read = (some: readonly string[]): Values | undefined =>
-    cryptoki.tryAttributes((library) =>
+    cryptoki.tryAttributes(session, handle, (library) =>
       new SessionObject(handle, borrowed, library).getAttribute(
         Object.fromEntries(some.map((name) => [name, null])),
       ),
@@ -102,17 +108,10 @@ function readValues(
   return values;
 }
 
-function readObject(
-  cryptoki: Cryptoki,
-  session: SessionHandle,
-  handle: ObjectHandle,
-  { kind, flags, refused }: ObjectClass,
-): ListedObject {
-  const own = kind === 'certificate' ? 'value' : 'keyType';
-  const values = readValues(cryptoki, session, handle, ['id', 'label', own, ...flags], refused);
+function describe(values: Values, { kind, flags }: ObjectClass): ListedObject {
   const named = (value: boolean | undefined): string[] =>
     flags.filter((name) => values[name] === value).map((name) => name.replace(/[A-Z]/g, '-$&').toLowerCase());
-  const common = {
+  return {
     kind,
     ckaId: (values['id'] as Buffer | undefined)?.toString('hex').slice(0, 512) ?? '',
     label: String(values['label'] ?? '').slice(0, 512),
@@ -123,10 +122,26 @@ function readObject(
     bits: 0,
     algorithms: [],
   };
+}
+
+function readObject(
+  cryptoki: Cryptoki,
+  session: SessionHandle,
+  handle: ObjectHandle,
+  objectClass: ObjectClass,
+): ListedObject {
+  const { kind, flags, refused } = objectClass;
+  const own = kind === 'certificate' ? 'value' : 'keyType';
+  const values = readValues(cryptoki, session, handle, ['id', 'label', own, ...flags], refused);
+  const common = describe(values, objectClass);
   if (kind === 'certificate') return { ...common, ...describeCertificate(values['value']) };
   const type = values['keyType'];
   if (typeof type !== 'number') return common;
-  const { spec, ...size } = readSize(type, kind, (one) => cryptoki.attribute(session, handle, one));
+  const { spec, ...size } = readSize(
+    type,
+    kind,
+    (one) => cryptoki.optionalAttribute(session, handle, one) ?? undefined,
+  );
   const permitted =
     spec === undefined || kind === 'public-key'
       ? {}

@@ -136,7 +136,7 @@ describe.skipIf(!canMount())('under a token (needs the right to mount)', () => {
       spoil();
       for (const tokens of [['one'], ['one', 'two'], ['two', 'one']]) {
         const failure = await failureOf(create('app/new', tokens));
-        expect(['TOKEN_UNREACHABLE', 'KEY_UNUSABLE']).toContain(failure.reason);
+        expect(['OPERATION_UNSUPPORTED', 'KEY_UNUSABLE']).toContain(failure.reason);
         expect(failure.message).toMatch(/^token one: .* the key was not created; .* full or read-only/);
         expect(failure.message.match(/CKR_/g)?.length ?? 0).toBeLessThanOrEqual(1);
         for (const { administration } of all.adapters) {

@@ -1,5 +1,6 @@
 /** Converts key versions to the messages that operators see. */
 
+import { unverifiedAttributes } from '../../../../hsm-adapters/profiles/template-changes.ts';
 import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import { type KeyVersion, publishKey } from '../../../keys/key-catalog.ts';
@@ -61,7 +62,7 @@ export async function describeVersion(
     madeWith: version.madeWith,
     replicas: replicasOf(version, services.keys).map(({ serial, publicKey, token, state, why }) => {
       const own = published(publicKey.length === 0 ? undefined : publicKey, version);
-      const unverifiedAttributes = (token && profileOf(token)?.omits) ?? [];
+      const profile = token && profileOf(token);
       return {
         serial,
         token: token?.name ?? '',
@@ -69,7 +70,8 @@ export async function describeVersion(
         why,
         publicKeyPem: own.pem,
         kid: own.kid,
-        unverifiedAttributes,
+        unverifiedAttributes:
+          profile === undefined ? [] : unverifiedAttributes(profile, token?.settings?.overrides),
       };
     }),
     publicKeys: publicKeys.length,
