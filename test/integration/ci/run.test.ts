@@ -18,7 +18,8 @@ beforeEach(() => {
     'bin/npm',
     'case "$3" in test:fresh) exit 0 ;; esac; for last; do :; done; cp "reports/$3" "$(expr "$last" : "--outputFile.json=\\(.*\\)")"',
   );
-  for (const script of ['test', 'test:integration', 'test:all', 'test:counterparts']) report(script, []);
+  for (const script of ['test', 'test:integration', 'test:all', 'test:journeys', 'test:counterparts'])
+    report(script, []);
   mkdirSync(join(clone, 'test/conformance/reference'), { recursive: true });
   writeFileSync(join(clone, 'test/conformance/reference/main.ts'), '');
 });
@@ -148,6 +149,6 @@ describe('.ci/run', () => {
 
   test('says what it knows before whoever runs it loses patience', async () => {
     const { last } = await run({ LASTMILE_CI_SECONDS: '0' });
-    expect(last.at(-1)).toBe('0 passed, 8 failed');
+    expect(last.at(-1)).toBe('0 passed, 9 failed');
   });
 });

@@ -42,7 +42,8 @@ export async function sharedRelease(): Promise<string> {
   const clone = mkdtempSync(join(tmpdir(), 'lastmile-clone-'));
   try {
     cloneInto(clone);
-    await done(['sh', '-c', 'umask 022; npm run package'], process.env, clone);
+    // Not through bootstrap.sh: after a change to the lockfile, its `npm ci` would empty the linked node_modules.
+    await done(['sh', '-c', 'umask 022; node deploy/release/main.ts package'], process.env, clone);
     // Another file's tests may have made one meanwhile.
     if (!existsSync(shared)) renameSync(join(clone, 'release'), shared);
   } catch (error) {

@@ -1,0 +1,222 @@
+/** One production installation for a journey: a shell with the packaged commands, identities, configuration and a broker. */
+
+import { type ChildProcess, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import {
+  chmodSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
+import { delimiter, dirname, join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { vi } from 'vitest';
+import { parse, stringify } from 'yaml';
+import { startAgent } from '../../fakes/agent.ts';
+import { freePorts } from '../../fakes/free-port.ts';
+import { Guide, type Reader } from '../../fakes/guide.ts';
+import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
+import { SvidIssuer } from '../../fakes/svid-files.ts';
+import { installedCommands } from './packages.ts';
+import { type Token, tokenOptions } from './tokens.ts';
+
+export const spiffeId = (name: string): string => `spiffe://prod.example/${name}`;
+
+/** Waits until `check` stops throwing. The limit only ends a journey that hangs. */
+export const eventually = <T>(check: () => T | Promise<T>): Promise<T> =>
+  vi.waitFor(check, { timeout: 120_000, interval: 300 });
+
+type Yaml = ReturnType<typeof JSON.parse>;
+
+export class Site {
+  /** Commands run here. The instance is in `.lastmile`, their default. */
+  readonly directory = realpathSync(mkdtempSync(join(tmpdir(), 'lastmile-journey-')));
+  /** The variables of every command. Add an agent's `env` to it for the programs that use that agent. */
+  readonly env: Record<string, string>;
+  /** The broker that was started last. */
+  broker: RunningInstance | undefined;
+  readonly #bin: string;
+  readonly #issuer: SvidIssuer;
+  readonly #agents: { stop(): Promise<unknown> }[] = [];
+  readonly #commands = new Set<ChildProcess>();
+  #steps = '';
+
+  private constructor(bin: string, issuer: SvidIssuer) {
+    this.#bin = bin;
+    this.#issuer = issuer;
+    this.env = {
+      PATH: [bin, dirname(process.execPath), process.env['PATH']].join(delimiter),
+      HOME: this.directory,
+    };
+    // Token workers run as other users.
+    chmodSync(this.directory, 0o755);
+  }
+
+  /** @param peer a site whose trust domain this one joins, as a standby or a cluster member does */
+  static async create(peer?: Site): Promise<Site> {
+    if (process.getuid?.() !== 0) throw new Error('journeys need root, because a production broker does');
+    return new Site(await installedCommands(), peer ? peer.#issuer : await SvidIssuer.create('prod.example'));
+  }
+
+  path(name: string): string {
+    return join(this.directory, name);
+  }
+
+  read(name: string): Buffer {
+    return readFileSync(this.path(name));
+  }
+
+  /** Replaces a file atomically, and returns its path. */
+  write(name: string, content: string | Uint8Array, mode = 0o600): string {
+    const path = this.path(name);
+    mkdirSync(dirname(path), { recursive: true });
+    writeFileSync(`${path}.new`, content);
+    chmodSync(`${path}.new`, mode);
+    renameSync(`${path}.new`, path);
+    return path;
+  }
+
+  /** Runs a shell command that may fail. */
+  async attempt(command: string) {
+    const child = spawn('bash', ['--norc', '-euo', 'pipefail', '-c', command], {
+      cwd: this.directory,
+      env: this.env,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
+    this.#commands.add(child);
+    const [[code], out, err] = await Promise.all([
+      once(child, 'close'),
+      text(child.stdout),
+      text(child.stderr),
+    ]);
+    this.#commands.delete(child);
+    return { code: code as number | null, out, err };
+  }
+
+  /** Runs a shell command that must succeed, and returns its standard output. */
+  async run(command: string): Promise<string> {
+    const { code, out, err } = await this.attempt(command);
+    if (code !== 0) throw new Error(`${command}\nexited with ${code}:\n${out}${err}`);
+    return out;
+  }
+
+  /** Runs `lastmile` commands as the operator or a workload, with a deadline that a loaded machine meets. */
+  as(name: string) {
+    const command = (words: string) => `lastmile ${words} --as ${name} --timeout 100`;
+    return {
+      attempt: (words: string) => this.attempt(command(words)),
+      run: (words: string) => this.run(command(words)),
+      json: async (words: string) => JSON.parse(await this.run(command(`${words} --json`))),
+    };
+  }
+
+  /** Follows a page of the manual in this site's shell. */
+  guide(page: string, reader: Partial<Reader> = {}): Guide {
+    return new Guide(page, {
+      cwd: this.directory,
+      env: this.env,
+      program: join(this.#bin, 'lastmile'),
+      ...reader,
+    });
+  }
+
+  /** Runs `init --production`, completes the tokens' configuration, and issues the broker's and the operator's SVIDs. */
+  async init(first: Token, ...others: Token[]): Promise<void> {
+    const port = await freePorts();
+    this.#steps = await this.run(
+      `lastmile init --production --directory .lastmile --data data --administrator ${spiffeId('operator')} ` +
+        `--listen 127.0.0.1 --workloads-port ${port} --control-port ${port + 1} --profile ${first.profile} ${tokenOptions(first)}`,
+    );
+    this.editConfig((config) => {
+      config.tokens = [{ ...config.tokens[0], ...first }, ...others];
+    });
+    this.write('.lastmile/svid/svid_bundle.pem', this.#issuer.certificate);
+    await this.#issue('lastmile/broker', 'svid/svid');
+    await this.#issue('operator', 'client/operator');
+  }
+
+  /** Returns the command that `init` printed with these words. */
+  printedStep(words: string): string {
+    const step = this.#steps.split('\n').find((line) => line.includes(`lastmile ${words} `));
+    if (step === undefined) throw new Error(`init printed no "${words}":\n${this.#steps}`);
+    return step.trim();
+  }
+
+  /** Creates an identity for `--as NAME`, and a rule that allows the operations on the keys `NAME/*`. `rule` amends it. */
+  async addWorkload(name: string, operations: readonly string[], rule: object = {}) {
+    const operator = JSON.parse(this.read('.lastmile/client/operator.json').toString());
+    const svid = await this.#issue(name, `client/${name}`);
+    this.write(`.lastmile/client/${name}.json`, JSON.stringify({ ...operator, ...svid }));
+    this.editPolicy((policy) => {
+      policy.rules ??= [];
+      policy.rules.push({ id: name, workloads: [spiffeId(name)], keys: [`${name}/*`], operations, ...rule });
+    });
+    return this.as(name);
+  }
+
+  /** Like `editPolicy`, this only writes the file. It does not wait for a running broker to load it. */
+  editConfig(edit: (config: Yaml) => void): void {
+    this.#edit('.lastmile/lastmile.yaml', edit);
+  }
+
+  editPolicy(edit: (policy: Yaml) => void): void {
+    this.#edit('.lastmile/policy.yaml', edit);
+  }
+
+  /** Resolves once the broker listens, whatever the state of its tokens. */
+  async start(): Promise<void> {
+    this.broker = await serveInstance({
+      parent: this.directory,
+      directory: this.path('.lastmile'),
+      program: join(this.#bin, 'lastmile'),
+      args: this.printedStep('serve').split(' ').slice(1),
+    });
+  }
+
+  async stop(signal?: NodeJS.Signals): Promise<void> {
+    await this.broker?.end(signal);
+  }
+
+  async restart(signal?: NodeJS.Signals): Promise<void> {
+    await this.stop(signal);
+    await this.start();
+  }
+
+  /** Starts `lastmile-agent` for a workload, for example with `'ssh', '--ssh-key', 'web/ssh'`. */
+  async startAgent(workload: string, ...args: string[]) {
+    const agent = await startAgent(
+      [...args, '--instance', this.path('.lastmile'), '--as', workload],
+      [process.execPath, join(this.#bin, 'lastmile-agent')],
+    );
+    this.#agents.push(agent);
+    return agent;
+  }
+
+  async remove(): Promise<void> {
+    for (const command of this.#commands) command.kill();
+    await Promise.all(this.#agents.map((agent) => agent.stop()));
+    await this.stop();
+    rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  #edit(file: string, edit: (document: Yaml) => void): void {
+    const document = parse(this.read(file).toString());
+    edit(document);
+    this.write(file, stringify(document, { aliasDuplicateObjects: false }));
+  }
+
+  async #issue(name: string, stem: string) {
+    const { certificate, key } = await this.#issuer.issue(spiffeId(name), {
+      notAfter: new Date(Date.now() + 43_200_000),
+    });
+    return {
+      certificate: this.write(`.lastmile/${stem}.pem`, certificate),
+      key: this.write(`.lastmile/${stem}_key.pem`, key),
+    };
+  }
+}
