@@ -15,8 +15,10 @@ const SAFE_VALUES: Readonly<Record<string, boolean>> = {
   CKA_MODIFIABLE: false,
   CKA_COPYABLE: false,
 };
-/** CKA_VALUE, CKA_TRUSTED, the key's CKA_ID and history, and the private parts of an RSA key. */
-const FIXED = [0x11, 0x86, 0x102, 0x163, 0x164, 0x165, 0x123, 0x124, 0x125, 0x126, 0x127, 0x128];
+/** Key material, size and history, and CKA_TRUSTED. */
+const FIXED = [CKA.VALUE, CKA.VALUE_LEN, CKA.LOCAL, CKA.NEVER_EXTRACTABLE, CKA.ALWAYS_SENSITIVE, 0x86];
+const isRsaPart = (type: number): boolean =>
+  type >= CKA.MODULUS && type <= 0x128 && type !== CKA.PUBLIC_EXPONENT;
 
 export function attributeType({ attribute }: TemplateChange): number {
   return TYPES.get(attribute) ?? Number(attribute);
@@ -38,7 +40,8 @@ export function changeProblem(change: TemplateChange): string | undefined {
     return `${name} identifies the key: use \`id_format\`, \`id_bytes\`, \`label_format\` or \`max_label_bytes\``;
   if (value === 'omit') return undefined;
   // A nested template, such as CKA_WRAP_TEMPLATE, consists of pointers.
-  if (FIXED.includes(type) || type >>> 8 === 0x40_0002) return `${name} cannot be set by an override`;
+  if (FIXED.includes(type) || isRsaPart(type) || type >>> 8 === 0x40_0002)
+    return `${name} cannot be set by an override`;
   const safe = safeValue(change);
   if (safe === undefined || value === safe || (object === 'public' && type !== CKA.TOKEN)) return undefined;
   return `that value of ${name} would weaken the key: write \`${safe}\` or \`omit\``;

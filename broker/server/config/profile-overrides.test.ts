@@ -1,5 +1,6 @@
 import { expect, it } from 'vitest';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
+import { unverifiedAttributes } from '../../../hsm-adapters/profiles/template-changes.ts';
 import { describeOverrides } from '../../../hsm-adapters/profiles/token-profile.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { parseConfig } from './config.ts';
@@ -56,4 +57,30 @@ it('requires an identity to be unique and to go with a label', () => {
   for (const other of ['label: y, identity: one', 'serial: one'])
     expect(() => tokens('label: x, identity: one', other)).toThrow('token `t1` has this identity too');
   expect(() => tokens('serial: unknown, identity: one')).toThrow('select the token by `label`');
+});
+
+it.each([
+  ['CKA_EXTRACTABLE, value: true', 'would weaken the key'],
+  ['CKA_SENSITIVE, value: "hex:00"', 'would weaken the key'],
+  ['CKA_PRIVATE, value: 0', 'would weaken the key'],
+  ['CKA_UNWRAP, value: true, object: private', 'would weaken the key'],
+  ['"0x00000162", value: true', 'write `CKA_EXTRACTABLE`'],
+  ['CKA_VALUE, value: "hex:00"', 'cannot be set'],
+  ['"0x40000211", value: "hex:00"', 'cannot be set'],
+  ['CKA_MODULUS_BITS, value: 512', 'cannot be set'],
+  ['CKA_VALUE_LEN, value: 16', 'cannot be set'],
+  ['CKA_ID, value: omit', 'use `id_format`'],
+  ['CKA_SIGNN, value: omit', 'unknown attribute CKA_SIGNN'],
+  ['CKA_SUBJECT, value: "hex:0"', 'hex:0102'],
+])('refuses the template change %s', (change, message) => {
+  expect(() => overridden(`templates: [{ attribute: ${change} }]`)).toThrow(message);
+});
+
+it("adds template changes to the profile's, and names those that it cannot verify", () => {
+  const { overrides } = overridden(
+    'templates: [{ attribute: "0x80000001", value: 1 }, { attribute: CKA_WRAP, value: omit }, { attribute: CKA_CLASS, value: omit }]',
+  );
+  const profile = findProfile('yubihsm', overrides)!;
+  expect(profile.templates).toEqual([...findProfile('yubihsm')!.templates!, ...overrides!.templates!]);
+  expect(unverifiedAttributes(profile, overrides)).toEqual(['0x80000001', 'CKA_WRAP']);
 });

@@ -60,7 +60,9 @@ function immutableFlags(profile: Profile): Attribute[] {
   ].filter(({ type }) => !isOmitted(profile, type));
 }
 
-/** Applies the profile's `templates`. Only permanent keys are read back, so the others keep their protective flags. */
+const STRENGTH: readonly number[] = [CKA.VALUE_LEN, CKA.MODULUS_BITS, CKA.PUBLIC_EXPONENT];
+
+/** Applies the profile's `templates`. Only permanent keys are read back, so the others keep their flags and strength. */
 function changed(
   template: readonly Attribute[],
   object: TemplateChange['object'],
@@ -74,8 +76,10 @@ function changed(
       (change.object ?? object) === object &&
       (change.purpose ?? purpose) === purpose &&
       (change.keys?.some((one) => one === spec.type || (spec.type === 'ec' && one === spec.curve)) ?? true);
-    if (!isSelected || (!permanent && safeValue(change) !== undefined)) continue;
     const [type, { value }] = [attributeType(change), change];
+    const isProtective =
+      safeValue(change) !== undefined || (purpose === undefined && STRENGTH.includes(type));
+    if (!isSelected || (!permanent && isProtective)) continue;
     result = result.filter((one) => one.type !== type);
     if (value === 'omit') continue;
     const at = type === CKA.MODIFIABLE ? result.length : 0;
