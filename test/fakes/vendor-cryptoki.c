@@ -6,6 +6,7 @@
  * file is mapped, so a test can change a switch while a worker runs.
  */
 #define _GNU_SOURCE
+#include <ctype.h>
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <pthread.h>
@@ -25,17 +26,19 @@ struct mechanism { word type; void *parameter; word length; };
 struct oaep { word hash, mgf, source; byte *label; word label_bytes; };
 struct gcm { byte *iv; word iv_bytes, iv_bits; byte *aad; word aad_bytes, tag_bits; };
 
-enum { FUNCTIONS = 68, RECORDS = 48, RECORD_BYTES = 256, MAX_ATTRIBUTES = 64, TAG_BYTES = 16 };
+enum { FUNCTIONS = 68, RECORDS = 96, RECORD_BYTES = 256, MAX_ATTRIBUTES = 64, TAG_BYTES = 16 };
 /* Positions in CK_FUNCTION_LIST. */
 enum { FINALIZE = 1, GET_INFO = 2, GET_FUNCTION_LIST = 3, GET_TOKEN_INFO = 6, GET_MECHANISM_LIST = 7, GET_MECHANISM_INFO = 8,
-       OPEN_SESSION = 12, LOGIN = 18, LOGOUT = 19, CREATE_OBJECT = 20, GET_ATTRIBUTES = 24, ENCRYPT_INIT = 29,
+       OPEN_SESSION = 12, LOGIN = 18, LOGOUT = 19, CREATE_OBJECT = 20, DESTROY_OBJECT = 22, GET_ATTRIBUTES = 24,
+       FIND_INIT = 26, FIND = 27, FIND_FINAL = 28, ENCRYPT_INIT = 29,
        ENCRYPT = 30, DECRYPT_INIT = 33, DECRYPT = 34, DIGEST_INIT = 37, DIGEST = 38,
        SIGN_INIT = 42, SIGN = 43, VERIFY_INIT = 48, VERIFY = 49, GENERATE_KEY = 58, GENERATE_KEY_PAIR = 59, WRAP_KEY = 60, UNWRAP_KEY = 61,
        GENERATE_RANDOM = 64 };
 enum { CKR_GENERAL_ERROR = 5, CKR_FUNCTION_FAILED = 6, CKR_ATTRIBUTE_TYPE_INVALID = 0x12, CKR_ATTRIBUTE_VALUE_INVALID = 0x13,
        CKR_DEVICE_MEMORY = 0x31, CKR_ENCRYPTED_DATA_LEN_RANGE = 0x41, CKR_FUNCTION_NOT_SUPPORTED = 0x54, CKR_MECHANISM_INVALID = 0x70,
        CKR_MECHANISM_PARAM_INVALID = 0x71, CKR_TEMPLATE_INCONSISTENT = 0xd1, CKR_USER_ANOTHER_ALREADY_LOGGED_IN = 0x104,
-       CKR_ENCRYPTED_DATA_INVALID = 0x40, CKR_BUFFER_TOO_SMALL = 0x150 };
+       CKR_ENCRYPTED_DATA_INVALID = 0x40, CKR_BUFFER_TOO_SMALL = 0x150, CKR_ARGUMENTS_BAD = 7, CKR_ACTION_PROHIBITED = 0x1b,
+       CKR_USER_ALREADY_LOGGED_IN = 0x100, CKR_USER_NOT_LOGGED_IN = 0x101, CKR_CURVE_NOT_SUPPORTED = 0x140 };
 enum { CKA_CLASS = 0, CKA_TOKEN = 1, CKA_PRIVATE = 2, CKA_LABEL = 3, CKA_KEY_TYPE = 0x100, CKA_ID = 0x102, CKA_SENSITIVE = 0x103,
        CKA_ENCRYPT = 0x104, CKA_DECRYPT = 0x105, CKA_WRAP = 0x106, CKA_UNWRAP = 0x107, CKA_SIGN = 0x108, CKA_SIGN_RECOVER = 0x109,
        CKA_VERIFY = 0x10a, CKA_DERIVE = 0x10c, CKA_VALUE_LEN = 0x161, CKA_EXTRACTABLE = 0x162, CKA_LOCAL = 0x163,
@@ -152,6 +155,14 @@ static int equals(const struct attribute *a, const byte *bytes, size_t length) {
   return a != NULL && a->length == length && memcmp(a->value, bytes, length) == 0;
 }
 
+static int is_refused_name(const struct attribute *a) {
+  if (a->type != CKA_ID && a->type != CKA_LABEL) return 0;
+  const byte *name = a->value;
+  int is_plain = a->length > 0 && isalnum(name[0]);
+  for (word i = 1; i < a->length; i++) is_plain &= isalnum(name[i]) || memchr("-_.", name[i], 3) != NULL;
+  return text("names") != NULL && a->length > (is_plain ? 128 : is("names", "encoded") ? 62 : 0);
+}
+
 /* Checks a template as the device would, and rewrites the arguments at `argument` for SoftHSM2. */
 static word adapt(struct template *t, word *argument, word class, word mechanism) {
   int ec_or_rsa = mechanism == CKM_RSA_KEY_PAIR_GEN || mechanism == CKM_EC_KEY_PAIR_GEN;
@@ -163,6 +174,7 @@ static word adapt(struct template *t, word *argument, word class, word mechanism
   for (word i = 0; i < t->count; i++) {
     word type = t->at[i].type;
     if (lists("unknownAttributes", type) || lists("refusedAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
+    if (is_refused_name(&t->at[i])) return CKR_FUNCTION_FAILED;
     if (ec_or_rsa && lists("refusedEcRsaAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
     if (mechanism == CKM_GENERIC_SECRET_KEY_GEN && lists("refusedHmacAttributes", type)) return CKR_ATTRIBUTE_TYPE_INVALID;
     if (lists("trueOnlyAttributes", type) && flag_is(t, type, 0)) return CKR_ATTRIBUTE_VALUE_INVALID;
@@ -176,6 +188,12 @@ static word adapt(struct template *t, word *argument, word class, word mechanism
   if (number("legacyEdwardsCurve") && equals(find(t, CKA_EC_PARAMS), ED25519, sizeof ED25519)) return CKR_ATTRIBUTE_VALUE_INVALID;
   if (number("legacyEdwardsCurve") && equals(find(t, CKA_EC_PARAMS), LEGACY_ED25519, sizeof LEGACY_ED25519))
     put(t, CKA_EC_PARAMS, ED25519, sizeof ED25519);
+  if (number("namedEdwardsCurve") && (equals(found = find(t, CKA_EC_PARAMS), ED25519, sizeof ED25519) || equals(found, LEGACY_ED25519, sizeof LEGACY_ED25519)))
+    return CKR_CURVE_NOT_SUPPORTED;
+  if (text("rsaWrapKeys") && mechanism == CKM_RSA_KEY_PAIR_GEN && class == CKO_PRIVATE_KEY) {
+    int wraps = is("rsaWrapKeys", "if-present") ? find(t, CKA_UNWRAP) != NULL : flag_is(t, CKA_UNWRAP, 1);
+    put(t, CKA_UNWRAP, wraps ? &yes : &no, 1);
+  }
   if (number("typedHmacKeys") && mechanism == CKM_GENERIC_SECRET_KEY_GEN) {
     /* SoftHSM2 generates only generic secrets, so the length stands for the type: 32, 48 or 64 bytes. */
     word type = (found = find(t, CKA_KEY_TYPE)) == NULL ? 0 : *(word *)found->value;
@@ -254,6 +272,10 @@ static word read_attribute(const word *a, struct attribute *out) {
   word value;
   if (lists("unknownAttributes", out->type) || lists("unreadableAttributes", out->type))
     return out->length = UNAVAILABLE, CKR_ATTRIBUTE_TYPE_INVALID;
+  if (lists("unavailableAttributes", out->type)) return out->length = UNAVAILABLE, 0;
+  if (lists("failingAttributes", out->type)) return out->length = UNAVAILABLE, number("failureCode");
+  if (number("hiddenHmacType") && out->type == CKA_KEY_TYPE && read_word(a, CKA_KEY_TYPE) == CKK_GENERIC_SECRET)
+    return out->length = UNAVAILABLE, CKR_FUNCTION_FAILED;
   if (number("constantFlags") && (value = constant_attribute(a, out)) != UNAVAILABLE) return value;
   if (number("unwrappedLength") && out->type == CKA_VALUE_LEN && read_word(a, CKA_VALUE_LEN) == 0)
     return answer(out, &unwrapped_bytes[a[1] % 1024], sizeof(word));
@@ -280,6 +302,19 @@ static word read_attributes(const word *a) {
   return result;
 }
 
+static word destroy_pair(const word *a) {
+  byte id[256];
+  word class = read_word(a, CKA_CLASS), public = CKO_PUBLIC_KEY, half, count = 0;
+  if (class == CKO_PUBLIC_KEY) return CKR_ACTION_PROHIBITED;
+  struct attribute search[] = {{CKA_CLASS, &public, sizeof public}, {CKA_ID, id, read_real(a, CKA_ID, id, sizeof id)}};
+  if (class == CKO_PRIVATE_KEY && REAL(FIND_INIT, a[0], (word)search, 2) == 0) {
+    REAL(FIND, a[0], (word)&half, 1, (word)&count);
+    REAL(FIND_FINAL, a[0]);
+  }
+  if (count > 0) REAL(DESTROY_OBJECT, a[0], half);
+  return call(DESTROY_OBJECT, a);
+}
+
 /* Operations */
 
 enum iv_source { CALLER, PARAMETER, PREFIX, SUFFIX };
@@ -289,7 +324,7 @@ struct operation {
   word session, mechanism, key;
   enum iv_source source;
   struct gcm gcm;
-  byte iv[16], *caller_iv, is_oaep, label_hash[32];
+  byte iv[16], *caller_iv, is_oaep, is_logged_in, is_denied, label_hash[32];
 };
 static struct operation *operations;
 static pthread_mutex_t operations_lock = PTHREAD_MUTEX_INITIALIZER;
@@ -437,6 +472,19 @@ static int is_too_long(const word *a) {
 /* The host's one login is a lock on the switch file, which the kernel releases when the process exits. */
 static int lock_login(int how) { return flock(switches_fd, how | LOCK_NB) == 0; }
 
+static word login(const word *a) {
+  if (number("sharedLogin") && !lock_login(LOCK_EX)) return CKR_USER_ANOTHER_ALREADY_LOGGED_IN;
+  word result = call(LOGIN, a);
+  if (number("loginPerSession") && result == CKR_USER_ALREADY_LOGGED_IN) result = 0;
+  if (result == 0) operation_of(a[0])->is_logged_in = 1;
+  return result != 0 && text("loginFailureCode") ? number("loginFailureCode") : result;
+}
+
+static int is_denied(word session, word key) {
+  char id[RECORD_BYTES] = {0};
+  return text("deniedKey") && read_real((word[]){session, key}, CKA_ID, id, sizeof id - 1) != UNAVAILABLE && is("deniedKey", id);
+}
+
 static word run(int n, word *a) {
   struct template first, second;
   struct mechanism mechanism = {0};
@@ -448,7 +496,11 @@ static word run(int n, word *a) {
   if (lists("missingFunctions", n)) return CKR_FUNCTION_NOT_SUPPORTED;
   if (lists("failingFunctions", n) && (text("failingInputBytes") == NULL || number("failingInputBytes") == a[2]))
     return fail(n, a, number("failureCode"));
-  if (n == ENCRYPT_INIT || n == DECRYPT_INIT || n == SIGN_INIT || n == VERIFY_INIT || (n >= GENERATE_KEY && n <= UNWRAP_KEY)) {
+  int starts = n == SIGN_INIT || n == ENCRYPT_INIT || n == DECRYPT_INIT;
+  if ((starts || n == GENERATE_RANDOM) && number("loginPerSession") && !operation_of(a[0])->is_logged_in) return CKR_USER_NOT_LOGGED_IN;
+  if (starts) operation_of(a[0])->is_denied = is_denied(a[0], a[2]);
+  if ((n == SIGN || n == ENCRYPT || n == DECRYPT) && operation_of(a[0])->is_denied) return fail(n, a, number("deniedCode"));
+  if (starts || n == VERIFY_INIT || (n >= GENERATE_KEY && n <= UNWRAP_KEY)) {
     if (a[1] == 0) return call(n, a);
     mechanism = *(struct mechanism *)a[1];
     device_mechanism = mechanism.type;
@@ -461,11 +513,19 @@ static word run(int n, word *a) {
       return result;
     case GET_TOKEN_INFO:
       if ((result = call(n, a)) == 0) pad(a[1], 32, 32, "manufacturer"), pad(a[1], 64, 16, "model"), pad(a[1], 80, 16, "serial");
+      if (result == 0 && text("firmware")) memcpy((byte *)a[1] + 98 + 11 * sizeof(word), (byte[]){number("firmware") / 100, number("firmware") % 100}, 2);
       return result;
     case GET_MECHANISM_LIST: return list_mechanisms(a[0], (word *)a[1], (word *)a[2]);
     case GET_MECHANISM_INFO: return (a[1] = real_mechanism(a[1])) == UNAVAILABLE ? CKR_MECHANISM_INVALID : call(n, a);
     case OPEN_SESSION: return number("readWriteSessionsOnly") && !(a[1] & 2) ? CKR_FUNCTION_FAILED : call(n, a);
-    case LOGIN: return number("sharedLogin") && !lock_login(LOCK_EX) ? CKR_USER_ANOTHER_ALREADY_LOGGED_IN : call(n, a);
+    case LOGIN: return login(a);
+    case DESTROY_OBJECT: return number("publicKeyViews") ? destroy_pair(a) : call(n, a);
+    case FIND_INIT:
+      for (word i = 0; i < a[2]; i++)
+        if (is("names", "encoded") && is_refused_name((struct attribute *)a[1] + i)) return CKR_ATTRIBUTE_VALUE_INVALID;
+      return call(n, a);
+    case GENERATE_RANDOM:
+      return a[2] < number("minRandomBytes") || (text("maxRandomBytes") && a[2] > number("maxRandomBytes")) ? CKR_ARGUMENTS_BAD : call(n, a);
     case LOGOUT: case FINALIZE: return lock_login(LOCK_UN), call(n, a);
     case GET_ATTRIBUTES: return read_attributes(a);
     case CREATE_OBJECT: return (result = adapt(&first, a + 1, UNAVAILABLE, UNAVAILABLE)) ? result : call(n, a);
@@ -477,7 +537,9 @@ static word run(int n, word *a) {
     case ENCRYPT_INIT: case DECRYPT_INIT: return start_cipher(n, a, device_mechanism);
     case ENCRYPT:
       return text("maxMessageBytes") && a[2] > number("maxMessageBytes") ? fail(n, a, number("tooLongCode")) : encrypt_data(a);
-    case DECRYPT: return (result = decrypt_data(a)) == CKR_GENERAL_ERROR && text("badTagCode") ? number("badTagCode") : result;
+    case DECRYPT:
+      if ((result = decrypt_data(a)) == CKR_ENCRYPTED_DATA_INVALID && text("badOaepCode")) return number("badOaepCode");
+      return result == CKR_GENERAL_ERROR && text("badTagCode") ? number("badTagCode") : result;
     case SIGN_INIT: case VERIFY_INIT: return operation_of(a[0])->mechanism = mechanism.type, call(n, a);
     case SIGN: case VERIFY: return is_too_long(a) ? fail(n, a, number("tooLongCode")) : call(n, a);
     default: return call(n, a);

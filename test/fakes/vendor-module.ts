@@ -19,10 +19,14 @@ import { fileURLToPath } from 'node:url';
 
 /** Numbers from the standard, deliberately not shared with the product. Functions are positions in CK_FUNCTION_LIST. */
 const NUMBERS = {
+  C_GetTokenInfo: 6,
   C_SetPIN: 11,
+  C_Login: 18,
   C_CreateObject: 20,
   C_DestroyObject: 22,
+  C_GetAttributeValue: 24,
   C_SetAttributeValue: 25,
+  C_FindObjectsInit: 26,
   C_EncryptInit: 29,
   C_Encrypt: 30,
   C_DecryptInit: 33,
@@ -36,10 +40,16 @@ const NUMBERS = {
   C_WrapKey: 60,
   C_UnwrapKey: 61,
   C_GenerateRandom: 64,
+  CKA_LABEL: 3,
+  CKA_KEY_TYPE: 0x100,
+  CKA_SENSITIVE: 0x103,
+  CKA_WRAP: 0x106,
+  CKA_UNWRAP: 0x107,
   CKA_SIGN_RECOVER: 0x109,
   CKA_VERIFY_RECOVER: 0x10b,
   CKA_DERIVE: 0x10c,
   CKA_VALUE_LEN: 0x161,
+  CKA_EXTRACTABLE: 0x162,
   CKA_LOCAL: 0x163,
   CKA_NEVER_EXTRACTABLE: 0x164,
   CKA_ALWAYS_SENSITIVE: 0x165,
@@ -47,6 +57,7 @@ const NUMBERS = {
   CKA_COPYABLE: 0x171,
   CKA_ALWAYS_AUTHENTICATE: 0x202,
   CKA_WRAP_WITH_TRUSTED: 0x210,
+  CKA_ALLOWED_MECHANISMS: 0x4000_0600,
   CKM_SHA256_HMAC: 0x251,
   CKM_SHA384_HMAC: 0x261,
   CKM_SHA512_HMAC: 0x271,
@@ -126,6 +137,34 @@ interface AllSwitches {
   readWriteSessionsOnly: boolean;
   /** While one process is logged in, C_Login fails in others with CKR_USER_ANOTHER_ALREADY_LOGGED_IN. */
   sharedLogin: boolean;
+  /** A session can use keys and C_GenerateRandom only after its own C_Login. */
+  loginPerSession: boolean;
+  /** The result of every failed C_Login, including one with a wrong PIN. */
+  loginFailureCode: number;
+  /** The firmware version that the token reports, as major × 100 + minor. */
+  firmware: number;
+  /** Reading these returns CKR_OK and no value. */
+  unavailableAttributes: Names<'CKA'>;
+  /** Reading these returns `failureCode`. */
+  failingAttributes: Names<'CKA'>;
+  /** Reading CKA_KEY_TYPE of an HMAC key returns CKR_FUNCTION_FAILED. */
+  hiddenHmacType: boolean;
+  /** Ed25519's curve must be named `edwards25519`. */
+  namedEdwardsCurve: boolean;
+  /** When CKA_UNWRAP in its template turns a generated RSA key into a wrap key. */
+  rsaWrapKeys: 'if-present' | 'if-true';
+  /** IDs and labels must be `plain`: up to 128 letters, digits and `-_.`. `encoded` also allows any 62 bytes. */
+  names: 'plain' | 'encoded';
+  /** A public key cannot be destroyed, and disappears with its private key. */
+  publicKeyViews: boolean;
+  /** The result of decrypting a damaged RSA-OAEP ciphertext. */
+  badOaepCode: number;
+  /** The CKA_ID, as text, of a key that the user may read but not use. Using it returns `deniedCode`. */
+  deniedKey: string;
+  deniedCode: number;
+  /** C_GenerateRandom returns CKR_ARGUMENTS_BAD outside these lengths. */
+  minRandomBytes: number;
+  maxRandomBytes: number;
 }
 export type Switches = { readonly [Name in keyof AllSwitches]?: AllSwitches[Name] | undefined };
 
@@ -135,6 +174,9 @@ const AES_KEY_WRAP = ['CKM_AES_KEY_WRAP', 'CKM_AES_KEY_WRAP_PAD'] as const;
 const CKR_ARGUMENTS_BAD = 7;
 const CKR_DATA_LEN_RANGE = 0x21;
 const CKR_DEVICE_ERROR = 0x30;
+const CKR_USER_NOT_LOGGED_IN = 0x101;
+const CKR_USER_TYPE_INVALID = 0x103;
+const CKR_FUNCTION_REJECTED = 0x200;
 
 const luna = {
   manufacturer: 'SafeNet, Inc.',
@@ -191,6 +233,12 @@ export const VENDORS = {
     refusedHmacAttributes: ['CKA_WRAP_WITH_TRUSTED', 'CKA_VALUE_LEN'],
     sessionKeys: 'refused',
     typedHmacKeys: true,
+    namedEdwardsCurve: true,
+    rsaWrapKeys: 'if-present',
+    badOaepCode: CKR_DEVICE_ERROR,
+    deniedCode: CKR_FUNCTION_REJECTED,
+    // Firmware 2.4.0.
+    firmware: 240,
     maxMessageBytes: 2019,
     tooLongCode: CKR_ARGUMENTS_BAD,
   },
@@ -206,6 +254,11 @@ export const VENDORS = {
     typedHmacKeys: true,
     gcmMechanism: 0x8001_e101,
     badTagCode: CKR_DEVICE_ERROR,
+    deniedCode: CKR_DEVICE_ERROR,
+    publicKeyViews: true,
+    firmware: 0,
+    minRandomBytes: 8,
+    maxRandomBytes: 1024,
     gcmIv: 'parameter',
   },
   nethsm: {
@@ -216,7 +269,13 @@ export const VENDORS = {
     serial: 'unknown',
     missingFunctions: ['C_SetAttributeValue', 'C_VerifyInit', 'C_WrapKey', 'C_UnwrapKey'],
     missingMechanisms: ['CKM_AES_GCM', ...HMAC, ...AES_KEY_WRAP],
-    unreadableAttributes: ['CKA_COPYABLE'],
+    unavailableAttributes: ['CKA_COPYABLE'],
+    names: 'plain',
+    loginPerSession: true,
+    loginFailureCode: CKR_USER_TYPE_INVALID,
+    badOaepCode: CKR_DEVICE_ERROR,
+    deniedCode: CKR_USER_NOT_LOGGED_IN,
+    maxRandomBytes: 1024,
     sessionKeys: 'stored',
     constantFlags: true,
     labelIsId: true,
@@ -224,7 +283,13 @@ export const VENDORS = {
 } as const satisfies Record<string, Switches>;
 export type Vendor = keyof typeof VENDORS;
 
-const RECORDS = 48;
+/** `VENDORS` follows yubihsm_pkcs11 2.6.0 and nethsm-pkcs11 2.0.0. These follow 2.7.2 to 2.8.0, and 2.2.0. */
+export const NEWER_MODULES = {
+  yubihsm: { ...VENDORS.yubihsm, rsaWrapKeys: 'if-true', hiddenHmacType: true },
+  nethsm: { ...VENDORS.nethsm, names: 'encoded' },
+} as const satisfies Record<string, Switches>;
+
+const RECORDS = 96;
 const RECORD_BYTES = 256;
 
 export class VendorModule {
