@@ -1,6 +1,6 @@
 /** Defines the frames between `lastmile doctor` and the child process that loads the module. */
 
-import type { ObjectAttributes, TokenConfig } from '../adapter.ts';
+import type { NewObject, ObjectAttributes, TokenConfig } from '../adapter.ts';
 import type { Algorithm } from '../algorithms.ts';
 import type { ProfileOverrides } from '../profiles/profile.ts';
 
@@ -43,9 +43,11 @@ export type DoctorCommand =
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
       readonly pin: { readonly file: string };
-      /** CKA_IDs. */
-      readonly keys: readonly string[];
+      readonly keys: readonly TrialKey[];
     };
+
+/** A test key's CKA_ID in hex, and its unique label. */
+export type TrialKey = Pick<NewObject, 'ckaId' | 'label'>;
 
 export interface InventoryMechanism {
   readonly name: string;
@@ -102,6 +104,7 @@ export type DoctorFinding =
       readonly why?: string;
     }
   | { readonly kind: 'sessions'; readonly opened: number; readonly refusedWith?: string | undefined }
+  /** Sent for the configured profile, and again after the corrections. */
   | {
       readonly kind: 'algorithm';
       readonly algorithm: Algorithm;
@@ -122,7 +125,9 @@ export type DoctorFinding =
   | { readonly kind: 'unfixable'; readonly says: string }
   | { readonly kind: 'wrapping'; readonly type: string; readonly why: string | undefined }
   /** A test key. It is reported before its creation and after its removal. */
-  | { readonly kind: 'trial-key'; readonly ckaId: string; readonly is: 'made' | 'removed' }
+  | (TrialKey & { readonly kind: 'trial-key'; readonly is: 'made' | 'removed' })
+  /** The process has finished, and stays logged in until it gets `Stop`. */
+  | { readonly kind: 'holding' }
   | { readonly kind: 'load'; readonly load: LoadFinding }
   | { readonly kind: 'failed'; readonly why: string }
   | { readonly kind: 'done' };

@@ -1,4 +1,4 @@
-import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
+import { generateKeyPairSync, type KeyObject, randomFillSync, sign } from 'node:crypto';
 import { ckr } from '../../hsm-adapters/pkcs11/cryptoki/ckr.ts';
 import { CKA, CKM, CKO, CKP_ML_DSA } from '../../hsm-adapters/pkcs11/cryptoki/constants.ts';
 import {
@@ -45,6 +45,7 @@ export class MlDsaCryptoki {
   }
   readonly closeSession = () => undefined;
   readonly login = () => undefined;
+  readonly random = (_session: SessionHandle, output: Buffer) => randomFillSync(output);
 
   generateKey(): never {
     throw new CkrError(ckr('CKR_MECHANISM_INVALID'), 'C_GenerateKey');

@@ -1,7 +1,9 @@
 /** Implements `lastmile doctor`, which tests a PKCS#11 module and recommends a configuration for it. */
 
+import { statSync } from 'node:fs';
 import { isPlaceholderSerial, type PinReference } from '../../../hsm-adapters/adapter.ts';
 import { type Algorithm, purposeOf, specFor } from '../../../hsm-adapters/algorithms.ts';
+import { vendorFirmware } from '../../../hsm-adapters/firmware.ts';
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
@@ -16,7 +18,9 @@ import { initialiseToken } from '../../../hsm-adapters/supervisor/token-init.ts'
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { attributeProblem } from '../../keys/expected-attributes.ts';
+import { environmentFinding } from '../../server/config/checks.ts';
 import type { DoctorExamination, DoctorOptions, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
+import { checkAdvice } from './acceptance.ts';
 import { accessProblems, hostFindings } from './host.ts';
 import { examineAndCleanUp, runDoctorPhase } from './phases.ts';
 import { FILE_ACCESS_HINT, findingsOf, INITIALISE_HINT, recommendedConfig } from './recommendations.ts';
@@ -32,8 +36,8 @@ import {
 export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
   const resolved = await resolveDoctorTarget(options);
   // Without --config, test the settings that will be recommended. With it, test the token as it is configured.
-  const targetFor = (name: string): DoctorTarget =>
-    options.config === undefined ? withHostSettings(resolved, findProfile(name)?.host) : resolved;
+  const targetFor = (name: string, base = resolved): DoctorTarget =>
+    options.config === undefined ? withHostSettings(base, findProfile(name)?.host) : base;
   const given = resolved.profile;
   if (given !== undefined && findProfile(given) === undefined)
     throw new CliError(
@@ -42,10 +46,10 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     );
   const guessed = targetFor(likelyProfile(resolved));
   if (options.initialise !== undefined) await initialise(guessed, options.initialise);
-  const inventory = await takeInventory(guessed, options);
+  const { inventory, needed, notes } = await findLaunchSettings(guessed, options);
   const suggested = suggestProfile({ ...inventory, path: resolved.module });
   const profile = findProfile(given ?? suggested, resolved.overrides) as Profile;
-  const target = targetFor(profile.name);
+  const target = targetFor(profile.name, { ...resolved, ...needed });
   const chosen =
     given !== undefined ? 'given' : suggested === 'generic' ? 'nothing recognised' : 'recognised';
   const isTokenMissing = matchingTokens(target, inventory).length === 0;
@@ -58,6 +62,9 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     target.pin === undefined || token === undefined
       ? { examined: undefined }
       : await examineToken(target, options, profile, token, target.pin);
+  const advice = token && recommendedConfig({ ...target, overrides }, profile, token, inventory, examined);
+  const checked = advice && checkAdvice(advice.yaml);
+  const accepted = checked?.isValid === true ? advice : undefined;
   return {
     module: target.module,
     user: describeModuleUser(target.user),
@@ -80,14 +87,14 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     tokens: inventory.tokens.map(tokenOf),
     silentSlots: inventory.silentSlots,
     examined,
-    recommended:
-      token === undefined
-        ? undefined
-        : recommendedConfig({ ...target, overrides }, profile, token, inventory, examined),
+    recommended: accepted?.yaml,
+    initOptions: options.config === undefined ? accepted?.initOptions : undefined,
     overrides: overrides && toWritten(overrides),
     findings: [
       ...findingsOf(target, profile, inventory, closed, examined),
-      ...(await hostFindings(target, profile)),
+      ...notes,
+      ...(checked?.findings ?? []),
+      ...(await hostFindings({ ...target, overrides: resolved.overrides }, profile)),
     ],
   };
 }
@@ -112,6 +119,45 @@ async function initialise(
     const why = obstacles.map(({ says }) => says);
     throw new CliError(EXIT.failed, [said, ...why].join('; '), { cause });
   }
+}
+
+/** Lists the tokens. `needed` has the settings that the module needs to load, without those that it can do without. */
+async function findLaunchSettings(target: DoctorTarget, options: DoctorOptions) {
+  let needed: Partial<DoctorTarget> = {};
+  const notes: string[] = [];
+  const list = (change: Partial<DoctorTarget> = {}) =>
+    takeInventory({ ...target, ...needed, ...change }, options);
+  const inventory = await list().catch(async (error: unknown) => {
+    if (messageOf(error).includes('the module hung')) throw error;
+    const deepBind = findProfile(likelyProfile(target), target.overrides)?.deepBind === false;
+    const change = { overrides: { ...target.overrides, deepBind } };
+    const listed = await list(change).catch(() => Promise.reject(error));
+    // The first failure may have been temporary.
+    return list().catch(() => {
+      needed = change;
+      notes.push(`the module loads only with \`deep_bind: ${deepBind}\`; use the \`overrides\` below`);
+      return listed;
+    });
+  });
+  if (options.config !== undefined) return { inventory, needed, notes };
+  // Other settings could lead to another token, which must not get the PIN.
+  const identify = ({ tokens }: Inventory) =>
+    JSON.stringify(tokens.map(({ label, serial }) => [label, serial]));
+  const adopt = async (change: Partial<DoctorTarget>): Promise<boolean> => {
+    const isSame = (await list(change).then(identify, () => undefined)) === identify(inventory);
+    if (isSame) needed = { ...needed, ...change };
+    return isSame;
+  };
+  const refused = Object.keys(target.environment).filter(
+    (name) => environmentFinding(name) ?? /^UV_/i.test(name),
+  );
+  const kept = Object.entries(target.environment).filter(([name]) => !refused.includes(name));
+  if (refused.length > 0 && (await adopt({ environment: Object.fromEntries(kept) })))
+    notes.push(`the broker refuses ${refused.join(', ')}, so the test and the configuration leave that out`);
+  // The current directory is only a default, and often one that a service may not use.
+  const isDefault = target.directory === process.cwd() && statSync('.').uid !== target.user?.uid;
+  if (isDefault && inventory.tokens.some(({ initialised }) => initialised)) await adopt({ directory: '/' });
+  return { inventory, needed, notes };
 }
 
 async function takeInventory(target: DoctorTarget, options: DoctorOptions): Promise<Inventory> {
@@ -161,7 +207,7 @@ async function examineToken(
     sessions: options.sessions,
     measureMs: options.measureMs,
   });
-  const login = findings.find((finding) => finding.kind === 'login');
+  const login = findings.findLast((finding) => finding.kind === 'login');
   const sessions = findings.find((finding) => finding.kind === 'sessions');
   const creatable = findings.find((finding) => finding.kind === 'creatable')?.algorithms;
   const tried = findings.filter((finding) => finding.kind === 'algorithm');
@@ -174,7 +220,12 @@ async function examineToken(
     loginDetail: login?.why,
     sessions:
       sessions === undefined ? undefined : { opened: sessions.opened, refusedWith: sessions.refusedWith },
-    algorithms: tried.map(({ algorithm, why: failure, notCreated }) => {
+    algorithms: [...Map.groupBy(tried, ({ algorithm }) => algorithm)].map(([algorithm, runs]) => {
+      // Show the error that the overrides cure, or else the one that remains.
+      const isCured =
+        isUsable(algorithm) &&
+        findings.slice(0, findings.indexOf(runs.at(-1)!)).some(({ kind }) => kind === 'fix');
+      const { why: failure, notCreated } = runs.at(isCured ? 0 : -1)!;
       const why = failure ?? unsuitable.get(algorithm);
       const works = why === undefined;
       const unexpected = isUnexpected(profile, algorithm, works);
@@ -258,7 +309,7 @@ function chosenToken(
 }
 
 function tokenOf(token: InventoryToken): DoctorToken {
-  const { label, serial, manufacturer, model, firmware, initialised, maxSessions, mechanisms } = token;
+  const { label, serial, manufacturer, model, initialised, maxSessions, mechanisms } = token;
   const pin = !token.pinInitialised
     ? 'not set'
     : token.pinLocked
@@ -268,5 +319,15 @@ function tokenOf(token: InventoryToken): DoctorToken {
         : token.pinCountLow
           ? 'wrong ones were tried'
           : 'fine';
-  return { label, serial, manufacturer, model, firmware, initialised, pin, maxSessions, mechanisms };
+  return {
+    label,
+    serial,
+    manufacturer,
+    model,
+    firmware: vendorFirmware(token),
+    initialised,
+    pin,
+    maxSessions,
+    mechanisms,
+  };
 }

@@ -47,9 +47,11 @@ test('unmet host requirements are findings', async () => {
   ]);
 });
 
-test('libcrypto matters only without deep binding', async () => {
+test('libcrypto matters only if an override turns deep binding off', async () => {
   expect(await hostFindings(target, generic)).toEqual([]);
-  expect(await hostFindings(target, { ...generic, deepBind: false })).toEqual([
+  const profile = { ...generic, deepBind: false };
+  expect(await hostFindings(target, profile)).toEqual([]);
+  expect(await hostFindings({ ...target, overrides: { deepBind: false } }, profile)).toEqual([
     expect.stringContaining('links libcrypto'),
   ]);
 });

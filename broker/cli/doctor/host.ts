@@ -2,7 +2,7 @@
 
 import { readFile, stat } from 'node:fs/promises';
 import { resolve } from 'node:path';
-import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
+import type { Profile, ProfileOverrides } from '../../../hsm-adapters/profiles/profile.ts';
 import { findProfile, PROFILES } from '../../../hsm-adapters/profiles/profiles.ts';
 import {
   type FileAccessProblem,
@@ -59,10 +59,7 @@ async function pathsIn(file: string, directory: string): Promise<readonly string
 }
 
 /** Describes the profile's host requirements that the target does not meet, and those that a deployment must keep. */
-export async function hostFindings(
-  target: DoctorTarget,
-  { name, host, deepBind }: Profile,
-): Promise<string[]> {
+export async function hostFindings(target: DoctorTarget, { name, host }: Profile): Promise<string[]> {
   const findings: string[] = [];
   for (const group of host?.groups ?? [])
     if (!target.groups.includes(group))
@@ -81,7 +78,10 @@ export async function hostFindings(
       `${path} must be writable in the systemd unit or container: the module ${need}${problem === undefined ? '' : `; ${problem}`}`,
     );
   }
-  if (deepBind === false && (await readFile(target.module).catch(() => undefined))?.includes('libcrypto.so'))
+  if (
+    (target.overrides as ProfileOverrides | undefined)?.deepBind === false &&
+    (await readFile(target.module).catch(() => undefined))?.includes('libcrypto.so')
+  )
     findings.push(
       'the module links libcrypto, and with `deep_bind: false` it runs on Node’s OpenSSL instead of its own: remove that override, unless the module fails without it',
     );

@@ -11,6 +11,7 @@ import {
   type DoctorCommand,
   type DoctorFinding,
   DoctorFrame,
+  type TrialKey,
 } from '../../../hsm-adapters/protocol/doctor-frames.ts';
 import type { DoctorExamination, DoctorOptions } from '../shared/doctor-report.ts';
 
@@ -38,6 +39,7 @@ export function runDoctorPhase(
   options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
   order: DoctorCommand,
   interrupted?: AbortSignal,
+  whileLoggedIn?: () => Promise<void>,
 ): Promise<PhaseResult> {
   const root = treeRoot();
   const pinFile = order.part === 'inventory' ? undefined : order.pin.file;
@@ -47,6 +49,8 @@ export function runDoctorPhase(
     let hangTimer: NodeJS.Timeout | undefined;
     let isHung = false;
     let lastLogLine: string | undefined;
+    let meanwhile: Promise<unknown> | undefined;
+    const stop = () => child.channel?.send(DoctorFrame.Stop, 0, Buffer.alloc(0));
     const resetHangTimer = (): void => {
       clearTimeout(hangTimer);
       hangTimer = setTimeout(
@@ -81,11 +85,13 @@ export function runDoctorPhase(
           if (finding.kind === 'step') step = finding.step;
           resetHangTimer();
           findings.push(finding);
+          if (finding.kind === 'holding') meanwhile = Promise.resolve(whileLoggedIn?.()).then(stop);
         },
         exited: (exit) => {
           clearTimeout(hangTimer);
           void child
             .stop()
+            .then(() => meanwhile)
             .then(() => resolve({ findings, ...outcomeOf(findings, exit, isHung, step, lastLogLine) }));
         },
         // Discard the module's own output except for the last line, which may explain a crash.
@@ -94,7 +100,7 @@ export function runDoctorPhase(
         },
       },
     );
-    interrupted?.addEventListener('abort', () => child.channel?.send(DoctorFrame.Stop, 0, Buffer.alloc(0)));
+    interrupted?.addEventListener('abort', stop);
     child.start();
   });
 }
@@ -114,15 +120,34 @@ export async function examineAndCleanUp(
   const interrupt = (): void => interruption.abort();
   for (const signal of STOP_SIGNALS) process.on(signal, interrupt);
   try {
-    const result = await runDoctorPhase(place, options, order, interruption.signal);
+    const { sessions: _, measureMs: __, ...token } = order;
+    const remove = (keys: readonly TrialKey[], overrides: object | undefined) =>
+      runDoctorPhase(place, options, { ...token, overrides, part: 'removal', keys });
+    // A broker's replacement worker also logs in beside the old one.
+    let beside: PhaseResult | undefined;
+    const result = await runDoctorPhase(place, options, order, interruption.signal, async () => {
+      beside = await remove([], order.overrides);
+    });
     const examination: PhaseResult = interruption.signal.aborted
       ? { ...result, end: 'failed', detail: 'interrupted' }
       : result;
     const trials = remainingKeys(examination.findings);
-    if (trials.length === 0) return { ...examination, left: [] };
-    const { sessions: _, measureMs: __, ...token } = order;
-    const removal = await runDoctorPhase(place, options, { ...token, part: 'removal', keys: trials });
-    return { ...examination, left: remainingKeys([...examination.findings, ...removal.findings]) };
+    const isPinRejected = [...result.findings, ...(beside?.findings ?? [])].some(
+      (one) => one.kind === 'login' && one.outcome === 'rejected',
+    );
+    if (trials.length === 0 || isPinRejected)
+      return { ...examination, left: trials.map(({ ckaId }) => ckaId) };
+    const overrides = result.findings.findLast((one) => one.kind === 'fix')?.overrides ?? order.overrides;
+    const removal = await remove(trials, overrides);
+    const findings = [...result.findings];
+    if (beside !== undefined && beside.end !== 'done' && removal.end === 'done')
+      findings.push({
+        kind: 'fix',
+        overrides: { ...overrides, sharedLogin: true },
+        reasons: ['a second process can log in only after the first has exited'],
+      });
+    const left = remainingKeys([...findings, ...removal.findings]).map(({ ckaId }) => ckaId);
+    return { ...examination, findings, left };
   } finally {
     for (const signal of STOP_SIGNALS) process.off(signal, interrupt);
   }
@@ -130,15 +155,11 @@ export async function examineAndCleanUp(
 
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
-function remainingKeys(findings: readonly DoctorFinding[]): readonly string[] {
-  const removed = new Set(trialKeys(findings, 'removed'));
-  return trialKeys(findings, 'made').filter((ckaId) => !removed.has(ckaId));
-}
-
-function trialKeys(findings: readonly DoctorFinding[], which: 'made' | 'removed'): readonly string[] {
-  return findings.flatMap((finding) =>
-    finding.kind === 'trial-key' && finding.is === which ? [finding.ckaId] : [],
+function remainingKeys(findings: readonly DoctorFinding[]): readonly TrialKey[] {
+  const latest = new Map(
+    findings.filter((one) => one.kind === 'trial-key').map((key) => [key.ckaId + key.label, key]),
   );
+  return [...latest.values()].filter(({ is }) => is === 'made');
 }
 
 function outcomeOf(

@@ -3,6 +3,7 @@
 import { isPlaceholderSerial, type PinReference } from '../../../hsm-adapters/adapter.ts';
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { productionRejectionReason } from '../../../hsm-adapters/profiles/profiles.ts';
+import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
 import { toWritten } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type { Inventory, InventoryToken, LoadFinding } from '../../../hsm-adapters/protocol/doctor-frames.ts';
 import { isRecord } from '../../common/unknown.ts';
@@ -23,9 +24,13 @@ const RESERVED_SESSIONS = 2;
 /** Fraction of peak throughput that is good enough. Sessions beyond that point only add latency. */
 const PEAK_FRACTION = 0.9;
 
-/** Returns the fewest sessions that reach near-peak throughput for every algorithm. */
+/** Returns the fewest sessions that reach near-peak throughput for every algorithm, below any count that failed. */
 function bestSessions(loads: readonly LoadFinding[]): number | undefined {
-  const good = loads.filter(({ wrong, failed }) => wrong === 0 && failed === 0);
+  const failsFrom = Math.min(
+    ...loads.filter(({ wrong, failed }) => wrong + failed > 0).map((run) => run.sessions),
+  );
+  if (failsFrom === 1) return 1;
+  const good = loads.filter(({ sessions }) => sessions < failsFrom);
   const needed = [...new Set(good.map(({ algorithm }) => algorithm))].map((algorithm) => {
     const runs = good.filter((run) => run.algorithm === algorithm).sort((a, b) => a.sessions - b.sessions);
     const best = Math.max(...runs.map(({ perSecond }) => perSecond));
@@ -42,7 +47,7 @@ export function recommendedConfig(
   token: InventoryToken,
   inventory: Inventory,
   examined: DoctorExamination | undefined,
-): string {
+): { readonly yaml: string; readonly initOptions: readonly string[] } {
   const measured = bestSessions((examined?.loads ?? []) as readonly LoadFinding[]);
   const granted = Math.min(
     token.maxSessions === undefined ? DEFAULT_SESSIONS * 128 : token.maxSessions - RESERVED_SESSIONS,
@@ -51,6 +56,7 @@ export function recommendedConfig(
   const sessions = Math.max(1, Math.min(measured ?? DEFAULT_SESSIONS, granted));
   // A duplicate, blank or all-zero serial number does not identify the token.
   const isSerial =
+    settings.identity === undefined &&
     !isPlaceholderSerial(token.serial) &&
     inventory.tokens.filter(({ serial }) => serial === token.serial).length === 1;
   const name =
@@ -65,7 +71,7 @@ export function recommendedConfig(
   const identity = settings.identity ?? (token.serial === '' ? name.slice(0, 16) : undefined);
   const lines = [
     'tokens:',
-    `  - name: ${name.slice(0, 63)}`,
+    `  - name: ${quoted(name.slice(0, 63))}`,
     `    module: ${quoted(settings.module)}`,
     `    profile: ${profile.name}`,
     isSerial ? `    serial: ${JSON.stringify(token.serial)}` : `    label: ${quoted(token.label)}`,
@@ -82,7 +88,22 @@ export function recommendedConfig(
       ? []
       : yamlLines({ overrides: toWritten(settings.overrides) }, '    ')),
   ];
-  return `${lines.join('\n')}\n`;
+  const options = {
+    module: settings.module,
+    profile: profile.name,
+    ...(isSerial ? { serial: token.serial } : { label: token.label }),
+    identity,
+    sessions,
+    'module-directory': settings.directory === '/' ? undefined : settings.directory,
+    env: Object.entries(settings.environment).map((pair) => pair.join('=')),
+    group: settings.groups,
+    overrides: settings.overrides && JSON.stringify(toWritten(settings.overrides)),
+    'log-key': examined?.logKey,
+  };
+  const initOptions = Object.entries(options).flatMap(([option, values]) =>
+    [values ?? []].flat().flatMap((value) => [`--${option}`, String(value)]),
+  );
+  return { yaml: `${lines.join('\n')}\n`, initOptions };
 }
 
 const MECHANISM_KEY = /^(gcm_mechanism|aes_kwp?)$/;
@@ -90,11 +111,14 @@ const MECHANISM_KEY = /^(gcm_mechanism|aes_kwp?)$/;
 function yamlLines(fields: object, indent: string): readonly string[] {
   return Object.entries(fields).flatMap(([name, value]) => {
     const key = `${indent}${name.startsWith('0x') ? JSON.stringify(name) : name}:`;
-    if (Array.isArray(value)) return [`${key} [${value.join(', ')}]`];
-    if (!isRecord(value)) return [`${key} ${MECHANISM_KEY.test(name) ? `0x${value.toString(16)}` : value}`];
+    if (Array.isArray(value)) return [`${key} [${value.map(flow).join(', ')}]`];
+    if (!isRecord(value))
+      return [`${key} ${MECHANISM_KEY.test(name) ? `0x${value.toString(16)}` : flow(value)}`];
     return Object.keys(value).length === 0 ? [`${key} {}`] : [key, ...yamlLines(value, `${indent}  `)];
   });
 }
+
+const flow = (value: unknown): string => (typeof value === 'string' ? quoted(value) : JSON.stringify(value));
 
 /** Quotes a YAML scalar if necessary. A JSON string is a valid double-quoted YAML string. */
 function quoted(text: string): string {
@@ -111,9 +135,7 @@ export const INITIALISE_HINT =
 
 function deviationsOf({ quirks, algorithms, logKey }: DoctorExamination): readonly string[] {
   const findings = quirks.map(({ says, isFixed }) =>
-    isFixed
-      ? `${says}; use the \`overrides\` below`
-      : `${says}; create such keys with the vendor’s tools and adopt them with \`keys import\``,
+    isFixed ? `${says}; use the \`overrides\` below` : says,
   );
   const sessionOnly = algorithms.filter(({ works, notCreated }) => works && notCreated !== undefined);
   if (sessionOnly.length > 0)
@@ -130,10 +152,11 @@ function deviationsOf({ quirks, algorithms, logKey }: DoctorExamination): readon
 export function findingsOf(
   settings: TokenSettings,
   profile: Profile,
-  { tokens, silentSlots }: Inventory,
+  inventory: Inventory,
   closed: readonly string[],
   examined: DoctorExamination | undefined,
 ): readonly string[] {
+  const { tokens, silentSlots } = inventory;
   const findings = closed.map((says) => `the token list may be incomplete: ${says}`);
   if (closed.length === 0 && tokens.length > 0 && !tokens.some(({ initialised }) => initialised))
     findings.push(`no token is initialised: ${INITIALISE_HINT}`);
@@ -146,9 +169,7 @@ export function findingsOf(
   if (examined?.end === 'hung') findings.push(`the module hung while ${examined.endDetail}`);
   const left = examined?.left ?? [];
   if (left.length > 0)
-    findings.push(
-      `test keys whose labels start with "lastmile doctor" may remain on the token: delete those with CKA_ID ${left.join(', ')}`,
-    );
+    findings.push(`test keys may remain on the token: delete those with CKA_ID ${left.join(', ')}`);
   const failed = examined?.loads.filter((load) => load.failed > 0) ?? [];
   if (failed.length > 0)
     findings.push(
@@ -163,8 +184,11 @@ export function findingsOf(
     findings.push(
       `profile \`${profile.name}\` is based on documentation and is untested on hardware: rely on the results of this run`,
     );
+  const suggested = suggestProfile({ ...inventory, path: settings.module });
   if (profile.tested === 'unknown module')
-    findings.push('no profile matches this module: `generic` assumes that it conforms to PKCS#11');
+    findings.push(
+      `${suggested === 'generic' ? 'no profile' : `profile \`${suggested}\``} matches this module: \`generic\` assumes that it conforms to PKCS#11`,
+    );
   const unexpected = examined?.algorithms.filter((one) => one.unexpected) ?? [];
   if (unexpected.length > 0)
     findings.push(

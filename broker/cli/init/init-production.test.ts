@@ -117,6 +117,34 @@ test.each([
   expect(await make({ profile })).toContain(`lastmile/log --purpose sign --algorithm ${algorithm} `);
 });
 
+test('writes the token settings that doctor recommends', async () => {
+  const overrides = '{"lacks":["Ed25519"],"key_wrap":{"wraps":[]}}';
+  const steps = await make({ overrides, sessions: 3, identity: '007', moduleDirectory: '/opt/hsm' });
+  expect(config().tokens[0]).toMatchObject({
+    overrides: { lacks: ['Ed25519'], keyWrap: { wraps: [] } },
+    sessions: 3,
+    identity: '007',
+    directory: '/opt/hsm',
+  });
+  expect(steps).toContain('create lastmile/log --purpose sign --algorithm ES256 ');
+});
+
+test.each([
+  ['ES256', 'create lastmile/log --purpose sign --algorithm ES256 '],
+  ['none', 'import lastmile/log '],
+] as const)('prints the command for the log key %s', async (logKey, command) => {
+  expect(await make({ logKey })).toContain(command);
+});
+
+test.each([
+  ['{ lacks: [', '--overrides'],
+  ['{ lack: [] }', '`lacks`'],
+  ['{ custody: hardware }', 'cannot be overridden'],
+])('writes nothing for the overrides %s', async (overrides, message) => {
+  await expect(make({ overrides })).rejects.toThrow(message);
+  expect(readdirSync(directory)).toEqual([]);
+});
+
 describe('a profile’s host requirements', () => {
   const KEYS = '/opt/nfast/kmdata/local';
 

@@ -2,10 +2,12 @@
 
 import { join } from 'node:path';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
+import { parseYamlSource } from '../../../policy/source/source.ts';
 import { formatAddress, type ListenAddress, listenAddress } from '../../common/config/values.ts';
-import { parseConfig } from '../../server/config/config.ts';
+import { ConfigError, MAX_CONFIG_BYTES, parseConfig } from '../../server/config/config.ts';
 import { InitError } from '../../server/dev/init-error.ts';
 import { hasGroup } from '../shared/host-groups.ts';
 import { containerPlatform } from './container.ts';
@@ -13,10 +15,20 @@ import { kubernetesPlatform, POD } from './kubernetes.ts';
 import type { Platform } from './platform.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionYaml } from './templates.ts';
-import { writeProductionFiles } from './write-files.ts';
+import { type LogKey, writeProductionFiles } from './write-files.ts';
+
+/** The settings that `doctor` finds. */
+export interface TokenAdvice {
+  readonly identity?: string | undefined;
+  readonly sessions?: number | undefined;
+  /** JSON or YAML. */
+  readonly overrides?: string | undefined;
+  readonly logKey?: LogKey | undefined;
+  readonly moduleDirectory?: string | undefined;
+}
 
 /** Paths are absolute. Undefined paths default to files beside lastmile.yaml. */
-export interface ProductionOptions {
+export interface ProductionOptions extends TokenAdvice {
   readonly platform:
     | { readonly name: 'systemd'; readonly metricsPort: number }
     | { readonly name: 'container'; readonly metricsPort: number; readonly image: string }
@@ -99,12 +111,28 @@ export async function createProductionConfiguration(options: ProductionOptions):
       pin: pinFile === undefined ? { credential: PIN_CREDENTIAL } : { file: pinFile },
       environment: { ...host?.environment, ...options.environment },
       groups: [...new Set([...(options.groups ?? []), ...hostGroups])],
+      directory: options.moduleDirectory,
+      advised: { identity: options.identity, sessions: options.sessions, overrides: parseOverrides(options) },
     },
   });
   const yaml = productionYaml(texts);
   // Validate first, so that an invalid option leaves no files behind.
-  parseConfig(Buffer.from(yaml), { file: join(directory, 'lastmile.yaml') });
-  return await writeProductionFiles(directory, yaml, texts, platform);
+  const { tokens } = parseConfig(Buffer.from(yaml), { file: join(directory, 'lastmile.yaml') });
+  const logKey = options.logKey ?? likelyLogKey(findProfile(options.profile, tokens[0]?.overrides)!);
+  return await writeProductionFiles(directory, yaml, texts, logKey, platform);
+}
+
+function parseOverrides({ overrides }: TokenAdvice): unknown {
+  if (overrides === undefined) return undefined;
+  const parsed = parseYamlSource(Buffer.from(overrides), { file: '--overrides', maxBytes: MAX_CONFIG_BYTES });
+  if (!parsed.ok) throw new ConfigError(parsed.issues);
+  return parsed.source.value;
+}
+
+/** Prefers Ed25519, which every witness accepts. */
+function likelyLogKey({ lacks, makes }: Profile): LogKey {
+  if (makes.includes('ed25519') && !lacks.includes('Ed25519')) return 'Ed25519';
+  return makes.includes('ec') ? 'ES256' : 'none';
 }
 
 function adaptToPlatform(

@@ -14,7 +14,14 @@ export function systemdPlatform(directory: string, texts: ProductionSettings, un
   const { pin } = token;
   const source = 'file' in pin ? pin.file : join(directory, 'credentials', pin.credential);
   requireSafePaths([directory, data, source]);
-  const read = [certificate, key, trustBundle, token.module, ...Object.values(token.environment)];
+  const read = [
+    certificate,
+    key,
+    trustBundle,
+    token.module,
+    token.directory ?? '/',
+    ...Object.values(token.environment),
+  ];
   const hidden = [directory, data, source, ...read].find((path) => HIDDEN.test(path));
   if (hidden !== undefined)
     throw new InitError(

@@ -25,7 +25,9 @@ export interface ProductionSettings {
     /** Exactly one of the two is set. */
     readonly match: { readonly label?: string; readonly serial?: string };
     readonly pin: { readonly file: string } | { readonly credential: string };
-    readonly directory?: string;
+    readonly directory?: string | undefined;
+    /** Further keys of the token, as lastmile.yaml names them. */
+    readonly advised?: Readonly<Record<string, unknown>>;
     readonly environment: Readonly<Record<string, string>>;
     readonly groups?: readonly string[];
   };
@@ -37,6 +39,9 @@ const quoted = (value: unknown): string => JSON.stringify(value);
 export function productionYaml(texts: ProductionSettings): string {
   const { token, listen } = texts;
   const environment = Object.entries(token.environment);
+  const advised = Object.entries(token.advised ?? {}).map(([name, value]) =>
+    value === undefined ? '' : `    ${name}: ${quoted(value)}\n`,
+  );
   return `# Lastmile configuration. Paths are relative to this file. Unknown keys are rejected.
 # See docs/reference/configuration.md for all keys. Keep secrets in separate files and refer to them by path.
 version: 1
@@ -79,7 +84,7 @@ ${Object.entries(token.match)
   .join(
     '',
   )}${'file' in token.pin ? `    pin: { file: ${quoted(token.pin.file)} }` : `    # See LoadCredentialEncrypted= in deploy/systemd/lastmile.service\n    pin: { credential: ${quoted(token.pin.credential)} }`}
-${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}${groupsYaml(token)}`;
+${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}${groupsYaml(token)}${advised.join('')}`;
 }
 
 function groupsYaml({ profile, groups = [] }: ProductionSettings['token']): string {

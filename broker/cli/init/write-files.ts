@@ -2,13 +2,15 @@
 
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { lastmileLine } from '../../common/command-hint.ts';
 import { createFile } from '../../common/fs/replace-file.ts';
 import type { ClientProfile } from '../../server/dev/client-profiles.ts';
 import { InitError } from '../../server/dev/init-error.ts';
 import { encryptPin, installPin, type Platform } from './platform.ts';
 import { moduleDirectories, type ProductionSettings, productionPolicyYaml } from './templates.ts';
+
+/** The algorithm with which the token can create the log key. */
+export type LogKey = 'Ed25519' | 'ES256' | 'none';
 
 /** The name of the administrator's client profile. Operator commands use it when `--as` is omitted. */
 const OPERATOR = 'operator';
@@ -18,6 +20,7 @@ export async function writeProductionFiles(
   directory: string,
   yaml: string,
   texts: ProductionSettings,
+  logKey: LogKey,
   platform: Platform = manualPlatform(directory, texts),
 ): Promise<string> {
   const { certificate, key } = administratorFiles(directory);
@@ -50,7 +53,7 @@ export async function writeProductionFiles(
     for (const file of created) await rm(file);
     throw error;
   }
-  return nextSteps(directory, texts, platform);
+  return nextSteps(directory, texts, logKey, platform);
 }
 
 function manualPlatform(directory: string, { token: { pin } }: ProductionSettings): Platform {
@@ -76,22 +79,14 @@ function dialAddress(address: string): string {
   return address.replace(/^0\.0\.0\.0:/, '127.0.0.1:').replace(/^\[::\]:/, '[::1]:');
 }
 
-/** Prefers Ed25519, which every witness accepts. */
-function suggestedLogKeyAlgorithm(name: string): 'Ed25519' | 'ES256' {
-  const profile = findProfile(name);
-  return profile?.lacks.includes('Ed25519') === false && profile.makes.includes('ed25519')
-    ? 'Ed25519'
-    : 'ES256';
-}
-
 /** If the device cannot generate keys through PKCS#11, the user imports one from the vendor's tools. */
-function newKeyCommand(name: string, algorithm: string, profile: string, directory: string): string {
-  return findProfile(profile)?.makes.length === 0
-    ? lastmileLine`keys import ${name} --purpose sign --algorithm ${algorithm} --token a --label EXISTING-KEY --instance ${directory}`
+function newKeyCommand(name: string, algorithm: LogKey, directory: string): string {
+  return algorithm === 'none'
+    ? lastmileLine`keys import ${name} --purpose sign --algorithm ES256 --token a --label EXISTING-KEY --instance ${directory}`
     : lastmileLine`keys create ${name} --purpose sign --algorithm ${algorithm} --instance ${directory}`;
 }
 
-function nextSteps(directory: string, texts: ProductionSettings, platform: Platform): string {
+function nextSteps(directory: string, texts: ProductionSettings, logKey: LogKey, platform: Platform): string {
   const { certificate, key } = administratorFiles(directory);
   const file = (name: string): string => join(directory, name);
   const indented = (lines: readonly string[]): string => lines.join('\n     ');
@@ -123,11 +118,11 @@ function nextSteps(directory: string, texts: ProductionSettings, platform: Platf
 3. ${indented(platform.start)}
 
 4. Create the key that signs the audit log, and store its verifier key where this machine cannot modify it:
-     ${newKeyCommand('lastmile/log', suggestedLogKeyAlgorithm(texts.token.profile), texts.token.profile, directory)}
+     ${newKeyCommand('lastmile/log', logKey, directory)}
      ${lastmileLine`audit verifier-key --out log.vkey --instance ${directory}`}
 
 5. Create your first key, and allow a workload to use it. The end of policy.yaml has an example rule.
-     ${newKeyCommand('first/key', 'ES256', texts.token.profile, directory)}
+     ${newKeyCommand('first/key', logKey === 'none' ? logKey : 'ES256', directory)}
      ${indented([lastmileLine`policy check ${file('policy.yaml')}`, ...(platform.afterEdit ?? [])])}
 
 6. Sign a file with that workload's X.509-SVID:

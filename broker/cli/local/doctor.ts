@@ -3,6 +3,7 @@
 import { writeFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { lastmileLine, shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { messageOf } from '../../common/unknown.ts';
@@ -138,7 +139,10 @@ Examples:
         throw new CliError(EXIT.failed, `the examination ${bad.end}: ${bad.endDetail ?? ''}`);
       if (bad !== undefined && bad.login !== 'accepted')
         throw new CliError(EXIT.failed, `login failed: ${bad.login} (${bad.loginDetail ?? 'no code'})`, {
-          advice: 'correct the PIN before you try again: tokens lock after repeated failures',
+          advice:
+            bad.login === 'deferred'
+              ? 'the device is busy or unavailable, and did not check the PIN: try again later'
+              : 'correct the PIN before you try again: tokens lock after repeated failures',
         });
     });
 }
@@ -199,6 +203,10 @@ function text(report: DoctorReport, withMechanisms: boolean): string {
   if (examined !== undefined) parts.push(examinationText(examined));
   if (report.findings.length > 0)
     parts.push(`Findings:\n${report.findings.map((finding) => `  - ${printable(finding)}\n`).join('')}`);
+  if (report.initOptions !== undefined) {
+    const command = lastmileLine`init --production --administrator SPIFFE-ID`;
+    parts.push(`For a new broker:\n\n${command} ${printable(report.initOptions.map(shellWord).join(' '))}\n`);
+  }
   if (report.recommended !== undefined)
     parts.push(`For lastmile.yaml:\n\n${printable(report.recommended, '\n')}`);
   return parts.filter((part) => part !== '').join('\n');

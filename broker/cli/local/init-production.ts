@@ -3,15 +3,15 @@
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import type { ProductionOptions } from '../init/init-production.ts';
-import { collect, port } from '../input/arguments.ts';
+import type { ProductionOptions, TokenAdvice } from '../init/init-production.ts';
+import { collect, port, positiveInteger } from '../input/arguments.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { parseEnvOptions } from './doctor.ts';
 import { tasks } from './tasks.ts';
 
-export interface ProductionFlags {
+export interface ProductionFlags extends TokenAdvice {
   readonly production?: boolean;
   readonly json?: boolean;
   readonly for?: 'systemd' | 'container' | 'kubernetes';
@@ -59,6 +59,14 @@ const OPTIONS = [
   new Option('--profile <name>', 'HSM profile, as reported by `doctor`').default('generic'),
   new Option('--label <label>', 'select the token by label'),
   new Option('--serial <serial>', 'select the token by serial number'),
+  new Option('--identity <name>', 'permanent name for a token without a serial number; requires --label'),
+  new Option('--sessions <n>', 'number of PKCS#11 sessions').argParser(positiveInteger),
+  new Option('--overrides <json>', 'corrections to the HSM profile, as printed by `doctor`'),
+  new Option(
+    '--log-key <algorithm>',
+    'algorithm of the log key in the printed steps; none if the token cannot create one (default: from the profile)',
+  ).choices(['Ed25519', 'ES256', 'none']),
+  new Option('--module-directory <dir>', 'working directory for the module'),
   new Option('--env <NAME=value>', 'environment variable for the module (repeatable)')
     .argParser(collect)
     .default([], 'none'),
@@ -121,7 +129,17 @@ function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions
   if (name === 'container') return { name, image, metricsPort };
   rejectUnusedOptions(
     asGiven,
-    ['pinFile', 'certificate', 'privateKey', 'listen', 'data', 'workloadsPort', 'controlPort', 'metricsPort'],
+    [
+      'pinFile',
+      'moduleDirectory',
+      'certificate',
+      'privateKey',
+      'listen',
+      'data',
+      'workloadsPort',
+      'controlPort',
+      'metricsPort',
+    ],
     'the pod has fixed paths and ports, and gets its X.509-SVID from the Workload API',
   );
   return { name, image, hsms: flags.hsm };
@@ -162,6 +180,11 @@ export async function initProduction(
     pinFile: maybeAt(flags.pinFile),
     environment: parseEnvOptions(flags.env),
     groups: flags.group,
+    identity: flags.identity,
+    sessions: flags.sessions,
+    overrides: flags.overrides,
+    logKey: flags.logKey,
+    moduleDirectory: maybeAt(flags.moduleDirectory),
   });
   await write(
     context.stdout,

@@ -11,8 +11,10 @@ export interface DoctorReport {
   readonly silentSlots: readonly string[];
   /** Undefined if no PIN was given. */
   readonly examined: DoctorExamination | undefined;
-  /** The recommended section of lastmile.yaml. Undefined if no token was selected. */
+  /** The recommended section of lastmile.yaml. Undefined if no token was selected, or the broker would refuse it. */
   readonly recommended: string | undefined;
+  /** The same settings as arguments of `init --production`. Undefined for a token that is already configured. */
+  readonly initOptions?: readonly string[] | undefined;
   /** The token's complete `overrides`, as in lastmile.yaml: the configured ones and the confirmed corrections. */
   readonly overrides?: object | undefined;
   /** Most serious first. */

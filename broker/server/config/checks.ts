@@ -178,7 +178,7 @@ function checkPin(pin: TokenDocument['pin'], path: YamlPath, findings: Findings)
 }
 
 /** Rejects invalid names, variables that can load code into the worker, and names that suggest an inline secret. */
-function environmentFinding(name: string): FileFinding {
+export function environmentFinding(name: string): FileFinding {
   if (!/^[A-Za-z_][A-Za-z0-9_]{0,127}$/.test(name))
     return `${quoteSource(name)} is not the name of a variable`;
   if (/^(LD_|DYLD_|NODE_|GCONV_PATH$|LOCPATH$|OPENSSL_CONF$|OPENSSL_MODULES$|OPENSSL_ENGINES$)/i.test(name)) {

@@ -21,6 +21,7 @@ import { runTokenChecks } from './token-checks.ts';
 const child = readChildArguments();
 await startLifeline();
 let isBusy = false;
+let holdsLogin = false;
 
 const channel = connectToParent({
   frame: (type, _id, payload) => {
@@ -49,6 +50,7 @@ async function execute(order: DoctorCommand): Promise<void> {
   } catch (error) {
     tell({ kind: 'failed', why: error instanceof Error ? error.message : 'not an error' });
   }
+  if (holdsLogin) return tell({ kind: 'holding' });
   // Exit with SIGKILL once all findings are sent, because the module may crash in its exit handlers.
   const leave = (): void => {
     if (channel.pendingBytes > 0 && !channel.isClosed) setTimeout(leave, 1);
@@ -72,7 +74,12 @@ function takeInventory(order: Extract<DoctorCommand, { part: 'inventory' }>): vo
 
 async function examineToken(order: Extract<DoctorCommand, { part: 'examination' }>): Promise<void> {
   const reached = openToken(order);
-  await runTokenChecks({ ...reached, order, tell });
+  const observe = (finding: DoctorFinding): void => {
+    if (finding.kind === 'login')
+      holdsLogin = finding.outcome === 'accepted' && reached.profile.sharedLogin !== true;
+    tell(finding);
+  };
+  await runTokenChecks({ ...reached, order, tell: observe });
 }
 
 function removeKeys(order: Extract<DoctorCommand, { part: 'removal' }>): void {
@@ -80,6 +87,7 @@ function removeKeys(order: Extract<DoctorCommand, { part: 'removal' }>): void {
   tell({ kind: 'step', step: 'removing the test keys' });
   const session = openForObjects(cryptoki, token.slot);
   const { outcome, why } = login(cryptoki, session, pin);
+  tell({ kind: 'login', outcome });
   if (outcome !== 'accepted') throw new Error(`login failed: ${why ?? outcome}`);
   removeProbeKeys(cryptoki, session, order.keys, tell);
 }

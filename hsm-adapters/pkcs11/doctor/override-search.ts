@@ -1,18 +1,14 @@
 /** Searches for the profile overrides with which a token does what the broker needs. */
 
+import { setImmediate } from 'node:timers/promises';
 import { ALGORITHMS, type Algorithm, purposeOf, specFor } from '../../algorithms.ts';
-import {
-  OMITTABLE_ATTRIBUTES,
-  type OmittedAttribute,
-  type Profile,
-  type ProfileOverrides,
-} from '../../profiles/profile.ts';
+import type { Profile, ProfileOverrides } from '../../profiles/profile.ts';
 import { findProfile, PROFILES } from '../../profiles/profiles.ts';
 import type { DoctorFinding } from '../../protocol/doctor-frames.ts';
-import { CKA } from '../cryptoki/constants.ts';
 import { mechanismType } from '../cryptoki/mechanisms.ts';
 import { isSecret } from '../objects/templates.ts';
 import type { KeyKind, ProbeKey, ProbeKeys, Refusal } from './probe-keys.ts';
+import { type Fix, longest, searchTemplate } from './template-search.ts';
 
 export function keyKindOf(algorithm: Algorithm): KeyKind {
   return { spec: specFor(algorithm, 2048), purpose: purposeOf(algorithm) };
@@ -29,25 +25,33 @@ export function isCreatable({ key, why }: AlgorithmResult): boolean {
   return why === undefined && key?.notCreated === undefined;
 }
 
-/** One candidate correction. `says` describes the token's behaviour that makes it necessary. */
-interface Fix {
-  readonly says: string;
-  readonly omit?: OmittedAttribute;
-  readonly set?: ProfileOverrides;
-}
-
 interface Trials {
   readonly keys: ProbeKeys;
   /** The mechanisms that the token lists. No other vendor number is ever sent. */
   readonly listed: ReadonlySet<number>;
   /** Returns the reason that the algorithm fails with this key, or undefined if it works. */
-  use(profile: Profile, algorithm: Algorithm, key: ProbeKey): Promise<string | undefined>;
+  use(profile: Profile, algorithm: Algorithm, key: ProbeKey, message?: Buffer): Promise<string | undefined>;
   tell(finding: DoctorFinding): void;
 }
 
-const USAGE_FLAGS: readonly OmittedAttribute[] = ['CKA_DERIVE', 'CKA_SIGN_RECOVER', 'CKA_VERIFY_RECOVER'];
+/** Failures that a busy, locked or disconnected device does not produce. */
+const UNSUPPORTED =
+  /CKR_(MECHANISM_|\w+_NOT_SUPPORTED)|Init: CKR_ARGUMENTS_BAD|does not verify|differ|same IV/;
+const MAYBE_TEMPORARY =
+  /CKR_(DEVICE_|HOST_|TOKEN_|SESSION_|USER_|GENERAL_ERROR|FUNCTION_(FAILED|CANCELED))|: 0x8|cannot log in/;
+/** The longest input that the broker sends. For AES-GCM it includes associated data. */
+const MESSAGE_BYTES = [
+  ['A256GCM', 1 << 17],
+  ['HS256', 1 << 20],
+  ['HS384', 1 << 20],
+  ['HS512', 1 << 20],
+  ['Ed25519', 1 << 20],
+  ['ML-DSA-65', 1 << 20],
+] as const;
+/** The least `max_message_bytes` that the configuration accepts. */
+const LEAST_MESSAGE_BYTES = 256;
 /** One algorithm for each key type that `keys create` replicates, the most widely supported first. */
-const REPLICATED = ['ES256', 'A256GCM', 'HS256', 'RS256'] as const;
+const REPLICATED = ['ES256', 'A256GCM', 'HS256', 'RS256', 'Ed25519'] as const;
 
 /** Adopts a fix only after the failing operation has succeeded with it. */
 export class OverrideSearch {
@@ -74,7 +78,12 @@ export class OverrideSearch {
     let all =
       omits.length === 0 ? this.#overrides : { ...this.#overrides, omits: [...this.profile.omits, ...omits] };
     for (const { set } of fixes)
-      all = { ...all, ...set, ...(set?.keyWrap && { keyWrap: { ...all.keyWrap, ...set.keyWrap } }) };
+      all = {
+        ...all,
+        ...set,
+        ...(set?.keyWrap && { keyWrap: { ...all.keyWrap, ...set.keyWrap } }),
+        ...(set?.templates && { templates: [...(all.templates ?? []), ...set.templates] }),
+      };
     return all;
   }
 
@@ -82,77 +91,58 @@ export class OverrideSearch {
     return findProfile(this.profile.name, this.#overridesOf(fixes))!;
   }
 
-  templates(): void {
-    const searched = new Set<string>();
+  /** Returns a finding for each kind of key that no override helps to create. */
+  async templates(): Promise<readonly string[]> {
+    const { keys, tell } = this.#trials;
+    const unfixable = new Map<string, string>();
     for (const kind of ALGORITHMS.map(keyKindOf)) {
-      const { type } = kind.spec;
-      this.#trials.tell({ kind: 'step', step: `trying templates for ${type} keys` });
-      const key = this.#trials.keys.key(this.profile, kind.spec, kind.purpose);
-      if (!('why' in key) || key.cause === 'other' || searched.has(type)) continue;
-      searched.add(type);
-      const accepted = key.cause === 'template' ? this.#acceptedTemplate(kind) : [];
-      if (accepted === undefined) this.#nameRefusedAttribute(kind);
-      else this.adopt(this.#matchingReadBack(kind, accepted) ?? []);
+      const { spec, purpose } = kind;
+      const name = spec.type === 'rsa' ? `rsa ${purpose}` : spec.type;
+      if (unfixable.has(name)) continue;
+      tell({ kind: 'step', step: `trying templates for ${name} keys` });
+      const key = keys.key(this.profile, spec, purpose);
+      if (!('why' in key) || key.cause === 'other') continue;
+      const found = await searchTemplate(this.profile, kind, key, async (fixes) => {
+        // Lets a Stop frame in.
+        await setImmediate();
+        return keys.tryTemplate(this.#with(fixes), kind);
+      });
+      if ('why' in found) {
+        const what =
+          found.cause === 'read-back'
+            ? `creates ${name} keys, but they fail the read-back`
+            : `refuses to create ${name} keys`;
+        unfixable.set(
+          name,
+          `the token ${what} (${found.why}), and no override helps; \`keys import\` may accept a key from the vendor’s tools`,
+        );
+      } else this.adopt(found);
     }
+    return [...unfixable.values()];
   }
 
-  #omissions(says: string, among: readonly OmittedAttribute[] = OMITTABLE_ATTRIBUTES): Fix[] {
-    return among
-      .filter((name) => !this.profile.omits.includes(name))
-      .map((omit) => ({ omit, says: `${says} ${omit}` }));
-  }
-
-  #isAccepted(kind: KeyKind, fixes: readonly Fix[], without?: number): boolean {
-    const refusal = this.#trials.keys.tryTemplate(this.#with(fixes), kind, without);
-    return refusal === undefined || refusal.cause === 'read-back';
-  }
-
-  #acceptedTemplate(kind: KeyKind): readonly Fix[] | undefined {
-    const { privatePublicKeys = false, typedHmacKeys = false } = this.profile;
-    const other: Fix = isSecret(kind.spec)
-      ? {
-          says: `the token requires HMAC keys of type ${typedHmacKeys ? 'CKK_GENERIC_SECRET' : 'CKK_SHA256_HMAC and the like'}`,
-          set: { typedHmacKeys: !typedHmacKeys },
-        }
-      : {
-          says: `the token refuses CKA_PRIVATE=${privatePublicKeys} for public keys`,
-          set: { privatePublicKeys: !privatePublicKeys },
-        };
-    const omissions = this.#omissions('the token refuses');
-    const passes = (fixes: readonly Fix[]): boolean => this.#isAccepted(kind, fixes);
-    return fewest(omissions, passes) ?? fewest([...omissions, other], passes);
-  }
-
-  /** Never omits a usage flag here: that would hide a key that really has a second purpose. */
-  #matchingReadBack(kind: KeyKind, accepted: readonly Fix[]): readonly Fix[] | undefined {
-    const passes = (fixes: readonly Fix[]): boolean =>
-      this.#trials.keys.tryTemplate(this.#with([...accepted, ...fixes]), kind) === undefined;
-    if (passes([])) return accepted;
-    const omissions = this.#omissions('the token does not report the required value of').filter(
-      ({ omit }) => !USAGE_FLAGS.includes(omit!) && !accepted.some((fix) => fix.omit === omit),
-    );
-    const usage = { says: 'the token’s usage flags are constants', set: { usageFromMechanisms: true } };
-    const more = fewest(omissions, passes) ?? fewest([...omissions, usage], passes);
-    return more && [...accepted, ...more];
-  }
-
-  #nameRefusedAttribute(kind: KeyKind): void {
-    const omissions = this.#omissions('');
-    const names = [
-      'TOKEN',
-      'PRIVATE',
-      'LABEL',
-      'ID',
-      'SENSITIVE',
-      'EXTRACTABLE',
-      'CLASS',
-      'KEY_TYPE',
-    ] as const;
-    const usages = ['SIGN', 'VERIFY', 'ENCRYPT', 'DECRYPT', 'WRAP', 'UNWRAP'] as const;
-    const name = [...names, ...usages].find((one) => this.#isAccepted(kind, omissions, CKA[one]));
-    const refused = name === undefined ? 'several attributes' : `CKA_${name}`;
-    const says = `the token refuses ${refused} in the template for ${kind.spec.type} keys, and no override helps`;
-    this.#trials.tell({ kind: 'unfixable', says });
+  /** One limit applies to every algorithm that sends the whole message, so the lowest wins. */
+  async messageLimit(results: ReadonlyMap<Algorithm, AlgorithmResult>): Promise<void> {
+    const { use, tell } = this.#trials;
+    for (const [algorithm, sent] of MESSAGE_BYTES) {
+      const { key, why } = results.get(algorithm)!;
+      if (key === undefined || why !== undefined) continue;
+      const passes = async (bytes: number): Promise<boolean> => {
+        tell({ kind: 'step', step: `trying ${algorithm} with ${bytes} bytes` });
+        return (await use(this.profile, algorithm, key, Buffer.alloc(bytes, 1))) === undefined;
+      };
+      const most = Math.min(sent, this.profile.maxMessageBytes ?? sent);
+      if (await passes(most)) continue;
+      const maxMessageBytes = await longest(LEAST_MESSAGE_BYTES, most, passes);
+      // A real limit is repeatable, and the key works after it.
+      if (await passes(maxMessageBytes + 1)) continue;
+      if (await passes(maxMessageBytes))
+        this.adopt([
+          { says: `${algorithm} takes at most ${maxMessageBytes} bytes`, set: { maxMessageBytes } },
+        ]);
+      else
+        tell({ kind: 'unfixable', says: `${algorithm} fails with longer messages, and no override helps` });
+    }
   }
 
   async gcm(): Promise<void> {
@@ -183,9 +173,13 @@ export class OverrideSearch {
     // `generic` predicts nothing, and the broker never uses a mechanism that the token does not list.
     const isDelisted = (one: Algorithm): boolean =>
       this.profile.tested !== 'unknown module' && !this.#trials.listed.has(mechanismType(one, this.profile));
-    const lost = where(({ why }) => why !== undefined).filter(
-      (one) => !lacks.includes(one) && (results.get(one)?.key !== undefined || isDelisted(one)),
+    const failing = where(({ why }) => why !== undefined).filter((one) => !lacks.includes(one));
+    const isAlive = where(({ why }) => why === undefined).length > 0;
+    const hasKey = (one: Algorithm): boolean => results.get(one)?.key !== undefined;
+    const lost = failing.filter(
+      (one) => isDelisted(one) || (isAlive && hasKey(one) && UNSUPPORTED.test(results.get(one)?.why ?? '')),
     );
+    this.#undecided(failing.filter((one) => hasKey(one) && !lost.includes(one)));
     const types = where(isCreatable).map((one) => keyKindOf(one).spec.type);
     const made = [...new Set(types)].filter((type) => !makes.includes(type));
     const set = { lacks: [...lacks.filter((one) => !gained.includes(one)), ...lost] };
@@ -204,6 +198,11 @@ export class OverrideSearch {
       if (names.length > 0) this.adopt([{ ...fix, says: `${fix.says}: ${names.join(', ')}` }]);
   }
 
+  #undecided(failed: readonly string[]): void {
+    const says = `${failed.join(', ')} failed, but the error does not show a lack of support: check the device’s state and the user’s permissions`;
+    if (failed.length > 0) this.#trials.tell({ kind: 'unfixable', says });
+  }
+
   /** Tests replication for each key type that the profile wraps and that the token can create. */
   async wrapping(creatable: readonly Algorithm[]): Promise<void> {
     const { keys, tell } = this.#trials;
@@ -214,15 +213,18 @@ export class OverrideSearch {
     tell({ kind: 'step', step: 'trying session keys' });
     const obstacle = keys.sessionKeyProblem(this.profile, keyKindOf(tried[0]));
     const failing: string[] = [];
+    const undecided: string[] = [];
     let isTransportTested = false;
     for (const algorithm of tried) {
       const why: string | undefined = obstacle ?? (await this.#replicate(algorithm, !isTransportTested));
       tell({ kind: 'wrapping', type: typeOf(algorithm), why });
       if (why === undefined) isTransportTested = true;
-      else failing.push(typeOf(algorithm));
+      else (MAYBE_TEMPORARY.test(why) ? undecided : failing).push(typeOf(algorithm));
     }
+    this.#undecided(undecided.map((type) => `${type} replication`));
     if (failing.length === 0) return;
-    const rest = isTransportTested ? wraps.filter((type) => !failing.includes(type)) : [];
+    const rest =
+      isTransportTested || undecided.length > 0 ? wraps.filter((type) => !failing.includes(type)) : [];
     const says = `the token cannot replicate keys of type ${failing.join(', ')}`;
     this.adopt([{ says, set: { keyWrap: { wraps: rest } } }]);
   }
@@ -249,31 +251,23 @@ export class OverrideSearch {
       ...(isSecret(kind.spec) && refusal.cause === 'template'
         ? [{ valueLenOnUnwrap: !valueLenOnUnwrap }]
         : []),
+      ...(isSecret(kind.spec) && refusal.cause === 'read-back' ? [{ hidesUnwrappedLength: true }] : []),
       ...[...new Set(others)]
         .filter((one) => one !== configured && listed.has(one))
-        .map((aesKwp) => ({ aesKwp })),
+        .flatMap((aesKwp) => [{ aesKwp }, { aesKwp, hidesUnwrappedLength: true }]),
     ];
+    let reason = refusal.why;
     for (const keyWrap of candidates) {
       const fixes = [
         { says: 'key wrapping works only with other settings than the profile’s', set: { keyWrap } },
       ];
-      if ((await attempt(fixes, false)) !== undefined) continue;
+      const failed = await attempt(fixes, false);
+      if (failed !== undefined && MAYBE_TEMPORARY.test(failed.why)) reason = failed.why;
+      if (failed !== undefined) continue;
       const why = await send(fixes);
       if (why === undefined) this.adopt(fixes);
       return why;
     }
-    return refusal.why;
+    return reason;
   }
-}
-
-/** Returns a minimal subset that passes, or undefined if all candidates together do not. A token may need several. */
-function fewest(
-  candidates: readonly Fix[],
-  passes: (fixes: readonly Fix[]) => boolean,
-): readonly Fix[] | undefined {
-  if (!passes(candidates)) return undefined;
-  return candidates.reduce((kept, candidate) => {
-    const rest = kept.filter((fix) => fix !== candidate);
-    return passes(rest) ? rest : kept;
-  }, candidates);
 }

@@ -69,6 +69,24 @@ test('removal spares the other keys of a module that ignores the search template
     attribute: () => Buffer.from('a production key'),
     destroyObject: (_session: Buffer, object: Buffer) => destroyed.push(object),
   } as unknown as Cryptoki;
-  removeProbeKeys(cryptoki, Buffer.alloc(8) as SessionHandle, ['ab'.repeat(16)], () => undefined);
+  removeProbeKeys(
+    cryptoki,
+    Buffer.alloc(8) as SessionHandle,
+    [{ ckaId: 'ab'.repeat(16), label: 'a test key of doctor' }],
+    () => undefined,
+  );
   expect(destroyed).toEqual([]);
+});
+
+test('removal spares a key that has the same short CKA_ID', () => {
+  const objects = new Set(['a production key', 'a test key of doctor']);
+  const cryptoki = {
+    findObjects: () => [...objects].map((label) => Buffer.from(label)),
+    attribute: (_session: Buffer, object: Buffer, type: number) =>
+      type === CKA.ID ? Buffer.of(1, 2) : object,
+    destroyObject: (_session: Buffer, object: Buffer) => objects.delete(object.toString()),
+  } as unknown as Cryptoki;
+  const key = { ckaId: '0102', label: 'a test key of doctor' };
+  removeProbeKeys(cryptoki, Buffer.alloc(8) as SessionHandle, [key], () => undefined);
+  expect([...objects]).toEqual(['a production key']);
 });

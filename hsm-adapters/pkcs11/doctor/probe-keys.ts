@@ -4,16 +4,11 @@ import crypto from 'node:crypto';
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
 import type { KeyPurpose, KeySpec } from '../../algorithms.ts';
 import { generic } from '../../profiles/generic.ts';
+import { isShortId, newIdentifiers } from '../../profiles/identifiers.ts';
 import type { Profile } from '../../profiles/profile.ts';
-import type { DoctorFinding } from '../../protocol/doctor-frames.ts';
+import type { DoctorFinding, TrialKey } from '../../protocol/doctor-frames.ts';
 import { CKA } from '../cryptoki/constants.ts';
-import {
-  type Attribute,
-  CkrError,
-  type Cryptoki,
-  type SessionHandle,
-  type SlotHandle,
-} from '../cryptoki/cryptoki.ts';
+import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
 import { Administration } from '../objects/administration.ts';
 import { readPublicKey } from '../objects/find-public-key.ts';
 import { text } from '../objects/new-objects.ts';
@@ -36,13 +31,28 @@ export interface ProbeKey {
 
 export interface Refusal {
   readonly why: string;
-  /** `read-back`: the token accepted the template, but the key's attributes differ from it. */
+  /** `read-back`: the token accepted the template, but the key's attributes are unreadable or differ from it. */
   readonly cause: 'template' | 'read-back' | 'other';
 }
 
-/** Vendors also use generic codes and their own numbers for a template that they do not accept. */
-const TEMPLATE_CODE = /^(CKR_(ATTRIBUTE_|TEMPLATE_|KEY_TYPE_|ARGUMENTS_BAD|FUNCTION_FAILED)|0x)/;
+/** Vendors refuse a template with any code, except these, which describe the device or the user. */
+const STATE_CODE =
+  /^CKR_(DEVICE_(MEMORY|REMOVED)|HOST_|TOKEN_|SESSION_|USER_|PIN_|ACTION_|FUNCTION_REJECTED)/;
 const UNSUPPORTED_CODE = /^CKR_(MECHANISM_INVALID|\w+_NOT_SUPPORTED)$/;
+
+const TEMPLATE_FIELDS = [
+  'omits',
+  'templates',
+  'privatePublicKeys',
+  'typedHmacKeys',
+  'usageFromMechanisms',
+  'crossedUsages',
+  'idFormat',
+  'idBytes',
+  'labelFormat',
+  'maxLabelBytes',
+  'loginPerSession',
+] as const;
 
 function refusalOf(error: unknown): Refusal {
   // The broker's message for a failed creation advises running doctor, so prefer the module's own error.
@@ -50,8 +60,10 @@ function refusalOf(error: unknown): Refusal {
     error instanceof AdapterError && error.cause instanceof CkrError ? error.cause : error,
   ).replace(/ \(run .*/, '');
   if (!(error instanceof AdapterError)) return { why, cause: 'other' };
-  if (error.ckr !== undefined) return { why, cause: TEMPLATE_CODE.test(error.ckr) ? 'template' : 'other' };
-  return { why, cause: error.reason === 'KEY_UNUSABLE' ? 'read-back' : 'other' };
+  const { ckr, reason } = error;
+  if (ckr === undefined) return { why, cause: /KEY_|INVARIANT/.test(reason) ? 'read-back' : 'other' };
+  if (STATE_CODE.test(ckr) || UNSUPPORTED_CODE.test(ckr)) return { why, cause: 'other' };
+  return { why, cause: why.startsWith('C_GetAttributeValue') ? 'read-back' : 'template' };
 }
 
 /**
@@ -62,45 +74,55 @@ export class ProbeKeys {
   readonly #cryptoki: Cryptoki;
   readonly #slot: SlotHandle;
   /** Owns the session objects. */
-  readonly #session: SessionHandle;
+  readonly session: SessionHandle;
   readonly #tell: (finding: DoctorFinding) => void;
-  readonly #known = new Map<string, ProbeKey | Refusal>();
+  readonly #known = new Map<string, { settings: string; object: NewObject; key: ProbeKey | Refusal }>();
 
   constructor(cryptoki: Cryptoki, slot: SlotHandle, tell: (finding: DoctorFinding) => void) {
     this.#cryptoki = cryptoki;
     this.#slot = slot;
-    this.#session = openForObjects(cryptoki, slot);
+    this.session = openForObjects(cryptoki, slot);
     this.#tell = tell;
   }
 
   /** Returns a cached key, or the reason that it could not be created. */
   key(profile: Profile, spec: KeySpec, purpose: KeyPurpose): ProbeKey | Refusal {
-    const { omits, privatePublicKeys, typedHmacKeys, usageFromMechanisms } = profile;
-    const name = JSON.stringify([
-      spec,
-      purpose,
-      omits,
-      privatePublicKeys,
-      typedHmacKeys,
-      usageFromMechanisms,
-    ]);
-    const key = this.#known.get(name) ?? this.#create(profile, this.#announce({ spec, purpose }));
-    this.#known.set(name, key);
+    const name = JSON.stringify([spec, purpose]);
+    const settings = JSON.stringify(TEMPLATE_FIELDS.map((field) => profile[field]));
+    const known = this.#known.get(name);
+    if (known?.settings === settings) return known.key;
+    // Some devices hold few keys.
+    if (known !== undefined) removeProbeKeys(this.#cryptoki, this.session, [known.object], this.#tell);
+    const object = this.#announce(profile, { spec, purpose });
+    const key = this.#create(profile, object);
+    this.#known.set(name, { settings, object, key });
     return key;
+  }
+
+  /** Makes `key` try again where it failed. */
+  forgetRefusals(): void {
+    for (const [name, { key }] of this.#known) if ('why' in key) this.#known.delete(name);
+  }
+
+  #generate(profile: Profile, object: NewObject): ProbeKey {
+    const administration = this.#administration(profile);
+    const { ckaId, label } = administration.generate(object);
+    if (!isShortId(ckaId) || label === object.label) return found(administration, object);
+    // Nothing would identify this key later.
+    administration.destroy({ ckaId, kind: isSecret(object.spec) ? 'secret' : 'private' });
+    throw new Error('a short CKA_ID requires a token that stores labels');
   }
 
   #create(profile: Profile, object: NewObject): ProbeKey | Refusal {
     try {
-      const administration = this.#administration(profile);
-      administration.generate(object);
-      return found(administration, object);
+      return this.#generate(profile, object);
     } catch (error) {
       const refusal = refusalOf(error);
       const code = error instanceof AdapterError ? error.ckr : undefined;
       if (refusal.cause !== 'other' || UNSUPPORTED_CODE.test(code ?? '')) return refusal;
       // A full token, or a user who may not store keys, can still use existing ones.
       try {
-        return { ...this.#sessionKey(this.#session, profile, object), notCreated: refusal.why };
+        return { ...this.#sessionKey(this.session, profile, object), notCreated: refusal.why };
       } catch (second) {
         const isUnsupported = second instanceof CkrError && UNSUPPORTED_CODE.test(second.name);
         return isUnsupported ? refusalOf(second) : refusal;
@@ -108,23 +130,22 @@ export class ProbeKeys {
     }
   }
 
-  /** Creates a key and destroys it at once. `without` is an attribute type to leave out of its templates. */
-  tryTemplate(profile: Profile, kind: KeyKind, without?: number): Refusal | undefined {
-    const object = this.#announce(kind);
+  /** Creates a key and destroys it at once. */
+  tryTemplate(profile: Profile, kind: KeyKind): Refusal | undefined {
+    const object = this.#announce(profile, kind);
     try {
-      const cryptoki = without === undefined ? this.#cryptoki : withoutAttribute(this.#cryptoki, without);
-      this.#administration(profile, cryptoki).generate(object);
+      this.#generate(profile, object);
       return undefined;
     } catch (error) {
       return refusalOf(error);
     } finally {
-      removeProbeKeys(this.#cryptoki, this.#session, [object.ckaId], this.#tell);
+      removeProbeKeys(this.#cryptoki, this.session, [object], this.#tell);
     }
   }
 
   /** Returns the reason that the token cannot hold the temporary keys of a replication, which have no CKA_ID. */
   sessionKeyProblem(profile: Profile, kind: KeyKind): string | undefined {
-    const object = this.#announce(kind);
+    const object = this.#announce(profile, kind);
     const session = openForObjects(this.#cryptoki, this.#slot);
     try {
       this.#sessionKey(session, profile, object);
@@ -133,7 +154,7 @@ export class ProbeKeys {
     } finally {
       this.#cryptoki.closeSession(session);
     }
-    const isStored = objectsOf(this.#cryptoki, this.#session, object.ckaId).length > 0;
+    const isStored = objectsOf(this.#cryptoki, this.session, object).length > 0;
     return isStored ? 'the token ignores CKA_TOKEN=false and stores session keys' : undefined;
   }
 
@@ -144,10 +165,10 @@ export class ProbeKeys {
     let open: ReturnType<typeof replicas.openTransport> | undefined;
     try {
       open = isSent ? replicas.openTransport() : undefined;
-      const source = this.#announce(kind);
+      const source = this.#announce(profile, kind);
       const [wrapped] = replicas.generate(source, open === undefined ? [] : [open.publicKey]).replicas;
       if (open === undefined || wrapped === undefined) return found(administration, source);
-      const copy = this.#announce(kind);
+      const copy = this.#announce(profile, kind);
       replicas.receive(open.transport, copy, wrapped);
       return found(administration, copy);
     } catch (error) {
@@ -157,15 +178,20 @@ export class ProbeKeys {
     }
   }
 
-  #announce(kind: KeyKind): NewObject {
-    const ckaId = crypto.randomBytes(16).toString('hex');
-    this.#tell({ kind: 'trial-key', ckaId, is: 'made' });
-    return { ckaId, label: labelOf(ckaId), ...kind };
+  /** The name is as long as a key's can be, and has every kind of character that the label keeps. */
+  #announce(profile: Profile, kind: KeyKind): NewObject {
+    const start = profile.labelFormat === 'alphanumeric' ? 'lastmiledoctor' : 'lastmile/doctor-test_key.';
+    const end = `doctor${crypto.randomBytes(6).toString('hex')}`;
+    const names = newIdentifiers(`${start.padEnd(MAX_KEY_NAME_BYTES - end.length, 'x')}${end}#1000`, [
+      profile,
+    ]);
+    this.#tell({ kind: 'trial-key', ...names, is: 'made' });
+    return { ...names, ...kind };
   }
 
   /** Ignores the profile's declared gaps, because the test exists to find them. */
-  #administration(profile: Profile, cryptoki = this.#cryptoki): Administration {
-    return new Administration(cryptoki, this.#slot, { ...profile, lacks: [], makes: generic.makes });
+  #administration(profile: Profile): Administration {
+    return new Administration(this.#cryptoki, this.#slot, { ...profile, lacks: [], makes: generic.makes });
   }
 
   #sessionKey(session: SessionHandle, profile: Profile, object: NewObject): ProbeKey {
@@ -184,36 +210,32 @@ function found(administration: Administration, { ckaId, spec }: NewObject): Prob
   return { publicKey, attributes, object: { handle, spec, usages, permitted } };
 }
 
-/** Returns a view of `cryptoki` that removes one attribute from the templates of generated keys. */
-function withoutAttribute(cryptoki: Cryptoki, dropped: number): Cryptoki {
-  const filtered = (argument: unknown): unknown =>
-    Array.isArray(argument) ? argument.filter(({ type }: Attribute) => type !== dropped) : argument;
-  return new Proxy(cryptoki, {
-    get: (target, name) => {
-      const member: unknown = Reflect.get(target, name);
-      if (typeof member !== 'function') return member;
-      const isGeneration = name === 'generateKey' || name === 'generateKeyPair';
-      return (...given: unknown[]): unknown =>
-        member.apply(target, isGeneration ? given.map(filtered) : given);
-    },
-  });
-}
-
-const LABEL = 'lastmile doctor';
-/** The label is unique too, because a token may ignore CKA_ID. */
-const labelOf = (ckaId: string): string => `${LABEL} ${ckaId.slice(0, 16)}`;
+const MAX_KEY_NAME_BYTES = 128;
+/** A test key's label of this length is random enough to identify it on a token that ignores CKA_ID. */
+export const UNIQUE_LABEL_BYTES = 16;
 
 /** Checks every search result, so that a module that ignores a search attribute cannot cost the user a real key. */
-function objectsOf(cryptoki: Cryptoki, session: SessionHandle, ckaId: string) {
-  const marks = [
-    { type: CKA.ID, value: Buffer.from(ckaId, 'hex') },
-    { type: CKA.LABEL, value: Buffer.from(labelOf(ckaId)) },
+function objectsOf(cryptoki: Cryptoki, session: SessionHandle, { ckaId, label }: TrialKey) {
+  const byId = { type: CKA.ID, value: Buffer.from(ckaId, 'hex') };
+  const byLabel = { type: CKA.LABEL, value: Buffer.from(label) };
+  // A real key may have the same short CKA_ID.
+  const searches = [
+    isShortId(ckaId) ? [byId, byLabel] : [byId],
+    ...(label.length < UNIQUE_LABEL_BYTES ? [] : [[byLabel]]),
   ];
-  const handles = marks.flatMap((mark) =>
-    cryptoki
-      .findObjects(session, [mark], 16)
-      .filter((handle) => cryptoki.attribute(session, handle, mark.type)?.equals(mark.value)),
-  );
+  const handles = searches.flatMap((marks) => {
+    try {
+      return cryptoki
+        .findObjects(session, marks, 16)
+        .filter((handle) =>
+          marks.every(({ type, value }) => cryptoki.attribute(session, handle, type)?.equals(value)),
+        );
+    } catch (error) {
+      // No object has a name that the token refuses.
+      if (/^C_FindObjectsInit: CKR_(ATTRIBUTE_VALUE_INVALID|ARGUMENTS_BAD)/.test(text(error))) return [];
+      throw error;
+    }
+  });
   return [...new Map(handles.map((handle) => [handle.toString('hex'), handle])).values()];
 }
 
@@ -221,7 +243,7 @@ function objectsOf(cryptoki: Cryptoki, session: SessionHandle, ckaId: string) {
 export function removeProbeKeys(
   cryptoki: Cryptoki,
   session: SessionHandle,
-  ckaIds: readonly string[],
+  keys: readonly TrialKey[],
   tell: (finding: DoctorFinding) => void,
 ): void {
   const attempt = (call: () => void): void => {
@@ -232,11 +254,11 @@ export function removeProbeKeys(
       if (!(error instanceof CkrError)) throw error;
     }
   };
-  for (const ckaId of ckaIds)
+  for (const { ckaId, label } of keys)
     attempt(() => {
-      const handles = objectsOf(cryptoki, session, ckaId);
+      const handles = objectsOf(cryptoki, session, { ckaId, label });
       for (const handle of handles) attempt(() => cryptoki.destroyObject(session, handle));
-      if (handles.length === 0 || objectsOf(cryptoki, session, ckaId).length === 0)
-        tell({ kind: 'trial-key', ckaId, is: 'removed' });
+      if (handles.length === 0 || objectsOf(cryptoki, session, { ckaId, label }).length === 0)
+        tell({ kind: 'trial-key', ckaId, label, is: 'removed' });
     });
 }

@@ -9,16 +9,16 @@ import type { DoctorCommand, DoctorFinding, LoadFinding } from '../../protocol/d
 import type { WorkerFailure } from '../../protocol/worker-frames.ts';
 import { ckrName } from '../cryptoki/ckr.ts';
 import { ckrText } from '../cryptoki/ckr-text.ts';
-import { CKF } from '../cryptoki/constants.ts';
+import { CKF, CKU } from '../cryptoki/constants.ts';
 import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
 import { GCM_TAG_BYTES, signingMechanism } from '../cryptoki/mechanisms.ts';
 import { modeOf } from '../objects/fips-mode.ts';
-import { login, type Pin } from '../sessions/login.ts';
+import type { Pin } from '../sessions/login.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
 import type { FoundToken } from '../sessions/token.ts';
-import { openForObjects, openForUse, openPool } from '../sessions/token-access.ts';
+import { logInToToken, openForObjects, openForUse, openPool } from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
-import { RequestDispatcher } from '../worker/request-dispatcher.ts';
+import { RequestDispatcher, type Sealed } from '../worker/request-dispatcher.ts';
 import { TokenRandom } from '../worker/token-random.ts';
 import { type AlgorithmResult, isCreatable, keyKindOf, OverrideSearch } from './override-search.ts';
 import { type ProbeKey, ProbeKeys } from './probe-keys.ts';
@@ -43,9 +43,8 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
   }
   tell({ kind: 'step', step: 'logging in' });
   const { anchor, refused } = openAnchor(examination);
-  const { outcome, ckr, why } = login(cryptoki, anchor, pin);
-  tell({ kind: 'login', outcome, ...(ckr === undefined ? {} : { why: `${ckr}, ${why}` }) });
-  if (outcome !== 'accepted') return;
+  const spare = pin.copy();
+  if (!logIn(examination, profile, anchor, pin)) return spare.forget();
   tell({ kind: 'step', step: `opening ${order.sessions} sessions` });
   // Open the administration session first, because a worker also needs one in addition to its pool.
   const keys = new ProbeKeys(cryptoki, token.slot, tell);
@@ -53,19 +52,48 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
   const search = new OverrideSearch(profile, order.overrides ?? {}, {
     keys,
     listed: cryptoki.mechanisms(token.slot),
-    use: (variant, algorithm, key) => probe.use(variant, algorithm, key),
+    use: (...trial) => probe.use(...trial),
     tell,
   });
   if (refused !== undefined)
     search.adopt([{ says: 'the token refuses read-only sessions', set: { readOnlySessions: false } }]);
+  const tryLoginPerSession = (): boolean => {
+    if (search.profile.loginPerSession || !logInPerSession(examination, keys.session, spare)) return false;
+    search.adopt([{ says: 'each session needs its own login', set: { loginPerSession: true } }]);
+    return true;
+  };
   const configured = search.profile;
   const opened = openAsMany(() => openForUse(cryptoki, token.slot, configured), order.sessions);
   for (const session of opened.sessions) cryptoki.closeSession(session);
   tell({ kind: 'sessions', opened: opened.sessions.length, refusedWith: opened.refusedWith });
-  let results = await probe.algorithms(configured, tell);
-  search.templates();
-  await search.gcm();
-  if (search.profile !== configured) results = await probe.algorithms(search.profile);
+  let results = await probe.algorithms(configured);
+  const hasRandom = (): boolean => probe.hasRandom(configured) || probe.hasRandom(configured);
+  // This needs no key, so it also works on a token that cannot create one.
+  if (profile.probe !== 'token-info' && !hasRandom() && !(tryLoginPerSession() && hasRandom())) {
+    cryptoki.tokenInfo(token.slot);
+    search.adopt([
+      {
+        says: 'C_GenerateRandom fails, so the token cannot supply IVs or data keys either',
+        set: { probe: 'token-info' },
+      },
+    ]);
+  }
+  const correct = async (): Promise<readonly string[]> => {
+    const unfixable = await search.templates();
+    await search.gcm();
+    // A failure counts only if it happens again.
+    keys.forgetRefusals();
+    results = await probe.algorithms(search.profile);
+    return unfixable;
+  };
+  let unfixable = await correct();
+  const withKey = [...results.values()].filter(({ key }) => key !== undefined);
+  const isLockedOut =
+    [...results.values()].some(({ why }) => why?.includes('CKR_USER_NOT_LOGGED_IN')) ||
+    (withKey.length > 0 && withKey.every(({ why }) => why !== undefined));
+  if (isLockedOut && tryLoginPerSession()) unfixable = await correct();
+  spare.forget();
+  for (const says of unfixable) tell({ kind: 'unfixable', says });
   search.gaps(results);
   const creatable = ALGORITHMS.filter((algorithm) => isCreatable(results.get(algorithm)!));
   tell({ kind: 'creatable', algorithms: creatable });
@@ -75,8 +103,46 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
     if (key !== undefined && why === undefined)
       await probe.load(search.profile, algorithm, key, Math.max(1, opened.sessions.length));
   }
+  // Bad input comes last, because it may crash the module.
+  for (const [algorithm, { key, why }] of results)
+    if (key !== undefined && why === undefined) await probe.badInput(search.profile, algorithm, key);
+  await search.messageLimit(results);
   // A worker cannot even log in with the configured profile.
   if (refused !== undefined) throw refused;
+}
+
+function logIn(
+  { cryptoki, token, tell }: Examination,
+  profile: Profile,
+  session: SessionHandle,
+  pin: Pin,
+): boolean {
+  const { outcome, ckr, why } = logInToToken(
+    cryptoki,
+    token.slot,
+    profile,
+    session,
+    pin,
+    ({ reason, message }) =>
+      tell({ kind: 'login', outcome: reason === 'TOKEN_LOGIN_BLOCKED' ? 'rejected' : 'error', why: message }),
+  );
+  tell({ kind: 'login', outcome, ...(ckr === undefined ? {} : { why: `${ckr}, ${why}` }) });
+  return outcome === 'accepted';
+}
+
+/** Logs in `session` and all later ones, unless the token says that one login covers them. `pin` has been accepted. */
+function logInPerSession(examination: Examination, session: SessionHandle, pin: Pin): boolean {
+  const { cryptoki, profile, tell } = examination;
+  try {
+    pin.copy().use((text) => cryptoki.login(session, CKU.USER, text));
+  } catch (error) {
+    if (reasonOf(error).includes('ALREADY_LOGGED_IN')) return false;
+    if (reasonOf(error).includes('CKR_PIN_'))
+      tell({ kind: 'login', outcome: 'rejected', why: reasonOf(error) });
+    throw error;
+  }
+  if (logIn(examination, { ...profile, loginPerSession: true }, session, pin)) return true;
+  throw new Error('a second session cannot log in');
 }
 
 function openAnchor({ cryptoki, token, profile }: Examination): {
@@ -92,13 +158,16 @@ function openAnchor({ cryptoki, token, profile }: Examination): {
 }
 
 function reasonToSkipLogin({ cryptoki, token, profile, order }: Examination): string | undefined {
-  const { flags, firmware } = token.raw;
+  const { flags, firmware, model } = token.raw;
   // A diagnostic must never use up the last PIN retry and lock the token.
   if ((flags & CKF.USER_PIN_LOCKED) !== 0) return 'the PIN is locked';
   if ((flags & CKF.USER_PIN_FINAL_TRY) !== 0) return 'one more wrong PIN would lock the token';
   if (order.require === undefined) return undefined;
   // Apply the broker's requirements: a token that the broker would not log into gets no PIN here either.
-  const unmet = unmetRequirements({ firmware, mode: modeOf(cryptoki, token.slot, profile) }, order.require);
+  const unmet = unmetRequirements(
+    { firmware, model, mode: modeOf(cryptoki, token.slot, profile) },
+    order.require,
+  );
   return unmet.length === 0 ? undefined : unmet.join('; ');
 }
 
@@ -122,7 +191,8 @@ function openAsMany(
 }
 
 const MESSAGE = Buffer.from('lastmile doctor');
-const AAD = Buffer.from('lastmile doctor, associated data');
+const AAD = Buffer.from('lastmile doctor');
+const WRONG_PLAINTEXT = 'the decrypted data differs from the plaintext';
 const NO_DEADLINE = Number.MAX_SAFE_INTEGER;
 
 class TokenProbe {
@@ -142,11 +212,21 @@ class TokenProbe {
     this.#slot = token.slot;
   }
 
-  /** Tries every algorithm, and passes each result to `report` as soon as it is known. */
-  async algorithms(
-    profile: Profile,
-    report?: Examination['tell'],
-  ): Promise<ReadonlyMap<Algorithm, AlgorithmResult>> {
+  hasRandom(profile: Profile): boolean {
+    const session = openForUse(this.#cryptoki, this.#slot, profile);
+    try {
+      this.#cryptoki.random(session, Buffer.alloc(16));
+      return true;
+    } catch (error) {
+      if (!(error instanceof CkrError)) throw error;
+      return false;
+    } finally {
+      this.#cryptoki.closeSession(session);
+    }
+  }
+
+  /** Tries every algorithm, and reports each result as soon as it is known. */
+  async algorithms(profile: Profile): Promise<ReadonlyMap<Algorithm, AlgorithmResult>> {
     const results = new Map<Algorithm, AlgorithmResult>();
     for (const algorithm of ALGORITHMS) {
       this.#tell({ kind: 'step', step: `trying ${algorithm}` });
@@ -163,7 +243,7 @@ class TokenProbe {
         ...key.attributes,
         publicKey: Buffer.from(key.publicKey).toString('base64'),
       };
-      report?.({
+      this.#tell({
         kind: 'algorithm',
         algorithm,
         works: why === undefined,
@@ -211,11 +291,7 @@ class TokenProbe {
     await Promise.all(Array.from({ length: sessions }, lane));
     const elapsed = performance.now() - start;
     pool.close();
-    const publicKey = crypto.createPublicKey({
-      key: Buffer.from(key.publicKey),
-      format: 'der',
-      type: 'spki',
-    });
+    const publicKey = publicKeyOf(key);
     const wrong = outcomes.filter(
       ({ message, signature }) => !verifies(algorithm, publicKey, message, signature),
     ).length;
@@ -233,15 +309,45 @@ class TokenProbe {
     };
   }
 
-  /** Returns the reason that the algorithm fails, or undefined if it works. */
-  async use(profile: Profile, algorithm: Algorithm, key: ProbeKey): Promise<string | undefined> {
+  /** Reports a token that accepts a damaged ciphertext, or that stops working after one or after an empty message. */
+  async badInput(profile: Profile, algorithm: Algorithm, key: ProbeKey): Promise<void> {
+    const decrypts = purposeOf(algorithm) === 'encrypt';
+    if (!decrypts && signingMechanism(algorithm)?.data.kind !== 'message') return;
+    const input = decrypts ? 'a damaged ciphertext' : 'an empty message';
+    const report = (what: string) => this.#tell({ kind: 'unfixable', says: `${algorithm} ${what}` });
+    this.#tell({ kind: 'step', step: `trying ${algorithm} with ${input}` });
+    const why = await this.use(profile, algorithm, key, decrypts ? MESSAGE : Buffer.alloc(0), decrypts);
+    if (decrypts && (why === undefined || why === WRONG_PLAINTEXT)) report(`accepts ${input}: do not use it`);
+    if (!decrypts && why !== undefined) report(`refuses ${input} (${why})`);
+    const after = await this.use(profile, algorithm, key);
+    if (after !== undefined)
+      report(`stops working after ${input} (${after}), so a workload could interrupt the token`);
+  }
+
+  /** Returns the reason that the algorithm fails, or undefined if it works. Each call opens a new session. */
+  async use(
+    profile: Profile,
+    algorithm: Algorithm,
+    key: ProbeKey,
+    input: Buffer = MESSAGE,
+    isDamaged = false,
+  ): Promise<string | undefined> {
     const { admission, pool } = this.#worker(profile, 1);
     const ref = this.#nextId;
     admission.bind(ref, key.object);
+    // A device's limit may include the associated data, so it is taken out of a long message.
+    const data = algorithm === 'A256GCM' && input.length > AAD.length ? input.subarray(AAD.length) : input;
     try {
-      if (algorithm === 'A256GCM') return await this.#tryGcm(admission, ref);
-      if (algorithm === 'RSA-OAEP-256') return await this.#tryOaep(admission, ref, key);
-      return await this.#trySigning(admission, ref, algorithm, key);
+      if (purposeOf(algorithm) !== 'encrypt')
+        return await this.#trySigning(admission, ref, algorithm, key, data);
+      const message =
+        algorithm === 'A256GCM' ? await this.#encrypt(admission, ref, data) : encryptOaep(key, data);
+      if (isDamaged) message.sealed[message.sealed.length - 1]! ^= 1;
+      const opened = await this.#request((id) =>
+        admission.decrypt(id, ref, ALGORITHMS.indexOf(algorithm), NO_DEADLINE, -1, message),
+      );
+      if (!Buffer.isBuffer(opened)) return opened.message;
+      return opened.equals(data) ? undefined : WRONG_PLAINTEXT;
     } catch (error) {
       return reasonOf(error);
     } finally {
@@ -254,9 +360,10 @@ class TokenProbe {
     ref: number,
     algorithm: Algorithm,
     key: ProbeKey,
+    message: Buffer,
   ): Promise<string | undefined> {
     const isMessage = signingMechanism(algorithm)?.data.kind === 'message';
-    const data = isMessage ? MESSAGE : crypto.createHash(hashOf(algorithm)).update(MESSAGE).digest();
+    const data = isMessage ? message : crypto.createHash(hashOf(algorithm)).update(message).digest();
     const sign = () =>
       this.#request((id) => admission.sign(id, ref, ALGORITHMS.indexOf(algorithm), NO_DEADLINE, data));
     const first = await sign();
@@ -266,48 +373,23 @@ class TokenProbe {
       if (!Buffer.isBuffer(second)) return second.message;
       return second.equals(first) ? undefined : 'two MACs of one message differ';
     }
-    const publicKey = crypto.createPublicKey({
-      key: Buffer.from(key.publicKey),
-      format: 'der',
-      type: 'spki',
-    });
-    return verifies(algorithm, publicKey, MESSAGE, first) ? undefined : 'the signature does not verify';
+    return verifies(algorithm, publicKeyOf(key), message, first)
+      ? undefined
+      : 'the signature does not verify';
   }
 
-  async #tryGcm(admission: RequestDispatcher, ref: number): Promise<string | undefined> {
-    const sealed = await this.#request((id) => admission.encrypt(id, ref, NO_DEADLINE, AAD, MESSAGE));
-    if (!Buffer.isBuffer(sealed)) return sealed.message;
+  async #encrypt(admission: RequestDispatcher, ref: number, data: Buffer): Promise<Sealed> {
+    const encrypt = async (): Promise<Buffer> => {
+      const outcome = await this.#request((id) => admission.encrypt(id, ref, NO_DEADLINE, AAD, data));
+      if (!Buffer.isBuffer(outcome)) throw new Error(outcome.message);
+      // u16 session · IV · ciphertext and tag.
+      return outcome.subarray(2);
+    };
+    const output = await encrypt();
     // A token that was expected to generate the IV may have used the zeros in the parameter.
-    const again = await this.#request((id) => admission.encrypt(id, ref, NO_DEADLINE, AAD, MESSAGE));
-    if (!Buffer.isBuffer(again)) return again.message;
-    if (again.subarray(2).equals(sealed.subarray(2))) return 'two encryptions used the same IV';
-    // u16 session · IV · ciphertext and tag.
-    const ivEnd = sealed.length - MESSAGE.length - GCM_TAG_BYTES;
-    const message = { iv: sealed.subarray(2, ivEnd), associatedData: AAD, sealed: sealed.subarray(ivEnd) };
-    const opened = await this.#request((id) =>
-      admission.decrypt(id, ref, ALGORITHMS.indexOf('A256GCM'), NO_DEADLINE, -1, message),
-    );
-    if (!Buffer.isBuffer(opened)) return opened.message;
-    return opened.equals(MESSAGE) ? undefined : 'the decrypted data differs from the plaintext';
-  }
-
-  async #tryOaep(admission: RequestDispatcher, ref: number, key: ProbeKey): Promise<string | undefined> {
-    const publicKey = crypto.createPublicKey({
-      key: Buffer.from(key.publicKey),
-      format: 'der',
-      type: 'spki',
-    });
-    const sealed = crypto.publicEncrypt({ key: publicKey, oaepHash: 'sha256' }, MESSAGE);
-    const none = new Uint8Array(0);
-    const opened = await this.#request((id) =>
-      admission.decrypt(id, ref, ALGORITHMS.indexOf('RSA-OAEP-256'), NO_DEADLINE, -1, {
-        iv: none,
-        associatedData: none,
-        sealed,
-      }),
-    );
-    if (!Buffer.isBuffer(opened)) return opened.message;
-    return opened.equals(MESSAGE) ? undefined : 'the decrypted data differs from the plaintext';
+    if (output.equals(await encrypt())) throw new Error('two encryptions used the same IV');
+    const ivEnd = output.length - data.length - GCM_TAG_BYTES;
+    return { iv: output.subarray(0, ivEnd), associatedData: AAD, sealed: output.subarray(ivEnd) };
   }
 
   #request(start: (id: number) => void): Promise<Buffer | WorkerFailure> {
@@ -348,6 +430,15 @@ class TokenProbe {
     });
     return { admission, pool };
   }
+}
+
+function publicKeyOf({ publicKey }: ProbeKey): crypto.KeyObject {
+  return crypto.createPublicKey({ key: Buffer.from(publicKey), format: 'der', type: 'spki' });
+}
+
+function encryptOaep(key: ProbeKey, data: Buffer): Sealed {
+  const sealed = crypto.publicEncrypt({ key: publicKeyOf(key), oaepHash: 'sha256' }, data);
+  return { iv: new Uint8Array(0), associatedData: new Uint8Array(0), sealed };
 }
 
 function hashOf(algorithm: Algorithm): string {

@@ -127,7 +127,7 @@ test('adds an algorithm that the token does not list to a vendor profile’s gap
 
 test('says so if no override helps', async () => {
   const report = await examine({ labelOnlyTemplates: true });
-  expect(report.findings.join()).toContain('in the template for ec keys, and no override helps');
+  expect(report.findings.join()).toMatch(/refuses to create ec keys \(C_GenerateKeyPair.*no override helps/);
   expect(report.overrides).toBeUndefined();
 });
 
@@ -136,5 +136,30 @@ test('removes its keys when it is interrupted', async () => {
   await vi.waitFor(() => expect(storedObjects()).not.toEqual([]), { timeout: 60_000, interval: 10 });
   process.emit('SIGHUP');
   expect((await report).examined).toMatchObject({ end: 'failed', endDetail: 'interrupted', left: [] });
+  expect(storedObjects()).toEqual([]);
+});
+
+test.each([0x05, 0x06, 0x30, 0x31, 0x101, 0x8000_0004])(
+  'disables nothing because the device fails with code %i',
+  async (failureCode) => {
+    const report = await examine(
+      { failingFunctions: ['C_Sign', 'C_WrapKey'], failureCode, missingFunctions: ['C_GenerateKeyPair'] },
+      { profile: 'softhsm2' },
+    );
+    expect(rowOf(report, 'HS256')?.works).toBe(false);
+    expect(report.overrides).toBeUndefined();
+  },
+);
+
+test('finds the message limit and a shared login, and accepts a vendor’s code for a bad tag', async () => {
+  const report = await examine({
+    maxMessageBytes: 3000,
+    tooLongCode: 0x21,
+    badTagCode: 0x8000_0077,
+    sharedLogin: true,
+    missingFunctions: ['C_GenerateKeyPair'],
+  });
+  expect(report.overrides).toMatchObject({ max_message_bytes: 3000, shared_login: true });
+  expect(report.findings.join()).not.toContain('damaged');
   expect(storedObjects()).toEqual([]);
 });

@@ -1,5 +1,6 @@
+import { execFileSync } from 'node:child_process';
 import { chmodSync, chownSync, readdirSync, rmSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { diagnose } from '../../../broker/cli/doctor/doctor.ts';
 import type { DoctorOptions } from '../../../broker/cli/shared/doctor-report.ts';
@@ -88,4 +89,24 @@ describe('doctor distinguishes an unreadable token from a missing one', () => {
     rmSync(tokens, { recursive: true });
     await expect(diagnose(options())).rejects.toThrow(`${tokens} does not exist`);
   });
+});
+
+test('tests and recommends only variables that the broker accepts', async () => {
+  makeToken(directory, 'one', user);
+  const environment = { SOFTHSM2_CONF: 'softhsm2.conf', LD_LIBRARY_PATH: '/opt/hsm', UV_USE_IO_URING: '0' };
+  const report = await diagnose(options({ environment }));
+  expect(report.recommended).toContain('SOFTHSM2_CONF');
+  expect(`${report.recommended} ${report.initOptions}`).not.toMatch(/LD_LIBRARY_PATH|UV_USE/);
+  expect(report.findings.join()).toContain('the broker refuses LD_LIBRARY_PATH, UV_USE_IO_URING');
+});
+
+test('recommends nothing for a module that needs a refused variable', async () => {
+  makeToken(directory, 'one', user);
+  const module = join(directory, 'module.so');
+  const gcc = (...args: string[]) => execFileSync('gcc', ['-shared', '-xc', '/dev/null', '-xnone', ...args]);
+  gcc('-o', module, '-Wl,--no-as-needed', `-L${dirname(MODULE)}`, '-lsofthsm2');
+  const environment = { SOFTHSM2_CONF: 'softhsm2.conf', LD_LIBRARY_PATH: dirname(MODULE) };
+  const report = await diagnose(options({ module, profile: 'softhsm2', environment }));
+  expect(report.recommended).toBeUndefined();
+  expect(report.findings.join()).toContain('ldconfig');
 });

@@ -29,7 +29,7 @@ describe('C4: lastmile doctor on a token that has no session objects', () => {
     );
     expect({ end, detail }).toEqual({ end: 'done', detail: undefined });
     const works = findings.flatMap((one) => (one.kind === 'algorithm' && one.works ? [one.algorithm] : []));
-    expect(works).toEqual(ALGORITHMS.filter((name) => !tpm2.lacks.includes(name)));
+    expect([...new Set(works)]).toEqual(ALGORITHMS.filter((name) => !tpm2.lacks.includes(name)));
     const loads = findings.flatMap((one) => (one.kind === 'load' ? [one.load] : []));
     expect(loads.map(({ sessions }) => sessions)).toEqual([1, 2]);
     for (const load of loads) expect(load).toMatchObject({ wrong: 0, failed: 0 });

@@ -1,0 +1,66 @@
+import { expect, test } from 'vitest';
+import { MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
+import { generic } from '../../profiles/generic.ts';
+import type { DoctorFinding } from '../../protocol/doctor-frames.ts';
+import { CKA } from '../cryptoki/constants.ts';
+import { CkrError, type SlotHandle } from '../cryptoki/cryptoki.ts';
+import { OverrideSearch } from './override-search.ts';
+import { ProbeKeys } from './probe-keys.ts';
+
+type Template = Map<number, unknown>;
+const DEVICE_ERROR = 0x30;
+
+/** Searches on a token that passes each private template to `accepts`. */
+async function search(accepts: (template: Template) => boolean, { cryptoki } = new MlDsaCryptoki()) {
+  const generate = cryptoki.generateKeyPair.bind(cryptoki);
+  cryptoki.generateKeyPair = (session, how, half, own) => {
+    if (accepts(new Map(own.map(({ type, value }) => [type, value]))))
+      return generate(session, how, half, own);
+    throw new CkrError(DEVICE_ERROR, 'C_GenerateKeyPair');
+  };
+  const told: DoctorFinding[] = [];
+  const tell = (finding: DoctorFinding) => void told.push(finding);
+  const keys = new ProbeKeys(cryptoki, Buffer.alloc(8) as SlotHandle, tell);
+  const trials = { keys, tell, listed: new Set<number>(), use: async () => undefined };
+  const unfixable = await new OverrideSearch(generic, {}, trials).templates();
+  return { unfixable, overrides: told.findLast((one) => one.kind === 'fix')?.overrides };
+}
+
+const omitted = (attribute: string) => ({ attribute, value: 'omit', keys: ['ml-dsa'], object: 'private' });
+
+test.each<[object, (template: Template) => boolean]>([
+  [{ maxLabelBytes: 128 }, (one) => String(one.get(CKA.LABEL)).length <= 128],
+  [
+    { idFormat: 'alphanumeric', labelFormat: 'alphanumeric', maxLabelBytes: 62 },
+    (one) => [CKA.ID, CKA.LABEL].every((type) => /^[a-z0-9]{1,62}$/.test(String(one.get(type)))),
+  ],
+  [{ idBytes: 2 }, (one) => (one.get(CKA.ID) as Buffer).length === 2],
+  [
+    { omits: ['CKA_DERIVE'], templates: [omitted('CKA_UNWRAP'), omitted('CKA_DECRYPT')] },
+    (one) => ![CKA.DERIVE, CKA.UNWRAP, CKA.DECRYPT].some((type) => one.has(type)),
+  ],
+])('finds exactly %j', async (overrides, accepts) => {
+  expect(await search(accepts)).toEqual({ overrides, unfixable: [] });
+});
+
+test('advises nothing after a temporary failure', async () => {
+  let calls = 0;
+  const isBusy = (one: Template) => one.get(CKA.TOKEN) === true && ++calls < 4;
+  expect(await search((one) => !isBusy(one))).toEqual({ overrides: undefined, unfixable: [] });
+});
+
+test('does not omit a protection that the key then lacks', async () => {
+  expect(await search((one) => !one.has(CKA.SENSITIVE))).toEqual({
+    overrides: undefined,
+    unfixable: [expect.stringContaining('CKA_SENSITIVE is false')],
+  });
+});
+
+test('tells a failed read-back from a refused template', async () => {
+  const token = new MlDsaCryptoki();
+  token.attribute = () => {
+    throw new CkrError(6, 'C_GetAttributeValue');
+  };
+  const { unfixable } = await search(() => true, token);
+  expect(unfixable).toEqual([expect.stringContaining('creates ml-dsa keys, but they fail the read-back')]);
+});
