@@ -86,6 +86,9 @@ export class MlDsaCryptoki {
     return this.#objects.get(object.toString('hex'))?.attributes.get(type);
   }
 
+  readonly optionalAttribute = this.attribute;
+  readonly requirePresent = () => undefined;
+
   destroyObject(_session: SessionHandle, object: ObjectHandle): void {
     this.#objects.delete(object.toString('hex'));
   }
