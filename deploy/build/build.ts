@@ -45,7 +45,7 @@ export async function buildTree(
     ...new Set(modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? [])),
   ];
   writeFileSync(join(out, 'broker/main.js'), MAIN, { mode: 0o755 });
-  // The npm package serves every platform, so it omits the shim, and `npm pack` needs no compiler.
+  // The npm package serves every platform, so it omits the add-ons, and `npm pack` needs no compiler.
   if (process.env['npm_lifecycle_event'] !== 'prepare' || isInstalled(compiler))
     ensureShim(process.execPath, out, compiler);
   mkdirSync(join(out, 'native'), { recursive: true });

@@ -1,6 +1,6 @@
 /**
- * Builds the two native add-ons: Lastmile's own shim.c, and pkcs11js if npm left none that loads. npm may skip install
- * scripts, or link pkcs11js against a distribution's libnode, which crashes in another Node.
+ * Builds the native add-ons: Lastmile's own shim.c and ecdsa.c, and pkcs11js if npm left none that loads. npm may skip
+ * install scripts, or link pkcs11js against a distribution's libnode, which crashes in another Node.
  *
  * Usage: node deploy/launcher/addon.cjs [DIRECTORY]   the project that has pkcs11js installed; default: this one
  *        node deploy/launcher/addon.cjs --check-tools  fails with the install command if npm could not compile pkcs11js
@@ -77,20 +77,31 @@ function compile(node, addon, { compiler, cwd, args }) {
 }
 
 /**
- * Builds `native/shim.node`, unless it was built from the current source for this platform.
+ * Builds `native/shim.node` and `native/ecdsa.node`, unless they were built from the current source for this platform.
  *
  * @param {string} node
  * @param {string} root the directory that contains `hsm-adapters/`
  * @param {string} [compiler]
  */
 function ensureShim(node, root, compiler = COMPILER) {
-  const addon = join(root, 'native/shim.node');
-  const digest = createHash('sha256').update(readFileSync(join(__dirname, 'shim.c')));
-  const id = `${process.platform}-${process.arch}-${digest.digest('hex')}`;
-  if (existsSync(addon) && readFileSync(addon).includes(id)) return;
-  const includes = `-I${join(pkcs11jsIn(__dirname), 'includes')}`;
-  const args = [...SHARED_FLAGS, '-O2', includes, `-DBUILD_ID="${id}"`, '-x', 'c', 'shim.c', '-ldl'];
-  compile(node, addon, { compiler, cwd: __dirname, args });
+  for (const [name, libraries] of Object.entries({ shim: ['-ldl'], ecdsa: [] })) {
+    const addon = join(root, `native/${name}.node`);
+    const digest = createHash('sha256').update(readFileSync(join(__dirname, `${name}.c`)));
+    const id = `${process.platform}-${process.arch}-${digest.digest('hex')}`;
+    if (existsSync(addon) && readFileSync(addon).includes(id)) continue;
+    const includes = `-I${join(pkcs11jsIn(__dirname), 'includes')}`;
+    const args = [
+      ...SHARED_FLAGS,
+      '-O2',
+      includes,
+      `-DBUILD_ID="${id}"`,
+      '-x',
+      'c',
+      `${name}.c`,
+      ...libraries,
+    ];
+    compile(node, addon, { compiler, cwd: __dirname, args });
+  }
 }
 
 /**

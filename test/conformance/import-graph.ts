@@ -110,7 +110,6 @@ const IMPORTERS: Record<string, string[]> = {
 
   '@grpc/': ['broker/api/gateway/child/', 'broker/client/'],
   '@marcbachmann/cel-js': ['policy/condition/'],
-  '@noble/curves': ['broker/common/crypto/'],
   '@opentelemetry/': ['broker/common/telemetry/', 'broker/cli/shared/tracing.ts'],
   '@peculiar/asn1-': ['broker/identity/x509/', 'broker/keyuse/certificates/'],
   '@peculiar/x509': ['broker/server/dev/'],

@@ -1,6 +1,13 @@
 /** Implements signature verification for each algorithm, with public keys that are parsed and validated once. */
 
-import { constants, createPublicKey, type KeyObject, publicDecrypt, verify } from 'node:crypto';
+import {
+  constants,
+  createPublicKey,
+  hash as digestOf,
+  type KeyObject,
+  publicDecrypt,
+  verify,
+} from 'node:crypto';
 import {
   COORDINATE_BYTES,
   type Curve,
@@ -10,7 +17,7 @@ import {
   type SignatureAlgorithm,
 } from '../../../hsm-adapters/algorithms.ts';
 import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
-import { ecdsaDigestCheck } from './ecdsa-digest.ts';
+import { ecdsaAddon } from './ecdsa-digest.ts';
 import { isPkcs1Encoding, isPssEncoding } from './rsa-encoding.ts';
 import { VerifierError } from './verifier-error.ts';
 import type { VerifyInput } from './verify-input.ts';
@@ -92,11 +99,11 @@ function ecdsa(key: KeyObject, algorithm: string, curve: Curve, hash: HashName):
     throw new VerifierError('key-rejected', `${algorithm} needs a key on ${name}`);
   }
   const signatureBytes = 2 * COORDINATE_BYTES[curve];
-  const options = { key, dsaEncoding: 'ieee-p1363' } as const;
-  const checkDigest = ecdsaDigestCheck(key, curve, hash);
+  const checkDigest = ecdsaAddon().prepare(key.export({ format: 'der', type: 'spki' }));
   return {
+    // The add-on keeps one OpenSSL context per key, where `verify` would set up a new one for each signature.
     message: (data, signature) =>
-      signature.length === signatureBytes && verify(hash, data, options, signature),
+      signature.length === signatureBytes && checkDigest(digestOf(hash, data, 'buffer'), signature),
     digest: (data, signature) =>
       signature.length === signatureBytes && data.length === HASH_BYTES[hash] && checkDigest(data, signature),
   };

@@ -4,6 +4,8 @@ import { p256, p384, p521 } from '@noble/curves/nist.js';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { runsOf } from '../../../test/fakes/property-runs.ts';
+import { prepare } from './check.ts';
+import { ecdsaAddon } from './ecdsa-digest.ts';
 import { verifySignatureSync } from './signature-verifier.ts';
 
 /**
@@ -62,8 +64,6 @@ describe.each(ALGORITHMS)('%s over a digest', (algorithm) => {
   const { Fn, Fp } = library.Point;
   const n = Fn.ORDER;
   const most = (1n << BigInt(8 * digestBytes)) - 1n;
-  /** Of the message that OpenSSL is asked about. */
-  const e = toInteger(hash(`sha${8 * digestBytes}`, '', 'buffer'));
   const nonce = toInteger(hash('sha256', 'nonce', 'buffer'));
   const r = Fn.create(toInteger(pointOf(algorithm, nonce).subarray(1, 1 + Fp.BYTES)));
 
@@ -79,9 +79,6 @@ describe.each(ALGORITHMS)('%s over a digest', (algorithm) => {
   it.each<[string, bigint, bigint]>([
     ['a digest of zeros', 0n, 5n],
     ['a digest of ones, which may be above the order', most, 5n],
-    ['the digest of the message that OpenSSL is asked about', e, 5n],
-    ['a moved key at infinity', z, Fn.create((e - z) * Fn.inv(r))],
-    ['a moved key that is the key twice', z, Fn.create((z - e) * Fn.inv(r))],
     ['u1·G and u2·Q the same point', z, Fn.create(z * Fn.inv(r))],
     ['the generator as the key', z, 1n],
     ['the generator, negated, as the key', z, n - 1n],
@@ -131,6 +128,25 @@ describe.each(ALGORITHMS)('%s over a digest', (algorithm) => {
     );
   });
 
+  it('rejects malformed arguments in the add-on, and then accepts a valid signature', () => {
+    const { point, digest, s } = made(z, 7n);
+    const signature = Buffer.concat([r, s].map((value) => toBytes(value, Fp.BYTES)));
+    const check = ecdsaAddon().prepare(spkiOf(algorithm, point));
+    const lengths = [0, 1, 2, 131, 132, 134, 4096];
+    for (const bad of [
+      undefined,
+      'text',
+      ...lengths.map((length) => Buffer.alloc(length, 0xff)),
+    ] as Buffer[]) {
+      expect(() => ecdsaAddon().prepare(bad)).toThrow('cannot verify with this public key');
+      expect([check(digest, bad), check(bad, signature), check(digest, signature)]).toEqual([
+        false,
+        false,
+        true,
+      ]);
+    }
+  });
+
   it('knows a key with a compressed point too', () => {
     const { point, digest, s } = made(z, 7n);
     const compressed = library.Point.fromBytes(point).toBytes(true);
@@ -144,6 +160,12 @@ describe.each(ALGORITHMS)('%s over a digest', (algorithm) => {
     expect(verifySignatureSync({ ...input, data: digest })).toBe(true);
     expect(verifySignatureSync({ ...input, data: toBytes(z ^ 1n, digestBytes) })).toBe(false);
   });
+});
+
+it('links no function that loads a library into the add-on', () => {
+  const binary = readFileSync(new URL('../../../native/ecdsa.node', import.meta.url), 'latin1');
+  expect(binary.match(/EVP_PKEY_verify_init/)).not.toBeNull();
+  expect(binary.match(/dlm?open|dlsym|DSO_|ENGINE_|OSSL_PROVIDER_/g)).toBeNull();
 });
 
 interface VectorFile {
@@ -167,11 +189,12 @@ describe('Wycheproof over digests', () => {
       let count = 0;
       for (const { publicKeyDer, tests } of testGroups) {
         const publicKey = Buffer.from(publicKeyDer, 'hex');
+        const checks = prepare(publicKey, algorithm);
         for (const { tcId, comment, msg, sig, result } of tests) {
           const whole = hash(hashName, Buffer.from(msg, 'hex'), 'buffer');
           const data = whole.subarray(0, CURVES[algorithm].digestBytes);
           const signature = Buffer.from(sig, 'hex');
-          const isGood = verifySignatureSync({ algorithm, publicKey, content: 'digest', data, signature });
+          const isGood = checks.digest(data, signature);
           expect(isGood, `${tcId}: ${comment}`).toBe(result === 'valid');
           count += 1;
         }

@@ -123,11 +123,14 @@ describe('a question that meets no other', () => {
   it.each([
     ['slow by its curve', signed('ES512', Buffer.from('alone'))],
     ['of ML-DSA', signed('ML-DSA-44', Buffer.from('alone'))],
-    ['an ECDSA digest', overDigest(small)],
     ['long', signed('ES256', Buffer.alloc(4097))],
     ['of a large RSA key', signed('RS256', Buffer.from('alone'), rsa(4104))],
   ])('goes to a thread when it is %s', async (_, input) => {
     expect(await posted([[input, true]])).toBe(1);
+  });
+
+  it('runs inline for an ES256 digest', async () => {
+    expect(await posted([[overDigest(small), true]])).toBe(0);
   });
 
   it('is the only one of its turn', async () => {

@@ -4,6 +4,7 @@ import { availableParallelism } from 'node:os';
 import { ML_DSA, SIGNATURE_ALGORITHMS, type SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 import { MAX_KEYS } from './batch.ts';
 import { CheckCache, prepare } from './check.ts';
+import { ecdsaAddon } from './ecdsa-digest.ts';
 import { VerifierError } from './verifier-error.ts';
 import { VerifierThreadHandle } from './verifier-thread-handle.ts';
 import type { VerifyInput } from './verify-input.ts';
@@ -29,14 +30,8 @@ const QUICK: ReadonlySet<SignatureAlgorithm> = new Set(
 const QUICK_SIGNATURE_BYTES = 512;
 const QUICK_DATA_BYTES = 4096;
 
-function isQuick({ algorithm, content, data, signature }: VerifyInput): boolean {
-  return (
-    QUICK.has(algorithm) &&
-    // ECDSA over a digest takes two to three times as long as over a message.
-    (content === 'message' || !algorithm.startsWith('ES')) &&
-    signature.length <= QUICK_SIGNATURE_BYTES &&
-    data.length <= QUICK_DATA_BYTES
-  );
+function isQuick({ algorithm, data, signature }: VerifyInput): boolean {
+  return QUICK.has(algorithm) && signature.length <= QUICK_SIGNATURE_BYTES && data.length <= QUICK_DATA_BYTES;
 }
 
 /**
@@ -70,6 +65,8 @@ export class SignatureVerifier {
       if (!Number.isSafeInteger(value) || value < 1 || value > most)
         throw new RangeError(`${name} is ${value}`);
     }
+    // A broker without the add-on must fail at startup, not at its first ECDSA signature.
+    ecdsaAddon();
     this.#threads = Array.from({ length: threads }, () => undefined);
     for (const index of this.#threads.keys()) this.#start(index);
   }

@@ -14,7 +14,8 @@ import type { LastmileConfig } from '../config/config.ts';
 import { ConfigReloader } from '../reload/config-reloader.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 
-const SOURCES = ['broker', 'policy', 'hsm-adapters'];
+/** The add-ons count by their C sources, because a cluster compares digests and each host may compile its own. */
+const SOURCES = ['broker', 'policy', 'hsm-adapters', 'deploy/launcher'];
 
 interface GenerationOptions {
   readonly audit: Pick<AuditLog, 'append'>;
@@ -177,7 +178,7 @@ function buildDigest(root: string): string {
   // A build has no `policy/`: that code is in the bundles.
   for (const directory of SOURCES.filter((name) => existsSync(join(root, name)))) {
     const files = readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
-      .filter((file) => /\.(ts|js|proto)$/.test(file) && !file.includes('.test.'))
+      .filter((file) => /\.(ts|js|proto|c)$/.test(file) && !file.includes('.test.'))
       .sort();
     for (const file of files) {
       digest.update(`${directory}/${file}\0`);

@@ -104,13 +104,14 @@ describe('the add-on', () => {
   });
 
   test.each([
-    ['the npm package', 'dist/hsm-adapters/pkcs11/worker', 'dist/native/shim.node'],
-    ['the image’s build before it has the sources', 'deploy', 'native/shim.node'],
-  ])('puts the shim in the right place in %s', (_, directory, shim) => {
+    ['the npm package', 'dist/hsm-adapters/pkcs11/worker', 'dist/native'],
+    ['the image’s build before it has the sources', 'deploy', 'native'],
+  ])('puts Lastmile’s own add-ons in the right place in %s', (_, directory, native) => {
     rmSync(at('lastmile/dist'), { recursive: true });
     mkdirSync(at(`lastmile/${directory}`), { recursive: true });
     execFileSync(process.execPath, [at('lastmile/deploy/launcher/addon.cjs')]);
-    expect(existsSync(at(`lastmile/${shim}`))).toBe(true);
+    for (const name of ['shim', 'ecdsa'])
+      expect(existsSync(at(`lastmile/${native}/${name}.node`))).toBe(true);
     // The build refuses a dist/ that it did not create.
     expect(existsSync(at('lastmile/dist'))).toBe(directory.startsWith('dist'));
   });
