@@ -2,7 +2,7 @@
  * The baseline of network-hsm.ts: drives a PKCS#11 module with one thread per session, so that no session is ever idle.
  * It uses no product code. It prints the number of operations that finished in time, and exits with 1 on any failure.
  *
- *   direct-client MODULE PIN ES256|A256GCM SESSIONS SECONDS PLAINTEXT_BYTES [LABEL]
+ *   direct-client MODULE PIN ES256|A256GCM|A256GCM-unchecked SESSIONS SECONDS PLAINTEXT_BYTES [LABEL]
  *
  * With LABEL it uses that key pair instead of generating one, as agent.ts needs.
  */
@@ -24,7 +24,7 @@ static CK_SLOT_ID slot;
 static CK_OBJECT_HANDLE key, public_key;
 static CK_ULONG plaintext_bytes;
 static double seconds;
-static int signs;
+static int signs, checks;
 static pthread_barrier_t ready;
 static atomic_long operations;
 
@@ -34,16 +34,24 @@ static double now(void) {
   return time.tv_sec + time.tv_nsec / 1e9;
 }
 
-/* Makes the same five calls as the broker: it draws an IV, encrypts, and decrypts as a check. */
+/*
+ * With `checks`, makes the same calls as the broker: it draws 64 IVs at a time, encrypts, and decrypts as a check.
+ * Otherwise it makes only the two calls that encrypt, with a counter as the IV.
+ */
 static void encrypt(CK_SESSION_HANDLE session) {
-  CK_BYTE iv[16], aad[16] = {0}, plaintext[plaintext_bytes], sealed[plaintext_bytes + 16], opened[sizeof sealed];
+  static atomic_long counter;
+  static _Thread_local CK_BYTE block[64][16];
+  static _Thread_local unsigned used;
+  CK_BYTE *iv = block[used++ % 64], aad[16] = {0}, plaintext[plaintext_bytes], sealed[plaintext_bytes + 16], opened[sizeof sealed];
   CK_ULONG sealed_bytes = sizeof sealed, opened_bytes = sizeof opened;
   CK_GCM_PARAMS parameter = {iv, 12, 96, aad, sizeof aad, 128};
   CK_MECHANISM gcm = {CKM_AES_GCM, &parameter, sizeof parameter};
   memset(plaintext, 'p', sizeof plaintext);
-  CALL(C_GenerateRandom, session, iv, sizeof iv);
+  if (!checks) memcpy(iv, &(long){++counter}, sizeof(long));
+  else if (iv == block[0]) CALL(C_GenerateRandom, session, (CK_BYTE_PTR)block, sizeof block);
   CALL(C_EncryptInit, session, &gcm, key);
   CALL(C_Encrypt, session, plaintext, sizeof plaintext, sealed, &sealed_bytes);
+  if (!checks) return;
   CALL(C_DecryptInit, session, &gcm, key);
   CALL(C_Decrypt, session, sealed, sealed_bytes, opened, &opened_bytes);
   REQUIRE(opened_bytes == sizeof plaintext && memcmp(opened, plaintext, sizeof plaintext) == 0);
@@ -95,6 +103,7 @@ int main(int count, char **arguments) {
   REQUIRE(count == 7 || count == 8);
   int sessions = atoi(arguments[4]);
   signs = strcmp(arguments[3], "ES256") == 0;
+  checks = strcmp(arguments[3], "A256GCM") == 0;
   seconds = atof(arguments[5]);
   plaintext_bytes = atol(arguments[6]);
   void *library = dlopen(arguments[1], RTLD_NOW);

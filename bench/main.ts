@@ -216,7 +216,7 @@ async function main(): Promise<void> {
   const standalone: typeof STANDALONE_PARTS = {
     ...STANDALONE_PARTS,
     simulate: () => simulationRows(),
-    // An encryption takes 50 ms, so longer samples reduce the error from operations that finish late.
+    // An encryption takes 40 ms, so longer samples reduce the error from operations that finish late.
     'network-hsm': (signal) => networkHsmRows({ signal, program, seconds: 2 * seconds, rounds }),
     agent: (signal) => agentRows({ signal, program, seconds: 2 * seconds, rounds }),
   };

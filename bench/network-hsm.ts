@@ -66,12 +66,18 @@ async function farRows(device: VendorModule, settings: NetworkSettings): Promise
     network_two_tokens: (seconds) => full.run(two, LOAD, seconds),
     network_a256gcm_direct: (seconds) => direct('A256GCM', seconds),
     network_a256gcm: (seconds) => full.run(aes, LOAD, seconds),
+    network_a256gcm_encrypt_only: (seconds) => direct('A256GCM-unchecked', seconds),
   });
   const cpuUse = median((samples.network_two_tokens as FullPathSample[]).map(cpuUseOf));
   return [
     ...rateRows(samples),
     ratioRow('network_es256_vs_direct', samples.network_es256, samples.network_es256_direct),
     ratioRow('network_a256gcm_vs_direct', samples.network_a256gcm, samples.network_a256gcm_direct),
+    ratioRow(
+      'network_a256gcm_vs_encrypt_only',
+      samples.network_a256gcm,
+      samples.network_a256gcm_encrypt_only,
+    ),
     ratioRow('network_two_tokens_vs_one', samples.network_two_tokens, samples.network_es256),
     { measure: 'network_two_tokens_cpu_use', value: cpuUse, unit: 'ratio' },
   ];
@@ -138,7 +144,7 @@ function directClient(
   device: VendorModule,
   sessions: number,
   resources: AsyncDisposableStack,
-): (algorithm: 'ES256' | 'A256GCM', seconds: number) => Promise<Sample> {
+): (algorithm: 'ES256' | 'A256GCM' | 'A256GCM-unchecked', seconds: number) => Promise<Sample> {
   const directory = resources.adopt(makeDirectory(), (path) =>
     rmSync(path, { recursive: true, force: true }),
   );

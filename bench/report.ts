@@ -19,6 +19,7 @@ export function rowsOf(samples: Samples): readonly Row[] {
     ...addedLatencyRows(samples),
     ...tailRows(samples),
     ...ownCostRows(samples),
+    ...digestCostRows(samples),
   ];
 }
 
@@ -56,13 +57,26 @@ export function cpuRows(name: string, samples: readonly FullPathSample[]): reado
   ];
 }
 
+function total(parts: ByRole): number {
+  return Object.values(parts).reduce((sum, part) => sum + part, 0);
+}
+
+/** Compares the CPU time of the broker and its children for a digest and for a message, round by round. */
+function digestCostRows(samples: Samples): readonly Row[] {
+  const [digest, message] = ['es256_digest_unary64', 'es256_unary64'].map((name) =>
+    samples.get(name)?.map((sample) => total({ ...(sample as FullPathSample).cpuUsPerOperation, load: 0 })),
+  );
+  if (digest === undefined || message === undefined) return [];
+  const value = median(digest.map((micros, round) => micros / message[round]!));
+  return [{ measure: 'es256_digest_cpu_vs_message', value, unit: 'ratio' }];
+}
+
 /** Reports Lastmile's own overhead in units that do not depend on machine speed. */
 function ownCostRows(samples: Samples): readonly Row[] {
   const row = (measure: string, scenario: string, unit: string, of: (sample: FullPathSample) => number) => {
     const taken = samples.get(scenario) as readonly FullPathSample[] | undefined;
     return taken === undefined ? [] : [{ measure, value: median(taken.map(of)), unit }];
   };
-  const total = (parts: ByRole) => Object.values(parts).reduce((sum, part) => sum + part, 0);
   const ownPerVerify = ({ cpuUsPerOperation, moduleUsPerOperation, verifyUs }: FullPathSample) =>
     (total({ ...cpuUsPerOperation, load: 0 }) - moduleUsPerOperation - verifyUs) / verifyUs;
   return [

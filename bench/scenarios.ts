@@ -75,6 +75,7 @@ export const HEADLINE_SCENARIOS: readonly string[] = [
   'echo_unary64',
   'es256_unary1',
   'es256_unary64',
+  'es256_digest_unary64',
   'es256_stream256',
   'rs256_unary64',
   'rs256_stream64',

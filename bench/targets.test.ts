@@ -28,6 +28,7 @@ function everything(rounds: number): Map<string, Sample[]> {
 const APART = [
   'network_es256_vs_direct',
   'network_a256gcm_vs_direct',
+  'network_a256gcm_vs_encrypt_only',
   'network_two_tokens_vs_one',
   'network_2ms_vs_softhsm',
   'pss_total_mib_settled',
@@ -107,6 +108,13 @@ describe('targets', () => {
     expect(value('es256_added_p50_ms_at_1')).toBe(
       p50('es256_unary1') - p50('echo_unary1') - p50('raw_es256_alone'),
     );
+  });
+
+  test('a default run compares the CPU time of a digest and a message, without the client', () => {
+    const samples = new Map([...everything(1)].filter(([name]) => HEADLINE_SCENARIOS.includes(name)));
+    const cpuUsPerOperation = { broker: 22, 'token-worker': 8, load: 1 };
+    Object.assign(samples.get('es256_digest_unary64')![0]!, { cpuUsPerOperation });
+    expect(rowsOf(samples).find(({ measure }) => measure === 'es256_digest_cpu_vs_message')?.value).toBe(2);
   });
 
   test('the ceiling is the better of the two ways to use the sessions', () => {

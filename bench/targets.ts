@@ -17,6 +17,7 @@ export interface Target {
 export const TARGETS: readonly Target[] = [
   { measure: 'network_es256_vs_direct', relation: 'at least', bound: 0.9 },
   { measure: 'network_a256gcm_vs_direct', relation: 'at least', bound: 0.8 },
+  { measure: 'network_a256gcm_vs_encrypt_only', relation: 'at least', bound: 0.47 },
   {
     measure: 'network_two_tokens_vs_one',
     relation: 'at least',
@@ -25,6 +26,7 @@ export const TARGETS: readonly Target[] = [
   },
   { measure: 'network_2ms_vs_softhsm', relation: 'at least', bound: 0.7 },
   { measure: 'pss_total_mib_settled', relation: 'at most', bound: 330 },
+  { measure: 'es256_digest_cpu_vs_message', relation: 'at most', bound: 1.1 },
   { measure: 'es256_digest_vs_message', relation: 'at least', bound: 0.7 },
   { measure: 'es384_digest_vs_message', relation: 'at least', bound: 0.7 },
   { measure: 'agent_pkcs11_vs_sdk', relation: 'at least', bound: 0.7 },
