@@ -64,9 +64,10 @@ async function farRows(device: VendorModule, settings: NetworkSettings): Promise
     network_es256_direct: (seconds) => direct('ES256', seconds),
     network_es256: (seconds) => full.run(one, LOAD, seconds),
     network_two_tokens: (seconds) => full.run(two, LOAD, seconds),
-    network_a256gcm_direct: (seconds) => direct('A256GCM', seconds),
-    network_a256gcm: (seconds) => full.run(aes, LOAD, seconds),
-    network_a256gcm_encrypt_only: (seconds) => direct('A256GCM-unchecked', seconds),
+    // Longer, because the 64 encryptions that are half done when the clock stops are 4% of a 2-second sample.
+    network_a256gcm_direct: (seconds) => direct('A256GCM', 2 * seconds),
+    network_a256gcm: (seconds) => full.run(aes, LOAD, 2 * seconds),
+    network_a256gcm_encrypt_only: (seconds) => direct('A256GCM-unchecked', 2 * seconds),
   });
   const cpuUse = median((samples.network_two_tokens as FullPathSample[]).map(cpuUseOf));
   return [
