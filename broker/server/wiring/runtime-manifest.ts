@@ -14,8 +14,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import { ConfigReloader } from '../reload/config-reloader.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 
-/** The add-ons count by their C sources, because a cluster compares digests and each host may compile its own. */
-const SOURCES = ['broker', 'policy', 'hsm-adapters', 'deploy/launcher'];
+const SOURCES = ['broker', 'policy', 'hsm-adapters'];
 
 interface GenerationOptions {
   readonly audit: Pick<AuditLog, 'append'>;
@@ -119,6 +118,9 @@ export async function describeProgram(): Promise<Record<string, string>> {
     version: VERSION,
     build: buildDigest(root),
     lockfile: digestIfPresent(join(root, 'package-lock.json')),
+    // Not part of `build`, which a cluster compares: each host may compile its own add-ons.
+    shimAddon: digestIfPresent(join(root, 'native/shim.node')),
+    ecdsaAddon: digestIfPresent(join(root, 'native/ecdsa.node')),
     node: process.version,
     nodeBinary: await fileDigest(process.execPath),
   };
@@ -178,7 +180,7 @@ function buildDigest(root: string): string {
   // A build has no `policy/`: that code is in the bundles.
   for (const directory of SOURCES.filter((name) => existsSync(join(root, name)))) {
     const files = readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
-      .filter((file) => /\.(ts|js|proto|c)$/.test(file) && !file.includes('.test.'))
+      .filter((file) => /\.(ts|js|proto)$/.test(file) && !file.includes('.test.'))
       .sort();
     for (const file of files) {
       digest.update(`${directory}/${file}\0`);

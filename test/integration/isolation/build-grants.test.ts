@@ -60,4 +60,8 @@ test('the recorded digest covers every bundle', async () => {
     '.',
   ]);
   expect(out).toContain(sha256(Buffer.concat(listing)).toString('hex'));
+  for (const name of ['shim', 'ecdsa']) {
+    const digest = sha256(readFileSync(join(BUILD, `native/${name}.node`))).toString('hex');
+    expect(out).toContain(`"${name}Addon": "${digest}"`);
+  }
 });
