@@ -5,6 +5,7 @@
 
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { startInstance } from '../fakes/instance.ts';
 import { BILLING, PAYMENTS } from '../fakes/instance-clients.ts';
 import { putFile } from '../fakes/instance-config.ts';
@@ -19,6 +20,7 @@ async function prepare(directory: string): Promise<void> {
     directory,
     `  - {id: tokens, workloads: ["${PAYMENTS}"], keys: [mint/tokens], operations: [sign-jwt]}
   - {id: treasury, workloads: ["${PAYMENTS}"], keys: [billing/invoices], operations: [sign], quorum: {approvals: 1, of: treasury, within: 1d}}
+keys: [{id: decoys, keys: [payments/master], canary: true}]
 groups: {treasury: [alice]}
 approvers:
 ${(await makePerson(directory, 'alice')).block}`,
@@ -91,6 +93,17 @@ export async function currentCommandResults(): Promise<readonly string[]> {
   await rm(join(directory, 'backup/state/state.db'), { force: true });
   await run('backup verify, missing file', 'backup verify backup');
   await run('keys rotate', 'keys rotate payments/data --reason test --no-wait --as operator');
+  await run('keys rotate, with overlap', 'keys rotate payments/jwt --reason test --as operator');
+  await run('keys rotation pause', 'keys rotation pause payments/jwt --reason test --as operator');
+  await run('keys rotation list', 'keys rotation list --as operator');
+  await run('keys rotation resume', 'keys rotation resume payments/jwt --reason test --as operator');
+
+  await run('sign, canary', 'sign payments/master message --algorithm ES256 --as payments');
+  const findings = async () => (await run('findings list', 'findings list --as auditor')).findings;
+  while ((await findings()).length === 0) await sleep(100);
+  const [{ id }] = await findings();
+  await run('findings show', `findings show ${id} --as auditor`);
+  await run('findings acknowledge', `findings acknowledge ${id} --reason test --as operator`);
 
   await instance.end();
   const { code } = await lastmile(instance, ['status', '--as', 'operator', '--timeout', '1']);

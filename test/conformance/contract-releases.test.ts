@@ -29,6 +29,18 @@ describe('the public interface', () => {
     const remaining = current.filter((item) => item !== removed);
     expect(missingItems(releasedItems('0.1.0').surface, remaining)).toContain(removed);
   });
+
+  test.each([
+    'usage lastmile findings: acknowledge',
+    'bin lastmile-client: lastmile-agent',
+    'usage lastmile-agent: pkcs11',
+    'usage lastmile-agent exec: --only=',
+    'keys agent.yaml .: socket_group',
+    'variables lastmile-agent ssh: SSH_AUTH_SOCK',
+  ])('fails the check of 0.2.0 without "%s"', (removed) => {
+    const remaining = current.filter((item) => item !== removed);
+    expect(missingItems(releasedItems('0.2.0').surface, remaining)).toEqual([removed]);
+  });
 });
 
 describe('the compatibility check', () => {

@@ -6,6 +6,10 @@
 import { readFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import { z } from 'zod';
+import { AGENT_OPTIONS } from '../../broker/client/agent/core/agent.ts';
+import { SOCKET_OPTIONS } from '../../broker/client/agent/core/sockets.ts';
+import { DAEMON_OPTIONS, EXEC_OPTIONS } from '../../broker/client/agent/run-services.ts';
+import { COMMANDS, SERVICES } from '../../broker/client/agent/services.ts';
 import { LastmileClient } from '../../broker/client/client.ts';
 import { type MetricSources, metricTable } from '../../broker/common/telemetry/metric-table.ts';
 import { configSchema } from '../../broker/server/config/schema.ts';
@@ -19,6 +23,7 @@ export function currentSurface(): readonly string[] {
     ...commandItems('lastmile', VERBS[0]!.command.parent!),
     ...schemaItems('lastmile.yaml', configSchema),
     ...schemaItems('policy', policySchema),
+    ...agentItems(),
     ...metricItems(),
     ...packageItems(),
   ];
@@ -47,6 +52,27 @@ export function* commandItems(path: string, command: Command): Generator<string>
       yield `usage ${path}: ${name}`;
       yield* commandItems(`${path} ${name}`, subcommand);
     }
+}
+
+/** The agent's commands, their options (`...` if repeatable), its YAML keys, and the variables that each service sets. */
+function* agentItems(): Generator<string> {
+  const serving = [...SERVICES.flatMap(({ options }) => options), ...SOCKET_OPTIONS];
+  for (const { name, options } of [
+    { name: 'exec', options: [...EXEC_OPTIONS, ...serving] },
+    ...SERVICES.map((service) => ({ ...service, options: [...DAEMON_OPTIONS, ...serving] })),
+    ...COMMANDS,
+  ]) {
+    yield `usage lastmile-agent: ${name}`;
+    for (const option of [...AGENT_OPTIONS, ...options]) {
+      const usage = `usage lastmile-agent ${name}: --${option.name}${option.value === undefined ? '' : '='}`;
+      yield usage;
+      if (option.multiple) yield `${usage}...`;
+      yield `keys agent.yaml .: ${option.name.replaceAll('-', '_')}`;
+    }
+  }
+  for (const service of SERVICES)
+    for (const variable of Object.keys(service.variables('/socket')))
+      yield `variables lastmile-agent ${service.name}: ${variable}`;
 }
 
 /** The keys that `schema` accepts and their enumerated values. */

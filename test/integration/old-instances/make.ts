@@ -3,7 +3,8 @@
  * CHECKOUT is a copy of COMMIT with its node_modules; without it, the script exports and installs one. Needs SoftHSM2,
  * OpenSSL and PostgreSQL.
  *
- * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, an envelope, an audit bundle and a backup.
+ * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, an envelope, an audit bundle, a backup,
+ *   and the agent's settings and Transit ciphertext.
  * - `COMMIT-cluster.tar.gz`: the only member of a cluster, and a dump of its PostgreSQL journal.
  *
  * The release's own `lastmile` writes the stored data; this tree only edits YAML files and sends requests. The keys and
@@ -30,7 +31,13 @@ import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
 import { makePerson } from '../../fakes/instance-people.ts';
 import { endPolicyWith } from '../../fakes/instance-policy.ts';
 import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
-import { BACKDATED_SIGNATURES, ENVELOPE_PLAINTEXT, type ReleaseRecord } from './stored-instance.ts';
+import {
+  BACKDATED_SIGNATURES,
+  ENVELOPE_PLAINTEXT,
+  type ReleaseRecord,
+  transit,
+  type WorkUnderWay,
+} from './stored-instance.ts';
 
 const ROOT = resolve(import.meta.dirname, '../../..');
 const MESSAGE = Buffer.from('made before');
@@ -40,6 +47,10 @@ const RULES = `
     keys: [treasury/settlement]
     operations: [sign]
     quorum: { approvals: 1, of: treasury, within: 30d }
+  - id: rotating
+    workloads: ["${PAYMENTS}"]
+    keys: [rotating/*]
+    operations: [sign]
   - id: rising
     workloads: ["${PAYMENTS}"]
     keys: [mint/tokens]
@@ -50,7 +61,12 @@ const RULES = `
     keys: [mint/few]
     operations: [sign]
     limits: [{ max: 3, per: life, by: key }]
+keys:
+  - { id: decoys, keys: [decoy/*], canary: true }
 `;
+
+const AGENT_SETTINGS =
+  'instance: instance\nas: payments\nreason: nightly job\ntimeout: 60s\nmax_connections: 8\n';
 
 const [revision, givenCheckout] = process.argv.slice(2);
 if (revision === undefined) throw new Error('usage: node make.ts COMMIT [CHECKOUT]');
@@ -90,6 +106,10 @@ async function makeStandalone(): Promise<void> {
     instance,
     `audit bundle --workload ${PAYMENTS} --from ${record.from} --to ${record.to} --out ${parent}/payments.bundle --as auditor`,
   );
+  writeFileSync(join(parent, 'agent.yaml'), AGENT_SETTINGS);
+  const agent = join(checkout, 'broker/client/agent/main.ts');
+  const { ciphertext } = await transit(parent, 'encrypt', { plaintext: record.message }, agent);
+  writeFileSync(join(parent, 'transit-ciphertext'), ciphertext!);
   await lastmile(instance, `backup create ${parent}/backup --as operator`);
   await instance.end('SIGKILL');
   pack(instance, record, commit);
@@ -190,6 +210,7 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
   } else await admin.admin('ReloadPolicy', {});
   // After the policy change, which would have cancelled the request.
   const pending = await requestApproval('pay 200');
+  const underWay = await leaveWorkUnderWay(instance);
   await admin.admin('Freeze', { kind: 'workload', subject: BILLING, reason: 'a laptop' });
   await admin.admin('DrainToken', { token: 'b', reason: 'decommissioning' });
   const { checkpoint, verifierKey } = await admin.audit('GetCheckpoint', { fresh: true });
@@ -207,9 +228,36 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
     entries: last!.leaf + 1,
     usedApproval,
     approvedLeaf: approved.log.leafIndex,
+    underWay,
     from,
     to: new Date().toISOString(),
   };
+}
+
+/** Leaves an open and an acknowledged finding, and a running and a paused rotation. */
+async function leaveWorkUnderWay(instance: RunningInstance): Promise<WorkUnderWay> {
+  await using admin = await operator(instance);
+  await using billing = await workload(instance, 'billing');
+  const raiseFinding = async (key: string): Promise<string> => {
+    await refusal(billing.sign({ key, algorithm: 'ES256', message: MESSAGE }));
+    for (;;) {
+      const [finding] = (await admin.audit('ListFindings', {})).findings;
+      if (finding !== undefined) return finding.id;
+      await sleep(100);
+    }
+  };
+  const acknowledgedFinding = await raiseFinding('decoy/one');
+  await lastmile(instance, `findings acknowledge ${acknowledgedFinding} --reason drill --as operator`);
+  const openFinding = await raiseFinding('decoy/two');
+
+  for (const key of ['rotating/paused', 'rotating/running']) {
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+    await lastmile(instance, `keys rotate ${key} --overlap 3m --reason yearly --as operator`);
+    while ((await admin.admin('ListRotations', {})).rotations.some(({ step }) => step !== 'activate'))
+      await sleep(100);
+  }
+  await admin.admin('PauseRotation', { key: 'rotating/paused', reason: 'holidays' });
+  return { openFinding, acknowledgedFinding };
 }
 
 function pack({ directory }: RunningInstance, record: ReleaseRecord, name: string): void {

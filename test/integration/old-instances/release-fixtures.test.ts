@@ -16,8 +16,8 @@ import {
   unpackInstance,
 } from './stored-instance.ts';
 
-it('finds the fixtures of release 0.1.0', () => {
-  expect(RELEASES).toContain('11ca0926');
+it('finds the fixtures of releases 0.1.0 and 0.2.0', () => {
+  expect(RELEASES).toEqual(expect.arrayContaining(['11ca0926', '143a45c1']));
 });
 
 describe.each(RELEASES)('data stored by %s', (commit) => {

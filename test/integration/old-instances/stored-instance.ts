@@ -1,11 +1,15 @@
 /** Unpacks the fixtures that make.ts stores in this folder. */
 
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
 import { readdirSync } from 'node:fs';
 import { mkdtemp, readFile, writeFile } from 'node:fs/promises';
+import { request } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { json } from 'node:stream/consumers';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
+import { AGENT, startAgent } from '../../fakes/agent.ts';
 
 /** The commits with a full set of fixtures. bb7a259 predates the first release and has only an instance. */
 export const RELEASES = readdirSync(import.meta.dirname).flatMap(
@@ -39,7 +43,15 @@ export interface InstanceRecord {
   readonly entries: number;
 }
 
+/** The ids of two canary findings. The keys rotating/running and rotating/paused wait to activate version 2. */
+export interface WorkUnderWay {
+  readonly openFinding: string;
+  readonly acknowledgedFinding: string;
+}
+
 export interface ReleaseRecord extends InstanceRecord {
+  /** Absent in release 0.1.0. */
+  readonly underWay?: WorkUnderWay;
   /** The id of the approval that alice gave, and the audit entry of the signature that used it. */
   readonly usedApproval: string;
   readonly approvedLeaf: number;
@@ -68,4 +80,30 @@ export async function unpackInstance<Made = ReleaseRecord>(name: string): Promis
     directory,
     made: JSON.parse(await readFile(join(directory, 'made.json'), 'utf8')) as Made,
   };
+}
+
+/** Sends one Transit request for payments/data to an agent that runs with the fixture's `agent.yaml`. */
+export async function transit(
+  parent: string,
+  operation: string,
+  body: object,
+  program: string = AGENT,
+): Promise<Record<string, string>> {
+  const agent = await startAgent(
+    ['transit', '--config', join(parent, 'agent.yaml')],
+    [process.execPath, program],
+  );
+  try {
+    const options = {
+      socketPath: agent.socket,
+      method: 'POST',
+      path: `/v1/transit/${operation}/payments/data`,
+    };
+    const [response] = await once(request(options).end(JSON.stringify(body)), 'response');
+    const { data, errors } = (await json(response)) as { data: Record<string, string>; errors?: string[] };
+    if (errors !== undefined) throw new Error(errors.join('\n'));
+    return data;
+  } finally {
+    await agent.stop();
+  }
 }

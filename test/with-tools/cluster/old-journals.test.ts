@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import { ensureMemberKey } from '../../../broker/server/cluster/member-key.ts';
 import { serveInstance } from '../../fakes/instance.ts';
-import { BILLING, refusal, workload } from '../../fakes/instance-clients.ts';
+import { BILLING, operator, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { Postgres } from '../../fakes/postgres.ts';
 import { expectAuditTrail, lastmileIn } from '../../integration/old-instances/audit-checks.ts';
@@ -37,7 +37,7 @@ it.each(RELEASES)(
         yaml.setIn(['tokens', i, 'directory'], join(founder.directory, 'tokens', name));
     });
     const serve = async (broker: StoredInstance) =>
-      cleanup.adopt(await serveInstance(broker), async (running) => void (await running.end()));
+      cleanup.adopt(await serveInstance(broker), async (open) => void (await open.end()));
 
     // The new member shares the founder's tokens and has no state: it can learn only from the journal.
     const joiner = { parent, made, directory: join(parent, 'joiner') };
@@ -59,7 +59,7 @@ it.each(RELEASES)(
     await expect
       .poll(() => lastmileIn(joiner, 'freezes --as operator'), EVENTUALLY)
       .toMatchObject([{ subject: BILLING, reason: 'a laptop' }]);
-    await serve(founder);
+    const running = await serve(founder);
     await expectAuditTrail(founder, `--as auditor --also 127.0.0.1:${controlPort}`);
 
     await using payments = await workload(joiner, 'payments', { deadlineMs: 28_000 });
@@ -76,5 +76,16 @@ it.each(RELEASES)(
     expect(Buffer.from((await payments.decrypt({ key: 'payments/data', ciphertext })).plaintext)).toEqual(
       message,
     );
+
+    if (made.underWay === undefined) return;
+    // The new member cancels a rotation that the release began.
+    await lastmileIn(joiner, 'keys rotation roll-back rotating/paused --reason test --as operator');
+    expect(await payments.sign({ key: 'rotating/paused', algorithm: 'ES256', message })).toMatchObject({
+      version: 1,
+    });
+    await using admin = await operator(running);
+    await expect
+      .poll(async () => (await admin.audit('ListFindings', {})).findings)
+      .toContainEqual(expect.objectContaining({ id: made.underWay.openFinding }));
   },
 );

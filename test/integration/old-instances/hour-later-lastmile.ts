@@ -1,0 +1,8 @@
+/** `lastmile serve --instance FIXTURE`, with the clock of approvals and rotations set to an hour after the recording. */
+
+import { readFileSync } from 'node:fs';
+import { BrokerClock } from '../../../broker/keyuse/enforcement/clock.ts';
+
+const { to } = JSON.parse(readFileSync(`${process.argv.at(-1)}/made.json`, 'utf8'));
+BrokerClock.prototype.now = () => Math.floor(Date.parse(to) + 3_600_000 + performance.now());
+await import('../../../broker/main.ts');
