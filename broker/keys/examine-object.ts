@@ -8,13 +8,13 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { Log } from '../common/telemetry/log.ts';
-import { catalogMismatch, kindOf } from './expected-attributes.ts';
+import { catalogMismatch, kindOf, wasExtractable } from './expected-attributes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
 import { isTransientTokenError, type SelfTestOptions, selfTestKey } from './key-self-test.ts';
 import type { Binding } from './token-keys.ts';
 
 export type Examined =
-  | { readonly finding: undefined; readonly bound: Omit<Binding, 'token'> }
+  | { readonly finding: undefined; readonly bound: Omit<Binding, 'token'>; readonly onceExtractable: boolean }
   | {
       readonly finding: string;
       /** True for a transient token error, which reveals nothing about the object. */
@@ -55,7 +55,7 @@ export async function examineObject(
         token: token.name,
         key: version.id,
       });
-    return { finding, bound };
+    return { finding, bound, onceExtractable: wasExtractable(version, attributes) };
   } catch (error) {
     if (attributes !== undefined) token.administration.release(ref);
     if (!(error instanceof AdapterError))

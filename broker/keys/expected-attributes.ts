@@ -61,6 +61,14 @@ export function attributeProblem(
   return `the object permits ${left === '' ? 'nothing that is used here' : `${left} alone`}, by CKA_ALLOWED_MECHANISMS or its key type: not ${forbidden.join(', ')}`;
 }
 
+/** True if an imported key may have a copy elsewhere. The broker's own replicas lack these flags by design. */
+export function wasExtractable({ provenance }: KeyVersion, found: ObjectAttributes): boolean {
+  return (
+    (provenance === 'bound' || provenance === 'imported') &&
+    !(found.neverExtractable && found.alwaysSensitive)
+  );
+}
+
 /** Returns the usages that narrowing clears, then the attributes that it changes to make the key unreadable. */
 export function narrowingChanges(found: ObjectAttributes, purpose: KeyVersion['purpose']): readonly string[] {
   return [

@@ -67,6 +67,8 @@ export class TokenKeys {
   readonly #states = new Map<TokenAdapter, TokenKeysState>();
   /** Maps each value of `refs` to its version and object, because a version being adopted is not in the catalog yet. */
   readonly #verifiedAs = new WeakMap<object, readonly [KeyVersion, TokenObject]>();
+  /** Version ids. Each self-test reads this from the token, so it covers keys that any release imported. */
+  readonly #onceExtractable = new Set<string>();
   #bindings = new Map<string, readonly Binding[]>();
 
   constructor(options: TokenKeysOptions) {
@@ -104,6 +106,11 @@ export class TokenKeys {
   /** Returns a key version's verified bindings, regardless of token state. */
   bindings(keyId: string): readonly Binding[] {
     return this.#bindings.get(keyId) ?? [];
+  }
+
+  /** True if a token has reported since the broker started that this imported version was once extractable or readable. */
+  wasExtractable(keyId: string): boolean {
+    return this.#onceExtractable.has(keyId);
   }
 
   /** Returns the configured token with this known serial, even if it is offline. */
@@ -274,6 +281,7 @@ export class TokenKeys {
   }
 
   forget(version: KeyVersion): void {
+    this.#onceExtractable.delete(version.id);
     for (const state of this.#states.values()) {
       state.refs.delete(version.id);
       state.unusable.delete(version.id);
@@ -345,6 +353,7 @@ export class TokenKeys {
     if (examined.finding === undefined) {
       // Do not release the replaced reference, because requests in flight may use it. It ends with the login.
       state.refs.set(key, examined.bound);
+      if (examined.onceExtractable) this.#onceExtractable.add(key);
       state.unusable.delete(key);
       return;
     }

@@ -26,6 +26,8 @@ export type ForeignObject =
       readonly narrow?: boolean;
       readonly dropPublic?: boolean;
       readonly notSensitive?: boolean;
+      /** Generated with CKA_EXTRACTABLE, which is then cleared. */
+      readonly onceExtractable?: boolean;
       readonly notModifiable?: boolean;
       /** Public exponent, hex. */
       readonly exponent?: string;
@@ -71,7 +73,9 @@ function perform(order: ForeignObject): string {
   ];
   switch (order.make) {
     case 'pair': {
-      const { publicKey } = makePair(order, identity);
+      const { publicKey, privateKey } = makePair(order, identity);
+      if (order.onceExtractable === true)
+        cryptoki.setAttributes(session, privateKey, flags({ [CKA.EXTRACTABLE]: false }));
       const spki = readPublicKey(cryptoki, session, order.type, publicKey);
       if (order.dropPublic === true) cryptoki.destroyObject(session, publicKey);
       return Buffer.from(spki).toString('base64');
@@ -168,7 +172,7 @@ function makePair(
         [CKA.PRIVATE]: true,
         [CKA.SIGN]: true,
         [CKA.SENSITIVE]: order.notSensitive !== true,
-        [CKA.EXTRACTABLE]: order.notSensitive === true,
+        [CKA.EXTRACTABLE]: order.notSensitive === true || order.onceExtractable === true,
       }),
       ...(isNarrow
         ? flags({ [CKA.DECRYPT]: false, [CKA.UNWRAP]: false, [CKA.SIGN_RECOVER]: false, [CKA.DERIVE]: false })

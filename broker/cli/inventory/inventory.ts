@@ -11,6 +11,7 @@ import { confirm } from '../shared/confirm.ts';
 import { asOperator, type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { failureReportOf, formatReport, reportJson } from '../shared/failure.ts';
+import { warnAboutImport } from '../shared/import-warnings.ts';
 import { json, table, write } from '../shared/output.ts';
 import { type AdoptionPlan, MAX_PREFIX_LENGTH, planAdoption } from './adoption-plan.ts';
 import { cbomOf } from './cbom.ts';
@@ -130,9 +131,10 @@ async function adopt(
   for (const { key, purpose, algorithm, token, ckaId } of pending) {
     try {
       const request = { key, purpose, algorithms: [algorithm], token, ckaId, asIs: true };
-      const { log } = await asOperator(() => client.admin('ImportKey', request));
-      results.push({ key, adopted: true, log });
+      const { version, log } = await asOperator(() => client.admin('ImportKey', request));
+      results.push({ key, adopted: true, onceExtractable: version?.onceExtractable, log });
       if (!isJson) await write(context.stdout, `${key}: adopted\n`);
+      await warnAboutImport(context, version);
     } catch (error) {
       const report = failureReportOf(error);
       if (report === undefined) throw error;

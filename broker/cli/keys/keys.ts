@@ -16,6 +16,7 @@ import {
   withWorkloadClient,
 } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { warnAboutImport } from '../shared/import-warnings.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { addKeyBind } from './key-bind.ts';
@@ -260,13 +261,7 @@ function addImport(keys: Command, context: CliContext): void {
           flags.json === true ? json({ wouldNarrow, log }) : dryRunText(wouldNarrow),
         );
       await write(context.stdout, flags.json === true ? json({ version, log }) : keyText(version));
-      const risky =
-        version?.extraUsages.filter((usage) => ['wrap', 'unwrap', 'derive'].includes(usage)) ?? [];
-      if (risky.length > 0)
-        await write(
-          context.stderr,
-          `warning: anyone with the token's PIN can still ${risky.join(', ')} with this key, which can expose key material. Rotate it once no other application needs it.\n`,
-        );
+      await warnAboutImport(context, version);
     });
   withConnection(command, context);
 }
@@ -401,6 +396,7 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
     ['state', v.state],
     ['created', v.createdAt],
     ['provenance', v.provenance],
+    ['once extractable', v.onceExtractable ? 'yes: a copy may exist outside the token' : ''],
     [
       'extra usages',
       v.extraUsages.length === 0

@@ -59,6 +59,7 @@ export async function describeVersion(
     minDecryptVersion: version.purpose === 'encrypt' ? services.minDecrypt.of(version.name) : 0,
     rawSigning: version.rawSigning,
     extraUsages: version.extraUsages ?? [],
+    onceExtractable: services.keys.wasExtractable(version.id),
     madeWith: version.madeWith,
     replicas: replicasOf(version, services.keys).map(({ serial, publicKey, token, state, why }) => {
       const own = published(publicKey.length === 0 ? undefined : publicKey, version);

@@ -27,6 +27,7 @@ export interface KeyVersion {
   'madeOnFirmware'?: (string)[];
   'minDecryptVersion'?: (number);
   'extraUsages'?: (string)[];
+  'onceExtractable'?: (boolean);
 }
 
 export interface KeyVersion__Output {
@@ -53,4 +54,5 @@ export interface KeyVersion__Output {
   'madeOnFirmware': (string)[];
   'minDecryptVersion': (number);
   'extraUsages': (string)[];
+  'onceExtractable': (boolean);
 }
