@@ -82,20 +82,29 @@ export class DeviceRefusal extends AdapterError {
 
 /** A message exceeds the profile's `maxMessageBytes`. The token was not called. Callers may see the text. */
 export class MessageTooLong extends AdapterError {
+  /** Includes associated data. */
   readonly bytes: number;
+  readonly limit: number;
 
-  constructor({ algorithm, data }: { algorithm: string; data: Uint8Array }, limit: number) {
+  constructor(
+    { algorithm, data }: { algorithm: string; data: { length: number } },
+    limit: number,
+    associatedBytes = 0,
+  ) {
+    const bytes = data.length + associatedBytes;
+    const including = associatedBytes === 0 ? '' : `, including ${associatedBytes} of associated data`;
     const instead = algorithm.startsWith('HS')
       ? 'send a hash of the data'
       : algorithm === 'A256GCM'
-        ? 'encrypt the data with a data key'
+        ? `${associatedBytes > data.length ? 'shorten the associated data, ' : ''}encrypt the data with a data key`
         : 'use a key that signs a digest, such as ES256';
     super(
       'OPERATION_UNSUPPORTED',
-      `the message has ${data.length} bytes, but the key's token accepts at most ${limit} for ${algorithm}: ${instead}, or move the key to a token without this limit`,
+      `the message has ${bytes} bytes${including}, but the key's token accepts at most ${limit} for ${algorithm}: ${instead}, or move the key to a token without this limit`,
       { performed: 'no' },
     );
-    this.bytes = data.length;
+    this.bytes = bytes;
+    this.limit = limit;
   }
 }
 

@@ -27,7 +27,7 @@ const DOMAIN = Buffer.from('lastmile-ct-v1');
 const LONG_IV_MAGIC = Buffer.from('LMc2');
 const IV_BYTES = 12;
 const MAX_IV_BYTES = 16;
-const TAG_BYTES = 16;
+export const TAG_BYTES = 16;
 
 /** Returns the length-prefixed header, which appears in both the ciphertext and the associated data. */
 export function ciphertextHeader(algorithm: Algorithm, key: string, version: number): Buffer {

@@ -4,11 +4,13 @@ import {
   AdapterError,
   type DecryptOperation,
   type EncryptResult,
+  MessageTooLong,
   type ObjectRef,
   type OperationContext,
   type SignOperation,
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
+import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import type { DigestedContent } from '../audit/entry/entry.ts';
 
 /**
@@ -85,6 +87,10 @@ export class GuardedToken {
     associatedData: Uint8Array,
     context: OperationContext,
   ): Promise<EncryptResult> {
+    // Failover then moves the request to a replica that accepts it.
+    const limit = profileOf(this.#token)?.maxMessageBytes ?? Number.POSITIVE_INFINITY;
+    if (plaintext.length + associatedData.length > limit)
+      throw new MessageTooLong({ algorithm: 'A256GCM', data: plaintext }, limit, associatedData.length);
     return this.#useKey(() => this.#token.encrypt(object, plaintext, associatedData, context));
   }
 

@@ -28,7 +28,7 @@
  * See docs/concepts/request-lifecycle.md.
  */
 
-import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import { AdapterError, MessageTooLong, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import {
   type Decision,
@@ -52,7 +52,7 @@ import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { catalogEntryOf, type KeyCatalog } from '../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Binding, TokenKeys } from '../keys/token-keys.ts';
-import { tokensAcceptingMessage } from '../keys/tokens/placement.ts';
+import { messageLimit, tokensAcceptingMessage } from '../keys/tokens/placement.ts';
 import { Quarantine } from '../keys/tokens/quarantine.ts';
 import type { TokenPool } from '../keys/tokens/token-pool.ts';
 import { type Freshness, staleReplicaFailure } from '../state/cluster/freshness.ts';
@@ -693,6 +693,24 @@ export class KeyUseSteps {
     if (version === undefined) return;
     const { id } = caller.identity.spiffeId;
     this.#options.consumers.used(id, caller, key, version.version, isVersionPinned(permitted));
+  }
+
+  /**
+   * Rejects an AES-GCM input that no token of the version accepts, or returns undefined. Call it before `perform`, so
+   * that a caller who falls back to a data key needs no second approval or budget. It is audited as a failure, not a denial.
+   */
+  rejectIfTooLong(
+    permitted: KeyPermitted,
+    length: number,
+    associatedBytes: number,
+  ): Promise<never> | undefined {
+    const limit = messageLimit(this.#options.keys, permitted.version);
+    if (permitted.jose !== 'A256GCM' || length + associatedBytes <= limit) return undefined;
+    const error = new MessageTooLong({ algorithm: 'A256GCM', data: { length } }, limit, associatedBytes);
+    const consumed = new EmptyReservation(permitted.decision.rule, undefined);
+    return this.failed({ permitted, consumed, attempts: [], input: undefined }, toFailure(error)).then(
+      (failure) => Promise.reject(failure),
+    );
   }
 
   /** Settles a failed use's reservation, audits the failure and returns the error for the caller. */

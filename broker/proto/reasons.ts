@@ -67,7 +67,7 @@ export const REASONS = [
   'BUSY',
   /** The key's state forbids the operation, or the object on the token is not the expected key. */
   'KEY_UNUSABLE',
-  /** No token that holds the key supports the operation. */
+  /** No token that holds the key supports the operation. If the input is too long, `metadata.max_message_bytes` has the limit. */
   'OPERATION_UNSUPPORTED',
   /** Every token that holds the key is down. */
   'TOKEN_UNREACHABLE',

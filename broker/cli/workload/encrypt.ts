@@ -6,7 +6,7 @@ import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { optionalVersion, positiveInteger } from '../input/arguments.ts';
 import type { ByteSource } from '../input/byte-source.ts';
-import { DATA_KEY_BYTES, sealEnvelope, wrappingAssociatedData } from '../input/envelope.ts';
+import { sealEnvelope } from '../input/envelope.ts';
 import { openInput, writeOutput } from '../input/files.ts';
 import {
   callWithApproval,
@@ -15,8 +15,8 @@ import {
 } from '../input/request-options.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { deniedAs } from '../shared/denied-request.ts';
 import { json, write } from '../shared/output.ts';
+import { followUp, generateEnvelopeKey, ignoreTooLong } from './data-key.ts';
 
 interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly keyVersion?: number;
@@ -37,7 +37,7 @@ export function addEncrypt(program: Command, context: CliContext): void {
   const command = program
     .command('encrypt')
     .description(
-      `Encrypt a file or standard input. The token encrypts up to 64 KiB directly. Larger input is encrypted locally with a data key that the token generates and wraps (lastmile-envelope-v2). ${commandName('decrypt')} reads both formats.`,
+      `Encrypt a file or standard input. The token encrypts up to 64 KiB directly, or less if its HSM has a lower limit. Larger input is encrypted locally with a data key that the token generates and wraps (lastmile-envelope-v2). ${commandName('decrypt')} reads both formats.`,
     )
     .argument('<key>', 'key name, such as payments/data')
     .argument('[file]', 'file to encrypt (default or -: standard input)')
@@ -73,29 +73,29 @@ async function encryptTo(
   source: ByteSource,
   flags: Flags,
 ): Promise<Sealed> {
-  const associatedData = Buffer.from(flags.associatedData ?? '');
-  const first = await source.peek(MAX_DIRECT_BYTES + 1);
-  if (first.length >= 1 && first.length <= MAX_DIRECT_BYTES) {
-    const input = { key, ...optionalVersion(flags.keyVersion), plaintext: first, associatedData };
-    const { ciphertext, version, log } = await callWithApproval(context, flags, (options) =>
-      client.encrypt(input, options),
-    );
-    const bytes = await writeOutput(context, flags.out, [ciphertext]);
-    return { format: 'lastmile-ciphertext', version, log, bytes };
-  }
   const input = {
     key,
     ...optionalVersion(flags.keyVersion),
-    length: DATA_KEY_BYTES,
-    associatedData: wrappingAssociatedData(associatedData),
+    associatedData: Buffer.from(flags.associatedData ?? ''),
   };
+  const first = await source.peek(MAX_DIRECT_BYTES + 1);
+  const isSmall = first.length >= 1 && first.length <= MAX_DIRECT_BYTES;
+  if (isSmall) {
+    const direct = await callWithApproval(context, flags, (options) =>
+      client.encrypt({ ...input, plaintext: first }, options),
+    ).catch(ignoreTooLong);
+    if (direct !== undefined) {
+      const bytes = await writeOutput(context, flags.out, [direct.ciphertext]);
+      return { format: 'lastmile-ciphertext', version: direct.version, log: direct.log, bytes };
+    }
+  }
   const {
     plaintext: dataKey,
     wrapped,
     version,
     log,
-  } = await callWithApproval(context, flags, (options) => client.generateDataKey(input, options)).catch(
-    deniedAs({ operation: 'generate-data-key' }),
+  } = await callWithApproval(context, flags, (options) =>
+    generateEnvelopeKey(client, input, isSmall ? followUp(options, 'data key') : options),
   );
   try {
     const bytes = await writeOutput(context, flags.out, sealEnvelope(dataKey, wrapped, source));

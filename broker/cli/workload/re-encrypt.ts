@@ -4,6 +4,7 @@ import type { Dirent } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { Readable } from 'node:stream';
+import { buffer as toBuffer } from 'node:stream/consumers';
 import type { Command } from 'commander';
 import type { LastmileClient } from '../../client/client.ts';
 import { commandName } from '../../common/command-hint.ts';
@@ -11,7 +12,13 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../common/fs/replace-file.ts';
 import { parseCiphertext } from '../../keys/ciphertext.ts';
 import { ByteSource } from '../input/byte-source.ts';
-import { EnvelopeError, readHeader, rewrappedHeader, wrappingAssociatedData } from '../input/envelope.ts';
+import {
+  EnvelopeError,
+  readHeader,
+  rewrappedHeader,
+  sealEnvelope,
+  wrappingAssociatedData,
+} from '../input/envelope.ts';
 import { canCopyAttributes } from '../input/file-attributes.ts';
 import { replaceFileHeader, TEMPORARY_FILE_NAME } from '../input/files.ts';
 import {
@@ -21,8 +28,10 @@ import {
 } from '../input/request-options.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { deniedAs } from '../shared/denied-request.ts';
 import { failureReportOf, formatReport } from '../shared/failure.ts';
 import { json, printable, write } from '../shared/output.ts';
+import { followUp, generateEnvelopeKey, ignoreTooLong } from './data-key.ts';
 
 interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly key?: string;
@@ -54,7 +63,7 @@ export function addReEncrypt(program: Command, context: CliContext): void {
   const command = program
     .command('re-encrypt')
     .description(
-      `Re-encrypt files in place with the active version of their key. Works on the output of ${commandName('encrypt')}, and never receives the plaintext. Directories are searched recursively, and other files are ignored. Exits with code 5 if a symbolic link points outside the given paths. It is safe to run again after an interruption: finished files are skipped.`,
+      `Re-encrypt files in place with the active version of their key. Works on the output of ${commandName('encrypt')}, and receives the plaintext only if a file is too long for the new version's HSM and must become an envelope. Directories are searched recursively, and other files are ignored. Exits with code 5 if a symbolic link points outside the given paths. It is safe to run again after an interruption: finished files are skipped.`,
     )
     .argument('<path...>', 'files and directories to re-encrypt')
     .option('--key <name>', 're-encrypt only files that use this key')
@@ -207,12 +216,38 @@ async function reEncrypt(
       ).ciphertext;
     return {
       length: header?.bytes.length ?? start.length,
-      make: () =>
+      make: async () =>
         header === undefined
-          ? again(start, associatedData)
+          ? ((await again(start, associatedData).catch(ignoreTooLong)) ??
+            toEnvelope(context, client, path, { key, ciphertext: start, associatedData }, flags))
           : rewrappedHeader(header, (wrapped) => again(wrapped, wrappingAssociatedData(associatedData))),
     };
   });
   if (isReplaced) return 'reEncrypted';
   return isUpToDate ? 'upToDate' : 'others';
+}
+
+/** Converts a direct ciphertext that is too long for the active version's token. */
+async function toEnvelope(
+  context: CliContext,
+  client: LastmileClient,
+  path: string,
+  { ciphertext, ...input }: { key: string; ciphertext: Uint8Array; associatedData: Uint8Array },
+  flags: Flags,
+): Promise<Uint8Array> {
+  await write(
+    context.stderr,
+    `${printable(path)}: too long for the key's token; converting it to an envelope, which needs the decrypt and generate-data-key operations\n`,
+  );
+  using secrets = new DisposableStack();
+  const { plaintext } = await callWithApproval(context, flags, (options) =>
+    client.decrypt({ ...input, ciphertext }, followUp(options, 'decrypt')),
+  ).catch(deniedAs({ operation: 'decrypt' }));
+  secrets.defer(() => plaintext.fill(0));
+  const dataKey = await callWithApproval(context, flags, (options) =>
+    generateEnvelopeKey(client, input, followUp(options, 'data key')),
+  );
+  secrets.defer(() => dataKey.plaintext.fill(0));
+  const source = new ByteSource(Readable.from([plaintext]));
+  return await toBuffer(sealEnvelope(dataKey.plaintext, dataKey.wrapped, source));
 }

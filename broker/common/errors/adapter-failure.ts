@@ -56,6 +56,7 @@ export function toFailure(error: unknown): Failure {
     const refusal = error instanceof DeviceRefusal ? REFUSALS[error.reason] : undefined;
     return new Failure(reason, error instanceof MessageTooLong ? error.message : (refusal ?? text), {
       performed: error.performed,
+      ...(error instanceof MessageTooLong && { metadata: { max_message_bytes: String(error.limit) } }),
       cause: error,
     });
   }

@@ -51,3 +51,9 @@ export function tokensAcceptingMessage(
     .filter((serial) => only?.has(serial) ?? true);
   return serials.length === 0 ? undefined : new Set(serials);
 }
+
+/** Returns the longest message that any of the version's tokens accepts. Infinity if it is not bound on any. */
+export function messageLimit(keys: Pick<TokenKeys, 'bindings'>, version: KeyVersion): number {
+  const limits = keys.bindings(version.id).map(({ token }) => profileOf(token)?.maxMessageBytes ?? Infinity);
+  return limits.length === 0 ? Infinity : Math.max(...limits);
+}

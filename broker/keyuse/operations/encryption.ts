@@ -17,6 +17,7 @@ import {
   ciphertextHeader,
   joinCiphertext,
   parseCiphertext,
+  TAG_BYTES,
 } from '../../keys/ciphertext.ts';
 import { type EncryptionCounter, RecentIvs } from '../../keys/gcm-limits.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
@@ -175,7 +176,10 @@ export class Encryption {
         return permitted;
       };
       // Check first that the encrypting half is possible, so that nothing is decrypted in vain.
-      sealing(0)();
+      const { algorithm, sealed } = readable.parsed;
+      const knownBytes = algorithm === 'A256GCM' ? sealed.length - TAG_BYTES : 0;
+      const tooLong = this.#rejectIfTooLong(sealing(0)(), knownBytes, associatedData);
+      if (tooLong !== undefined) return tooLong;
       const opened = await this.#decrypt(readable, request);
       const { value: plaintext, input } = opened;
       try {
@@ -241,6 +245,8 @@ export class Encryption {
     associatedData: Uint8Array,
   ): Promise<CompletedUse & { readonly plaintext: Uint8Array; readonly ciphertext: Uint8Array }> {
     assertEncryptable(permitted, input.bytes, associatedData);
+    const tooLong = this.#rejectIfTooLong(permitted, input.bytes, associatedData);
+    if (tooLong !== undefined) return tooLong;
     return this.#conclude(
       await this.#steps.perform(
         permitted,
@@ -251,6 +257,16 @@ export class Encryption {
         findingOf,
       ),
     );
+  }
+
+  #rejectIfTooLong(
+    permitted: KeyPermitted,
+    bytes: number,
+    associatedData: Uint8Array,
+  ): Promise<never> | undefined {
+    const { jose, version } = permitted;
+    const bound = associatedDataFor(ciphertextHeader(jose, version.name, version.version), associatedData);
+    return this.#steps.rejectIfTooLong(permitted, bytes, bound.length);
   }
 
   /** @param contentSha256 returns the digest of the content to reserve */
