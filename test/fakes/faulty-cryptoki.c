@@ -42,7 +42,7 @@ struct rule {
   uint32_t calls;     /* counted */
   uint32_t fired;     /* failures and changed bytes, counted */
   uint32_t in_flight; /* of this function */
-  uint32_t spared;    /* calls that still go well before the first failure */
+  uint32_t spared;    /* calls that still go well before the first failure or changed result */
   uint32_t busy_us;   /* time spent in it, not waiting for a place; all threads together; goes round */
 };
 
@@ -104,7 +104,8 @@ static void corrupt(int n, struct rule *rule, word d, word e, word f) {
   unsigned char *bytes = (unsigned char *)(n == WRAP_KEY ? e : d);
   word *length = (word *)(n == WRAP_KEY ? f : e);
   if (n != SIGN && n != ENCRYPT && n != DECRYPT && n != WRAP_KEY) return;
-  if (bytes == NULL || length == NULL || *length == 0 || !take(&rule->corrupt)) return;
+  if (bytes == NULL || length == NULL || *length == 0 || rule->corrupt == 0) return;
+  if (take(&rule->spared) || !take(&rule->corrupt)) return;
   bytes[*length / 2] ^= 1;
   add(&rule->fired, 1);
 }

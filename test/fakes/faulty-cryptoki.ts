@@ -135,8 +135,9 @@ export class FaultyCryptoki {
     this.#set(call, 'delayMs', ms);
   }
 
-  /** One bit of what the next `times` calls return is wrong. */
-  corrupt(call: Call, times: number = 1): void {
+  /** Flips one bit in each of `times` results, after `spared` correct ones. */
+  corrupt(call: Call, times: number = 1, spared: number = 0): void {
+    this.#set(call, 'spared', spared);
     this.#set(call, 'corrupt', times);
   }
 

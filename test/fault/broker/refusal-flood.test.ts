@@ -85,13 +85,19 @@ async function floodBeside(instance: RunningInstance, requests: number): Promise
   }
 }
 
+/** The window is longer than the test's timeout, so it never closes during a flood. */
+const withAudit =
+  (setting = '') =>
+  async (directory: string) =>
+    edit(join(directory, 'lastmile.yaml'), '\ntokens:', `\n  refusal_window: 1h\n  ${setting}\n\ntokens:`);
+
 const residentOf = ({ processes }: Status, role: string): number =>
   Number(processes.find((candidate) => candidate.role === role)?.residentBytes);
 
 describe('thousands of forbidden requests of one workload', () => {
   // The broker takes its time for refusals: 500 a second.
   it('are all refused, take little of the log, are all counted, and nobody else notices', async () => {
-    let instance = await startInstance({ fixedPorts: true });
+    let instance = await startInstance({ fixedPorts: true, prepare: withAudit() });
     try {
       const { codes, others, bytes, entries, before, after } = await floodBeside(instance, REQUESTS);
       expect(codes).toEqual({ [PERMISSION_DENIED]: REQUESTS });
@@ -125,8 +131,7 @@ describe('thousands of forbidden requests of one workload', () => {
 
   it('beyond its quota of log bytes close its connections, whose number does not help it', async () => {
     const instance = await startInstance({
-      prepare: async (directory) =>
-        edit(join(directory, 'lastmile.yaml'), '\ntokens:', '\n  refusal_quota: 16KiB\n\ntokens:'),
+      prepare: withAudit('refusal_quota: 16KiB'),
     });
     try {
       const { codes, others, bytes } = await floodBeside(instance, REQUESTS_THROWN_OUT);

@@ -27,14 +27,6 @@ const create = (key: string, algorithm: string): Promise<KeyVersion> =>
     verify: '',
   });
 
-/** One bit of what the so-many-th C_WrapKey from now returns is wrong: it is held up until the order is given. */
-async function corruptWrap(at: number): Promise<void> {
-  const [{ module }] = all.tokens as [FaultyToken];
-  module.delay('C_WrapKey', 100);
-  await module.called('C_WrapKey', at + 1);
-  module.corrupt('C_WrapKey');
-}
-
 /** The source wraps in this order. */
 describe.each([
   ['the key that wraps', 0],
@@ -50,7 +42,8 @@ describe.each([
     const key = `app/wrapped-${at}-${algorithm}`;
     const sessions = all.tokens.map((token) => token.module.sessions);
     const fired = module.fired('C_WrapKey');
-    const [failure] = await Promise.all([failureOf(create(key, algorithm)), corruptWrap(at)]);
+    module.corrupt('C_WrapKey', 1, at);
+    const failure = await failureOf(create(key, algorithm));
     expect(module.fired('C_WrapKey')).toBe(fired + 1);
     expect(failure.message).toContain(`token ${at === 2 ? 'one' : 'two'}: C_UnwrapKey: `);
     for (const { adapter } of all.tokens) {

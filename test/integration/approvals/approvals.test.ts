@@ -189,15 +189,16 @@ describe('two of three', () => {
     expect((await waiting).signature).toHaveLength(64);
   });
 
-  it('are waited for no longer than there is time to say that they have not agreed', async () => {
-    for (const deadlineMs of [700, 1200, 2500]) {
-      const error = await refusal(sign('pay 8', KEY, { waitForApproval: true, deadlineMs }));
-      expect(error).toMatchObject({
-        reason: 'APPROVAL_REQUIRED',
-        performed: 'no',
-        metadata: { state: 'open' },
-      });
-    }
+  it('stay open when the deadline ends a wait for them', async () => {
+    const id = await ask('pay 8');
+    const { reason } = await refusal(sign('pay 8', KEY, { waitForApproval: true, deadlineMs: 700 }));
+    // On a stalled machine the client's timer can win. key-use-approvals.test.ts checks the broker's lead on a fake clock.
+    expect(reason).toBeOneOf(['APPROVAL_REQUIRED', 'DEADLINE_EXCEEDED']);
+    expect(await refusal(sign('pay 8', KEY))).toMatchObject({
+      reason: 'APPROVAL_REQUIRED',
+      performed: 'no',
+      metadata: { approval: id, state: 'open' },
+    });
   });
 
   it('can be checked again for what is too long for the act', async () => {

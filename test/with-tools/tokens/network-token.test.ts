@@ -77,6 +77,8 @@ class FaultyPath {
 }
 
 const HANG_LIMIT_MS = 1500;
+/** The test's own timeout. A call ends by failing over, never because the machine is slow. */
+const NEVER_MS = 300_000;
 /** So long that workers are replaced several times, each to hang like the one before. */
 const STOPPED_MS = 30_000;
 
@@ -112,7 +114,7 @@ beforeEach(async () => {
   const limits = { sessions: 4, hangLimitMs: HANG_LIMIT_MS };
   const configs = [
     { ...one, ...limits, environment: { P11_KIT_SERVER_ADDRESS: `unix:path=${path.path}` } },
-    { ...two, ...limits },
+    { ...two, ...limits, hangLimitMs: NEVER_MS },
   ];
   all = new KeyUseUnderLoad(
     configs.map((config) => openWorker(config, log, module.user)),
@@ -186,7 +188,7 @@ async function through(
       if (asked === REQUESTS_BEFORE) underWay.resolve();
       return isOver;
     },
-    1000,
+    NEVER_MS,
   );
   const [outcomes] = await Promise.all([load, acting]);
   expect(all.findings(outcomes)).toEqual([]);
@@ -202,26 +204,24 @@ describe('on the way to a network token', () => {
     expect(reasons(outcomes).has('INTERNAL')).toBe(false);
   });
 
-  it('answers that are dropped make a hang: callers go by their deadline, the worker is replaced', async () => {
+  it('answers that are dropped make a hang: calls fail over, and the worker is replaced', async () => {
     const [token] = all.adapters;
     const outcomes = await through('drop', () => token!.state === 'down');
-    for (const reason of reasons(outcomes)) expect(reason).toBe('DEADLINE_EXCEEDED');
-    expect(outcomes.filter(({ failure }) => failure !== undefined).length).toBeLessThanOrEqual(17);
+    expect(reasons(outcomes)).toEqual(new Set());
   });
 
-  it('a connection that is cut in the middle of an answer costs what was on it, at the most', async () => {
+  it('a connection that is cut in the middle of an answer fails no call', async () => {
     const [token] = all.adapters;
     const outcomes = await through('cut', () => token!.state === 'down');
     // p11-kit fails the call whose answer it reads, and may leave others waiting for theirs: those are a hang.
-    for (const reason of reasons(outcomes)) expect(reason).toBe('DEADLINE_EXCEEDED');
-    expect(outcomes.filter(({ failure }) => failure !== undefined).length).toBeLessThanOrEqual(17);
+    expect(reasons(outcomes)).toEqual(new Set());
   });
 
   it('a delay sends the work to the other token', async () => {
     const [slow] = all.adapters;
     path.trouble = { delayMs: 100 };
     let asked = 0;
-    const outcomes = await all.load(12, () => ++asked > 1000);
+    const outcomes = await all.load(12, () => ++asked > 1000, NEVER_MS);
     path.trouble = 'none';
     expect(all.findings(outcomes)).toEqual([]);
     expect(reasons(outcomes)).toEqual(new Set());
@@ -242,7 +242,7 @@ function serverProcesses(): number[] {
 }
 
 describe('a network token', () => {
-  it('whose processes are killed is reached again through the next, and nobody is failed by more than a crash', async () => {
+  it('whose processes are killed is reached again through the next, and no call fails', async () => {
     const [token] = all.adapters;
     const { loginGeneration } = token!;
     const outcomes = await through(
@@ -254,11 +254,10 @@ describe('a network token', () => {
         },
       },
     );
-    for (const reason of reasons(outcomes)) expect(reason).toBe('DEADLINE_EXCEEDED');
-    expect(outcomes.filter(({ failure }) => failure !== undefined).length).toBeLessThanOrEqual(17);
+    expect(reasons(outcomes)).toEqual(new Set());
   });
 
-  it('that is stopped for half a minute, longer than a hang may last, fails calls by their deadline, and serves when it goes on', async () => {
+  it('that is stopped for half a minute, longer than a hang may last, fails no call, and serves when it goes on', async () => {
     const [token] = all.adapters;
     const stopped: number[] = [];
     const { restarts } = token!.worker!;
@@ -277,8 +276,7 @@ describe('a network token', () => {
     });
     expect(stopped.length).toBeGreaterThan(1);
     expect(token!.worker!.restarts).toBeGreaterThan(restarts);
-    for (const reason of reasons(outcomes)) expect(reason).toBe('DEADLINE_EXCEEDED');
-    expect(outcomes.filter(({ failure }) => failure !== undefined).length).toBeLessThanOrEqual(17);
+    expect(reasons(outcomes)).toEqual(new Set());
   });
 
   it('whose server is killed, with all its processes, is out until the next one listens, and then serves', async () => {
@@ -302,7 +300,6 @@ describe('a network token', () => {
       },
       meanwhile: startServerAgain,
     });
-    for (const reason of reasons(outcomes)) expect(reason).toBe('DEADLINE_EXCEEDED');
-    expect(outcomes.filter(({ failure }) => failure !== undefined).length).toBeLessThanOrEqual(17);
+    expect(reasons(outcomes)).toEqual(new Set());
   });
 });
