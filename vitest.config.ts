@@ -63,6 +63,7 @@ export default defineConfig({
   plugins: [THREADS],
   test: {
     globalSetup: 'test/fakes/run-cache.ts',
+    setupFiles: ['test/fakes/setup.ts'],
     pool: 'forks',
     // Many tests wait for a timer or another process, so one file for each processor would leave them idle.
     maxWorkers: Math.ceil(availableParallelism() * 1.5),
@@ -80,7 +81,7 @@ export default defineConfig({
         ],
         exclude: ISOLATED,
         isolate: false,
-        setupFiles: 'test/fakes/reset-between-files.ts',
+        setupFiles: ['test/fakes/reset-between-files.ts'],
       }),
       project('unit-isolated', { include: ISOLATED }),
       project('smoke', { include: SMOKE }),

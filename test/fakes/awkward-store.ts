@@ -1,4 +1,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { randomFrom, SEED } from './seed.ts';
+
+const nextRandom = randomFrom(SEED);
 
 /** What was asked is done, and nobody hears of it. */
 export class AnswerLost extends Error {
@@ -46,5 +49,5 @@ export function awkward<T extends object>(
 }
 
 function random(): number {
-  return Math.floor(Math.random() * 4);
+  return Math.floor(nextRandom() * 4);
 }

@@ -7,6 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { sourceCommit } from '../../broker/common/telemetry/version.ts';
 import { buildTree } from '../../deploy/build/build.ts';
 import { ensureShim } from '../../deploy/launcher/addon.cjs';
+import { buildKillSafeSoftHsm } from './kill-safe-softhsm.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
@@ -19,6 +20,7 @@ export async function setup(): Promise<() => void> {
   process.env['RUN_CACHE'] = directory;
   ensureShim(process.execPath, ROOT);
   await buildTree(ROOT, join(directory, 'build'), sourceCommit());
+  buildKillSafeSoftHsm(directory);
   cpSync(join(ROOT, 'node_modules/pkcs11js'), join(directory, 'node_modules/pkcs11js'), { recursive: true });
   return () => rmSync(directory, { recursive: true, force: true });
 }

@@ -5,8 +5,11 @@ import { createRemoteJWKSet, errors, jwtVerify } from 'jose';
 import type { CallOptions, LastmileClient, Signed } from '../../broker/client/client.ts';
 import type { ControlClient } from '../../broker/client/control-client.ts';
 import type { PythonVerifier } from '../fakes/python-verifier.ts';
+import { randomFrom, SEED } from '../fakes/seed.ts';
 import { Answers, isCompromisedRefusal, isSignedBy, MESSAGE } from './answers.ts';
 import { type Request, Table } from './table.ts';
+
+const nextRandom = randomFrom(SEED);
 
 export const AUDIENCE = 'https://bank.example';
 export const SIGNING = 'payments/jwt';
@@ -78,10 +81,7 @@ export class Loads {
       this.#repeat('encryptions, and what was encrypted before', 4, async (counted) => {
         const made = await client.encrypt({ key: ENCRYPTING, plaintext: MESSAGE }, counted);
         this.#ciphertexts.push(this.#answers.keep(ENCRYPTING, 'encrypt', made).ciphertext);
-        return this.#isRead(
-          this.#ciphertexts[Math.floor(Math.random() * this.#ciphertexts.length)]!,
-          counted,
-        );
+        return this.#isRead(this.#ciphertexts[Math.floor(nextRandom() * this.#ciphertexts.length)]!, counted);
       }),
       this.#repeat(
         'MACs',

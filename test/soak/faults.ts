@@ -9,17 +9,6 @@ const BROKER_ONE_IN = 24;
 /** A worker that is stopped goes on after this long, unless its supervisor has replaced it by then. */
 const LONGEST_STOP_MS = 4000;
 
-/** A generator of its own (mulberry32), so that a seed makes the same faults again. */
-export function randomFrom(seed: number): () => number {
-  let state = seed >>> 0;
-  return () => {
-    state = (state + 0x6d2b79f5) >>> 0;
-    let t = Math.imul(state ^ (state >>> 15), 1 | state);
-    t = (t + Math.imul(t ^ (t >>> 7), 61 | t)) ^ t;
-    return ((t ^ (t >>> 14)) >>> 0) / 2 ** 32;
-  };
-}
-
 /**
  * Kills and stops processes of an instance at random: token workers, gateways and the broker itself, which is then
  * started again. Owns the instance while it runs, and which processes it has stopped.

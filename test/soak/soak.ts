@@ -4,9 +4,10 @@ import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import { runLastmile, startInstance } from '../fakes/instance.ts';
 import { operator, PAYMENTS, workload } from '../fakes/instance-clients.ts';
+import { randomFrom } from '../fakes/seed.ts';
 import { until, verifyAudit } from '../fault/broker/harness.ts';
 import { findings } from './check.ts';
-import { FAULTS, type Fault, Faults, randomFrom } from './faults.ts';
+import { FAULTS, type Fault, Faults } from './faults.ts';
 import { ONCE_KEY, PLAIN_KEY, SoakLoad } from './load.ts';
 
 /** A slow machine runs past `seconds` to inject this many faults and to sign this often with each key. */

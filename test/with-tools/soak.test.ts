@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
+import { SEED } from '../fakes/seed.ts';
 import { soak } from '../soak/soak.ts';
 
-/** `npm run soak` does this for ten minutes; the seed of a run that fails makes its faults again. */
+/** `npm run soak` does this for ten minutes. */
 it('no answer is lost, wrong or told twice while workers, gateways and the broker die under load', async () => {
-  const seed = Date.now() % 2 ** 31;
-  const report = await soak({ seconds: 25, inFlight: 32, faultEveryMs: 500, seed });
-  expect([seed, report]).toMatchObject([seed, { failed: {}, wrong: [], isLogSound: true }]);
+  const report = await soak({ seconds: 25, inFlight: 32, faultEveryMs: 500, seed: SEED });
+  expect(report).toMatchObject({ failed: {}, wrong: [], isLogSound: true });
   expect(report.signatures).toBeGreaterThan(100);
   expect(Object.values(report.faults).reduce((sum, count) => sum + count, 0)).toBeGreaterThan(5);
 });

@@ -2,6 +2,7 @@
 
 import { randomInt } from 'node:crypto';
 import { expect, test } from 'vitest';
+import { SEED } from '../../fakes/seed.ts';
 import { runRound } from './round.ts';
 
 const MINUTE = 60_000;
@@ -17,7 +18,7 @@ function whole(name: string): number | undefined {
 const asked = whole('CLUSTER_MINUTES');
 const minutes = Math.max(2, asked ?? 2);
 // The suite has the same faults every time; whoever asks for a length is looking for something new.
-const seed = whole('CLUSTER_SEED') ?? (asked === undefined ? 1 : randomInt(1, 2 ** 31));
+const seed = whole('CLUSTER_SEED') ?? (asked === undefined ? SEED : randomInt(1, 2 ** 31));
 const count = 2 * Math.ceil(minutes / LONGEST_ROUND_MINUTES / 2);
 const lengthMs = (minutes * MINUTE) / count;
 const rounds = Array.from({ length: count }, (_, i) => ({

@@ -6,7 +6,10 @@ import { afterEach, describe, expect, it } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { ALWAYS, type Call } from '../../fakes/faulty-cryptoki.ts';
 import { callFor } from '../../fakes/key-use-fixture.ts';
+import { randomFrom, SEED } from '../../fakes/seed.ts';
 import { becomes, type FaultySettings, type FaultyToken, FaultyTokens, type Outcome } from './harness.ts';
+
+const nextRandom = randomFrom(SEED);
 
 /** Tokens that crash, hang, are slow, lose their PIN, their files or their sessions. Two of them, real workers. */
 
@@ -256,7 +259,7 @@ async function allSign(signatures: number): Promise<void> {
 describe('a soak', () => {
   const CODES = ['CKR_SESSION_HANDLE_INVALID', 'CKR_DEVICE_ERROR', 'CKR_FUNCTION_FAILED', 'CKR_HOST_MEMORY'];
   const CALLS: readonly Call[] = ['C_SignInit', 'C_Sign', 'C_OpenSession', 'C_CloseSession'];
-  const random = <T>(choices: readonly T[]): T => choices[Math.floor(Math.random() * choices.length)]!;
+  const random = <T>(choices: readonly T[]): T => choices[Math.floor(nextRandom() * choices.length)]!;
 
   it(
     `of ${SOAK_SECONDS} s with a random fault again and again leaks no session, and no memory`,
@@ -271,7 +274,7 @@ describe('a soak', () => {
         const signedSoFar = () => all.log.uses.filter(({ reason }) => reason === undefined).length;
         while (performance.now() < end || signedSoFar() <= seconds * 50) {
           const { module } = random(all.tokens);
-          const what = Math.random();
+          const what = nextRandom();
           if (what < 0.6) module.fail(random(CALLS), random(CODES));
           else if (what < 0.75) module.crash('C_Sign');
           else if (what < 0.9) module.delay('C_Sign', random([5, 50, 200]));

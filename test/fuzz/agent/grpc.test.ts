@@ -30,7 +30,7 @@ test.each([
   using agent = await serveHere(service, { encrypt: result, transport: { unary: result } } as never, args);
   using client = socketClient(agent.socket);
   const outcomes = new Set<string>();
-  for (const message of fc.sample(messages, { seed: 1, numRuns: 150 }))
+  for (const message of fc.sample(messages, { numRuns: 150 }))
     outcomes.add(
       await client.call(path, Buffer.from(message.flat())).then(
         () => 'OK',

@@ -20,7 +20,6 @@ import {
 } from '../../fakes/p11-kit.ts';
 import { runsOf } from '../../fakes/property-runs.ts';
 
-const SEED = 1103;
 const bytes = (maxLength: number) => fc.uint8Array({ maxLength }).map((array) => Buffer.from(array));
 
 /** Valid exchanges on session 1, in which objects 1 and 2 are the EC key and object 3 is the private RSA key. */
@@ -79,7 +78,7 @@ test('every mutated call gets a reply, and none causes an internal error', async
     expect(await rpc.find(await rpc.open(), 3)).toEqual([1, 3]);
     rpc.socket.destroy();
   });
-  await fc.assert(property, { seed: SEED, numRuns: runsOf(2000) });
+  await fc.assert(property, { numRuns: runsOf(2000) });
   expect(results.size).toBeGreaterThan(8);
   expect(broker.sign).toHaveBeenCalled();
 });
@@ -104,5 +103,5 @@ test('frames are read alike however the stream is split, and whatever follows th
       expect(seen.slice(0, bodies.length)).toEqual(bodies);
     },
   );
-  await fc.assert(property, { seed: SEED, numRuns: runsOf(2000) });
+  await fc.assert(property, { numRuns: runsOf(2000) });
 });

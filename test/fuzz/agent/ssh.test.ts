@@ -26,7 +26,7 @@ const mutated = fc.tuple(valid, fc.nat(), fc.nat(255), fc.nat(3)).map(([message,
   return copy.subarray(0, copy.length - cut);
 });
 const message = fc.oneof(bytes, valid, mutated);
-const runs = (full: number) => ({ seed: 4251, numRuns: runsOf(full) });
+const runs = (full: number) => ({ numRuns: runsOf(full) });
 
 test('a request is parsed without loss, or refused with a typed error', () => {
   const property = fc.property(message, (input) => {

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { Parameters, Refusal } from '../../../broker/client/agent/transit/parameters.ts';
 
-const RUNS = { seed: 1, numRuns: 2000 };
+const RUNS = { numRuns: 2000 };
 const value = fc.oneof(
   fc.jsonValue(),
   fc.base64String(),

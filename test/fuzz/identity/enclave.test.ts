@@ -10,7 +10,7 @@ import { appraiseNitro } from '../../../broker/identity/enclave/nitro.ts';
 import { createIntel, createNitro } from '../../fakes/enclaves.ts';
 import { runsOf } from '../../fakes/property-runs.ts';
 
-const runs = (full: number) => ({ seed: 31_337, numRuns: runsOf(full) });
+const runs = (full: number) => ({ numRuns: runsOf(full) });
 const binding = Buffer.alloc(32, 7);
 const evidence = (content: Buffer) => ({ content, binding, now: Date.now() });
 const nitro = await createNitro();

@@ -13,7 +13,7 @@ const tpm = await createSoftTpm(await ca.intermediate());
 const [seed, binding, now] = [Buffer.alloc(32, 1), Buffer.alloc(32, 2), Date.now()];
 const activation = makeActivation(tpm.keys, seed, source, now);
 const good = JSON.parse(String(tpm.evidence({ ...activation, pcrs: source.pcrs }, binding)));
-const runs = { seed: 2, numRuns: runsOf(400) };
+const runs = { numRuns: runsOf(400) };
 
 function expectRefusal(change: object) {
   const content = Buffer.from(JSON.stringify({ ...good, ...change }));

@@ -1,6 +1,8 @@
-import { globSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { afterEach, expect, it } from 'vitest';
+import { randomFrom, SEED } from '../../fakes/seed.ts';
 import { becomes, FaultyTokens } from '../../fault/tokens/harness.ts';
+
+const nextRandom = randomFrom(SEED);
 
 /**
  * Workers killed from outside, whatever they are doing: between two calls, in one, while they log in or prove keys.
@@ -17,23 +19,19 @@ afterEach(() => all?.close());
 it(`a worker killed ${KILLS} times at random moments costs no caller anything while the other serves`, async () => {
   all = await FaultyTokens.start();
   const { tokens, keys } = all;
-  const [{ adapter, soft }] = tokens as [(typeof tokens)[number]];
-  // SoftHSM2 truncates and rewrites this file at each login, so a kill at that moment destroys the token. No HSM has that flaw.
-  const [tokenFile] = globSync(`${soft.directory}/tokens/*/token.object`) as [string];
-  const intact = readFileSync(tokenFile);
+  const [{ adapter }] = tokens as [(typeof tokens)[number]];
   let isOver = false;
   let kills = 0;
   let killedStarting = 0;
   const act = async (): Promise<void> => {
     for (; kills < KILLS; kills += 1) {
       // The moment is what is random here, not how long something takes.
-      await new Promise((resolve) => setTimeout(resolve, Math.random() * UP_TO_MS));
+      await new Promise((resolve) => setTimeout(resolve, nextRandom() * UP_TO_MS));
       await becomes(adapter, ({ worker }) => worker !== undefined);
       const { pid } = adapter.worker!;
       if (adapter.state !== 'ready') killedStarting += 1;
       process.kill(pid, 'SIGKILL');
       await becomes(adapter, ({ worker }) => worker?.pid !== pid);
-      if (statSync(tokenFile).size < intact.length) writeFileSync(tokenFile, intact);
       // Half of the successors are let up; otherwise the pause before the next start would soon be all there is.
       if (kills % 2 === 0) await becomes(adapter, ({ state }) => state === 'ready', 60_000);
     }

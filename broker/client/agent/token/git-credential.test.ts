@@ -23,5 +23,5 @@ it('never matches a git request that names another host', () => {
   const property = fc.property(fc.array(line), (lines) => {
     return !isForGitHub(['host=other.example', ...lines].join('\n'), new URL('https://git.example/api/v3'));
   });
-  fc.assert(property, { seed: 7523, numRuns: 500 });
+  fc.assert(property, { numRuns: 500 });
 });

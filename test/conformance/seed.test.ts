@@ -1,0 +1,25 @@
+import { execFileSync } from 'node:child_process';
+import { globSync, readFileSync } from 'node:fs';
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { SEED } from '../fakes/seed.ts';
+
+test('a property runs with the shared seed', () => {
+  expect(fc.check(fc.property(fc.nat(), () => true)).seed).toBe(SEED);
+});
+
+test('LASTMILE_TEST_SEED overrides the seed, and must be a number', () => {
+  const seedWith = (value) =>
+    execFileSync(process.execPath, ['-p', 'require("./test/fakes/seed.ts").SEED'], {
+      env: { LASTMILE_TEST_SEED: value },
+      stdio: 'pipe',
+    });
+  expect(Number(seedWith('42'))).toBe(42);
+  expect(() => seedWith('soon')).toThrow('not `soon`');
+});
+
+test('no test calls Math.random', () => {
+  const files = globSync(['{broker,policy,hsm-adapters,bench,test}/**/*.test.ts', 'test/fakes/*.ts']);
+  expect(files).toContain('test/fakes/seed.ts');
+  expect(files.filter((file) => /Math\.random\(/.test(readFileSync(file, 'utf8')))).toEqual([]);
+});

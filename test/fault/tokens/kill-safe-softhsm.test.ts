@@ -1,0 +1,32 @@
+import { execFileSync } from 'node:child_process';
+import { globSync, readFileSync, rmSync } from 'node:fs';
+import { expect, it, onTestFinished } from 'vitest';
+import { WorkerFrame } from '../../../hsm-adapters/protocol/worker-frames.ts';
+import { startInstance } from '../../fakes/instance.ts';
+import { makeDirectory, makeToken, TestWorker } from '../../integration/pkcs11/soft-token.ts';
+import { descendants } from '../broker/harness.ts';
+
+it('keeps the token if a worker never writes the token file back during its login', async () => {
+  const token = makeToken(makeDirectory(), 'one');
+  onTestFinished(() => rmSync(token.directory, { recursive: true }));
+  const [file] = globSync(`${token.directory}/tokens/*/token.object`);
+  const before = readFileSync(file);
+  const worker = new TestWorker(token);
+  await worker.heardJson(WorkerFrame.Found);
+  // This limit allows the truncation and stops the write, as a kill between them would.
+  execFileSync('prlimit', [`--pid=${worker.pid}`, '--fsize=0']);
+  worker.send(WorkerFrame.Login, 0);
+  await worker.heard();
+  worker.kill();
+  await worker.exited;
+  expect(readFileSync(file)).toEqual(before);
+});
+
+it('protects both workers of a broker, and no other child', async () => {
+  const instance = await startInstance();
+  onTestFinished(() => instance.stop());
+  const commands = descendants(instance.pid)
+    .filter((pid) => readFileSync(`/proc/${pid}/maps`, 'utf8').includes('kill-safe-softhsm.so'))
+    .map((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8'));
+  expect(commands).toEqual(Array(2).fill(expect.stringContaining('token-worker')));
+});
