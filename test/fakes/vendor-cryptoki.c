@@ -472,6 +472,13 @@ static int is_too_long(const word *a) {
 /* The host's one login is a lock on the switch file, which the kernel releases when the process exits. */
 static int lock_login(int how) { return flock(switches_fd, how | LOCK_NB) == 0; }
 
+static word generate_key(const word *a) {
+  static word previous;
+  word result = call(GENERATE_KEY, a), *handle = (word *)a[4];
+  if (result == 0) *handle = previous = number("staleHandles") ? previous : *handle;
+  return result;
+}
+
 static word login(const word *a) {
   if (number("sharedLogin") && !lock_login(LOCK_EX)) return CKR_USER_ANOTHER_ALREADY_LOGGED_IN;
   word result = call(LOGIN, a);
@@ -529,7 +536,7 @@ static word run(int n, word *a) {
     case LOGOUT: case FINALIZE: return lock_login(LOCK_UN), call(n, a);
     case GET_ATTRIBUTES: return read_attributes(a);
     case CREATE_OBJECT: return (result = adapt(&first, a + 1, UNAVAILABLE, UNAVAILABLE)) ? result : call(n, a);
-    case GENERATE_KEY: return (result = adapt(&first, a + 2, CKO_SECRET_KEY, mechanism.type)) ? result : call(n, a);
+    case GENERATE_KEY: return (result = adapt(&first, a + 2, CKO_SECRET_KEY, mechanism.type)) ? result : generate_key(a);
     case GENERATE_KEY_PAIR:
       if ((result = adapt(&first, a + 2, CKO_PUBLIC_KEY, mechanism.type)) != 0) return result;
       return (result = adapt(&second, a + 4, CKO_PRIVATE_KEY, mechanism.type)) ? result : call(n, a);

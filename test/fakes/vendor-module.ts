@@ -157,6 +157,8 @@ interface AllSwitches {
   names: 'plain' | 'encoded';
   /** A public key cannot be destroyed, and disappears with its private key. */
   publicKeyViews: boolean;
+  /** C_GenerateKey creates the key, but returns the handle of the previous one. */
+  staleHandles: boolean;
   /** The result of decrypting a damaged RSA-OAEP ciphertext. */
   badOaepCode: number;
   /** The CKA_ID, as text, of a key that the user may read but not use. Using it returns `deniedCode`. */

@@ -236,8 +236,12 @@ export class TokenObjects {
     reason: unknown,
   ): void {
     try {
-      // The module may have changed the key's CKA_ID or label.
-      if (key !== undefined) this.destroyAll(session, [key]);
+      // A search misses the key if it lost its label or CKA_TOKEN. But tpm2-pkcs11 can return another key's handle.
+      if (
+        key !== undefined &&
+        this.cryptoki.optionalAttribute(session, key, CKA.ID)?.toString('hex') === ckaId
+      )
+        this.destroyAll(session, [key]);
       this.destroyNew(session, ckaId, label);
     } catch (cause) {
       const message = `objects with CKA_ID ${ckaId} may be left on the token: ${text(cause)}; original error: ${text(reason)}`;

@@ -319,6 +319,9 @@ export function describeAdapter(under: AdapterUnderTest): void {
           await make(spec, purpose, label),
           await make(spec, purpose, label),
         ];
+        const pages = [await token.administration.list('')];
+        while (pages.at(-1)!.cursor !== '') pages.push(await token.administration.list(pages.at(-1)!.cursor));
+        expect(pages.flatMap(({ objects }) => objects.map(({ ckaId }) => ckaId))).toContain(attributes.ckaId);
         await token.administration.destroyBound(ref, attributes.publicKey);
         const gone = token.administration.bind(
           1_000_002,

@@ -195,6 +195,14 @@ describe('identifiers', () => {
     expect([countObjects(directory), restarted.hasWork]).toEqual([2, false]);
   });
 
+  it('keeps a key whose handle the module returns for a new key', async () => {
+    const { device, create, list } = await start('softhsm2', {});
+    await create('app/old', 'HS256');
+    device.set({ staleHandles: true });
+    await expect(create('app/new', 'HS256')).rejects.toThrow('differs from the template');
+    expect(await list()).toMatchObject([{ label: 'app/old#1' }]);
+  });
+
   it('never reuses an ID, and says when none is left', async () => {
     const { create, destroy } = await start(
       'softhsm2',
