@@ -140,6 +140,13 @@ export class FaultCheck implements Operations {
     deadline: number,
     refusal: DeviceRefusal['reason'],
   ): Promise<never> {
+    // A permission can be granted again, so a key whose self-test lacks one must be tested again.
+    if (
+      error instanceof AdapterError &&
+      error.reason === 'KEY_UNUSABLE' &&
+      error.ckr === 'CKR_FUNCTION_REJECTED'
+    )
+      throw new DeviceRefusal('KEY_UNUSABLE', error);
     if (!(error instanceof AdapterError) || error.ckr === undefined || SPECIFIC.has(error.reason))
       throw error;
     // Only a decryption can reject a ciphertext.
