@@ -134,7 +134,7 @@ export function refuseAsUnwrappingKey(catalog: KeyCatalog, token: TokenAdapter, 
 export function refuseOwned(
   catalog: KeyCatalog,
   token: TokenAdapter,
-  { ckaId, publicKey }: ObjectAttributes,
+  { ckaId, publicKey, spec }: ObjectAttributes,
 ): void {
   if (ckaId === '')
     throw new Failure('KEY_UNUSABLE', 'the object has no CKA_ID: give it one, so that it can be found again');
@@ -144,7 +144,14 @@ export function refuseOwned(
         (object.tokenSerial === token.info!.serial && object.ckaId === ckaId) ||
         (publicKey.length > 0 && Buffer.compare(object.publicKey, publicKey) === 0),
     );
-    if (isOwner) throw new Failure('REQUEST_INVALID', `that object already belongs to ${version.id}`);
+    if (!isOwner) continue;
+    // Some devices number each type of object separately, but the catalog identifies a key by its CKA_ID alone.
+    throw new Failure(
+      'REQUEST_INVALID',
+      version.spec.type === spec.type
+        ? `that object already belongs to ${version.id}`
+        : `the object shares CKA_ID ${ckaId} with ${version.id}, a key of another type: give it an unused one, for example with \`pkcs11-tool --set-id\``,
+    );
   }
 }
 
