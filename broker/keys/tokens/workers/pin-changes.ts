@@ -3,7 +3,7 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TokenConfig } from '../../../../hsm-adapters/adapter.ts';
-import { hasSharedLogin } from '../../../../hsm-adapters/profiles/token-profile.ts';
+import { hasSharedLogin, profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import { BLANK_RECEIPT, readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -98,6 +98,11 @@ export class PinChanges {
         );
       if (!isLoggedIn(token))
         throw conflict(token, `it is ${token.state}; see ${lastmile`tokens status ${name}`}`);
+      if (profileOf(token)?.loginPerSession && !token.isDrained)
+        throw conflict(
+          token,
+          `its worker keeps the PIN, and would go on sending the old one: first run ${lastmile`tokens drain ${name} --wait --reason '…'`}`,
+        );
       this.#options.check(token.current.config);
       await gather?.(row);
       if (othersHold) await replaceFile(this.#receipt(row), BLANK_RECEIPT);
