@@ -1,4 +1,58 @@
+import { expect, it, onTestFinished } from 'vitest';
 import { NetHsm } from './devices/nethsm.ts';
 import { CURVES, firstHour, RSA } from './first-hour.ts';
+import { eventually, Site } from './harness/site.ts';
+import { vendorToken } from './harness/tokens.ts';
 
-firstHour(new NetHsm(), { creates: CURVES, imports: [...CURVES, ...RSA], asIs: ['RS256', 'RS384', 'RS512'] });
+const device = new NetHsm();
+const { site, status, expectRecovery } = firstHour(device, {
+  creates: CURVES,
+  imports: [...CURVES, ...RSA],
+  asIs: ['RS256', 'RS384', 'RS512'],
+});
+
+it("imports and signs without an Administrator's credentials, on a device that was locked at the first start", async () => {
+  const other = await Site.create();
+  onTestFinished(() => other.remove());
+  const second = new NetHsm();
+  await second.start();
+  onTestFinished(() => second.stop());
+  await other.init(vendorToken(other, second));
+  await other.run('sed -i /administrator:/d nethsm.conf');
+  const [operator, web] = [other.as('operator'), await other.addWorkload('web', ['sign'])];
+  other.write('tls.pem', second.addKey('tls', 'ES256').publicPem);
+  await second.beginOutage('locked');
+  await other.start();
+  await eventually(async () => expect(await operator.json('tokens list')).toMatchObject([{ state: 'down' }]));
+  await second.recover();
+  await eventually(async () =>
+    expect(await operator.json('tokens list')).toMatchObject([{ state: 'ready' }]),
+  );
+
+  await operator.run('keys import web/tls --purpose sign --algorithm ES256 --token a --label tls');
+  const before = (await operator.json('tokens list'))[0].workerPid;
+  expect((await operator.attempt('keys create web/new --purpose sign --algorithm ES256')).err).toMatch(
+    /KEY_UNUSABLE|OPERATION_UNSUPPORTED/,
+  );
+  await web.run('sign web/tls tls.pem --der --out signature');
+  await other.run('openssl dgst -sha256 -verify tls.pem -signature signature tls.pem');
+  expect(await operator.json('tokens list')).toMatchObject([{ state: 'ready', workerPid: before }]);
+});
+
+it('changes the passphrase only on a drained token, and never sends the old one afterwards', async () => {
+  const operator = site().as('operator');
+  site().editConfig((config) => {
+    config.tokens[0].next_pin = { file: site().write('next.pin', 'the next passphrase') };
+  });
+  await site().restart();
+  await expectRecovery();
+  device.failedLogins = 0;
+  const change = 'tokens change-pin a --others-hold --reason journey';
+  expect((await operator.attempt(change)).err).toContain('first run `lastmile tokens drain a');
+  const stranded = (await status()).soleKeys.length;
+  await operator.run(`tokens drain a --wait --stranded ${stranded} --reason journey`);
+  await operator.run(change);
+  await operator.run('tokens undrain a --reason journey');
+  await expectRecovery();
+  expect(device.failedLogins).toBe(0);
+});

@@ -5,9 +5,25 @@ import { eventually } from './harness/site.ts';
 
 const device = new YubiHsm();
 const algorithms = [...CURVES, ...RSA, ...HMAC];
-const { site, status, expectRecovery, expectUndisturbed } = firstHour(device, {
+const { site, token, status, expectRecovery, expectUndisturbed } = firstHour(device, {
   creates: algorithms,
   imports: algorithms,
+});
+
+it('imports an HMAC key that has the ID of a signing key, by following the error', async () => {
+  device.addKey('signing', 'ES256', 0x0100);
+  device.addKey('webhook', 'HS256', 0x0100);
+  const operator = site().as('operator');
+  await operator.run('keys import first/signing --purpose sign --algorithm ES256 --token a --label signing');
+  const command = 'keys import first/webhook --purpose mac --algorithm HS256 --token a --label webhook';
+  expect((await operator.attempt(command)).err).toMatch(/shares CKA_ID 0100 .* `pkcs11-tool --set-id`/);
+  await site().run(
+    `YUBIHSM_PKCS11_CONF=yubihsm.conf pkcs11-tool --module ${token().module} --login --pin ${device.pin} --type secrkey --id 0100 --set-id 010001`,
+  );
+  await site().restart();
+  await operator.run(command);
+  await site().as('first').run('mac first/webhook message');
+  await site().as('first').run('sign first/signing message');
 });
 
 it('accepts the longest message of the vendor page on old firmware, and names the limit beyond it', async () => {
@@ -19,13 +35,13 @@ it('accepts the longest message of the vendor page on old firmware, and names th
   site().write('longest', Buffer.alloc(2019));
   site().write('too-long', Buffer.alloc(2020));
   await expectUndisturbed(async () => {
-    for (const command of ['sign first/ed25519', 'mac first/hs512']) {
+    for (const command of ['sign first/old-ed25519', 'mac first/old-hs512']) {
       await workload.run(`${command} longest > result`);
       expect((await workload.attempt(`${command} too-long`)).err).toMatch(
         /OPERATION_UNSUPPORTED.*at most 2019/,
       );
     }
-    await workload.run('mac first/hs512 longest --verify result');
+    await workload.run('mac first/old-hs512 longest --verify result');
   });
 });
 

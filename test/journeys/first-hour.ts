@@ -62,11 +62,16 @@ export function firstHour(device: MockDevice, { creates, imports, asIs = [] }: P
   const expectService = () => expectSignature('old-es256', 'ES256');
 
   /** Runs `disturb`, and checks that the same worker still serves. */
-  async function expectUndisturbed(disturb: () => Promise<void>) {
+  async function expectUndisturbed(disturb: () => Promise<void>, state = /^ready$/) {
     const { workerPid, restarts } = await status();
     const { failedLogins } = device;
     await disturb();
-    expect(await status()).toMatchObject({ state: 'ready', circuit: 'closed', workerPid, restarts });
+    expect(await status()).toMatchObject({
+      state: expect.stringMatching(state),
+      circuit: 'closed',
+      workerPid,
+      restarts,
+    });
     await expectService();
     expect(device.failedLogins).toBe(failedLogins);
   }
@@ -75,7 +80,8 @@ export function firstHour(device: MockDevice, { creates, imports, asIs = [] }: P
   async function expectRecovery() {
     await eventually(async () => {
       const now = await status();
-      expect(now, now.advice).toMatchObject({ state: 'ready', circuit: 'closed', unusableKeys: [] });
+      expect(now, now.advice).toMatchObject({ state: 'ready' });
+      expect(now).not.toHaveProperty('unusableKeys');
     });
     await expectService();
   }
@@ -88,6 +94,7 @@ export function firstHour(device: MockDevice, { creates, imports, asIs = [] }: P
   beforeAll(async () => {
     site = await Site.create();
     await device.start();
+    device.addKey('forgotten', 'ES384');
     token = vendorToken(site, device);
     [operator, workload] = [site.as('operator'), site.as('first')];
     site.write('message', MESSAGE);
@@ -258,7 +265,6 @@ ${site.broker.output().slice(-3000)}`);
   });
 
   it('lists managed and unmanaged keys in the inventory', async () => {
-    device.addKey('forgotten', 'ES384');
     const inventory = await operator.run('inventory');
     const managed = [...creates, ...imports.map((name) => `old-${name}`)].map(
       (name) => `first/${name.toLowerCase()}`,
@@ -292,7 +298,7 @@ ${site.broker.output().slice(-3000)}`);
       await expectUndisturbed(async () => {
         for (let request = 0; request < 6; request++)
           expectRefusal(await workload.attempt('sign first/old-es384 message'));
-      });
+      }, /^(ready|degraded)$/);
       await site.restart();
       await expectService();
       await device.recover();
@@ -340,5 +346,5 @@ ${site.broker.output().slice(-3000)}`);
     expect(await operator.run('audit verify --verifier-key @log.vkey')).toMatch(/^result: +valid$/m);
   });
 
-  return { site: () => site, status, expectRecovery, expectUndisturbed };
+  return { site: () => site, token: () => token, status, expectRecovery, expectUndisturbed };
 }

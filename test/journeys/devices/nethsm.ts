@@ -100,9 +100,10 @@ function decrypt({ mechanisms, key }: StoredKey, mode: string, ciphertext: Buffe
 export class NetHsm extends MockDevice {
   readonly profile = 'nethsm';
   readonly pin = USERS['operator']!.passphrase;
-  readonly outages = ['locked', 'limiting the rate', 'failing internally', 'refusing connections'];
+  readonly outages = ['locked', 'rate-limiting every user', 'failing internally', 'refusing connections'];
   readonly #keys = new Map<string, StoredKey>();
   readonly #lastFailedLogin = new Map<string, number>();
+  readonly #users = structuredClone(USERS);
   #fingerprint = '';
 
   get placeholders() {
@@ -150,11 +151,14 @@ export class NetHsm extends MockDevice {
     if (headers.authorization === undefined) return failure(401, 'no credentials');
 
     const [name = '', passphrase] = atob(headers.authorization.slice('Basic '.length)).split(/:(.*)/s);
-    const user = USERS[name];
+    const user = this.#users[name];
     const isValid = user !== undefined && user.passphrase === passphrase;
     if (!isValid) this.failedLogins++;
     // After a failed login, the device refuses that user at that address for a second, whatever the passphrase.
-    if (this.outage === 'limiting the rate' || Date.now() - (this.#lastFailedLogin.get(name) ?? 0) < 1000)
+    if (
+      this.outage === 'rate-limiting every user' ||
+      Date.now() - (this.#lastFailedLogin.get(name) ?? 0) < 1000
+    )
       return failure(429, 'too many requests');
     if (!isValid) {
       this.#lastFailedLogin.set(name, Date.now());
@@ -178,6 +182,11 @@ export class NetHsm extends MockDevice {
         return json(SYSTEM);
       case 'GET /users/ID':
         return id in USERS ? json({ realName: id, role: USERS[id]!.role }) : failure(404, 'no such user');
+      case 'POST /users/ID/passphrase':
+        if (role === 'Operator' && id !== 'operator') return failure(403, 'another user');
+        check(input.passphrase.length >= 10, 'the passphrase is too short');
+        this.#users[id]!.passphrase = input.passphrase;
+        return { status: 204 };
       case 'POST /random':
         check(input.length >= 1 && input.length <= 1024, 'invalid length');
         return json({ random: randomBytes(input.length).toString('base64') });

@@ -167,6 +167,7 @@ export class YubiHsm extends MockDevice {
   readonly #objects = new Map<string, StoredObject>();
   readonly #sequences = new Map<string, number>();
   readonly #sessions = new Map<number, Scp03Session>();
+  #lastId = 0;
 
   constructor() {
     super();
@@ -181,7 +182,8 @@ export class YubiHsm extends MockDevice {
     return this.#objects.size;
   }
 
-  addKey(label: string, algorithm: string): DeviceKey {
+  /** An ID is unique only among the objects of one type. With 0, the device chooses it. */
+  addKey(label: string, algorithm: string, id = 0): DeviceKey {
     const { signEcdsa, signEddsa, signPkcs, signPss, signHmac, verifyHmac, decryptOaep } = CAPABILITY;
     const signing = { ES: signEcdsa, Ed: signEddsa, RS: signPkcs, PS: signPss, HS: signHmac | verifyHmac }[
       algorithm.slice(0, 2)
@@ -189,7 +191,7 @@ export class YubiHsm extends MockDevice {
     const [number] = Object.entries(KEYS).find(
       ([, key]) => key.kind === kindFor(algorithm) || key.hash === algorithm.replace('HS', 'sha'),
     )!;
-    return this.#add(label, Number(number), algorithm === 'RSA-OAEP-256' ? decryptOaep : signing);
+    return this.#add(label, Number(number), algorithm === 'RSA-OAEP-256' ? decryptOaep : signing, id);
   }
 
   override expireSessions(): void {
@@ -373,7 +375,7 @@ export class YubiHsm extends MockDevice {
     if (id === 0xffff) refuse('invalidId');
     if (this.#objects.has(`${type}/${id}`)) refuse('objectExists');
     if (this.#objects.size === MAX_OBJECTS || this.isStorageFull) refuse('storageFailed');
-    while (id === 0 || this.#objects.has(`${type}/${id}`)) id++;
+    while (id === 0 || this.#objects.has(`${type}/${id}`)) id = ++this.#lastId;
     const place = `${type}/${id}`;
     const sequence = this.#sequences.get(place) ?? 0;
     this.#sequences.set(place, (sequence + 1) % 256);
@@ -391,9 +393,15 @@ export class YubiHsm extends MockDevice {
     return uint16(id);
   }
 
-  #add(label: string, algorithm: number, capabilities: bigint): DeviceKey {
+  #add(label: string, algorithm: number, capabilities: bigint, id = 0): DeviceKey {
     const { type } = KEYS[algorithm]!;
-    const fields = [uint16(0), labelBytes(label), uint16(0xffff), uint64(capabilities), Buffer.of(algorithm)];
+    const fields = [
+      uint16(id),
+      labelBytes(label),
+      uint16(0xffff),
+      uint64(capabilities),
+      Buffer.of(algorithm),
+    ];
     return this.#find(type, this.#store(type, Buffer.concat(fields))).key;
   }
 }
