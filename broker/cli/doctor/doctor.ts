@@ -177,6 +177,9 @@ async function takeInventory(target: DoctorTarget, options: DoctorOptions): Prom
   const why = [
     `${end === 'failed' ? '' : `the module ${end}, `}${detail}`,
     ...obstacles.map(({ says }) => says),
+    ...(likely[0] === likely[1] || likely[1] === 'generic'
+      ? []
+      : [`its file name suggests profile \`${likely[1]}\``]),
   ];
   throw new CliError(EXIT.failed, `${target.module}: ${why.join('; ')}`, {
     advice: obstacles.some(({ is }) => is === 'closed')

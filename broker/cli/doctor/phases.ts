@@ -114,6 +114,7 @@ export async function examineAndCleanUp(
   place: ModuleLaunchOptions,
   options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
   order: Extract<DoctorCommand, { part: 'examination' }>,
+  isRepeat = false,
 ): Promise<PhaseResult & { readonly left: readonly string[] }> {
   // A signal ends the examination, but not the removal.
   const interruption = new AbortController();
@@ -147,10 +148,24 @@ export async function examineAndCleanUp(
         reasons: ['a second process can log in only after the first has exited'],
       });
     const left = remainingKeys([...findings, ...removal.findings]).map(({ ckaId }) => ckaId);
-    return { ...examination, findings, left };
+    const fixed = findings.findLast((one) => one.kind === 'fix')?.overrides;
+    const isClean = removal.end === 'done' && left.length === 0 && !interruption.signal.aborted;
+    if (isRepeat || fixed === undefined || !isClean || !mayBeExhausted(findings))
+      return { ...examination, findings, left };
+    const again = await examineAndCleanUp(place, options, { ...order, overrides: fixed }, true);
+    const earlier = findings.filter(({ kind }) => kind === 'algorithm' || kind === 'fix');
+    return { ...again, findings: [...earlier, ...again.findings] };
   } finally {
     for (const signal of STOP_SIGNALS) process.off(signal, interrupt);
   }
+}
+
+/** The TPM module frees no handle until it is unloaded, so after a search it may need a new process to create keys. */
+function mayBeExhausted(findings: readonly DoctorFinding[]): boolean {
+  const last = new Map(
+    findings.filter((one) => one.kind === 'algorithm').map((one) => [one.algorithm, one.why]),
+  );
+  return [...last.values()].some((why) => /^C_Generate\w+: CKR_(GENERAL_ERROR|\w+_MEMORY)/.test(why ?? ''));
 }
 
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;

@@ -175,7 +175,7 @@ export function findingsOf(
     findings.push(
       `operations failed under load: ${failed.map((load) => `${load.failed} of ${load.algorithm} on ${load.sessions} sessions`).join(', ')}`,
     );
-  if (examined !== undefined) findings.push(...deviationsOf(examined));
+  if (examined !== undefined) findings.push(...new Set(deviationsOf(examined)));
   const objection = productionRejectionReason(profile.name);
   if (objection !== undefined) findings.push(`refused in production: ${objection}`);
   if (profile.custody === 'software') findings.push('software token: its keys are held in process memory');

@@ -97,8 +97,9 @@ export class OverrideSearch {
     const unfixable = new Map<string, string>();
     for (const kind of ALGORITHMS.map(keyKindOf)) {
       const { spec, purpose } = kind;
-      const name = spec.type === 'rsa' ? `rsa ${purpose}` : spec.type;
-      if (unfixable.has(name)) continue;
+      const curve = spec.type === 'ec' && spec.curve !== 'P-256' ? spec.curve : undefined;
+      const name = spec.type === 'rsa' ? `rsa ${purpose}` : (curve ?? spec.type);
+      if (unfixable.has(name) || unfixable.has(spec.type)) continue;
       tell({ kind: 'step', step: `trying templates for ${name} keys` });
       const key = keys.key(this.profile, spec, purpose);
       if (!('why' in key) || key.cause === 'other') continue;

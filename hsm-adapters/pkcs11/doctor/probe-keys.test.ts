@@ -67,6 +67,7 @@ test('removal spares the other keys of a module that ignores the search template
   const cryptoki = {
     findObjects: () => [Buffer.of(1)],
     attribute: () => Buffer.from('a production key'),
+    requirePresent: () => undefined,
     destroyObject: (_session: Buffer, object: Buffer) => destroyed.push(object),
   } as unknown as Cryptoki;
   removeProbeKeys(
@@ -84,9 +85,23 @@ test('removal spares a key that has the same short CKA_ID', () => {
     findObjects: () => [...objects].map((label) => Buffer.from(label)),
     attribute: (_session: Buffer, object: Buffer, type: number) =>
       type === CKA.ID ? Buffer.of(1, 2) : object,
+    requirePresent: () => undefined,
     destroyObject: (_session: Buffer, object: Buffer) => objects.delete(object.toString()),
   } as unknown as Cryptoki;
   const key = { ckaId: '0102', label: 'a test key of doctor' };
   removeProbeKeys(cryptoki, Buffer.alloc(8) as SessionHandle, [key], () => undefined);
   expect([...objects]).toEqual(['a production key']);
+});
+
+test('a key does not count as removed because a locked device finds nothing', () => {
+  const told: DoctorFinding[] = [];
+  const cryptoki = {
+    findObjects: () => [],
+    requirePresent: () => {
+      throw new CkrError(ckr('CKR_TOKEN_NOT_PRESENT'), 'C_GetSlotInfo');
+    },
+  } as unknown as Cryptoki;
+  const key = { ckaId: '0102', label: 'a test key of doctor' };
+  removeProbeKeys(cryptoki, Buffer.alloc(8) as SessionHandle, [key], (finding) => told.push(finding));
+  expect(told).toEqual([]);
 });

@@ -258,6 +258,8 @@ export function removeProbeKeys(
     attempt(() => {
       const handles = objectsOf(cryptoki, session, { ckaId, label });
       for (const handle of handles) attempt(() => cryptoki.destroyObject(session, handle));
+      // A locked device may answer a search with nothing.
+      cryptoki.requirePresent(session);
       if (handles.length === 0 || objectsOf(cryptoki, session, { ckaId, label }).length === 0)
         tell({ kind: 'trial-key', ckaId, label, is: 'removed' });
     });

@@ -43,6 +43,8 @@ export async function searchTemplate(
   first: Refusal,
   create: (fixes: Fixes) => Promise<Refusal | undefined>,
 ): Promise<Fixes | Refusal> {
+  // No template changes how the module encodes a public key.
+  if (first.why.includes('CKA_EC_POINT is not')) return first;
   const omissions = (says: string): Fixes =>
     OMITTABLE_ATTRIBUTES.filter((name) => !profile.omits.includes(name)).map((omit) => ({
       omit,

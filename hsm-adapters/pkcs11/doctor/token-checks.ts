@@ -67,10 +67,15 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
   for (const session of opened.sessions) cryptoki.closeSession(session);
   tell({ kind: 'sessions', opened: opened.sessions.length, refusedWith: opened.refusedWith });
   let results = await probe.algorithms(configured);
+  try {
+    cryptoki.requirePresent(keys.session);
+  } catch (error) {
+    if (reasonOf(error).includes('CKR_USER_NOT_LOGGED_IN')) tryLoginPerSession();
+  }
   const hasRandom = (): boolean => probe.hasRandom(configured) || probe.hasRandom(configured);
   // This needs no key, so it also works on a token that cannot create one.
   if (profile.probe !== 'token-info' && !hasRandom() && !(tryLoginPerSession() && hasRandom())) {
-    cryptoki.tokenInfo(token.slot);
+    cryptoki.requirePresent(anchor);
     search.adopt([
       {
         says: 'C_GenerateRandom fails, so the token cannot supply IVs or data keys either',

@@ -12,29 +12,32 @@ describe('C4: lastmile doctor on a token that has no session objects', () => {
   });
   afterAll(() => module?.stop());
 
-  test('finds what works there, as the profile says it, and leaves nothing', async () => {
-    const token = module.tokens[0]!;
-    const { findings, left, end, detail } = await examineAndCleanUp(
-      { ...token, user: module.user },
-      { sessions: 2, hangLimitMs: 60_000 },
-      {
-        part: 'examination',
-        module: token.module,
-        profile: 'tpm2',
-        label: token.label,
-        pin: { file: token.pin.kind === 'file' ? token.pin.path : '' },
-        sessions: 2,
-        measureMs: 50,
-      },
-    );
-    expect({ end, detail }).toEqual({ end: 'done', detail: undefined });
-    const works = findings.flatMap((one) => (one.kind === 'algorithm' && one.works ? [one.algorithm] : []));
-    expect([...new Set(works)]).toEqual(ALGORITHMS.filter((name) => !tpm2.lacks.includes(name)));
-    const loads = findings.flatMap((one) => (one.kind === 'load' ? [one.load] : []));
-    expect(loads.map(({ sessions }) => sessions)).toEqual([1, 2]);
-    for (const load of loads) expect(load).toMatchObject({ wrong: 0, failed: 0 });
-    // RSA keys among them that failed to sign, which the module does not let go of as long as it is loaded.
-    expect(left).toEqual([]);
-    expect(holdCeremony(module, token, { make: 'count-objects' })).toBe('0');
-  });
+  test.each(['tpm2', 'generic'])(
+    'finds what works under the profile %s, and leaves nothing',
+    async (profile) => {
+      const token = module.tokens[0]!;
+      const { findings, left, end, detail } = await examineAndCleanUp(
+        { ...token, user: module.user },
+        { sessions: 2, hangLimitMs: 60_000 },
+        {
+          part: 'examination',
+          module: token.module,
+          profile,
+          label: token.label,
+          pin: { file: token.pin.kind === 'file' ? token.pin.path : '' },
+          sessions: 2,
+          measureMs: 50,
+        },
+      );
+      expect({ end, detail }).toEqual({ end: 'done', detail: undefined });
+      const works = findings.flatMap((one) => (one.kind === 'algorithm' && one.works ? [one.algorithm] : []));
+      expect(new Set(works)).toEqual(new Set(ALGORITHMS.filter((name) => !tpm2.lacks.includes(name))));
+      const loads = findings.flatMap((one) => (one.kind === 'load' ? [one.load] : []));
+      expect(loads.map(({ sessions }) => sessions)).toEqual([1, 2]);
+      for (const load of loads) expect(load).toMatchObject({ wrong: 0, failed: 0 });
+      // RSA keys among them that failed to sign, which the module does not let go of as long as it is loaded.
+      expect(left).toEqual([]);
+      expect(holdCeremony(module, token, { make: 'count-objects' })).toBe('0');
+    },
+  );
 });
