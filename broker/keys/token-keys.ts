@@ -230,15 +230,21 @@ export class TokenKeys {
   }
 
   /** Drops a binding whose object turned out to be missing or wrong. Ignores a binding from an earlier login. */
-  revoke({ token, object }: Binding, keyId: string, why: string): void {
+  revoke({ token, object }: Binding, keyId: string, why: string, cause: 'lost' | 'refused' = 'lost'): void {
     const state = this.#states.get(token);
     if (state === undefined || state.refs.get(keyId)?.object !== object) return;
     state.refs.delete(keyId);
     state.unusable.set(keyId, why);
     // A device that has restarted may only have forgotten the handle, so search for the object once more.
-    state.unproven.set(keyId, 'lost');
+    state.unproven.set(keyId, cause);
     this.#options.log('error', 'key left service on a token', { token: token.name, key: keyId, why });
     this.#rebuild();
+  }
+
+  /** Moves a key's work to its other tokens, if it has any, until the refusing token passes its self-test again. */
+  refused(binding: Binding, keyId: string, why: string): void {
+    if (this.bindings(keyId).some(({ token }) => token !== binding.token && isServing(token)))
+      this.revoke(binding, keyId, why, 'refused');
   }
 
   /** Binds and self-tests a newly created version. Throws if it fails on any of its tokens. */

@@ -28,7 +28,12 @@
  * See docs/concepts/request-lifecycle.md.
  */
 
-import { AdapterError, MessageTooLong, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import {
+  AdapterError,
+  DeviceRefusal,
+  MessageTooLong,
+  type TokenAdapter,
+} from '../../hsm-adapters/adapter.ts';
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import {
   type Decision,
@@ -620,6 +625,12 @@ export class KeyUseSteps {
         const isMissing = error instanceof AdapterError && error.reason === 'KEY_MISSING_ON_TOKEN';
         if (isMissing && binding !== undefined && permitted.version !== undefined)
           keys.revoke(binding, permitted.version.id, 'the object is gone');
+        if (
+          error instanceof DeviceRefusal &&
+          error.reason === 'KEY_UNUSABLE' &&
+          permitted.version !== undefined
+        )
+          keys.refused(binding!, permitted.version.id, error.message);
         if (tries > 1 || !isRetryableAdapterError(error) || performance.now() >= permitted.call.deadline) {
           const failure = toFailure(error);
           if (failure.reason === 'INTERNAL')

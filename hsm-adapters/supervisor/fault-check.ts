@@ -199,13 +199,15 @@ export class FaultCheck implements Operations {
   }
 
   /** Has no deadline, because the hang limit ends it. A full queue is no evidence. */
-  #try(knownGood: KnownGood): Promise<Outcome> {
-    return knownGood({ deadline: Number.POSITIVE_INFINITY, isOwn: true }).then(
-      () => 'passed',
-      (error: unknown) =>
-        error instanceof AdapterError && (error.ckr !== undefined || error.reason === 'TOKEN_UNREACHABLE')
-          ? 'failed'
-          : 'unknown',
-    );
+  async #try(knownGood: KnownGood, isRepeat = false): Promise<Outcome> {
+    try {
+      await knownGood({ deadline: Number.POSITIVE_INFINITY, isOwn: true });
+      return 'passed';
+    } catch (error) {
+      if (!(error instanceof AdapterError)) return 'unknown';
+      // The failed request left its operation active. The worker has now closed that session.
+      if (error.ckr === 'CKR_OPERATION_ACTIVE' && !isRepeat) return this.#try(knownGood, true);
+      return error.ckr !== undefined || error.reason === 'TOKEN_UNREACHABLE' ? 'failed' : 'unknown';
+    }
   }
 }

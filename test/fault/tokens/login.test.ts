@@ -43,10 +43,13 @@ it('with a login per session, refusals cause no login and a changed PIN is tried
   const logins = module.calls('C_Login');
   expect(logins).toBeGreaterThan(1);
   for (let i = 0; i < 5; i++) {
-    module.fail('C_Sign', 'CKR_DEVICE_ERROR');
+    module.fail('C_Sign', 'CKR_DEVICE_ERROR', 1, 'after');
     expect((await all.sign()).failure).toBeUndefined();
   }
   expect(module.calls('C_Login')).toBe(logins);
+  // This fault leaves the operation active in its session.
+  module.fail('C_Sign', 'CKR_DEVICE_ERROR');
+  expect([(await all.sign()).failure, adapter.state]).toEqual([undefined, 'ready']);
 
   module.fail('C_Login', 'CKR_PIN_INCORRECT', ALWAYS);
   module.fail('C_Sign', 'CKR_USER_NOT_LOGGED_IN', ALWAYS);
