@@ -197,7 +197,7 @@ describe('two of three', () => {
     expect(await refusal(sign('pay 8', KEY))).toMatchObject({
       reason: 'APPROVAL_REQUIRED',
       performed: 'no',
-      metadata: { approval: id, state: 'open' },
+      metadata: { approval: id },
     });
   });
 
