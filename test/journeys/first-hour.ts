@@ -160,7 +160,7 @@ ${site.broker.output().slice(-3000)}`);
 
   it('creates keys whose long names differ only at the end', async () => {
     for (const end of ['a', 'b']) {
-      const key = `${'long-name.'.repeat(6)}/${'long_name'.repeat(4)}${end}`;
+      const key = `${'long-name.'.repeat(6)}${'long_name'.repeat(4)}${end}`;
       await operator.run(`keys create first/${key} ${keyOptions('ES256')}`);
       await workload.run(`public-key first/${key} --out ${end}.pem`);
       await expectSignature(key, 'ES256', `${end}.pem`);
