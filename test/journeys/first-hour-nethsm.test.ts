@@ -52,6 +52,8 @@ it('changes the passphrase only on a drained token, and never sends the old one 
   const stranded = (await status()).soleKeys.length;
   await operator.run(`tokens drain a --wait --stranded ${stranded} --reason journey`);
   await operator.run(change);
+  // The old worker left service before the change, so no checkpoint could be signed with the old passphrase.
+  expect(site().broker!.output()).toMatch(/PIN change: changing.*token blocked.*PIN change: changed/s);
   await operator.run('tokens undrain a --reason journey');
   await expectRecovery();
   expect(device.failedLogins).toBe(0);

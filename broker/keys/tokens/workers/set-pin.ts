@@ -1,6 +1,7 @@
 /** Calls C_SetPIN in a dedicated worker, and determines the outcome of an interrupted call. */
 
 import { AdapterError, type TokenConfig } from '../../../../hsm-adapters/adapter.ts';
+import { profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledger.ts';
 import { readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
@@ -57,6 +58,11 @@ export async function setPin(
       }
       // An earlier rejection of `next_pin` no longer applies.
       await ledger.clear(serial);
+      // Even a drained worker signs the audit log, and this kind would send the old PIN. Its next login is on hold.
+      if (profileOf(token)?.loginPerSession) {
+        await token.current.adapter.reconnect();
+        await waitUntilStarted(token);
+      }
       await changer.changePin();
       return undefined;
     } catch (error) {
