@@ -4,6 +4,7 @@ import type { IdentityFacts } from './names/identity-facts.ts';
 import type { RequestContext } from './names/request-context.ts';
 import type { Content, FactsType, Operation } from './operations.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
+import type { Pattern } from './rule/pattern.ts';
 import type { Ownership, Tenant } from './tenant.ts';
 
 /** `now` sets `nbf` to the signing time; `none` omits it. */
@@ -216,6 +217,9 @@ export interface RotationPolicy {
   /** Rotation waits for workloads that fetched the key within this period. */
   readonly lookbackMs: number | undefined;
   readonly afterLimit: 'stop' | 'activate' | undefined;
+  /** What each new version needs before an operator, or a workload in `confirmedBy`, confirms it. */
+  readonly needs?: 'certificate' | 'distribution';
+  readonly confirmedBy?: readonly Pattern[];
 }
 
 /** A compiled policy. It is immutable; a reload creates a new one. */

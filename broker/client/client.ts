@@ -191,7 +191,7 @@ export interface PublicKey {
 }
 
 /** The input of `getPublicKey`. */
-export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts'> {
+export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts' | 'passive'> {
   /** Puts every public key in `pem`, if each token holds its own key pair. */
   readonly all?: boolean;
   /** Declares that your verifier also accepts `next`, so a rotation need not wait for it. Not allowed with `version`. */
@@ -282,6 +282,7 @@ const SIGN_CERTIFICATE = method('SignCertificate');
 const SIGN_DSSE = method('SignDsse');
 const SIGN_SSH_CERTIFICATE = method('SignSshCertificate');
 const GET_RECEIPT = method('GetReceipt');
+const CONFIRM_KEY_VERSION = method('ConfirmKeyVersion');
 const GET_TRAIL = method('GetTrail');
 
 const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
@@ -347,7 +348,7 @@ export class LastmileClient implements AsyncDisposable {
 
   /** Not cached, because a rotation can change a key's algorithm. */
   async #soleAlgorithm({ key, version = 0 }: KeyRef, options: CallOptions): Promise<string> {
-    const { algorithms } = await this.getPublicKey({ key, version, all: true }, options);
+    const { algorithms } = await this.getPublicKey({ key, version, all: true, passive: true }, options);
     if (algorithms.length === 1) return algorithms[0]!;
     throw invalidRequest(
       `\`${key}\` has more than one algorithm: set \`algorithm\` to one of ${algorithms.join(', ')}`,
@@ -475,6 +476,17 @@ export class LastmileClient implements AsyncDisposable {
     const closed = this.#closed.signal;
     const stopped = signal ? AbortSignal.any([closed, signal]) : closed;
     return watchKeys(this.#transport, options, stopped);
+  }
+
+  /**
+   * Confirms that a rotation's next version has its certificate or is distributed, so that the broker may activate it.
+   * The key's `rotation.confirmedBy` must name this workload. Idempotent.
+   */
+  async confirmKeyVersion(
+    input: { readonly key: string; readonly version: number },
+    options: CallOptions = {},
+  ): Promise<void> {
+    await this.#transport.unary(CONFIRM_KEY_VERSION, input, options);
   }
 
   /** Returns an inclusion proof for one of the caller's own audit entries, given `log.leafIndex` from its result. */

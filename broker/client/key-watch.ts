@@ -20,12 +20,20 @@ export interface WatchedVersion {
   readonly jwks: readonly Readonly<Record<string, unknown>>[];
   /** For a version in pre-activation, its earliest activation time. Undefined if none is scheduled. */
   readonly usedFrom: Date | undefined;
+  /** When it entered its state. Undefined if unknown. */
+  readonly stateSince?: Date | undefined;
+  /** True if a rollback deactivated it. It may be resumed. */
+  readonly rolledBack?: boolean | undefined;
 }
 
 /** A watched key with all its versions. */
 export interface WatchedKey {
   readonly key: string;
   readonly purpose: string;
+  /** `certificate` or `distribution`, if each new version must be confirmed before its activation. */
+  readonly needs?: string | undefined;
+  /** True if this client may call `confirmKeyVersion` for the key. */
+  readonly mayConfirm?: boolean | undefined;
   /** Oldest first. */
   readonly versions: readonly WatchedVersion[];
 }
@@ -43,6 +51,8 @@ export interface WatchOptions {
   readonly keys?: readonly string[];
   /** The JOSE algorithms that your verifier supports. The broker then rejects a rotation to any other algorithm. */
   readonly accepts?: readonly string[];
+  /** Set if you do not verify with the result. The call then neither delays a rotation nor acknowledges a version. */
+  readonly passive?: boolean;
   /** Ends the watch. */
   readonly signal?: AbortSignal;
   /** Deadline for the first response only. */
@@ -56,7 +66,7 @@ const POLL_MS = 30_000;
 /** @param stopped ends the watch without an error */
 export async function* watchKeys(
   transport: Transport,
-  { keys = [], accepts = [], ...first }: Omit<WatchOptions, 'signal'>,
+  { keys = [], accepts = [], passive = false, ...first }: Omit<WatchOptions, 'signal'>,
   stopped: AbortSignal,
 ): AsyncGenerator<WatchedKeys, void, undefined> {
   let cursor = '';
@@ -65,7 +75,7 @@ export async function* watchKeys(
     const time = isFirst ? first : { deadlineMs: POLL_MS };
     let answer: WatchKeysResponse__Output;
     try {
-      answer = await transport.unary(WATCH_KEYS, { cursor, keys, accepts } as WatchKeysRequest, {
+      answer = await transport.unary(WATCH_KEYS, { cursor, keys, accepts, passive } as WatchKeysRequest, {
         ...time,
         signal: stopped,
       });
@@ -96,12 +106,21 @@ function shouldRetry(error: unknown): boolean {
   );
 }
 
-function watchedKey({ key, purpose, versions }: WatchKeysResponse__Output['keys'][number]): WatchedKey {
+function watchedKey({
+  key,
+  purpose,
+  versions,
+  needs,
+  mayConfirm,
+}: WatchKeysResponse__Output['keys'][number]): WatchedKey {
   return {
     key,
     purpose,
-    versions: versions.map(({ jwks, usedFrom, ...version }) => ({
+    ...(needs && { needs, mayConfirm }),
+    versions: versions.map(({ jwks, usedFrom, stateSince, rolledBack, ...version }) => ({
       ...version,
+      ...(stateSince && { stateSince: new Date(stateSince) }),
+      ...(rolledBack && { rolledBack }),
       jwks: jwks.map(readJwk),
       usedFrom: usedFrom === '' ? undefined : new Date(usedFrom),
     })),

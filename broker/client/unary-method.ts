@@ -15,7 +15,8 @@ export type ResponseOf<Definition> =
     ? Output
     : never;
 
-const READ_METHOD = /^(?:Get|List|Watch)/;
+/** These are safe to repeat without a request id. A confirmation is no read, but it is idempotent. */
+const READ_METHOD = /^(?:Get|List|Watch|ConfirmKeyVersion$)/;
 
 /** Describes a `lastmile.v1` method. `messages` is the prefix of its request and response type names. */
 export function unaryMethod<In extends object, Out extends object>(

@@ -46,7 +46,7 @@ export function withRestrictions(version: KeyVersion, pending: readonly KeyRestr
   let now = version;
   for (const [name, number, wanted, at] of pending) {
     if (name !== version.name || number !== version.version) continue;
-    const state = stateAfterRestriction(now.state, wanted) as KeyState;
+    const state = stateAfterRestriction(now, wanted) as KeyState;
     if (state !== now.state) now = { ...now, state, stateSince: at };
     if (wanted.startsWith('compromised') && now.compromisedAt === '') now = { ...now, compromisedAt: at };
   }

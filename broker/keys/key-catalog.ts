@@ -7,7 +7,13 @@ import type { EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
-import { KeyRows, type KeyStore, type KeyVersionRow, type RotationStep } from '../state/tables/key-rows.ts';
+import {
+  isRolledBack,
+  KeyRows,
+  type KeyStore,
+  type KeyVersionRow,
+  type RotationStep,
+} from '../state/tables/key-rows.ts';
 import { sha256Text } from './algorithms.ts';
 import { fromRow, type KeyRestriction, keysNamedIn, storedSpec, withRestrictions } from './catalog-rows.ts';
 import { isCompromised, isInService, type KeyState } from './key-state.ts';
@@ -203,13 +209,13 @@ export class KeyCatalog {
     to: KeyState,
     unchanged: readonly KeyVersion[] = [],
     during?: RotationStep,
+    at: string = new Date().toISOString(),
   ): Promise<readonly KeyVersion[] | undefined> {
     const [first] = versions;
     if (first === undefined) return [];
     // The store compares the expected states with its own, so it needs the pending restrictions first.
     if ([...this.#unstored].some(([name]) => name === first.name)) await this.#writes.settle();
     const before = this.#changes;
-    const at = new Date().toISOString();
     const changes = [
       ...versions.map(({ version, state, stateSince }) => ({ version, from: state, since: stateSince, to })),
       ...unchanged.map(({ version, state }) => ({ version, from: state, to: state })),
@@ -262,9 +268,15 @@ export class KeyCatalog {
         this.#changed(name);
       },
       write: async () => {
-        await this.#store.restrict(...restriction).catch((error: unknown) => {
+        const unlessDown = (error: unknown): void => {
           if (!(error instanceof Failure && error.reason === 'STATE_UNAVAILABLE')) throw error;
-        });
+        };
+        // An older peer's `restrict` does not suspend a rolled-back version, but it follows this.
+        if (this.#cluster !== undefined && to === 'suspended' && isRolledBack(current)) {
+          const change = { version, from: current.state, since: current.stateSince, to };
+          await this.#store.changeStates(name, [change], restriction[3]).catch(unlessDown);
+        }
+        await this.#store.restrict(...restriction).catch(unlessDown);
         this.#unstored.delete(restriction);
         if (this.#cluster !== undefined) await this.reload(name);
       },

@@ -1,13 +1,14 @@
 /** Checks that a key's purpose, state and algorithms suit a request that the policy has already allowed. */
 
 import { type Algorithm, parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
-import type { Decision } from '../../policy/decision.ts';
+import type { Decision, PolicySet } from '../../policy/decision.ts';
 import type { Operation } from '../../policy/operations.ts';
 import { operationsReturning, PURPOSE_OF } from '../../policy/operations.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
 import type { Reason } from '../proto/reasons.ts';
+import { isRolledBack } from '../state/tables/key-rows.ts';
 import { type Permitted, type RefusalHandler, Refused, type Use } from './use.ts';
 
 /** Operations that only check existing output, and so still work with a version that may no longer produce any. */
@@ -34,6 +35,25 @@ function isInUse({ state }: KeyVersion, step: Step): boolean {
   return isReading(step) ? reads : makes;
 }
 
+/** How long a rolled-back version of a key with `rotation.needs` still signs, while agents reload their applications. */
+const ROLLBACK_GRACE_MS = 300_000;
+
+/** True if the use pins a version in its grace. Suspending the version that replaced it also ends the grace. */
+export function isInGrace(
+  use: Use,
+  version: KeyVersion,
+  catalog: Pick<KeyCatalog, 'find'>,
+  policy: PolicySet,
+): boolean {
+  return (
+    isRolledBack(version) &&
+    isVersionPinned(use) &&
+    Math.abs(Date.now() - Date.parse(version.stateSince)) < ROLLBACK_GRACE_MS &&
+    policy.keyTerms(version.name)?.rotation.needs !== undefined &&
+    catalog.find(version.name, 0) !== undefined
+  );
+}
+
 /** True if the version's purpose and state allow the operation. For `re-encrypt`, checks the encrypting half. */
 export function canPerform(version: KeyVersion, operation: Operation): boolean {
   const step = { operation: operation === 're-encrypt' ? 'encrypt' : operation } as const;
@@ -53,12 +73,14 @@ export function checkKeyState(
   permitted: Permitted,
   catalog: Pick<KeyCatalog, 'find' | 'versions' | 'isNextAwaited'>,
   stage: 'before' | 'used' | 'released',
+  policy: PolicySet,
 ): Failure | undefined {
   const { call, version } = permitted;
   if (version === undefined) return undefined;
   const now = catalog.find(version.name, version.version);
   // Version objects are immutable, so any change produces a different object.
-  if (now === version) return undefined;
+  if (now === version && !isRolledBack(now)) return undefined;
+  if (now !== undefined && isInGrace(permitted, now, catalog, policy)) return undefined;
   if (now !== undefined && (stage === 'before' ? isInUse(now, permitted) : STATE_USES[now.state].reads))
     // The version has just been marked compromised. Force a retry, so that the audit entry carries the mark.
     return stage === 'released' || isCompromised(now.state) === isCompromised(version.state)
@@ -112,12 +134,13 @@ export function resolveKeyAlgorithm(
   version: KeyVersion,
   decision: Decision,
   onRefusal: RefusalHandler,
+  hasGrace = false,
 ): Algorithm | undefined {
   const { operation } = use;
   const refuse = (reason: Reason, text: string): undefined =>
     void onRefusal(new Refused(use, new Failure(reason, text), decision));
   const { state, purpose, algorithms } = version;
-  if (!isInUse(version, use)) onRefusal(new Refused(use, unusable(state), decision));
+  if (!hasGrace && !isInUse(version, use)) onRefusal(new Refused(use, unusable(state), decision));
   if (onlyDecrypts(version, use))
     refuse('KEY_UNUSABLE', 'the key only decrypts: its use count outside Lastmile is unknown');
   if (purpose !== PURPOSE_OF[operation]) return refuse('REQUEST_INVALID', `the key is for ${purpose}`);

@@ -72,6 +72,7 @@ import type { RepeatableResult, RetryState } from './idempotency/retry-state.ts'
 import {
   checkKeyState,
   isDecrypting,
+  isInGrace,
   isVersionPinned,
   noActiveVersion,
   resolveKeyAlgorithm,
@@ -268,7 +269,13 @@ export class KeyUseSteps {
     if (freezes.isFrozen('key', key)) onRefusal(new Refused(use, keyFrozen(), decision));
     const tooOld = minDecrypt.objection(version);
     if (tooOld !== undefined) onRefusal(new Refused(use, tooOld, decision));
-    const jose = resolveKeyAlgorithm(use, version, decision, onRefusal);
+    const jose = resolveKeyAlgorithm(
+      use,
+      version,
+      decision,
+      onRefusal,
+      isInGrace(use, version, catalog, this.#options.policy()),
+    );
     if (jose === undefined) return undefined;
     const algorithm = isDecrypting(use) ? use.algorithm : jose;
     const permitted = { ...use, algorithm, decision, version, jose };
@@ -460,7 +467,7 @@ export class KeyUseSteps {
       return denied();
     if (this.#isStale(permitted, consumed)) return staleReplicaFailure();
     const state =
-      checkKeyState(permitted, catalog, stage) ??
+      checkKeyState(permitted, catalog, stage, this.#options.policy()) ??
       minDecrypt.objection(permitted.version) ??
       minDecrypt.objection(permitted.opened);
     if (state !== undefined) return state;
@@ -703,7 +710,10 @@ export class KeyUseSteps {
     const { caller, key, version } = permitted;
     if (version === undefined) return;
     const { id } = caller.identity.spiffeId;
-    this.#options.consumers.used(id, caller, key, version.version, isVersionPinned(permitted));
+    const isPinned = isVersionPinned(permitted);
+    // With `needs`, a caller that pins a version delays its deactivation, and not the activation of the next.
+    const holds = isPinned && this.#options.policy().keyTerms(key)?.rotation.needs === undefined;
+    this.#options.consumers.used(id, caller, key, version.version, isPinned, holds);
   }
 
   /**

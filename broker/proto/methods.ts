@@ -36,6 +36,7 @@ const KEY_USE = [
   'SignCertificate',
   'SignDsse',
   'SignSshCertificate',
+  'ConfirmKeyVersion',
 ] as const;
 const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
 
@@ -75,6 +76,7 @@ const ADMIN = {
   PauseRotation: { effect: 'restrictive', tenant: 'key' },
   ResumeRotation: { effect: 'permissive', tenant: 'key' },
   RollBackRotation: { effect: 'mixed', tenant: 'key' },
+  ConfirmRotation: { effect: 'permissive', tenant: 'key' },
   PlanRotations: { effect: 'none' },
   StartRotationPlan: { effect: 'permissive' },
   ListRotationPlans: { effect: 'none' },

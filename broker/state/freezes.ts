@@ -101,11 +101,13 @@ export class Freezes {
     readonly spiffeId?: string | undefined;
   }): boolean {
     if (this.#rows.size === 0) return false;
+    return this.isFrozen('approver', id) || (spiffeId !== undefined && this.isWorkloadFrozen(spiffeId));
+  }
+
+  isWorkloadFrozen(spiffeId: string): boolean {
     return (
-      this.isFrozen('approver', id) ||
-      (spiffeId !== undefined &&
-        (this.isFrozen('workload', spiffeId) ||
-          this.isFrozen('trust-domain', parseSpiffeId(spiffeId).trustDomain)))
+      this.isFrozen('workload', spiffeId) ||
+      this.isFrozen('trust-domain', parseSpiffeId(spiffeId).trustDomain)
     );
   }
 

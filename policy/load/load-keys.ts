@@ -5,7 +5,7 @@ import type { KeyPolicy, PolicySet, Publication, RotationPolicy } from '../decis
 import { parseDuration } from '../names/duration.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
-import { type Pattern, parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
+import { type Pattern, parseKeyPattern, parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import { isDefinitelyOpen, MAX_CLOCK_UNCERTAINTY_MS, type Window } from '../rule/windows.ts';
 import type { KeyTermsDocument } from '../schema/key-schema.ts';
@@ -116,6 +116,8 @@ function loadRotation(
     waitLimit,
     lookback,
     afterLimit,
+    needs,
+    confirmedBy,
   }: NonNullable<KeyTermsDocument['rotation']>,
   shortestMs: number,
   i: number,
@@ -143,6 +145,11 @@ function loadRotation(
       path('windows'),
       '`windows` applies only to automatic rotation: set `every` or `afterUses`',
     );
+  if (confirmedBy !== undefined && needs === undefined)
+    report.refuse(
+      path('confirmedBy'),
+      '`confirmedBy` has no effect alone: set `needs` to `certificate` or `distribution`',
+    );
   return {
     everyMs,
     afterUses,
@@ -151,6 +158,10 @@ function loadRotation(
     waitLimitMs: milliseconds(waitLimit),
     lookbackMs,
     afterLimit,
+    ...(needs && {
+      needs,
+      confirmedBy: loadPatterns(confirmedBy ?? [], parseSpiffeIdPattern, path('confirmedBy'), report),
+    }),
   };
 }
 

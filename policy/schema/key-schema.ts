@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { SIGNATURE_ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
 import { REGION, REGION_RULE } from '../names/region.ts';
 import { window } from './rule-schema.ts';
-import { duration, id, keyPatterns, owner } from './schema-parts.ts';
+import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';
 
 export const MAX_KEY_TERMS = 1024;
 
@@ -76,10 +76,19 @@ const rotation = z
       .describe(
         'How long the previous version stays active for callers that pin it. By default it stays until its last JWT or certificate expires or, if it produced anything else, until an operator deactivates it.',
       ),
+    needs: z
+      .enum(['certificate', 'distribution'])
+      .optional()
+      .describe(
+        'Each new version needs a `certificate`, or `distribution` of its public key by hand. A rotation activates it only after a confirmation, and keeps the previous version while workloads sign with it.',
+      ),
+    confirmedBy: workloadPatterns
+      .optional()
+      .describe('The workloads that may confirm a version under `needs`. By default, only operators can.'),
     waitLimit: duration
       .optional()
       .describe(
-        'How long to wait after `overlap` for workloads that fetch public keys from the broker or pin versions, and have not yet seen the next version. Defaults to `1d`.',
+        'How long to wait after `overlap` for workloads that fetch public keys from the broker or pin versions, and have not yet seen the next version. With `needs`, also how long to wait after `keep` for workloads that sign with the previous one. Defaults to `1d`.',
       ),
     lookback: duration
       .optional()
@@ -90,7 +99,7 @@ const rotation = z
       .enum(['stop', 'activate'])
       .optional()
       .describe(
-        'The action when `waitLimit` expires: `stop` (the default) pauses until an operator resumes the rotation, and `activate` activates the next version anyway.',
+        'The action when `waitLimit` expires: `stop` (the default) pauses until an operator resumes the rotation, and `activate` continues anyway. Neither skips a confirmation.',
       ),
   })
   .describe('Rotation settings. An operator can override them for a manual rotation.');

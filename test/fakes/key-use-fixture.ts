@@ -106,6 +106,7 @@ export class KeyUseFixture {
   viewAgeMs = 0;
   /** What is planned for keys. */
   rotations: ReturnType<KeyUseOptions['rotations']> = [];
+  confirmations!: ReturnType<NonNullable<KeyUseOptions['confirmations']>>;
   readonly tokens: readonly FakeToken[];
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;
@@ -176,6 +177,7 @@ export class KeyUseFixture {
       clock: { now: () => Date.now(), doubtMs: () => 0 },
       generation: () => 7,
       rotations: () => this.rotations,
+      confirmations: () => this.confirmations,
       minDecrypt: this.minDecrypt,
       consumers: this.consumers,
       isSampled: () => this.isSampled,

@@ -121,6 +121,7 @@ export class RotatingFixture {
       tell: (type, data) => void this.notices.push({ type, ...data }),
       log: () => undefined,
     });
+    keys.confirmations = this.rotating.rotations;
   }
 
   admin<T = object>(method: string, request: object): Promise<T> {

@@ -9,6 +9,7 @@ export const NOTIFICATION_TYPES = [
   'approval.withdrawn',
   'approval.expired',
   'emergency.used',
+  'rotation.waiting',
   'rotation.stopped',
   'rotation.late',
   'reconciliation.finding',

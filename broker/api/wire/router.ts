@@ -60,6 +60,7 @@ const UNMETERED_METHODS: ReadonlySet<string> = new Set([
   'GetPublicKey',
   'GetIdentity',
   'GetTrail',
+  'ConfirmKeyVersion',
 ]);
 /** A watch that waited this long is not throttled, so that thousands of replicas are notified promptly. */
 const LONG_WATCH_MS = 10_000;

@@ -21,6 +21,7 @@ import type { SignStreamRequest__Output } from '../../proto/gen/lastmile/v1/Sign
 import type { VerifyMacRequest__Output } from '../../proto/gen/lastmile/v1/VerifyMacRequest.ts';
 import type { VerifyRequest__Output } from '../../proto/gen/lastmile/v1/VerifyRequest.ts';
 import type { WatchKeysRequest__Output } from '../../proto/gen/lastmile/v1/WatchKeysRequest.ts';
+import { isRolledBack } from '../../state/tables/key-rows.ts';
 import type { KeyUseHandlers } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 import { wireStatus } from '../wire/status.ts';
@@ -68,6 +69,8 @@ export function keyUseHandlers(
   const listKeysResponse = reply('ListKeysResponse');
   const watchKeysRequest = message<WatchKeysRequest__Output>('WatchKeysRequest');
   const watchKeysResponse = reply('WatchKeysResponse');
+  const confirmRequest = message<{ key: string; version: number }>('ConfirmKeyVersionRequest');
+  const confirmResponse = reply('ConfirmKeyVersionResponse');
   const receiptRequest = message<GetReceiptRequest__Output>('GetReceiptRequest');
   const receiptResponse = reply('GetReceiptResponse');
 
@@ -205,6 +208,11 @@ export function keyUseHandlers(
       return watchKeysResponse({ ...news, keys: news.keys.map(watchedKey) });
     },
 
+    ConfirmKeyVersion: async (caller, call, payload) => {
+      await keyUse.confirmation.confirm(caller, call, confirmRequest.decode(payload));
+      return confirmResponse({});
+    },
+
     GetReceipt: async (caller, call, payload) => {
       const { leafIndex } = receiptRequest.decode(payload);
       await keyUse.standing.identify(caller, call, 'get-receipt');
@@ -231,18 +239,22 @@ async function plaintextFor({ seal }: Caller, plaintext: Uint8Array): Promise<ob
   return seal === undefined ? { plaintext } : { sealedPlaintext: await seal(plaintext) };
 }
 
-function watchedKey({ name, versions }: WatchedKey): object {
+function watchedKey({ name, versions, needs, mayConfirm }: WatchedKey): object {
   return {
     key: name,
+    needs,
+    mayConfirm,
     purpose: versions[0].version.purpose,
     versions: versions.map(
-      ({ version: { version, state, algorithms }, publicKeys, isWithdrawn, usedFrom }) => ({
+      ({ version: { version, state, stateSince, algorithms }, publicKeys, isWithdrawn, usedFrom }) => ({
         version,
         state,
         algorithms,
         kids: publicKeys.map(({ kid }) => kid),
         jwks: isWithdrawn ? [] : publicKeys.map(({ jwk }) => JSON.stringify(jwk)),
         usedFrom,
+        stateSince,
+        rolledBack: isRolledBack({ state, stateSince }),
       }),
     ),
   };

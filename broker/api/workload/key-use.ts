@@ -8,6 +8,7 @@ import type { IdempotencyStores } from '../../keyuse/idempotency/retry-state.ts'
 import { KeyUseDryRun } from '../../keyuse/operations/dry-run.ts';
 import { Encryption } from '../../keyuse/operations/encryption.ts';
 import { IssuerSigning } from '../../keyuse/operations/issuer-signing.ts';
+import { KeyConfirmation, type KeyConfirmationOptions } from '../../keyuse/operations/key-confirmation.ts';
 import { KeyLookup } from '../../keyuse/operations/key-lookup.ts';
 import { KeyWatch, type KeyWatchOptions } from '../../keyuse/operations/key-watch.ts';
 import { MessageAuthentication } from '../../keyuse/operations/message-authentication.ts';
@@ -22,6 +23,7 @@ import { type IdempotentRunner, idempotentRunners } from './idempotent.ts';
 export interface KeyUseOptions
   extends Omit<KeyUseStepsOptions, 'standing'>,
     Pick<CallerValidatorOptions, 'administrators'>,
+    Pick<KeyConfirmationOptions, 'confirmations'>,
     Pick<KeyWatchOptions, 'rotations'> {
   readonly verifier: SignatureVerifier;
   readonly encryptions: EncryptionCounter;
@@ -43,6 +45,7 @@ export class KeyUse {
   readonly random: RandomBytes;
   readonly lookup: KeyLookup;
   readonly watch: KeyWatch;
+  readonly confirmation: KeyConfirmation;
   readonly foresight: KeyUseDryRun;
   /** Returns the idempotency wrapper for the named method. */
   readonly once: (method: string) => IdempotentRunner;
@@ -62,6 +65,7 @@ export class KeyUse {
     this.random = new RandomBytes(steps);
     this.lookup = new KeyLookup(steps, policy, catalog, options.consumers);
     this.watch = new KeyWatch({ ...options, steps });
+    this.confirmation = new KeyConfirmation(steps, options);
     this.foresight = new KeyUseDryRun(steps, policy, consumption);
     this.#responseCache = new ResponseCache({
       requests,

@@ -62,6 +62,7 @@ export async function soleAlgorithm(
   const { algorithms } = await client.getPublicKey({
     key,
     all: true,
+    passive: true,
     ...(version === undefined ? {} : { version }),
   });
   if (algorithms.length === 1) return algorithms[0]!;

@@ -44,7 +44,7 @@ const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
   },
   resume: {
     method: 'ResumeKeyVersion',
-    description: 'Resume a suspended key version, or cancel its scheduled destruction.',
+    description: 'Resume a suspended or rolled-back key version, or cancel its scheduled destruction.',
     example: `payments/jwt@2 --reason 'ticket 4711: nothing found'`,
     outcome: (id, stillDecrypts, state) =>
       stillDecrypts
@@ -85,8 +85,36 @@ const SINCE = [
 
 export function addKeyLifecycle(keys: Command, context: CliContext): void {
   addPrepare(keys, context);
+  addConfirm(keys, context);
   for (const [name, verb] of Object.entries(STATE_COMMANDS)) addStateCommand(keys, context, name, verb);
   addUses(keys, context);
+}
+
+function addConfirm(keys: Command, context: CliContext): void {
+  const command = keys
+    .command('confirm')
+    .description(
+      "Confirm that a rotation's next version has its certificate or is distributed. The rotation then activates it after the overlap. For keys with `rotation.needs`.",
+    )
+    .argument('<key@version...>', 'key versions, such as web/tls@2')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .addHelpText('after', "\nExample:\n  lastmile keys confirm web/tls@2 --reason 'certificate installed'\n")
+    .action((ids: readonly string[], { reason, ...flags }: StateFlags) =>
+      withControlClient(context, flags, (client) =>
+        applyToEach(
+          context,
+          flags.json === true,
+          ids,
+          async (id) => {
+            const named = parseKeyVersionArgument(id);
+            return { ...named, ...(await client.admin('ConfirmRotation', { ...named, reason })) };
+          },
+          ({ key, version }) =>
+            `${printable(key)}@${version} is confirmed; ${lastmile`keys rotation list`} shows any other wait`,
+        ),
+      ),
+    );
+  withConnection(command, context);
 }
 
 function addUses(keys: Command, context: CliContext): void {

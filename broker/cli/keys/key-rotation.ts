@@ -19,7 +19,7 @@ const CHANGES = {
   resume: ['ResumeRotation', 'Resume a rotation that is paused, or that timed out waiting for workloads.'],
   'roll-back': [
     'RollBackRotation',
-    'Cancel a rotation, and restore the previous version if the new one is already active.',
+    'Cancel a rotation, and restore the previous version if the new one is already active. The new one still verifies and decrypts.',
   ],
 } as const;
 

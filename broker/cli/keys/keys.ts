@@ -362,7 +362,7 @@ function keyTable(versions: readonly KeyVersion__Output[]): string {
       v.version,
       v.purpose,
       v.algorithms.join(','),
-      v.state,
+      stateText(v),
       `${v.replicas.filter(({ state }) => state === 'live').length}/${v.madeWith}`,
       v.replicas
         .filter(({ state }) => state !== 'taken-off')
@@ -393,7 +393,7 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
     ['version', v.version],
     ['purpose', v.purpose],
     ['algorithms', v.algorithms.join(', ')],
-    ['state', v.state],
+    ['state', stateText(v)],
     ['created', v.createdAt],
     ['provenance', v.provenance],
     ['once extractable', v.onceExtractable ? 'yes: a copy may exist outside the token' : ''],
@@ -436,4 +436,8 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
 /** Replaces characters other than printable ASCII and newlines, which valid PEM never contains. */
 function pemText(pem: string): string {
   return `${pem.replace(/[^\n -~]/g, '?').trimEnd()}\n`;
+}
+
+function stateText({ state, rolledBack }: KeyVersion__Output): string {
+  return rolledBack ? `${state} (rolled back)` : state;
 }

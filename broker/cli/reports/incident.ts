@@ -17,7 +17,8 @@ const EXAMPLES = 10;
 const HOURLY = ['unusual-rate', 'decryption-spike'];
 const OLDER_COMMANDS =
   'The log covers the period of this report, but not all time before it. Older commands with this reference would be missing.';
-const ROTATION_STEP = /^Admin\.((Prepare|Activate|Deactivate)KeyVersion|(Pause|Resume|RollBack)Rotation)$/;
+const ROTATION_STEP =
+  /^Admin\.((Prepare|Activate|Deactivate)KeyVersion|(Pause|Resume|RollBack|Confirm)Rotation)$|^KeyUse\.ConfirmKeyVersion$/;
 
 type IncidentQuery = { reference: string } & Partial<Record<'since' | 'detectedAt', string | undefined>>;
 type Subject = ReturnType<typeof subjectOf>;

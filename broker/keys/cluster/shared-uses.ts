@@ -18,6 +18,12 @@ const UNAWARE = {
   question: z.object({ key: z.string(), version: z.number(), since: z.number() }),
   answer: z.object({ workloads: z.array(z.string()), hasOthers: z.boolean() }),
 };
+const SIGNERS = {
+  name: 'signers',
+  words: 'which of its workloads sign with the previous version',
+  question: UNAWARE.question,
+  answer: z.array(z.string()),
+};
 const USES = {
   name: 'uses',
   words: 'its uses of the key',
@@ -60,7 +66,7 @@ export class SharedUses {
 
   constructor(
     questions: PeerQueries,
-    consumers: Pick<KeyConsumers, 'unawareOf'>,
+    consumers: Pick<KeyConsumers, 'unawareOf' | 'signersOf'>,
     reader: LoggedUses & VersionUses,
   ) {
     this.#questions = questions;
@@ -69,6 +75,9 @@ export class SharedUses {
       const { workloads, hasOthers } = consumers.unawareOf(key, version, since);
       return { workloads: workloads.slice(0, MAX_WORKLOADS), hasOthers };
     });
+    questions.answer(SIGNERS, ({ key, version, since }) =>
+      consumers.signersOf(key, version, since).slice(0, MAX_WORKLOADS),
+    );
     questions.answer(USES, async ({ key, versions }) =>
       summed((await reader.versionUses(key)).filter(({ version }) => versions.includes(version))),
     );
@@ -81,6 +90,11 @@ export class SharedUses {
   async unawareOf(key: string, version: number, since: number) {
     const asking = { of: 'live', limitMs: ANSWER_MS } as const;
     return [...(await this.#questions.ask(UNAWARE, { key, version, since }, asking)).values()];
+  }
+
+  async signersOf(key: string, version: number, since: number): Promise<readonly string[]> {
+    const asking = { of: 'listed', limitMs: ANSWER_MS } as const;
+    return [...(await this.#questions.ask(SIGNERS, { key, version, since }, asking)).values()].flat();
   }
 
   /** Pass `live` only if an undercount is harmless. @throws see `PeerQueries.ask` */

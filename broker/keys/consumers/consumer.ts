@@ -11,6 +11,8 @@ export interface VersionActivity extends Omit<ConsumerRow, 'stated'> {
   usedAt: number;
   lookedAt: number;
   writtenAt: number;
+  /** When it last pinned the version for new output at this broker. Not stored. */
+  pinnedAt?: number;
 }
 
 export interface Consumer {

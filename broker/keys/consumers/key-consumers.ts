@@ -124,7 +124,9 @@ export class KeyConsumers {
     if (consumer === undefined || consumer.traces.size === MAX_VERSIONS) return;
     const { statements } = consumer;
     statements.restore(stated);
-    consumer.traces.set(row.version, { ...row, statements, writtenAt: this.#options.now() });
+    // Assume that the uses pinned the version, and went on for as long as they could have stayed unwritten.
+    const pinnedAt = row.usedAt && Math.min(this.#options.now(), row.usedAt + WRITE_AGAIN_MS);
+    consumer.traces.set(row.version, { ...row, statements, pinnedAt, writtenAt: this.#options.now() });
     consumer.usedAt = Math.max(consumer.usedAt, row.usedAt);
     consumer.lookedAt = Math.max(consumer.lookedAt, row.lookedAt);
     // Assume the latest fetch that could have gone unwritten.
@@ -138,16 +140,24 @@ export class KeyConsumers {
   }
 
   /** `isNamed` means that the caller pinned the version for new output, so it would not follow a rotation. */
-  used(workload: string, connection: Connection, key: string, version: number, isNamed: boolean): void {
+  used(
+    workload: string,
+    connection: Connection,
+    key: string,
+    version: number,
+    isNamed: boolean,
+    holdsActivation = isNamed,
+  ): void {
     const now = this.#options.now();
-    const consumer = this.#consumer(key, workload, isNamed ? now : 0);
+    const consumer = this.#consumer(key, workload, holdsActivation ? now : 0);
     if (consumer === undefined) return;
     const trace = this.#traceOf(consumer, key, version);
     const isNew = trace.usedAt === 0;
     trace.usedAt = now;
     consumer.usedAt = now;
     this.#recordActivity(consumer, connection, trace, now, isNew);
-    if (isNamed) this.looked(workload, connection, key, version);
+    if (isNamed) trace.pinnedAt = now;
+    if (holdsActivation) this.looked(workload, connection, key, version);
   }
 
   /** Records a fetch of public keys up to `version`. `accepts` is undefined if the RPC cannot declare algorithms. */
@@ -244,6 +254,13 @@ export class KeyConsumers {
     );
     const hasOthers = users.othersLookedAt > 0 && users.othersLookedAt >= since;
     return { workloads: unaware.map(({ workload }) => workload).sort(), hasOthers };
+  }
+
+  /** Lists the workloads that pinned `version` for new output after `since`. */
+  signersOf(key: string, version: number, since: number): readonly string[] {
+    return [...(this.#keys.get(key)?.consumers.values() ?? [])]
+      .filter(({ traces }) => (traces.get(version)?.pinnedAt ?? 0) > since)
+      .map(({ workload }) => workload);
   }
 
   /** Lists the workloads that fetched the key within `lookbackMs`, with the algorithms that they accept. */
@@ -347,7 +364,10 @@ export class KeyConsumers {
         // Dequeue before writing, so that an update during the write queues the row again.
         for (const trace of batch) this.#unwritten.delete(trace);
         await store.put(
-          batch.map(({ writtenAt: _then, statements, ...row }) => ({ ...row, stated: statements.stored })),
+          batch.map(({ writtenAt: _then, pinnedAt: _pinned, statements, ...row }) => ({
+            ...row,
+            stated: statements.stored,
+          })),
         );
       }
       if (now() - this.#prunedAt > FETCH_STALE_MS) await this.#prune(now());

@@ -24,7 +24,7 @@ describe('a version of a key', () => {
   /** NIST SP 800-57 part 1 revision 5, figure 5, written out once more. */
   const ALLOWED: Readonly<Record<KeyState, readonly Transition[]>> = {
     'pre-activation': ['activate', 'compromise'],
-    active: ['suspend', 'deactivate', 'compromise'],
+    active: ['suspend', 'deactivate', 'roll-back', 'compromise'],
     suspended: ['resume', 'compromise'],
     deactivated: ['compromise', 'destroy'],
     'compromised-decrypts': ['compromise', 'destroy'],

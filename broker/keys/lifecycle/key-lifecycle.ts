@@ -3,7 +3,7 @@
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import type { RotationStep } from '../../state/tables/key-rows.ts';
+import { isRolledBack, type RotationStep, rollbackTime } from '../../state/tables/key-rows.ts';
 import type { SharedKeys } from '../cluster/shared-keys.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isInService, type KeyState } from '../key-state.ts';
@@ -15,6 +15,7 @@ export type Transition =
   | 'suspend'
   | 'resume'
   | 'deactivate'
+  | 'roll-back'
   | 'compromise'
   | 'destroy'
   | 'compromise --still-decrypt'
@@ -36,6 +37,7 @@ export const TRANSITIONS: Readonly<
   suspend: { from: ['active'], to: 'suspended' },
   resume: { from: ['suspended', 'destroy-scheduled'], to: 'active' },
   deactivate: { from: ['active'], to: 'deactivated' },
+  'roll-back': { from: ['active'], to: 'deactivated' },
   compromise: {
     from: [
       'pre-activation',
@@ -113,7 +115,8 @@ export class KeyLifecycle {
         continue;
       }
       const others = this.#catalog.versions(name).filter((one) => one.version === remaining);
-      const changed = await this.#catalog.changeStates([current], to, others, step);
+      const at = transition === 'roll-back' ? rollbackTime(new Date().toISOString()) : undefined;
+      const changed = await this.#catalog.changeStates([current], to, others, step, at);
       if (changed !== undefined) return changed[0]!;
       if (step !== undefined)
         throw new Failure('CONFLICT', `${current.id} or its rotation has changed at another broker`);
@@ -188,17 +191,23 @@ export class KeyLifecycle {
 
 /** True if the transition only removes permissions, even if the version's state has changed concurrently. */
 function isRestriction(transition: Transition, { state }: KeyVersion): boolean {
-  if (transition === 'suspend' || transition === 'deactivate') return state === 'active';
-  return transition === 'compromise' || transition === 'compromise --still-decrypt';
+  if (transition === 'deactivate') return state === 'active';
+  return (
+    transition === 'suspend' || transition === 'compromise' || transition === 'compromise --still-decrypt'
+  );
 }
 
-function isAllowed(transition: Transition, { state, purpose }: KeyVersion): boolean {
+function isAllowed(transition: Transition, version: KeyVersion): boolean {
+  if (isRolledBack(version) && (transition === 'resume' || transition === 'suspend')) return true;
+  const { state, purpose } = version;
   const { from, to } = TRANSITIONS[transition];
   return from.includes(state) && (to !== 'compromised-decrypts' || purpose === 'encrypt');
 }
 
 function transitionHint(current: KeyVersion, transition: Transition): string {
   if (current.state === TRANSITIONS[transition].to) return ' already';
-  const ways = (Object.keys(TRANSITIONS) as Transition[]).filter((way) => isAllowed(way, current));
+  const ways = (Object.keys(TRANSITIONS) as Transition[]).filter(
+    (way) => way !== 'roll-back' && isAllowed(way, current),
+  );
   return ways.length === 0 ? ', permanently' : `: the allowed actions are ${ways.join(', ')}`;
 }

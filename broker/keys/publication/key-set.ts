@@ -38,7 +38,9 @@ export function publishedKeys(
       // Keep reporting a compromise after destruction, which does not make an attacker's signatures trustworthy.
       const lostAt = compromised.get(key.kid);
       const [state, since] =
-        lostAt === undefined ? [version.state, version.stateSince] : (['compromised', lostAt] as const);
+        lostAt === undefined
+          ? [version.state, version.stateSince.replace('+00:00', 'Z')]
+          : (['compromised', lostAt] as const);
       return { ...key, version, publication, state, since };
     });
   });

@@ -21,7 +21,7 @@ interface AwarenessOptions {
   readonly clock: { readonly now: () => number };
 }
 
-/** Activation is blocked because a workload has not fetched the next version. */
+/** A step is blocked because a workload has not fetched the next version, or still signs with the previous one. */
 export class Unaware extends Failure {
   /** True if the wait limit has passed, so an operator must resume the rotation. */
   readonly isStopped: boolean;
@@ -68,17 +68,17 @@ export function awaitedConsumers(
   const isOver = isPastWaitLimit(row, clock.now());
   const goesOn = terms(key)?.rotation.afterLimit === 'activate';
   if ((workloads.length === 0 && !hasOthers) || (isOver && goesOn)) return '';
-  const more = workloads.length - MAX_NAMED;
-  const who = [
-    ...workloads.slice(0, MAX_NAMED),
-    ...(more > 0 ? [`${more} more`] : []),
-    ...(hasOthers ? ['untracked workloads'] : []),
-  ];
-  const what = `${who.join(', ')} ${who.length === 1 && !hasOthers ? 'has' : 'have'} not fetched version ${version}`;
+  const who = [namesOf(workloads), hasOthers ? 'untracked workloads' : ''].filter(Boolean).join(', ');
+  const what = `${who} ${workloads.length === 1 && !hasOthers ? 'has' : 'have'} not fetched version ${version}`;
   if (isOver)
     return `${what}, and the wait limit has passed: ${lastmile`keys rotation resume ${key} --reason '…'`} continues without them`;
   const until = new Date(dueAt(row) + waitMs).toISOString();
   return `${what}; waiting until ${until}, when the rotation ${goesOn ? 'continues' : 'stops'}; resuming does not end this wait, but ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`;
+}
+
+export function namesOf(workloads: readonly string[]): string {
+  const more = workloads.length - MAX_NAMED;
+  return [...workloads.slice(0, MAX_NAMED), ...(more > 0 ? [`${more} more`] : [])].join(', ');
 }
 
 /** Sets the pause flag. Resuming after the wait limit also stops waiting for workloads. */
@@ -87,6 +87,10 @@ export function pausedOrResumed(row: RotationRow, isPaused: boolean, now: number
   return { ...row, isPaused, ...(isWaitOver ? { waitMs: undefined } : {}) };
 }
 
-function isPastWaitLimit(row: RotationRow, now: number): boolean {
-  return row.step === 'activate' && row.waitMs !== undefined && now >= dueAt(row) + row.waitMs;
+export function isPastWaitLimit(row: RotationRow, now: number): boolean {
+  return (
+    (row.step === 'activate' || row.step === 'deactivate') &&
+    row.waitMs !== undefined &&
+    now >= dueAt(row) + row.waitMs
+  );
 }

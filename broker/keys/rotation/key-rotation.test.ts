@@ -148,8 +148,7 @@ describe('a rotation', () => {
       const appended = await audit.append(draft);
       const isBegun = draft.performed === 'unknown';
       if (isBegun && draft.operation === 'Admin.DeactivateKeyVersion')
-        await lifecycle.change('suspend', KEY, 2);
-      if (isBegun && draft.operation === 'Admin.SuspendKeyVersion') await lifecycle.change('suspend', KEY, 1);
+        await lifecycle.change('suspend', KEY, draft.detail?.['rolledBack'] ? 1 : 2);
       return appended;
     };
     await rotations.close();
@@ -254,7 +253,7 @@ describe('a rotation', () => {
       step: 'deactivate',
     });
     await rotations.rollBack(KEY);
-    expect([states(), current()]).toEqual([['active', 'suspended'], 1]);
+    expect([states(), current()]).toEqual([['active', 'deactivated'], 1]);
     await rotations.begin({ ...asked, overlapMs: 0 });
     await options.lifecycle.change('deactivate', KEY, 1);
     expect(await failureOf(rotations.rollBack(KEY))).toMatchObject({ reason: 'CONFLICT' });

@@ -12,9 +12,11 @@ import { isSupersedable, type RotationRow, type RotationStore } from '../../stat
 import { startDueRotations } from './automatic-rotation.ts';
 import { awaitedConsumers, pausedOrResumed, Unaware } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
+import { awaitedConfirmation, confirmed, isConfirmed, unconfirmed } from './rollout-wait.ts';
 import { alreadyRotating, dueAt, type Rotation, type Step } from './rotation-state.ts';
 import {
   applyTransition,
+  followStates,
   type LogKeySteps,
   ROTATION_STEPS,
   type RotationStepOptions,
@@ -32,6 +34,8 @@ export interface RotationsOptions extends RotationStepOptions {
   readonly onChange?: ((key: string) => void) | undefined;
   /** Called once when a rotation stops to wait for an operator, and again after a restart. */
   readonly onStopped?: (rotation: Pick<RotationRow, 'key' | 'version'>) => void;
+  /** Called once when a version starts to await a confirmation, and again after a restart. */
+  readonly onUnconfirmed?: (rotation: Pick<RotationRow, 'key' | 'version'>, todo: string) => void;
   /** Takes a bulk plan's id. */
   readonly isPlanPaused?: (plan: string) => boolean;
   readonly log: Log;
@@ -51,6 +55,8 @@ export class Rotations {
   readonly #waits = new WeakMap<RotationRow, Wait>();
   /** Rotations already reported to `onStopped`. */
   readonly #stopped = new WeakSet<RotationRow>();
+  /** The version last reported to `onUnconfirmed`, by key. */
+  readonly #announced = new Map<string, number>();
   readonly #timers = new Map<string, NodeJS.Timeout>();
   /** Serializes the steps of each key. */
   readonly #work = new SerialWork();
@@ -72,15 +78,23 @@ export class Rotations {
     options.consumers.follow((key) => {
       if (rotations.#problems.has(key)) rotations.#wake(key, 0);
     });
+    options.catalog.follow((key) => {
+      const row = rotations.#rows.get(key ?? '');
+      if (key === undefined) rotations.recheck();
+      else if (row !== undefined && row.version > 0) rotations.#wake(key, 0);
+    });
     return rotations;
+  }
+
+  /** Call when any rotation's conditions may have changed, such as under a new policy. */
+  recheck(): void {
+    for (const key of this.#rows.keys()) this.#wake(key, 0);
   }
 
   #share(cluster: Cluster): void {
     this.#shared = new SharedRotations(cluster, {
       takeOver: (keys) => this.#reload(keys),
-      wakeAll: () => {
-        for (const key of this.#rows.keys()) this.#wake(key, 0);
-      },
+      wakeAll: () => this.recheck(),
       waiting: () => {
         const rows = [...this.#rows.values()];
         const hindered = rows.filter(({ key }) => this.#problems.has(key));
@@ -143,12 +157,42 @@ export class Rotations {
     return [...this.#rows.values()].map((row) => this.#describe(row));
   }
 
-  /** Describes the workloads that would block activation now, even during the overlap. Omits peers' callers. */
+  /** Describes who would block activation now, even during the overlap. Omits peers' callers. */
   blockingConsumers({ key, version, step, isPaused }: Rotation): string {
     const { catalog, logKey } = this.#options;
     const row = this.#rows.get(key);
     if (row === undefined || step !== 'activate' || isPaused || key === logKey?.key) return '';
-    return catalog.find(key, version)?.state === 'pre-activation' ? awaitedConsumers(row, this.#options) : '';
+    if (catalog.find(key, version)?.state !== 'pre-activation') return '';
+    return awaitedConfirmation(row, this.#options) || awaitedConsumers(row, this.#options);
+  }
+
+  /** False if the version is already confirmed or active. @throws Failure CONFLICT if no rotation will activate it */
+  isConfirmable(key: string, version: number): boolean {
+    if (version === 0) throw new Failure('REQUEST_INVALID', 'a version number is required');
+    const { catalog, terms } = this.#options;
+    const [row, state] = [this.#rows.get(key), catalog.find(key, version)?.state];
+    if (state === 'active') return false;
+    if (terms(key)?.rotation.needs === undefined)
+      throw new Failure(
+        'CONFLICT',
+        `${key} needs no confirmation, because the policy sets no \`rotation.needs\` for it`,
+      );
+    if (state === 'pre-activation' && row?.version === version) return !isConfirmed(row);
+    throw new Failure(
+      'CONFLICT',
+      `no rotation waits for version ${version} of ${key}; ${lastmile`keys show ${key}`} lists its versions`,
+    );
+  }
+
+  /** Durably records that the next version is in place. Its activation follows. @throws see `isConfirmable` */
+  confirm(key: string, version: number): Promise<void> {
+    return this.#work.inTurn(key, async () => {
+      if (!this.isConfirmable(key, version)) return;
+      const row = this.#rowOf(key);
+      // An urgent rotation waits for nothing, and must stay urgent.
+      if (row.waitMs !== undefined) await this.#change(confirmed(row), row);
+      this.#wake(key, 0);
+    });
   }
 
   /**
@@ -158,6 +202,7 @@ export class Rotations {
   async begin(request: RotationRequest): Promise<Rotation> {
     const { store, clock, logKey } = this.#options;
     const { key } = request;
+    if (this.#outdated(key) !== undefined) await this.#work.inTurn(key, () => this.#followStates(key));
     const row =
       (request.isOfLog && logKey?.plan(request)) ??
       planRotation(request, clock.now(), this.#options, this.#rows.get(key));
@@ -177,6 +222,20 @@ export class Rotations {
     // A rotation with no waits has already finished, and its row is gone.
     const version = this.#options.catalog.find(row.key, 0)?.version ?? 0;
     return this.#describe(this.#rows.get(row.key) ?? { ...row, version });
+  }
+
+  #outdated(key: string): ReturnType<typeof followStates> {
+    const row = this.#rows.get(key);
+    return row === undefined || key === this.#options.logKey?.key
+      ? undefined
+      : followStates(row, this.#options);
+  }
+
+  /** Changes no version, so it also applies to a rotation that is paused or not due. Call it within `#work`. */
+  async #followStates(key: string): Promise<void> {
+    const outcome = this.#outdated(key);
+    if (outcome === 'over') await this.#end(this.#rowOf(key));
+    else if (outcome !== undefined) await this.#change(outcome, this.#rowOf(key));
   }
 
   #requireFree(key: string): void {
@@ -229,7 +288,10 @@ export class Rotations {
   async pause(key: string, isPaused: boolean): Promise<Rotation> {
     const changed = await this.#work.inTurn(key, async () => {
       const before = this.#rowOf(key);
-      const row = pausedOrResumed(before, isPaused, this.#options.clock.now());
+      // The wait limit does not apply to a confirmation, so resuming must not make the rotation urgent.
+      const row = unconfirmed(before, this.#options)
+        ? { ...before, isPaused }
+        : pausedOrResumed(before, isPaused, this.#options.clock.now());
       // In a cluster no step can run while the database is unreachable, so a pause is refused then.
       if (isPaused && this.#shared === undefined) await this.#pauseAtOnce(row);
       else await this.#change(row, before);
@@ -256,10 +318,14 @@ export class Rotations {
     });
   }
 
-  /** Suspends the next version if it is active. @throws Failure CONFLICT without a rotation or earlier active version */
-  rollBack(key: string): Promise<Rotation> {
+  /**
+   * Ends the rotation, and makes the previous version the default if the new one is active. With `requester`, also
+   * undoes a finished rotation. @throws Failure CONFLICT without a rotation or earlier active version
+   */
+  rollBack(key: string, requester?: Pick<RotationRow, 'by' | 'reason'>): Promise<Rotation> {
     return this.#work.inTurn(key, async () => {
-      const row = this.#rowOf(key);
+      const finished = requester && this.#finished({ key, ...requester });
+      const row = finished ?? this.#rowOf(key);
       const { catalog, logKey } = this.#options;
       const next = catalog.find(key, row.version);
       if (key === logKey?.key) await logKey.rollBack(row);
@@ -272,11 +338,24 @@ export class Rotations {
             'CONFLICT',
             `no earlier version of ${key} is active, so the rotation cannot be rolled back`,
           );
-        await applyTransition('suspend', next, row, this.#options, before.version);
+        await applyTransition('roll-back', next, { ...row, ...requester }, this.#options, before.version);
       }
-      await this.#end(row, row.version);
+      // In a cluster, the leader may have ended it on seeing the new state.
+      if (finished === undefined)
+        await this.#end(row, row.version).catch((error: unknown) => {
+          if (this.#rows.has(key) || catalog.find(key, 0)?.version === row.version) throw error;
+        });
       return this.#describe(row);
     });
+  }
+
+  /** A rotation without `keep` can end at the activation. It can be undone while both versions are active. */
+  #finished(request: Pick<RotationRow, 'key' | 'by' | 'reason'>): RotationRow | undefined {
+    const { catalog, clock } = this.#options;
+    if (this.#rows.has(request.key) || isReservedKeyName(request.key)) return undefined;
+    const [newest, ...earlier] = catalog.versions(request.key).toReversed();
+    if (newest?.state !== 'active' || !earlier.some(({ state }) => state === 'active')) return undefined;
+    return { ...request, ...URGENT, version: newest.version, step: 'deactivate', since: clock.now() };
   }
 
   /** Waits for running steps to finish. */
@@ -344,11 +423,14 @@ export class Rotations {
     return this.#work.inTurn(key, async () => {
       for (;;) {
         const row = this.#rows.get(key);
-        if (row === undefined || this.#isPaused(row) || this.#isClosed) return;
+        if (row === undefined || this.#isClosed) return;
         const step = row.step as Step;
         const { clock, log, logKey, cluster } = this.#options;
         if (step === 'queued' || cluster?.isLeader === false) return;
-        const isTimed = dueAt(row) > row.since;
+        const followed = this.#outdated(key);
+        if (followed === undefined && this.#isPaused(row)) return;
+        this.#announce(row);
+        const isTimed = followed === undefined && dueAt(row) > row.since;
         const waitMs = isTimed ? dueAt(row) - clock.now() : 0;
         if (waitMs > 0) {
           this.#wake(key, waitMs);
@@ -358,7 +440,8 @@ export class Rotations {
           // With an uncertain clock, the waiting period may not really have passed.
           if (isTimed && !Number.isFinite(clock.doubtMs()))
             throw new Failure('CONFLICT', 'the clock is uncertain');
-          const outcome = await (key === logKey?.key ? logKey : ROTATION_STEPS)[step](row, this.#options);
+          const outcome =
+            followed ?? (await (key === logKey?.key ? logKey : ROTATION_STEPS)[step](row, this.#options));
           if (outcome === 'over') await this.#end(row);
           else if ('step' in outcome) await this.#change(outcome, row);
           else return this.#wait(row, outcome);
@@ -385,6 +468,13 @@ export class Rotations {
         }
       }
     });
+  }
+
+  #announce(row: RotationRow): void {
+    const todo = awaitedConfirmation(row, this.#options);
+    if (todo === '' || this.#announced.get(row.key) === row.version) return;
+    this.#announced.set(row.key, row.version);
+    this.#options.onUnconfirmed?.(row, todo);
   }
 
   #wait(row: RotationRow, wait: Wait): void {
@@ -414,6 +504,7 @@ export class Rotations {
   }
 
   #remember(key: string, row: RotationRow | undefined): void {
+    if (row === undefined) this.#announced.delete(key);
     if (row === undefined) this.#rows.delete(key);
     else this.#rows.set(key, row);
     this.#problems.delete(key);

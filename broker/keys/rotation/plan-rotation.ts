@@ -9,7 +9,7 @@ import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
 
 /** Default limit on waiting for workloads after the overlap. */
-const WAIT_LIMIT_MS = 24 * 3_600_000;
+export const WAIT_LIMIT_MS = 24 * 3_600_000;
 /** Verifiers typically refresh their keys at least daily. */
 export const OVERLAP_OF_SIGNATURES_MS = 24 * 3_600_000;
 

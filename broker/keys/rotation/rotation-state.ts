@@ -19,10 +19,15 @@ export interface Rotation extends RotationRow {
   readonly isOver: boolean;
 }
 
-export function alreadyRotating({ key, plan }: RotationRow): Failure {
+export function alreadyRotating({ key, plan, step }: RotationRow): Failure {
+  // At this step only a pause keeps a new rotation from superseding it.
+  const way =
+    step === 'deactivate'
+      ? `it is paused, and ${lastmile`keys rotation resume ${key} --reason '…'`} lets the next one start`
+      : `${lastmile`keys rotation roll-back ${key} --reason '…'`} ends it`;
   return new Failure(
     'CONFLICT',
-    `${key} is already rotating${plan === '' ? '' : `, by plan ${plan}`}: ${lastmile`keys rotation show ${key}`} shows what it waits for, ${lastmile`keys rotation roll-back ${key} --reason '…'`} ends it`,
+    `${key} is already rotating${plan === '' ? '' : `, by plan ${plan}`}: ${lastmile`keys rotation show ${key}`} shows what it waits for, ${way}`,
   );
 }
 

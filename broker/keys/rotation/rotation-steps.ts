@@ -16,23 +16,24 @@ import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts'
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
 import { requireAccepted, switchesTo } from './algorithm-switch.ts';
 import { waitForConsumers } from './consumer-wait.ts';
-import { AUTOMATIC, type RotationRequest } from './plan-rotation.ts';
+import { AUTOMATIC, type RotationRequest, WAIT_LIMIT_MS } from './plan-rotation.ts';
+import { awaitedConfirmation, isConfirmed, waitForSigners } from './rollout-wait.ts';
 import { replacedBy, type Step } from './rotation-state.ts';
 import { outputOfVersion } from './version-output.ts';
 
 export interface RotationStepOptions {
-  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'follow'>;
   readonly terms: (key: string) => KeyPolicy | undefined;
-  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'follow'>;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'signersOf' | 'follow'>;
   readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
-  readonly freezes: Pick<Freezes, 'isFrozen'>;
+  readonly freezes: Pick<Freezes, 'isFrozen' | 'isWorkloadFrozen'>;
   /** True if activating this key's versions needs approval but importing them does not. */
   readonly isImportUnchecked: (key: string) => boolean;
   readonly keySetAges: KeySetAgeStore;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
-  readonly sharedUses?: Pick<SharedUses, 'unawareOf' | 'usesAtPeers'> | undefined;
+  readonly sharedUses?: Pick<SharedUses, 'unawareOf' | 'signersOf' | 'usesAtPeers'> | undefined;
   /** When a backup was last restored as a new log, in Unix milliseconds. */
   readonly restoredAt?: number | undefined;
   /** The broker's clock, which ignores changes to the system time. */
@@ -92,6 +93,8 @@ export const ROTATION_STEPS: Record<
           'CONFLICT',
           `its next version was imported and needs its own approval: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
         );
+      const missing = awaitedConfirmation(row, options);
+      if (missing !== '') throw new Failure('CONFLICT', missing);
       await waitForConsumers(row, options);
       requireAccepted(next, catalog, terms(row.key), row.overruleWorkloads ? undefined : options.consumers);
       const windows = row.by === AUTOMATIC ? terms(row.key)?.rotation.windows : undefined;
@@ -99,8 +102,7 @@ export const ROTATION_STEPS: Record<
         return { awaited: `the window ${windows.text}` };
       await applyTransition('activate', next, row, options);
     }
-    const isLeft = replacedBy(row.version, catalog.versions(row.key)).length > 0;
-    return isLeft ? { ...row, step: 'deactivate', since: clock.now() } : 'over';
+    return afterActivation(row, options);
   },
 
   async deactivate(row, options) {
@@ -117,10 +119,11 @@ export const ROTATION_STEPS: Record<
       if (row.keepMs === undefined && !made.isAllExpiring) continue;
       // A CA version ignores `keep`: after deactivation, renewalInfo tells all certificate holders to renew at once.
       const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
-      if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.now() - clock.doubtMs())
+      if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.now() - clock.doubtMs()) {
+        await waitForSigners(row, earlier, options);
         // Require the new version to stay active. It could be revoked concurrently, leaving none.
         await applyTransition('deactivate', earlier, row, options, row.version);
-      else if (first === undefined || made.expiresAt < first.until)
+      } else if (first === undefined || made.expiresAt < first.until)
         first = {
           awaited: `the last JWT or certificate of version ${earlier.version} to expire`,
           until: made.expiresAt,
@@ -129,6 +132,35 @@ export const ROTATION_STEPS: Record<
     return first ?? 'over';
   },
 };
+
+function afterActivation(
+  row: RotationRow,
+  { catalog, clock, terms }: RotationStepOptions,
+): RotationRow | 'over' {
+  if (replacedBy(row.version, catalog.versions(row.key)).length === 0) return 'over';
+  // An operator who ended the wait before the activation has not ended the one before the deactivation.
+  const again = isConfirmed(row) ? (terms(row.key)?.rotation.waitLimitMs ?? WAIT_LIMIT_MS) : undefined;
+  return { ...row, step: 'deactivate', since: clock.now(), waitMs: row.waitMs ?? again };
+}
+
+/**
+ * Returns where a rotation stands after operators changed its versions by hand, or undefined if its step still applies.
+ * A next version that was compromised or discarded is left to `Rotations.replaceLost`.
+ */
+export function followStates(
+  row: RotationRow,
+  options: RotationStepOptions,
+): RotationRow | 'over' | undefined {
+  const versions = options.catalog.versions(row.key);
+  const state = versions.find(({ version }) => version === row.version)?.state;
+  if (row.step === 'activate')
+    return state === 'active' || state === 'suspended' ? afterActivation(row, options) : undefined;
+  if (row.step !== 'deactivate') return undefined;
+  const isLeft = versions.some(
+    (one) => one.version < row.version && (one.state === 'active' || one.state === 'suspended'),
+  );
+  return state === 'deactivated' || (state === 'active' && !isLeft) ? 'over' : undefined;
+}
 
 /** Creates the next version, or reuses one that an operator or an earlier attempt prepared. */
 async function prepareNext(row: RotationRequest, options: RotationStepOptions): Promise<KeyVersion> {
@@ -155,20 +187,26 @@ async function prepareNext(row: RotationRequest, options: RotationStepOptions): 
 
 /** Audits the transition. `remaining` is a version that must stay active, or 0. */
 export async function applyTransition(
-  transition: Transition,
+  transition: Extract<Transition, 'activate' | 'deactivate' | 'roll-back'>,
   { name, version }: KeyVersion,
   row: RotationRow,
   options: RotationStepOptions,
   remaining = 0,
 ): Promise<void> {
-  const method = `${transition[0]!.toUpperCase()}${transition.slice(1)}`;
+  const method = transition === 'activate' ? 'Activate' : 'Deactivate';
+  const rolledBack = transition === 'roll-back';
   const { to: state } = TRANSITIONS[transition];
   const { lifecycle } = options;
   // Check before auditing, or a blocked step would write an entry on every retry.
   lifecycle.check(transition, name, version, remaining);
-  await auditedKeyChange(`Admin.${method}KeyVersion`, row, { version, state }, options, () =>
-    // Rollback suspends the version, and must work on a paused rotation too.
-    lifecycle.change(transition, name, version, remaining, transition === 'suspend' ? undefined : row),
+  await auditedKeyChange(
+    `Admin.${method}KeyVersion`,
+    row,
+    { version, state, ...(rolledBack && { rolledBack }) },
+    options,
+    () =>
+      // A rollback must work on a paused rotation too.
+      lifecycle.change(transition, name, version, remaining, rolledBack ? undefined : row),
   );
 }
 

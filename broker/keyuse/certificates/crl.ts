@@ -13,6 +13,7 @@ import { messageOf } from '../../common/unknown.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { CertificateStore, RevokedCertificate } from '../../state/tables/certificate-rows.ts';
 import type { CrlRow, CrlStore } from '../../state/tables/crl-rows.ts';
+import { isRolledBack } from '../../state/tables/key-rows.ts';
 import type { IssuerSigning } from '../operations/issuer-signing.ts';
 import { coalesced } from './coalesced.ts';
 import type { IssuerKey, IssuerKeys } from './issuer-keys.ts';
@@ -93,6 +94,7 @@ export class Crl {
 
   /** True if the key will never issue again, so its certificates should be renewed. */
   get isEnding(): boolean {
+    if (this.signer !== undefined && isRolledBack(this.signer.version)) return false;
     return !['pre-activation', 'active', 'suspended'].includes(this.signer?.version.state ?? '');
   }
 

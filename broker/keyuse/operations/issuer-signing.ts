@@ -77,7 +77,7 @@ export class IssuerSigning {
     if (isReservedKeyName(name) || version.purpose !== 'sign')
       return conflict(`${name} cannot be used as an issuer key`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
-    // A version suspended by a rollback keeps signing CRLs. Suspending the last active one stops the issuer.
+    // A suspended version keeps signing CRLs while another is active. Suspending the last one stops the issuer.
     const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;
     if (!STATES[operation].includes(state) || isStopped) return conflict(`${id} is ${state}`);
     if (!freezes.isFrozen('key', name)) return undefined;

@@ -29,6 +29,8 @@ interface PublicKeyRequest {
   readonly accepts?: readonly string[];
   /** Older clients ignore `next`, so only callers that set this count as having seen the next version. */
   readonly withNext?: boolean;
+  /** The caller is no verifier, so rotations ignore this call. */
+  readonly passive?: boolean;
 }
 
 interface UsableKey {
@@ -86,7 +88,8 @@ export class KeyLookup {
           ? { version: newest.version, keys: publishedKeysOf(newest) }
           : undefined;
       const known = withNext ? (next ?? version) : version;
-      this.#consumers.looked(caller.identity.spiffeId.id, caller, version.name, known.version, accepts);
+      if (request.passive !== true)
+        this.#consumers.looked(caller.identity.spiffeId.id, caller, version.name, known.version, accepts);
       return { version, keys: [first, ...rest], next };
     });
   }

@@ -16,6 +16,7 @@ import type { Rotation } from '../../keys/rotation/rotation-state.ts';
 import type { Call } from '../idempotency/call.ts';
 import { acceptsProblem } from '../request-validation.ts';
 import type { KeyUseSteps } from '../steps.ts';
+import { mayConfirm } from './key-confirmation.ts';
 
 /** The limit per response, which is about 1.5 MB if all keys are large. */
 const MAX_VERSIONS = 2_000;
@@ -37,6 +38,9 @@ interface WatchedVersion {
 
 export interface WatchedKey {
   readonly name: string;
+  /** The key's `rotation.needs`, or empty. */
+  readonly needs: string;
+  readonly mayConfirm: boolean;
   readonly versions: readonly [WatchedVersion, ...WatchedVersion[]];
 }
 
@@ -99,9 +103,10 @@ export class KeyWatch {
       readonly cursor: string;
       readonly keys: readonly string[];
       readonly accepts?: readonly string[];
+      readonly passive?: boolean;
     },
   ): Promise<KeyUpdates> {
-    const { accepts = [] } = asked;
+    const { accepts = [], passive = false } = asked;
     const { steps } = this.#options;
     return steps.audited(async () => {
       for (let isFirst = true; ; isFirst = false) {
@@ -115,14 +120,14 @@ export class KeyWatch {
         // Runs after each wait, so that a caller that was frozen meanwhile gets no more updates.
         steps.validateRequest(use, () => watchProblem(asked) ?? acceptsProblem(accepts));
         const names = this.#namesFor(caller, asked.keys);
-        const news = this.#snapshot(names);
+        const news = this.#snapshot(caller, names);
         const isNew = news.cursor !== asked.cursor;
         if (isNew || call.aborted || performance.now() >= call.answerBy) {
-          if (!call.aborted) this.#recordConsumer(caller, news, accepts, asked.cursor !== '');
+          if (!call.aborted && !passive) this.#recordConsumer(caller, news, accepts, asked.cursor !== '');
           return isNew ? news : { ...news, keys: [], leftOff: 0 };
         }
         // The cursor proves that the caller knows the current state, even if this call never returns.
-        if (isFirst) this.#recordConsumer(caller, news, accepts, true);
+        if (isFirst && !passive) this.#recordConsumer(caller, news, accepts, true);
         await this.#waitForChange(call, names);
         await this.#yieldTurn();
       }
@@ -188,8 +193,8 @@ export class KeyWatch {
     return asked.length === 0 ? names : names.filter((name) => asked.includes(name));
   }
 
-  #snapshot(names: readonly string[]): KeyUpdates {
-    const { catalog, rotations } = this.#options;
+  #snapshot(caller: Caller, names: readonly string[]): KeyUpdates {
+    const { catalog, policy, rotations } = this.#options;
     let planned: ReadonlyMap<string, string> | undefined;
     const usedFrom = ({ id, state }: KeyVersion): string => {
       if (state !== 'pre-activation') return '';
@@ -213,8 +218,10 @@ export class KeyWatch {
         isWithdrawn: isWithdrawn(version.state),
         usedFrom: usedFrom(version),
       });
+      const needs = policy().keyTerms(name)?.rotation.needs ?? '';
+      const settings = { needs, mayConfirm: needs !== '' && mayConfirm(policy(), caller, name) };
       if (versionsLeft < 0 && keys.length > 0) leftOff++;
-      else keys.push({ name, versions: [watched(first), ...others.map(watched)] });
+      else keys.push({ name, ...settings, versions: [watched(first), ...others.map(watched)] });
     }
     return { keys, cursor: cursorOf(keys, leftOff), leftOff };
   }
@@ -240,6 +247,8 @@ function cursorOf(keys: readonly WatchedKey[], leftOff: number): string {
       version.id,
       version.state,
       usedFrom,
+      // Added only if set, so that older brokers of a cluster compute the same cursor.
+      ...(key.needs === '' ? [] : [key.needs, key.mayConfirm]),
       ...publicKeys.map(({ kid }) => kid),
     ]),
   );

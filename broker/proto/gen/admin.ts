@@ -30,6 +30,8 @@ import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _l
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from './lastmile/v1/CompromiseKeyVersionRequest.ts';
 import type { CompromiseKeyVersionResponse as _lastmile_v1_CompromiseKeyVersionResponse, CompromiseKeyVersionResponse__Output as _lastmile_v1_CompromiseKeyVersionResponse__Output } from './lastmile/v1/CompromiseKeyVersionResponse.ts';
 import type { ConfigurationChange as _lastmile_v1_ConfigurationChange, ConfigurationChange__Output as _lastmile_v1_ConfigurationChange__Output } from './lastmile/v1/ConfigurationChange.ts';
+import type { ConfirmRotationRequest as _lastmile_v1_ConfirmRotationRequest, ConfirmRotationRequest__Output as _lastmile_v1_ConfirmRotationRequest__Output } from './lastmile/v1/ConfirmRotationRequest.ts';
+import type { ConfirmRotationResponse as _lastmile_v1_ConfirmRotationResponse, ConfirmRotationResponse__Output as _lastmile_v1_ConfirmRotationResponse__Output } from './lastmile/v1/ConfirmRotationResponse.ts';
 import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
 import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
 import type { CreateCsrRequest as _lastmile_v1_CreateCsrRequest, CreateCsrRequest__Output as _lastmile_v1_CreateCsrRequest__Output } from './lastmile/v1/CreateCsrRequest.ts';
@@ -235,6 +237,8 @@ export interface ProtoGrpcType {
       CompromiseKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionRequest__Output>
       CompromiseKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionResponse__Output>
       ConfigurationChange: MessageTypeDefinition<_lastmile_v1_ConfigurationChange, _lastmile_v1_ConfigurationChange__Output>
+      ConfirmRotationRequest: MessageTypeDefinition<_lastmile_v1_ConfirmRotationRequest, _lastmile_v1_ConfirmRotationRequest__Output>
+      ConfirmRotationResponse: MessageTypeDefinition<_lastmile_v1_ConfirmRotationResponse, _lastmile_v1_ConfirmRotationResponse__Output>
       Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
       Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
       CreateCsrRequest: MessageTypeDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrRequest__Output>

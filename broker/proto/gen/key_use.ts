@@ -3,6 +3,8 @@ import type { EnumTypeDefinition, MessageTypeDefinition } from '@grpc/proto-load
 
 import type { Any as _google_protobuf_Any, Any__Output as _google_protobuf_Any__Output } from './google/protobuf/Any.ts';
 import type { Status as _google_rpc_Status, Status__Output as _google_rpc_Status__Output } from './google/rpc/Status.ts';
+import type { ConfirmKeyVersionRequest as _lastmile_v1_ConfirmKeyVersionRequest, ConfirmKeyVersionRequest__Output as _lastmile_v1_ConfirmKeyVersionRequest__Output } from './lastmile/v1/ConfirmKeyVersionRequest.ts';
+import type { ConfirmKeyVersionResponse as _lastmile_v1_ConfirmKeyVersionResponse, ConfirmKeyVersionResponse__Output as _lastmile_v1_ConfirmKeyVersionResponse__Output } from './lastmile/v1/ConfirmKeyVersionResponse.ts';
 import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
 import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
 import type { DecryptRequest as _lastmile_v1_DecryptRequest, DecryptRequest__Output as _lastmile_v1_DecryptRequest__Output } from './lastmile/v1/DecryptRequest.ts';
@@ -69,6 +71,8 @@ export interface ProtoGrpcType {
   }
   lastmile: {
     v1: {
+      ConfirmKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_ConfirmKeyVersionRequest, _lastmile_v1_ConfirmKeyVersionRequest__Output>
+      ConfirmKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_ConfirmKeyVersionResponse, _lastmile_v1_ConfirmKeyVersionResponse__Output>
       Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
       Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
       DecryptRequest: MessageTypeDefinition<_lastmile_v1_DecryptRequest, _lastmile_v1_DecryptRequest__Output>

@@ -20,7 +20,7 @@ import { portOf } from '../../state/sqlite/port.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
 import { GuardRows } from '../../state/tables/guard-rows.ts';
-import { KeyRows } from '../../state/tables/key-rows.ts';
+import { isRolledBack, KeyRows } from '../../state/tables/key-rows.ts';
 import { LogRows } from '../../state/tables/log-rows.ts';
 import { PlanRows } from '../../state/tables/plan-rows.ts';
 import { type KnownPolicy, PolicyRows } from '../../state/tables/policy-rows.ts';
@@ -188,7 +188,9 @@ function withDeferredDestructions(keys: KeyRows, replay: () => void): void {
     if (now === undefined || now.state === state) continue;
     if (
       now.state === 'destroying' ||
-      (state === 'destroy-scheduled' && !OUT_OF_USE_STATES.includes(now.state))
+      (state === 'destroy-scheduled' &&
+        (!OUT_OF_USE_STATES.includes(now.state) ||
+          keys.all(name).some((one) => one.version === version && isRolledBack(one))))
     )
       keys.putSettings({ ...now, state: 'destroy-scheduled' }, stateSince);
   }

@@ -4,17 +4,25 @@ import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import type { EncryptionRows } from '../../state/tables/encryption-rows.ts';
-import type { KeyRows, KeySettingsRow } from '../../state/tables/key-rows.ts';
+import {
+  isRolledBack,
+  type KeyRows,
+  type KeySettingsRow,
+  rollbackTime,
+} from '../../state/tables/key-rows.ts';
 import type { RotationRows } from '../../state/tables/rotation-rows.ts';
 import type { Replayer, StateDifferences } from './differences.ts';
 import { type EntryPosition, entryPosition, Restrictions, stageOf } from './restrictions.ts';
 
 /** Ordered from strictest to least strict. */
 const VERIFICATIONS: readonly string[] = ['always', 'sampled', 'never'];
+/** Stands for a version that a rollback deactivated, which allows more than a suspended one. */
+const ROLLED_BACK = 'rolled-back';
 /** In lifecycle order. Replay never moves back from `suspended`, so an operator must resume the version again. */
 const STATES: readonly string[] = [
   'pre-activation',
   'active',
+  ROLLED_BACK,
   'suspended',
   'deactivated',
   'compromised-decrypts',
@@ -24,7 +32,7 @@ const STATES: readonly string[] = [
   'destroyed',
 ];
 /** The states that an operator can reverse. */
-const REVERSIBLE_STATES: readonly string[] = ['suspended', 'destroy-scheduled'];
+const REVERSIBLE_STATES: readonly string[] = [ROLLED_BACK, 'suspended', 'destroy-scheduled'];
 
 /** Restores `state`, `verify`, `decrypt_only` and `raw_signing`, which every change's entry carries in `settings`. */
 export class KeySettingsReplay implements Replayer {
@@ -43,7 +51,7 @@ export class KeySettingsReplay implements Replayer {
   look(entry: Entry): void {
     if (entry.kind !== 'method' || entry.key === undefined) return;
     const stage = stageOf(entry);
-    const { state, version, begun, token, durable } = entry.detail ?? {};
+    const { state, version, begun, token, durable, rolledBack } = entry.detail ?? {};
     // A restriction that could not be stored ends without `settings`, so its first entry still counts.
     if ((stage === 'made' && durable !== 'no') || stage === 'not-made') this.#begun.delete(begun);
     else if (stage === 'begun' && typeof version === 'number') {
@@ -53,10 +61,11 @@ export class KeySettingsReplay implements Replayer {
       if (entry.operation === 'Admin.DestroyKeyVersion' && token !== undefined)
         this.#begun.set(`${entry.key}#${version}`, { ...change, state: 'destroying' });
       else if (typeof state === 'string' && state !== 'destroying')
-        this.#begun.set(entry.leaf, { ...change, state });
+        this.#begun.set(entry.leaf, { ...change, state: rolledBack === true ? ROLLED_BACK : state });
     }
     if (stage !== 'made') return;
-    const settings = readSettings(entry.key, entry.detail?.['settings']);
+    const logged = readSettings(entry.key, entry.detail?.['settings']);
+    const settings = logged && rolledBack === true ? { ...logged, state: ROLLED_BACK } : logged;
     if (settings?.state.startsWith('compromised') === true)
       this.#compromised.push([settings.name, settings.version, entry.time]);
     if (settings !== undefined)
@@ -67,7 +76,7 @@ export class KeySettingsReplay implements Replayer {
     for (const { name, version, state, leafIndex, time } of this.#begun.values()) {
       const id = `${name}#${version}`;
       const last = this.#last.get(id);
-      const known = last?.settings ?? this.#rows.settings(name, version);
+      const known = last?.settings ?? this.#stored(name, version);
       if (known === undefined || STATES.indexOf(state) <= STATES.indexOf('active')) continue;
       // A later entry reversed this change.
       if (REVERSIBLE_STATES.includes(state) && last !== undefined && last.leafIndex > leafIndex) continue;
@@ -75,7 +84,7 @@ export class KeySettingsReplay implements Replayer {
       this.#last.set(id, { settings: { ...known, state: later(known.state, state) }, leafIndex, time });
     }
     for (const [id, { settings, ...place }] of this.#last) {
-      const row = this.#rows.settings(settings.name, settings.version);
+      const row = this.#stored(settings.name, settings.version);
       if (row === undefined) {
         this.#rows.putLostVersion(settings.name, settings.version);
         differences.add('unknown-key', id, place);
@@ -83,10 +92,22 @@ export class KeySettingsReplay implements Replayer {
       }
       const stricter = strictest(row, settings);
       if (JSON.stringify(stricter) === JSON.stringify(row)) continue;
-      this.#rows.putSettings(stricter, place.time);
+      // Only a change of state clears the mark of a rollback.
+      if (row.state === ROLLED_BACK && stricter.state === 'deactivated')
+        this.#rows.putSettings({ ...row, state: 'suspended' }, place.time);
+      if (stricter.state !== ROLLED_BACK) this.#rows.putSettings(stricter, place.time);
+      else this.#rows.putSettings({ ...stricter, state: 'deactivated' }, rollbackTime(place.time));
       differences.add('key-settings', id, place);
     }
     for (const compromised of this.#compromised) this.#rows.putCompromised(...compromised);
+  }
+
+  #stored(name: string, version: number): KeySettingsRow | undefined {
+    const row = this.#rows.settings(name, version);
+    const isMarked =
+      row?.state === 'deactivated' &&
+      this.#rows.all(name).some((one) => one.version === version && isRolledBack(one));
+    return isMarked ? { ...row, state: ROLLED_BACK } : row;
   }
 }
 

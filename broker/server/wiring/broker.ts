@@ -222,6 +222,7 @@ export async function openCore(
     encryptions,
     generation: () => generation.current,
     rotations: () => rotations.list(),
+    confirmations: () => rotations,
     consumers,
     log,
   });

@@ -20,6 +20,7 @@ type RotationDependencies = Pick<
   RotationsOptions,
   | 'catalog'
   | 'consumers'
+  | 'freezes'
   | 'administration'
   | 'lifecycle'
   | 'audit'
@@ -63,7 +64,6 @@ export async function openRotationComponents({
       );
   };
   noteAges();
-  policy.follow(noteAges);
   const common = { ...needs, terms: (key: string) => policy.current.keyTerms(key) };
   const plans: RotationPlans = await RotationPlans.open({
     ...common,
@@ -95,10 +95,18 @@ export async function openRotationComponents({
       ),
     isPlanPaused: (id) => plans.isPaused(id),
     onStopped: ({ key, version }) => tell('rotation.stopped', { key, version }),
+    onUnconfirmed: ({ key, version }, todo) => {
+      const { rotation, owner = '' } = policy.current.keyTerms(key)!;
+      tell('rotation.waiting', { key, version, needs: rotation.needs!, owner, todo });
+    },
     onChange: (key) => {
       needs.onChange?.(key);
       plans.wake();
     },
+  });
+  policy.follow(() => {
+    noteAges();
+    rotations.recheck();
   });
   // After a crash during a rollback, log replay ends the rotation but leaves its new version in service.
   const hasLeftoverVersion = (key: string): boolean =>

@@ -212,10 +212,10 @@ export class KeyRows {
 
   /** Restricts a version from any current state: see `stateAfterRestriction`. `at` is RFC 3339. */
   restrict(name: string, version: number, to: string, at: string): void {
-    const from = this.settings(name, version)?.state;
-    if (from === undefined) return;
+    const row = this.all(name).find((one) => one.version === version);
+    if (row === undefined) return;
     this.#store.transaction(() => {
-      this.changeStates(name, [{ version, from, to: stateAfterRestriction(from, to) }], at);
+      this.changeStates(name, [{ version, from: row.state, to: stateAfterRestriction(row, to) }], at);
       if (to.startsWith('compromised')) this.putCompromised(name, version, at);
     });
   }
@@ -357,6 +357,23 @@ const RESTRICTED_STATES: Readonly<Record<string, Readonly<Record<string, string>
 };
 
 /** The result never allows more than `from`, so a restriction is safe to apply late or twice. */
-export function stateAfterRestriction(from: string, wanted: string): string {
-  return RESTRICTED_STATES[wanted]?.[from] ?? from;
+export function stateAfterRestriction(row: StateAndTime, wanted: string): string {
+  if (wanted === 'suspended' && isRolledBack(row)) return wanted;
+  return RESTRICTED_STATES[wanted]?.[row.state] ?? row.state;
+}
+
+type StateAndTime = Pick<KeyVersionRow, 'state' | 'stateSince'>;
+
+/**
+ * A rollback deactivates a version, and marks it by writing the time's zone as `+00:00` instead of `Z`. An older broker
+ * in the cluster stores that verbatim and lets the version decrypt, whereas it would stop at a new state or drop a new
+ * column. Every later change of state clears the mark.
+ */
+export function rollbackTime(at: string): string {
+  return at.replace('Z', '+00:00');
+}
+
+/** Unlike other deactivated versions, a rolled-back one can be resumed or suspended. */
+export function isRolledBack({ state, stateSince }: StateAndTime): boolean {
+  return state === 'deactivated' && stateSince.endsWith('+00:00');
 }

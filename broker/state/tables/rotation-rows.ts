@@ -27,7 +27,7 @@ export interface RotationRow {
   readonly overruleWorkloads?: true | undefined;
   /** The id of its bulk plan, or empty. */
   readonly plan: string;
-  /** For the log key only: the name of the token on which to create the new version. */
+  /** For the log key, the token on which to create the new version. For other keys, see `confirmed` in rollout-wait.ts. */
   readonly token?: string;
 }
 

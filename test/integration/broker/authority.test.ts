@@ -66,6 +66,7 @@ async function rightRequests(): Promise<ReadonlyMap<string, object>> {
       ['GetPublicKey', { key: 'payments/jwt' }],
       ['ListKeys', {}],
       ['WatchKeys', {}],
+      ['ConfirmKeyVersion', { key: 'payments/jwt', version: 1 }],
       ['GetTrail', { since: '2020-01-01T00:00:00Z' }],
       ['GetReceipt', { leafIndex: signed.log.leafIndex }],
       ['SignJwt', { ...typed, claims: Buffer.from('{"sub":"x"}'), lifetimeSeconds: 60 }],
@@ -119,6 +120,7 @@ describe('every method, called with a workload’s SVID', () => {
         ? `${UNIMPLEMENTED}`
         : `${PERMISSION_DENIED} POLICY_DENIED`;
     }
+    expected['workloads /lastmile.v1.KeyUse/ConfirmKeyVersion'] = `${PERMISSION_DENIED} POLICY_DENIED`;
     expected['workloads /lastmile.v1.Attestation/Attest'] = '16 EVIDENCE_CHALLENGE_INVALID';
     expect(outcomes).toEqual(expected);
     // The contract only grows: fewer would mean that not all of it was walked.

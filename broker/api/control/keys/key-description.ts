@@ -9,6 +9,7 @@ import { distinctPublicKeys } from '../../../keys/public-keys.ts';
 import { replicasOf } from '../../../keys/replicas.ts';
 import type { TokenKeys } from '../../../keys/token-keys.ts';
 import type { Freezes } from '../../../state/freezes.ts';
+import { isRolledBack } from '../../../state/tables/key-rows.ts';
 
 export interface KeyDescriptionServices {
   readonly keys: TokenKeys;
@@ -56,6 +57,7 @@ export async function describeVersion(
     kid,
     encryptionsReserved: await services.encryptionsReserved(version.name, version.version),
     decryptOnly: version.decryptOnly,
+    rolledBack: isRolledBack(version),
     minDecryptVersion: version.purpose === 'encrypt' ? services.minDecrypt.of(version.name) : 0,
     rawSigning: version.rawSigning,
     extraUsages: version.extraUsages ?? [],

@@ -5,6 +5,7 @@ import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import type { Rotations } from '../../../keys/rotation/key-rotation.ts';
 import type { Rotation } from '../../../keys/rotation/rotation-state.ts';
+import type { ConfirmRotationRequest__Output } from '../../../proto/gen/lastmile/v1/ConfirmRotationRequest.ts';
 import type { PauseRotationRequest__Output } from '../../../proto/gen/lastmile/v1/PauseRotationRequest.ts';
 import type { RotateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
@@ -16,7 +17,7 @@ export interface RotationServices extends KeyApprovalServices {
   readonly consumers: KeyConsumers;
   readonly rotations: Pick<
     Rotations,
-    'begin' | 'blockingConsumers' | 'list' | 'pause' | 'rollBack' | 'replaceLost'
+    'begin' | 'blockingConsumers' | 'confirm' | 'list' | 'pause' | 'rollBack' | 'replaceLost'
   >;
 }
 
@@ -79,10 +80,25 @@ export function serveKeyRotations(
     return { rotation: describe(value), log: position(leafIndex) };
   });
 
+  serve<ConfirmRotationRequest__Output>(
+    'Admin',
+    'ConfirmRotation',
+    async ({ key, version, reason }, permission) => {
+      requireReason(reason);
+      const { leafIndex } = await change(
+        permission,
+        { version, why: truncateForAudit(reason) },
+        () => rotations.confirm(key, version),
+        { key: truncateForAudit(key) },
+      );
+      return { log: position(leafIndex) };
+    },
+  );
+
   const CHANGES = {
     PauseRotation: (key: string) => rotations.pause(key, true),
     ResumeRotation: (key: string) => rotations.pause(key, false),
-    RollBackRotation: (key: string) => rotations.rollBack(key),
+    RollBackRotation: (key: string, by: string, reason: string) => rotations.rollBack(key, { by, reason }),
   } as const;
   for (const [method, run] of Object.entries(CHANGES)) {
     serve<PauseRotationRequest__Output>(
@@ -93,7 +109,7 @@ export function serveKeyRotations(
         const { value, leafIndex } = await change(
           permission,
           { why: truncateForAudit(reason) },
-          () => run(key),
+          () => run(key, operatorOf(permission), truncateForAudit(reason)),
           {
             key: truncateForAudit(key),
           },

@@ -69,7 +69,8 @@ async function algorithmsOf(call: TransitCall, version: number): Promise<readonl
   const options = call.options.signal ? { signal: call.options.signal } : {};
   const listed =
     version === 0 ? (await client.listKeys(options)).find((each) => each.key === key) : undefined;
-  return (listed ?? (await client.getPublicKey({ key, version, all: true }, options))).algorithms;
+  return (listed ?? (await client.getPublicKey({ key, version, all: true, passive: true }, options)))
+    .algorithms;
 }
 
 async function signInput(call: TransitCall, version: number, isVerifying: boolean): Promise<SignInput> {

@@ -34,6 +34,7 @@ const READS: ReadonlySet<string> = new Set([
   'WatchKeys',
   'GetReceipt',
   'GetTrail',
+  'ConfirmKeyVersion',
 ]);
 const TENANT_CONFLICT_MESSAGE =
   'another policy change is in progress, or too few brokers are running for a staged rollout: try again later; freezes still work';

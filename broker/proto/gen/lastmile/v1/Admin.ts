@@ -26,6 +26,8 @@ import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicy
 import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPolicyResponse__Output as _lastmile_v1_CheckPolicyResponse__Output } from '../../lastmile/v1/CheckPolicyResponse.ts';
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from '../../lastmile/v1/CompromiseKeyVersionRequest.ts';
 import type { CompromiseKeyVersionResponse as _lastmile_v1_CompromiseKeyVersionResponse, CompromiseKeyVersionResponse__Output as _lastmile_v1_CompromiseKeyVersionResponse__Output } from '../../lastmile/v1/CompromiseKeyVersionResponse.ts';
+import type { ConfirmRotationRequest as _lastmile_v1_ConfirmRotationRequest, ConfirmRotationRequest__Output as _lastmile_v1_ConfirmRotationRequest__Output } from '../../lastmile/v1/ConfirmRotationRequest.ts';
+import type { ConfirmRotationResponse as _lastmile_v1_ConfirmRotationResponse, ConfirmRotationResponse__Output as _lastmile_v1_ConfirmRotationResponse__Output } from '../../lastmile/v1/ConfirmRotationResponse.ts';
 import type { CreateCsrRequest as _lastmile_v1_CreateCsrRequest, CreateCsrRequest__Output as _lastmile_v1_CreateCsrRequest__Output } from '../../lastmile/v1/CreateCsrRequest.ts';
 import type { CreateCsrResponse as _lastmile_v1_CreateCsrResponse, CreateCsrResponse__Output as _lastmile_v1_CreateCsrResponse__Output } from '../../lastmile/v1/CreateCsrResponse.ts';
 import type { CreateKeyRequest as _lastmile_v1_CreateKeyRequest, CreateKeyRequest__Output as _lastmile_v1_CreateKeyRequest__Output } from '../../lastmile/v1/CreateKeyRequest.ts';
@@ -261,6 +263,15 @@ export interface AdminClient extends grpc.Client {
   compromiseKeyVersion(argument: _lastmile_v1_CompromiseKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CompromiseKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   compromiseKeyVersion(argument: _lastmile_v1_CompromiseKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CompromiseKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   compromiseKeyVersion(argument: _lastmile_v1_CompromiseKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_CompromiseKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  
+  ConfirmRotation(argument: _lastmile_v1_ConfirmRotationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmRotationResponse__Output>): grpc.ClientUnaryCall;
+  ConfirmRotation(argument: _lastmile_v1_ConfirmRotationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ConfirmRotationResponse__Output>): grpc.ClientUnaryCall;
+  ConfirmRotation(argument: _lastmile_v1_ConfirmRotationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmRotationResponse__Output>): grpc.ClientUnaryCall;
+  ConfirmRotation(argument: _lastmile_v1_ConfirmRotationRequest, callback: grpc.requestCallback<_lastmile_v1_ConfirmRotationResponse__Output>): grpc.ClientUnaryCall;
+  confirmRotation(argument: _lastmile_v1_ConfirmRotationRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmRotationResponse__Output>): grpc.ClientUnaryCall;
+  confirmRotation(argument: _lastmile_v1_ConfirmRotationRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ConfirmRotationResponse__Output>): grpc.ClientUnaryCall;
+  confirmRotation(argument: _lastmile_v1_ConfirmRotationRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmRotationResponse__Output>): grpc.ClientUnaryCall;
+  confirmRotation(argument: _lastmile_v1_ConfirmRotationRequest, callback: grpc.requestCallback<_lastmile_v1_ConfirmRotationResponse__Output>): grpc.ClientUnaryCall;
   
   CreateCsr(argument: _lastmile_v1_CreateCsrRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
   CreateCsr(argument: _lastmile_v1_CreateCsrRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_CreateCsrResponse__Output>): grpc.ClientUnaryCall;
@@ -856,6 +867,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   CompromiseKeyVersion: grpc.handleUnaryCall<_lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse>;
   
+  ConfirmRotation: grpc.handleUnaryCall<_lastmile_v1_ConfirmRotationRequest__Output, _lastmile_v1_ConfirmRotationResponse>;
+  
   CreateCsr: grpc.handleUnaryCall<_lastmile_v1_CreateCsrRequest__Output, _lastmile_v1_CreateCsrResponse>;
   
   CreateKey: grpc.handleUnaryCall<_lastmile_v1_CreateKeyRequest__Output, _lastmile_v1_CreateKeyResponse>;
@@ -997,6 +1010,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ChangePin: MethodDefinition<_lastmile_v1_ChangePinRequest, _lastmile_v1_ChangePinResponse, _lastmile_v1_ChangePinRequest__Output, _lastmile_v1_ChangePinResponse__Output>
   CheckPolicy: MethodDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyRequest__Output, _lastmile_v1_CheckPolicyResponse__Output>
   CompromiseKeyVersion: MethodDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionRequest__Output, _lastmile_v1_CompromiseKeyVersionResponse__Output>
+  ConfirmRotation: MethodDefinition<_lastmile_v1_ConfirmRotationRequest, _lastmile_v1_ConfirmRotationResponse, _lastmile_v1_ConfirmRotationRequest__Output, _lastmile_v1_ConfirmRotationResponse__Output>
   CreateCsr: MethodDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrRequest__Output, _lastmile_v1_CreateCsrResponse__Output>
   CreateKey: MethodDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyResponse, _lastmile_v1_CreateKeyRequest__Output, _lastmile_v1_CreateKeyResponse__Output>
   DeactivateKeyVersion: MethodDefinition<_lastmile_v1_DeactivateKeyVersionRequest, _lastmile_v1_DeactivateKeyVersionResponse, _lastmile_v1_DeactivateKeyVersionRequest__Output, _lastmile_v1_DeactivateKeyVersionResponse__Output>

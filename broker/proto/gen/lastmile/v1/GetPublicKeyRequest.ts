@@ -7,6 +7,7 @@ export interface GetPublicKeyRequest {
   'all'?: (boolean);
   'accepts'?: (string)[];
   'withNext'?: (boolean);
+  'passive'?: (boolean);
 }
 
 export interface GetPublicKeyRequest__Output {
@@ -15,4 +16,5 @@ export interface GetPublicKeyRequest__Output {
   'all': (boolean);
   'accepts': (string)[];
   'withNext': (boolean);
+  'passive': (boolean);
 }

@@ -2,6 +2,8 @@
 
 import type * as grpc from '@grpc/grpc-js'
 import type { MethodDefinition } from '@grpc/proto-loader'
+import type { ConfirmKeyVersionRequest as _lastmile_v1_ConfirmKeyVersionRequest, ConfirmKeyVersionRequest__Output as _lastmile_v1_ConfirmKeyVersionRequest__Output } from '../../lastmile/v1/ConfirmKeyVersionRequest.ts';
+import type { ConfirmKeyVersionResponse as _lastmile_v1_ConfirmKeyVersionResponse, ConfirmKeyVersionResponse__Output as _lastmile_v1_ConfirmKeyVersionResponse__Output } from '../../lastmile/v1/ConfirmKeyVersionResponse.ts';
 import type { DecryptRequest as _lastmile_v1_DecryptRequest, DecryptRequest__Output as _lastmile_v1_DecryptRequest__Output } from '../../lastmile/v1/DecryptRequest.ts';
 import type { DecryptResponse as _lastmile_v1_DecryptResponse, DecryptResponse__Output as _lastmile_v1_DecryptResponse__Output } from '../../lastmile/v1/DecryptResponse.ts';
 import type { EncryptRequest as _lastmile_v1_EncryptRequest, EncryptRequest__Output as _lastmile_v1_EncryptRequest__Output } from '../../lastmile/v1/EncryptRequest.ts';
@@ -42,6 +44,15 @@ import type { WatchKeysRequest as _lastmile_v1_WatchKeysRequest, WatchKeysReques
 import type { WatchKeysResponse as _lastmile_v1_WatchKeysResponse, WatchKeysResponse__Output as _lastmile_v1_WatchKeysResponse__Output } from '../../lastmile/v1/WatchKeysResponse.ts';
 
 export interface KeyUseClient extends grpc.Client {
+  ConfirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  ConfirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  ConfirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  ConfirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  confirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  confirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  confirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  confirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
+  
   Decrypt(argument: _lastmile_v1_DecryptRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DecryptResponse__Output>): grpc.ClientUnaryCall;
   Decrypt(argument: _lastmile_v1_DecryptRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DecryptResponse__Output>): grpc.ClientUnaryCall;
   Decrypt(argument: _lastmile_v1_DecryptRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DecryptResponse__Output>): grpc.ClientUnaryCall;
@@ -212,6 +223,8 @@ export interface KeyUseClient extends grpc.Client {
 }
 
 export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
+  ConfirmKeyVersion: grpc.handleUnaryCall<_lastmile_v1_ConfirmKeyVersionRequest__Output, _lastmile_v1_ConfirmKeyVersionResponse>;
+  
   Decrypt: grpc.handleUnaryCall<_lastmile_v1_DecryptRequest__Output, _lastmile_v1_DecryptResponse>;
   
   Encrypt: grpc.handleUnaryCall<_lastmile_v1_EncryptRequest__Output, _lastmile_v1_EncryptResponse>;
@@ -253,6 +266,7 @@ export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
 }
 
 export interface KeyUseDefinition extends grpc.ServiceDefinition {
+  ConfirmKeyVersion: MethodDefinition<_lastmile_v1_ConfirmKeyVersionRequest, _lastmile_v1_ConfirmKeyVersionResponse, _lastmile_v1_ConfirmKeyVersionRequest__Output, _lastmile_v1_ConfirmKeyVersionResponse__Output>
   Decrypt: MethodDefinition<_lastmile_v1_DecryptRequest, _lastmile_v1_DecryptResponse, _lastmile_v1_DecryptRequest__Output, _lastmile_v1_DecryptResponse__Output>
   Encrypt: MethodDefinition<_lastmile_v1_EncryptRequest, _lastmile_v1_EncryptResponse, _lastmile_v1_EncryptRequest__Output, _lastmile_v1_EncryptResponse__Output>
   GenerateDataKey: MethodDefinition<_lastmile_v1_GenerateDataKeyRequest, _lastmile_v1_GenerateDataKeyResponse, _lastmile_v1_GenerateDataKeyRequest__Output, _lastmile_v1_GenerateDataKeyResponse__Output>

@@ -28,6 +28,7 @@ export interface KeyVersion {
   'minDecryptVersion'?: (number);
   'extraUsages'?: (string)[];
   'onceExtractable'?: (boolean);
+  'rolledBack'?: (boolean);
 }
 
 export interface KeyVersion__Output {
@@ -55,4 +56,5 @@ export interface KeyVersion__Output {
   'minDecryptVersion': (number);
   'extraUsages': (string)[];
   'onceExtractable': (boolean);
+  'rolledBack': (boolean);
 }

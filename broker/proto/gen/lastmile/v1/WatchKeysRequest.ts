@@ -5,10 +5,12 @@ export interface WatchKeysRequest {
   'cursor'?: (string);
   'keys'?: (string)[];
   'accepts'?: (string)[];
+  'passive'?: (boolean);
 }
 
 export interface WatchKeysRequest__Output {
   'cursor': (string);
   'keys': (string)[];
   'accepts': (string)[];
+  'passive': (boolean);
 }

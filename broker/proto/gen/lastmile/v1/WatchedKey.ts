@@ -6,10 +6,14 @@ export interface WatchedKey {
   'key'?: (string);
   'purpose'?: (string);
   'versions'?: (_lastmile_v1_WatchedVersion)[];
+  'needs'?: (string);
+  'mayConfirm'?: (boolean);
 }
 
 export interface WatchedKey__Output {
   'key': (string);
   'purpose': (string);
   'versions': (_lastmile_v1_WatchedVersion__Output)[];
+  'needs': (string);
+  'mayConfirm': (boolean);
 }

@@ -8,6 +8,8 @@ export interface WatchedVersion {
   'kids'?: (string)[];
   'jwks'?: (string)[];
   'usedFrom'?: (string);
+  'stateSince'?: (string);
+  'rolledBack'?: (boolean);
 }
 
 export interface WatchedVersion__Output {
@@ -17,4 +19,6 @@ export interface WatchedVersion__Output {
   'kids': (string)[];
   'jwks': (string)[];
   'usedFrom': (string);
+  'stateSince': (string);
+  'rolledBack': (boolean);
 }

@@ -1,0 +1,191 @@
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
+import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { rotationWarnings } from '../../server/status/rotations.ts';
+
+const key = 'web/tls';
+const MINUTE = 60_000;
+const NEEDS = `needs: certificate, confirmedBy: ["${API}"]`;
+const content = { kind: 'message', bytes: Buffer.from('hello') };
+let broker: RotatingFixture;
+
+const settings = (rotation) =>
+  broker.policyIs(`
+rules: [{ id: web, workloads: ["${API}", "${OTHER}"], keys: ["web/*"], operations: [sign, verify] }]
+keys: [{ id: web-keys, keys: ["web/*"], rotation: { overlap: 1m, keep: 1m, waitLimit: 10m, ${rotation} } }]`);
+const admin = (method, more = {}) => broker.admin(method, { key, reason: 'test', ...more });
+const sign = (version, who = API) =>
+  broker.keys.keyUse.signing.sign(callerOf(who), callFor(), {
+    key,
+    version,
+    algorithm: 'ES256',
+    content,
+    der: false,
+  });
+const verify = ({ version, signature }) =>
+  broker.keys.keyUse.verification.verify(callerOf(), callFor(), {
+    key,
+    version,
+    algorithm: 'ES256',
+    content,
+    signature,
+    der: false,
+  });
+const confirm = (who = API, version = 2) =>
+  broker.keys.keyUse.confirmation.confirm(callerOf(who), callFor(), { key, version });
+const warnings = () => rotationWarnings(broker.rotating.rotations).join('\n');
+const UNUSABLE = { reason: 'KEY_UNUSABLE' };
+
+async function rotateAndConfirm() {
+  await admin('RotateKey');
+  await confirm();
+  await broker.pass(MINUTE);
+  expect(broker.states(key)).toEqual(['active', 'active']);
+}
+
+async function keepSigning(minutes, who = API) {
+  for (let i = 0; i < 2 * minutes; i++) {
+    await sign(1, who).catch(() => undefined);
+    await broker.pass(MINUTE / 2);
+  }
+}
+
+beforeEach(async () => {
+  broker = new RotatingFixture();
+  settings(NEEDS);
+  await broker.keys.create(key, 'ES256');
+  await broker.start();
+});
+afterEach(() => broker.close());
+
+describe('activation', () => {
+  it('says once who must do what, from the start of the overlap', async () => {
+    await admin('RotateKey');
+    expect(warnings()).toMatch(
+      /version 2 needs a certificate.*keys csr.*sa\/api confirms.*keys confirm web\/tls@2/,
+    );
+    await broker.pass(5 * MINUTE);
+    expect(broker.notices).toMatchObject([
+      { type: 'rotation.waiting', key, version: 2, needs: 'certificate' },
+    ]);
+  });
+
+  it('waits past look-ups, the wait limit, a resume and a restart', async () => {
+    settings(`${NEEDS}, afterLimit: activate`);
+    await admin('RotateKey');
+    await broker.keys.keyUse.lookup.publicKey(callerOf(), callFor(), { key, version: 2 });
+    await broker.pass(20 * MINUTE);
+    await admin('ResumeRotation');
+    await broker.start();
+    await broker.pass(MINUTE);
+    await expect(sign(2)).rejects.toMatchObject(UNUSABLE);
+    await admin('ConfirmRotation', { version: 2 });
+    await broker.pass(0);
+    expect(broker.inUse(key)).toBe(2);
+  });
+
+  it('accepts a confirmation only from a named workload and for the next version, and audits it once', async () => {
+    await admin('RotateKey');
+    await expect(confirm(OTHER)).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+    await expect(confirm(API, 3)).rejects.toMatchObject({ reason: 'CONFLICT' });
+    await confirm();
+    await confirm();
+    const done = broker.entries.filter(
+      (one) => one.operation === 'KeyUse.ConfirmKeyVersion' && one.performed === 'yes',
+    );
+    expect(done).toMatchObject([{ subject: API, key, detail: { version: 2 } }]);
+    await broker.start();
+    expect(broker.inUse(key)).toBe(1);
+    await broker.pass(MINUTE);
+    expect(broker.inUse(key)).toBe(2);
+  });
+
+  it('needs a new confirmation if the confirmed version is replaced', async () => {
+    await admin('RotateKey');
+    await confirm();
+    await admin('CompromiseKeyVersion', { version: 2 });
+    await broker.pass(2 * MINUTE);
+    expect(broker.states(key)).toEqual(['active', 'compromised', 'pre-activation']);
+  });
+
+  it('is not delayed by passive look-ups', async () => {
+    settings('');
+    const { lookup, watch } = broker.keys.keyUse;
+    await lookup.publicKey(callerOf(), callFor(), { key, version: 0, passive: true });
+    await watch.news(callerOf(), callFor(), { cursor: '', keys: [], passive: true });
+    await admin('RotateKey');
+    await broker.pass(MINUTE);
+    expect(broker.inUse(key)).toBe(2);
+  });
+});
+
+describe('deactivation', () => {
+  it('waits while a workload signs with the old version, but not while it verifies', async () => {
+    const signed = await sign(1);
+    await rotateAndConfirm();
+    await keepSigning(3);
+    expect(warnings()).toContain(`version 1 still signs for ${API}`);
+    await verify(signed);
+    await broker.pass(0.9 * MINUTE);
+    expect(broker.states(key)).toEqual(['deactivated', 'active']);
+  });
+
+  it('stops at the wait limit until an operator resumes', async () => {
+    await rotateAndConfirm();
+    await keepSigning(12);
+    expect([broker.states(key)[0], broker.notices.at(-1).type]).toEqual(['active', 'rotation.stopped']);
+    await admin('ResumeRotation');
+    expect(broker.states(key)[0]).toBe('deactivated');
+  });
+
+  it('does not wait for a frozen workload or for denied requests', async () => {
+    await rotateAndConfirm();
+    await keepSigning(0.5);
+    await sign(1);
+    await admin('Freeze', { kind: 'workload', subject: API });
+    await keepSigning(0.5, 'spiffe://example.org/unknown');
+    expect(broker.states(key)[0]).toBe('deactivated');
+  });
+
+  it('waits for nobody in an urgent rotation', async () => {
+    await admin('RotateKey', { noWait: true });
+    await keepSigning(2.5);
+    expect(broker.states(key)).toEqual(['deactivated', 'active']);
+  });
+});
+
+describe('a rolled-back version', () => {
+  beforeEach(rotateAndConfirm);
+
+  it('signs for five minutes if it is pinned, keeps verifying, and can be resumed', async () => {
+    await admin('RollBackRotation');
+    expect((await sign(0)).version).toBe(1);
+    const signed = await sign(2);
+    await broker.pass(5 * MINUTE);
+    await expect(sign(2)).rejects.toMatchObject(UNUSABLE);
+    expect(await verify(signed)).toMatchObject({ valid: true });
+    await admin('ResumeKeyVersion', { version: 2 });
+    expect((await sign(0)).version).toBe(2);
+  });
+
+  it('has no grace without the setting', async () => {
+    settings('');
+    await admin('RollBackRotation');
+    await expect(sign(2)).rejects.toMatchObject(UNUSABLE);
+  });
+
+  it('does nothing once it is suspended', async () => {
+    const signed = await sign(2);
+    await admin('RollBackRotation');
+    await admin('SuspendKeyVersion', { version: 2 });
+    await broker.keys.catalog.reload();
+    await expect(sign(2)).rejects.toMatchObject(UNUSABLE);
+    await expect(verify(signed)).rejects.toMatchObject(UNUSABLE);
+  });
+
+  it('differs from one that an operator deactivated, which has no grace and cannot be resumed', async () => {
+    await admin('DeactivateKeyVersion', { version: 2 });
+    await expect(sign(2)).rejects.toMatchObject(UNUSABLE);
+    await expect(admin('ResumeKeyVersion', { version: 2 })).rejects.toMatchObject({ reason: 'CONFLICT' });
+  });
+});

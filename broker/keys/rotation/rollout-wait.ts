@@ -1,0 +1,78 @@
+/**
+ * Holds the rotation of a key with `rotation.needs`, whose versions someone must put in place: activation waits for a
+ * confirmation, and deactivation for the workloads that still sign with the old version.
+ */
+
+import type { RotationPolicy } from '../../../policy/decision.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+import { isPastWaitLimit, namesOf, Unaware } from './consumer-wait.ts';
+import { dueAt } from './rotation-state.ts';
+import type { RotationStepOptions } from './rotation-steps.ts';
+
+/** The shortest time without a signature after which a workload counts as having left a version. */
+const MIN_QUIET_MS = 30_000;
+
+type Options = Pick<RotationStepOptions, 'catalog' | 'terms'>;
+
+/** The mark names the version, so that it lapses if the version is replaced. */
+export function confirmed(row: RotationRow): RotationRow {
+  return { ...row, token: `confirmed ${row.version}` };
+}
+
+export function isConfirmed(row: RotationRow): boolean {
+  return row.token === confirmed(row).token;
+}
+
+/** Returns the key's settings if its next version awaits a confirmation. An urgent rotation awaits none. */
+export function unconfirmed(row: RotationRow, { catalog, terms }: Options): RotationPolicy | undefined {
+  const rotation = terms(row.key)?.rotation;
+  const isNext = row.step === 'activate' && catalog.find(row.key, row.version)?.state === 'pre-activation';
+  return rotation?.needs === undefined || !isNext || row.waitMs === undefined || isConfirmed(row)
+    ? undefined
+    : rotation;
+}
+
+/** Says who must do what before the activation, or returns ''. */
+export function awaitedConfirmation(row: RotationRow, options: Options): string {
+  const { needs, confirmedBy = [] } = unconfirmed(row, options) ?? {};
+  if (needs === undefined) return '';
+  const { key, version } = row;
+  const task =
+    needs === 'certificate'
+      ? `version ${version} needs a certificate: ${lastmile`keys csr ${key} --like CERTIFICATE`} writes the request. Once it is installed`
+      : `version ${version} must be distributed: ${lastmile`keys show ${key}`} prints its public key. Once every verifier has it`;
+  const workloads =
+    confirmedBy.length === 0 ? '' : `${namesOf(confirmedBy.map(({ text }) => text))} confirms, or `;
+  return `${task}, ${workloads}an operator runs ${lastmile`keys confirm ${key}@${version} --reason '…'`}`;
+}
+
+/**
+ * A workload still signs with `old` if it pinned it within the `keep` period, counted back from now and capped by the
+ * wait limit. @throws Unaware; Failure if a peer does not respond
+ */
+export async function waitForSigners(
+  row: RotationRow,
+  old: KeyVersion,
+  options: RotationStepOptions,
+): Promise<void> {
+  const { consumers, sharedUses, freezes, terms, clock } = options;
+  const { key, keepMs = 0, waitMs } = row;
+  const { needs, afterLimit } = terms(key)?.rotation ?? {};
+  const isOver = isPastWaitLimit(row, clock.now());
+  if (needs === undefined || waitMs === undefined || (isOver && afterLimit === 'activate')) return;
+  const since = clock.now() - Math.max(MIN_QUIET_MS, Math.min(keepMs, waitMs));
+  const elsewhere = (await sharedUses?.signersOf(key, old.version, since)) ?? [];
+  const signers = [...new Set([...consumers.signersOf(key, old.version, since), ...elsewhere])]
+    .filter((workload) => !freezes.isWorkloadFrozen(workload))
+    .sort();
+  if (signers.length === 0) return;
+  const limit = isOver
+    ? 'the wait limit has passed'
+    : `waiting until ${new Date(dueAt(row) + waitMs).toISOString()}`;
+  throw new Unaware(
+    `version ${old.version} still signs for ${namesOf(signers)}: switch each to version ${row.version}; ${limit}; ${lastmile`keys deactivate ${key}@${old.version} --reason '…'`} ends its use now`,
+    isOver,
+  );
+}
