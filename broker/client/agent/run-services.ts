@@ -9,6 +9,7 @@ import { type Agent, log, openAgent } from './core/agent.ts';
 import type { Service } from './core/service.ts';
 import { type OptionSpec, type Settings, UsageError } from './core/settings.ts';
 import { serve } from './core/sockets.ts';
+import { forwardSignals, ignoreApplicationSignals, stopSignal } from './signals.ts';
 
 export const DAEMON_OPTIONS: readonly OptionSpec[] = [
   { name: 'socket', value: 'PATH', help: 'the socket of a single service' },
@@ -18,9 +19,6 @@ export const DAEMON_OPTIONS: readonly OptionSpec[] = [
 export const EXEC_OPTIONS: readonly OptionSpec[] = [
   { name: 'only', value: 'SERVICE', multiple: true, help: 'start only these services' },
 ];
-
-/** Listen for these before opening a socket or starting a command: without a listener, they skip the clean-up. */
-const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
 async function withServices<T>(
   services: readonly Service[],
@@ -38,8 +36,9 @@ async function withServices<T>(
   }
 }
 
-/** Prints the clients' variables as shell commands once the sockets listen, and serves until a signal arrives. */
+/** Prints the clients' variables as shell commands once the sockets listen, and serves until it is stopped. */
 export async function runDaemon(services: readonly Service[], settings: Settings): Promise<number> {
+  ignoreApplicationSignals();
   const socket = settings.text('socket');
   const runtime = process.env['XDG_RUNTIME_DIR'];
   const folder = settings.text('socket-dir') ?? (runtime && join(runtime, 'lastmile'));
@@ -49,9 +48,7 @@ export async function runDaemon(services: readonly Service[], settings: Settings
     throw new UsageError('give --socket or --socket-dir, because XDG_RUNTIME_DIR is not set');
   const agent = await openAgent(settings, 'lastmile-agent');
   const socketOf = ({ name }: Service): string => socket ?? join(folder!, `${name}.sock`);
-  const stopped = new Promise((resolve) => {
-    for (const signal of STOP_SIGNALS) process.on(signal, resolve);
-  });
+  const stopped = stopSignal();
   return await withServices(services, agent, socketOf, async (variables) => {
     const lines = Object.entries(variables).map(
       ([name, value]) => `export ${name}='${value.replaceAll("'", "'\\''")}'\n`,
@@ -73,8 +70,7 @@ export async function runCommand(
   const agent = await openAgent(settings, basename(program));
   let onStart: (child: ChildProcess) => void;
   const started = new Promise<ChildProcess>((resolve) => (onStart = resolve));
-  for (const signal of STOP_SIGNALS)
-    process.on(signal, () => void started.then((child) => child.kill(signal)));
+  forwardSignals(started);
   const folder = mkdtempSync(join(tmpdir(), 'lastmile-agent-'));
   // The sockets' own mode then decides who may connect.
   if (settings.text('socket-group') !== undefined) chmodSync(folder, 0o711);
@@ -82,7 +78,11 @@ export async function runCommand(
   try {
     return await withServices(services, agent, socketOf, async (variables) => {
       const child = spawn(program, args, { stdio: 'inherit', env: { ...process.env, ...variables } });
-      onStart(child);
+      if (child.pid !== undefined) {
+        // The reload command inherits it.
+        process.env['LASTMILE_CHILD_PID'] = String(child.pid);
+        onStart(child);
+      }
       try {
         const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
         return code ?? 128 + constants.signals[signal];

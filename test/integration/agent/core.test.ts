@@ -75,6 +75,42 @@ test('exec forwards SIGTERM to the command and cleans up', async () => {
   expect(existsSync(socket)).toBe(false);
 });
 
+test('exec forwards each signal, and runs for as long as the command does', async () => {
+  const signals = ['HUP', 'USR1', 'USR2', 'QUIT', 'WINCH', 'ALRM', 'INT', 'TERM', 'TSTP'].map(
+    (name) => `SIG${name}`,
+  );
+  const script = `for (const name of ${JSON.stringify(signals)}) process.on(name, () => console.log(name));
+    process.stdin.on('end', () => process.kill(process.pid, 'SIGKILL')).resume(); console.log('ready')`;
+  // In a session of its own, SIGTSTP does not stop the agent.
+  const child = spawn(
+    process.execPath,
+    [AGENT, 'exec', '--config', config, '--', process.execPath, '-e', script],
+    { detached: true },
+  );
+  onTestFinished(() => void child.stdin.end());
+  const log = child.stderr.toArray();
+  await once(child.stdout, 'data');
+  for (const signal of signals) {
+    child.kill(signal);
+    expect(String(await once(child.stdout, 'data'))).toBe(`${signal}\n`);
+  }
+  child.stdin.end();
+  expect(await once(child, 'exit')).toEqual([137, null]);
+  expect(String(await log)).not.toContain('Debugger');
+});
+
+test('the service outlasts the signals of reloads and log rotation, and stops cleanly on SIGQUIT', async () => {
+  const agent = await transit();
+  for (const signal of ['SIGHUP', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH', 'SIGALRM', 'SIGPIPE']) {
+    process.kill(agent.pid, signal);
+    expect(await hmac(agent.socket)).toBe(200);
+  }
+  process.kill(agent.pid, 'SIGQUIT');
+  await expect.poll(() => existsSync(dirname(agent.socket))).toBe(false);
+  expect(await agent.stop()).toBe(0);
+  expect(agent.log()).not.toContain('Debugger');
+});
+
 test('exec forwards a signal that arrives just as the command starts', () => {
   const TMPDIR = mkdtempSync(join(folder, 'tmp-'));
   const args = ['--import', signalAtSpawn('SIGTERM'), AGENT, 'exec', '--config', config, '--', 'sleep', '60'];
