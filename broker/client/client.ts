@@ -9,7 +9,7 @@ import type { VerifyRequest } from '../proto/gen/lastmile/v1/VerifyRequest.ts';
 import type { KeyUseMethod } from '../proto/methods.ts';
 import { forSubject, openTransport } from './identity/open.ts';
 import { readJwk } from './jwk.ts';
-import { type WatchedKeys, type WatchOptions, watchKeys } from './key-watch.ts';
+import { type WatchedKey, type WatchedKeys, type WatchOptions, watchKeys } from './key-watch.ts';
 import { type Identity, ownIdentity } from './own-identity.ts';
 import { SignStream } from './sign-stream.ts';
 import type { TrailPage, TrailQuestion } from './trail.ts';
@@ -175,7 +175,9 @@ export interface DataKey {
 }
 
 /** The public key of one key version, as PEM and as a JWK. */
-export interface PublicKey {
+export interface PublicKey extends Pick<WatchedKey, 'needs' | 'mayConfirm'> {
+  /** Like `needs` and `mayConfirm`, only returned for a `passive` request. */
+  readonly activeVersions?: readonly number[];
   /** The SubjectPublicKeyInfo of `jwk`, in PEM (RFC 7468). With `all`, one block follows for each of `otherJwks`. */
   readonly pem: string;
   /** The public key as a JWK (RFC 7517), with `kid` and `alg`. */
@@ -192,6 +194,8 @@ export interface PublicKey {
 
 /** The input of `getPublicKey`. */
 export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts' | 'passive'> {
+  /** Names a store of certificates. A rotation beyond this version waits until the same holder requests the next one. */
+  readonly holder?: string;
   /** Puts every public key in `pem`, if each token holds its own key pair. */
   readonly all?: boolean;
   /** Declares that your verifier also accepts `next`, so a rotation need not wait for it. Not allowed with `version`. */
@@ -435,7 +439,7 @@ export class LastmileClient implements AsyncDisposable {
    */
   async getPublicKey(input: PublicKeyInput, options: CallOptions = {}): Promise<PublicKey> {
     const response = await this.#transport.unary(GET_PUBLIC_KEY, input as GetPublicKeyRequest, options);
-    const { nextVersion, nextJwks } = response;
+    const { nextVersion, nextJwks, activeVersions, needs, mayConfirm } = response;
     return {
       pem: response.pem,
       jwk: readJwk(response.jwk),
@@ -444,6 +448,7 @@ export class LastmileClient implements AsyncDisposable {
       algorithms: response.algorithms,
       otherJwks: response.otherJwks.map(readJwk),
       next: nextVersion === 0 ? undefined : { version: nextVersion, jwks: nextJwks.map(readJwk) },
+      ...(activeVersions?.length > 0 && { activeVersions, needs, mayConfirm }),
     };
   }
 

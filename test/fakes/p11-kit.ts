@@ -132,6 +132,7 @@ interface StandInKey {
   active?: number;
   operations?: string[];
   otherJwks?: object[];
+  rotation?: { activeVersions?: number[]; needs?: string; mayConfirm?: boolean };
 }
 
 /** The SDK's methods as spies. Its signatures are filler bytes, so tests check the requests. */
@@ -149,14 +150,15 @@ export function standInBroker() {
       })),
     ),
     getPublicKey: vi.fn(async (input: { key: string; version?: number }) => {
-      const { versions, algorithms, active = 1, otherJwks = [] } = keys[input.key]!;
+      const { versions, algorithms, active = 1, otherJwks = [], rotation } = keys[input.key]!;
       const [version, upcoming] = [input.version ?? active, input.version ? undefined : versions[active]];
       if (versions[version - 1] === undefined)
         throw new LastmileError('REQUEST_INVALID', 'no public key', { performed: 'no' });
       const pem = versions[version - 1]!.export({ type: 'spki', format: 'pem' });
       const next = upcoming && { version: active + 1, jwks: [upcoming.export({ format: 'jwk' })] };
-      return { version, algorithms, pem, otherJwks, next };
+      return { version, algorithms, pem, otherJwks, next, ...rotation };
     }),
+    confirmKeyVersion: vi.fn(async (_input: object) => undefined),
     sign: vi.fn(async ({ key }: { key: string }, _options: { signal: AbortSignal }) => ({
       signature: Buffer.alloc(key === 'rsa' ? 256 : 64, 7),
     })),

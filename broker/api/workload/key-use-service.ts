@@ -183,6 +183,7 @@ export function keyUseHandlers(
         kid: first.kid,
         version: found.version.version,
         algorithms: found.version.algorithms,
+        ...found.rotation,
         nextVersion: found.next?.version ?? 0,
         nextJwks: found.next?.keys.map(({ jwk }) => JSON.stringify(jwk)) ?? [],
         otherJwks: others.map(({ jwk }) => JSON.stringify(jwk)),

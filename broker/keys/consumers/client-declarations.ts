@@ -1,16 +1,20 @@
-/** Records the client software and accepted algorithms that a workload's replicas declare for one key. */
+/** Records the client software, accepted algorithms and holds that a workload's replicas declare for one key. */
 
 import { parseAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 
 /** A fetch is stale after this long: the connection may have closed or dropped its cache. */
 export const FETCH_STALE_MS = 3_600_000;
 const MAX_DISTINCT = 4;
+const MAX_HOLDERS = 32;
 
 /** Maps each value to when it was last seen, in Unix milliseconds. */
 type LastSeen = Map<string, number>;
 type Stored = Readonly<Record<'clients' | 'lists', readonly [string, number][]>> & {
   readonly silentAt: number;
+  readonly holds?: readonly Hold[];
 };
+/** `version` is the newest for which the holder has a certificate, or 0 if it holds nothing. */
+type Hold = readonly [holder: string, version: number, at: number];
 
 /** Replicas differ during a rollout, so all declarations from the last hour apply, or else the latest one. */
 export class ClientDeclarations {
@@ -19,6 +23,34 @@ export class ClientDeclarations {
   readonly #lists: LastSeen = new Map();
   /** When a replica last fetched public keys without declaring algorithms. */
   #silentAt = 0;
+  /** Most recent first. Unlike fetches, holds are stored and replicated, so they depend on no connection or broker. */
+  #holds: Hold[] = [];
+
+  /** Returns true if the holder's version changed. At the limit, drops a stale hold, or else the least restrictive. */
+  hold(holder: string, version: number, at: number): boolean {
+    const before = this.#holds.find(([name]) => name === holder);
+    if (before !== undefined && before[2] > at) return false;
+    this.#holds = [[holder, version, at] as const, ...this.#holds]
+      .filter((one) => one !== before && at - one[2] < FETCH_STALE_MS)
+      .sort((one, other) => one[1] - other[1])
+      .slice(0, MAX_HOLDERS)
+      .sort((one, other) => other[2] - one[2]);
+    return before?.[1] !== version && this.#holds.some(([name]) => name === holder);
+  }
+
+  /** True if an agent held the key after `since`. */
+  isHeldSince(since: number): boolean {
+    return (this.#holds[0]?.[2] ?? 0) > since;
+  }
+
+  /** Returns the oldest version held after `since`, or Infinity. */
+  heldVersion(now: number, since: number): number {
+    let oldest = Number.POSITIVE_INFINITY;
+    for (const [rank, [, version, at]] of this.#holds.entries())
+      if (version > 0 && at >= since && (rank === 0 || now - at < FETCH_STALE_MS))
+        oldest = Math.min(oldest, version);
+    return oldest;
+  }
 
   /** Records a client name. Returns true if it is new. */
   client(name: string, at: number): boolean {
@@ -67,18 +99,20 @@ export class ClientDeclarations {
     return now - this.#silentAt < FETCH_STALE_MS || this.#silentAt >= Math.max(...this.#lists.values());
   }
 
-  /** JSON, about a kilobyte at most. */
+  /** JSON, about two kilobytes at most. */
   get stored(): string {
     return JSON.stringify({
       clients: [...this.#clients],
       lists: [...this.#lists],
       silentAt: this.#silentAt,
+      ...(this.#holds.length > 0 && { holds: this.#holds }),
     } satisfies Stored);
   }
 
   restore(stored: string): void {
     if (stored === '') return;
-    const { clients, lists, silentAt } = JSON.parse(stored) as Stored;
+    const { clients, lists, silentAt, holds = [] } = JSON.parse(stored) as Stored;
+    for (const hold of holds) this.hold(...hold);
     for (const [name, at] of clients) this.client(name, at);
     for (const [list, at] of lists) this.#list(list, at);
     this.#silentAt = Math.max(this.#silentAt, silentAt);

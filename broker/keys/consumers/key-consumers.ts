@@ -18,6 +18,8 @@ const RETENTION_MS = 90 * 86_400_000;
 /** A timestamp-only change is written at most this often. New information is written after `WRITE_SOON_MS`. */
 const WRITE_AGAIN_MS = 600_000;
 const WRITE_SOON_MS = 5_000;
+/** A running agent's hold is never older, even as another broker or the store knows it. */
+const LIVE_HOLD_MS = 2 * WRITE_AGAIN_MS;
 const RETRY_MS = 15_000;
 const BATCH = 200;
 
@@ -115,8 +117,10 @@ export class KeyConsumers {
       known.usedAt = Math.max(known.usedAt, usedAt);
       known.lookedAt = Math.max(known.lookedAt, lookedAt);
     }
+    const held = (): number => consumer.statements.heldVersion(this.#options.now(), 0);
+    const before = held();
     consumer.statements.restore(stated);
-    if (isNews) for (const follower of this.#listeners) follower(key);
+    if (isNews || held() !== before) for (const follower of this.#listeners) follower(key);
   }
 
   #restore({ stated, ...row }: ConsumerRow): void {
@@ -129,9 +133,10 @@ export class KeyConsumers {
     consumer.traces.set(row.version, { ...row, statements, pinnedAt, writtenAt: this.#options.now() });
     consumer.usedAt = Math.max(consumer.usedAt, row.usedAt);
     consumer.lookedAt = Math.max(consumer.lookedAt, row.lookedAt);
-    // Assume the latest fetch that could have gone unwritten.
+    // Assume the latest fetch that could have gone unwritten. Holds are stored, and need no such guess.
     const at = Math.min(this.#options.now(), row.lookedAt + WRITE_AGAIN_MS);
-    if (row.lookedAt > 0) consumer.looks.set(row.version, { version: row.version, at, from: 'store' });
+    if (row.lookedAt > 0 && !statements.isHeldSince(row.lookedAt - WRITE_SOON_MS))
+      consumer.looks.set(row.version, { version: row.version, at, from: 'store' });
   }
 
   /** Registers a callback that runs when a consumer learns of a key version. */
@@ -157,7 +162,33 @@ export class KeyConsumers {
     consumer.usedAt = now;
     this.#recordActivity(consumer, connection, trace, now, isNew);
     if (isNamed) trace.pinnedAt = now;
-    if (holdsActivation) this.looked(workload, connection, key, version);
+    // A live hold speaks for the workload's signatures, whose connections may close at any time.
+    if (holdsActivation && !consumer.statements.isHeldSince(now - LIVE_HOLD_MS))
+      this.looked(workload, connection, key, version);
+  }
+
+  /** Records that `holder` is ready for `version`. With `holdsActivation`, a later version waits for it. */
+  held(
+    workload: string,
+    connection: Connection,
+    key: string,
+    version: number,
+    holder: string,
+    holdsActivation: boolean,
+  ): void {
+    const now = this.#options.now();
+    const consumer = this.#consumer(key, workload, holdsActivation ? now : 0);
+    if (consumer === undefined) return;
+    const trace = this.#traceOf(consumer, key, version);
+    // This also acknowledges the version for the workload's earlier fetches and signatures.
+    const isAcknowledged = consumer.lookedAt > 0 && trace.lookedAt === 0;
+    if (holdsActivation) consumer.lookedAt = now;
+    trace.lookedAt = consumer.lookedAt;
+    const look = consumer.looks.get(connection.over ?? connection);
+    if (look !== undefined) look.version = Math.max(look.version, version);
+    const isNews = consumer.statements.hold(holder, holdsActivation ? version : 0, now) || isAcknowledged;
+    this.#recordActivity(consumer, connection, trace, now, isNews);
+    if (isNews) for (const follower of this.#listeners) follower(key);
   }
 
   /** Records a fetch of public keys up to `version`. `accepts` is undefined if the RPC cannot declare algorithms. */
@@ -231,7 +262,10 @@ export class KeyConsumers {
         .map(({ version }) => version)
         .sort((one, other) => other - one),
       lookedAt: consumer.lookedAt,
-      knownVersion: knownVersion(consumer, now),
+      knownVersion: Math.min(
+        knownVersion(consumer, now),
+        consumer.statements.heldVersion(now, now - FETCH_STALE_MS),
+      ),
       clients: consumer.statements.clients(now),
       accepts: consumer.statements.accepted(now),
     }));
@@ -250,7 +284,9 @@ export class KeyConsumers {
     if (users === undefined) return { workloads: [], hasOthers: false };
     const now = this.#options.now();
     const unaware = [...users.consumers.values()].filter(
-      (consumer) => consumer.lookedAt >= since && knownVersion(consumer, now) < version,
+      (consumer) =>
+        consumer.lookedAt >= since &&
+        Math.min(knownVersion(consumer, now), consumer.statements.heldVersion(now, since)) < version,
     );
     const hasOthers = users.othersLookedAt > 0 && users.othersLookedAt >= since;
     return { workloads: unaware.map(({ workload }) => workload).sort(), hasOthers };

@@ -13,6 +13,7 @@ import type { Call } from '../idempotency/call.ts';
 import { acceptsProblem } from '../request-validation.ts';
 import type { KeyUseSteps } from '../steps.ts';
 import { Refused } from '../use.ts';
+import { mayConfirm } from './key-confirmation.ts';
 import { publishedKeysOf } from './key-watch.ts';
 
 interface Published {
@@ -21,6 +22,12 @@ interface Published {
   readonly keys: readonly [PublishedKey, ...PublishedKey[]];
   /** The pre-active version, if the caller named no version. */
   readonly next: { readonly version: number; readonly keys: readonly PublishedKey[] } | undefined;
+  /** Only for a passive request. */
+  readonly rotation?: {
+    readonly activeVersions: number[];
+    readonly needs: string;
+    readonly mayConfirm: boolean;
+  };
 }
 
 interface PublicKeyRequest {
@@ -31,6 +38,7 @@ interface PublicKeyRequest {
   readonly withNext?: boolean;
   /** The caller is no verifier, so rotations ignore this call. */
   readonly passive?: boolean;
+  readonly holder?: string;
 }
 
 interface UsableKey {
@@ -62,11 +70,13 @@ export class KeyLookup {
         content: 'none',
         bytes: 0,
       });
-      const { accepts = [], withNext = false } = request;
+      const { accepts = [], withNext = false, holder = '' } = request;
       this.#steps.validateRequest(use, () =>
         withNext && request.version !== 0
           ? 'the next version is returned only with the active one: do not name a version'
-          : acceptsProblem(accepts),
+          : /^[a-z\d]{0,32}$/i.test(holder)
+            ? acceptsProblem(accepts)
+            : 'holder must be at most 32 letters and digits',
       );
       const usable = this.#policy().usableOperations(
         caller.identity.spiffeId.id,
@@ -88,9 +98,21 @@ export class KeyLookup {
           ? { version: newest.version, keys: publishedKeysOf(newest) }
           : undefined;
       const known = withNext ? (next ?? version) : version;
-      if (request.passive !== true)
-        this.#consumers.looked(caller.identity.spiffeId.id, caller, version.name, known.version, accepts);
-      return { version, keys: [first, ...rest], next };
+      const published: Published = { version, keys: [first, ...rest], next };
+      const [workload, key] = [caller.identity.spiffeId.id, version.name];
+      const needs = this.#policy().keyTerms(key)?.rotation.needs ?? '';
+      if (request.passive === true) {
+        const activeVersions = this.#catalog
+          .versions(key)
+          .flatMap((one) => (one.state === 'active' ? one.version : []));
+        return {
+          ...published,
+          rotation: { activeVersions, needs, mayConfirm: mayConfirm(this.#policy(), caller, key) },
+        };
+      }
+      if (holder === '') this.#consumers.looked(workload, caller, key, known.version, accepts);
+      else this.#consumers.held(workload, caller, key, known.version, holder, needs === '');
+      return published;
     });
   }
 

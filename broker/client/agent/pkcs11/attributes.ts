@@ -89,7 +89,7 @@ function readList<T>(request: Reader, readItem: (type: number) => T): T[] {
 }
 
 /** Reads a search template (`aA`), and returns its predicate. */
-export function readTemplate(request: Reader): (attributes: Attributes) => boolean {
+export function readTemplate(request: Reader): Template {
   const readValue = (type: number): Buffer => {
     if (request.byte() === 0) fail('ARGUMENTS_BAD', 'a template attribute has no value');
     request.uint32();
@@ -104,7 +104,16 @@ export function readTemplate(request: Reader): (attributes: Attributes) => boole
       fail('ATTRIBUTE_TYPE_INVALID', 'nested templates are not supported');
     return sized(request.sized());
   };
-  return matcher(readList(request, (type) => [type, readValue(type)] as const));
+  const wanted = readList(request, (type) => [type, readValue(type)] as const);
+  const isNamed = wanted.some(([type]) => type === CKA.LABEL || type === CKA.ID);
+  const isClass = wanted.length === 1 && wanted[0]![0] === CKA.CLASS;
+  return { matches: matcher(wanted), scope: isNamed ? 'name' : isClass ? 'class' : 'other' };
+}
+
+export interface Template {
+  readonly matches: (attributes: Attributes) => boolean;
+  /** `name` if it has a label or an ID, and `class` if it has only a class. */
+  readonly scope: 'name' | 'class' | 'other';
 }
 
 /** A separate function, so that the predicate does not keep the request in memory. */

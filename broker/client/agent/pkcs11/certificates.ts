@@ -10,6 +10,18 @@ const EXTENSIONS = /\.(pem|crt|cert?|der|p7[bc])$/i;
 const MAX_FILE_BYTES = 1024 * 1024;
 const MAX_CHAIN_LENGTH = 10;
 
+const files = new WeakMap<X509Certificate, string>();
+
+/** Returns the path from which `readCertificates` read a certificate. */
+export function fileOf(certificate: X509Certificate): string | undefined {
+  return files.get(certificate);
+}
+
+export function validityProblem({ validFrom, validTo }: X509Certificate): string | undefined {
+  if (Date.now() < Date.parse(validFrom)) return `is not valid before ${validFrom}`;
+  return Date.now() <= Date.parse(validTo) ? undefined : `expired on ${validTo}`;
+}
+
 /**
  * Returns the certificates, currently valid ones first and then the newest. Skips files that it cannot use.
  * @throws if the folder cannot be listed
@@ -27,16 +39,15 @@ export async function readCertificates(
       if (/\.p7[bc]$/i.test(name))
         throw new Error('it is PKCS#7: convert it to PEM with `openssl pkcs7 -print_certs`');
       const parsed = derCertificates(await readFile(path)).map((der) => new X509Certificate(der));
+      for (const one of parsed) files.set(one, path);
       // Reading `publicKey` throws for an unknown algorithm, which must not fail a later search.
       certificates.push(...parsed.filter(({ publicKey }) => publicKey.type === 'public'));
     } catch (error) {
       warn(`skipped the certificate file ${path}: ${(error as Error).message}`);
     }
   }
-  const now = Date.now();
   const start = ({ validFrom }: X509Certificate): number => Date.parse(validFrom);
-  const isValid = (one: X509Certificate): number =>
-    Number(start(one) <= now && now <= Date.parse(one.validTo));
+  const isValid = (one: X509Certificate): number => Number(validityProblem(one) === undefined);
   return certificates.sort((one, other) => isValid(other) - isValid(one) || start(other) - start(one));
 }
 

@@ -32,11 +32,12 @@ export function objectsOf(
   operations: readonly string[],
   { version, algorithms, publicKey }: KeyVersion,
   chain: readonly X509Certificate[],
+  label: string = name,
 ): TokenObject[] {
   const { values, signatureBytes } = keyMaterial(publicKey);
   const key = { key: name, version, algorithms, signatureBytes };
   const common = {
-    ...storage(name, name),
+    ...storage(label, label),
     ...values,
     SUBJECT: chain[0] ? namesOf(chain[0]).SUBJECT : EMPTY,
     ALLOWED_MECHANISMS: allowedMechanisms(algorithms),
@@ -45,7 +46,7 @@ export function objectsOf(
     ...unset('DERIVE', 'LOCAL'),
   };
   const keyObject = (operation: 'sign' | 'verify', own: AttributeValues): TokenObject => ({
-    identity: `${operation} ${name}@${version}`,
+    identity: `${operation} ${label} ${version}`,
     attributes: encodeAttributes({ ...common, ...own }),
     key,
     operation,
@@ -65,7 +66,7 @@ export function objectsOf(
       VERIFY: operations.includes('verify'),
       ...unset('VERIFY_RECOVER', 'ENCRYPT', 'WRAP', 'TRUSTED'),
     }),
-    ...chain.map((certificate, at) => certificateObject(certificate, at === 0 ? name : undefined)),
+    ...chain.map((certificate, at) => certificateObject(certificate, at === 0 ? label : undefined)),
   ];
 }
 

@@ -81,8 +81,8 @@ describe('objects', () => {
       refused: { algorithms: ['ES256'], versions: [] },
       split: { algorithms: ['ES256'], versions: [ecKey()], otherJwks: [{}] },
     });
-    expect(await labels(PRIVATE)).toEqual(['ec', 'rsa']);
-    expect(await labels(PUBLIC)).toEqual(['ec', 'rsa', 'theirs']);
+    expect(await labels(PRIVATE)).toEqual(['ec', 'rsa', 'ec@1', 'rsa@1']);
+    expect(await labels(PUBLIC)).toEqual(['ec', 'rsa', 'theirs', 'ec@1', 'rsa@1', 'theirs@1']);
     expect(log()).toMatch(/edwards is not shown[\s\S]*split is not shown/);
     expect(broker.listKeys).toHaveBeenCalledTimes(1);
   });
@@ -123,14 +123,39 @@ describe('objects', () => {
     );
   });
 
-  test('makes the handles of a withdrawn key stale', async () => {
-    const { broker, rpc, session, keyOf, sign, labels } = await start();
+  test('keeps the handles of a key that is absent for a while', async () => {
+    const { broker, keyOf, sign, labels } = await start();
     const key = await keyOf('ec');
+    const { ec } = broker.keys;
     delete broker.keys['ec'];
     expireListing();
-    expect(await labels(PRIVATE)).toEqual(['rsa']);
-    expect(await sign(key)).toBe('KEY_HANDLE_INVALID');
-    expect(await rpc.result('GetAttributeValue', session, key, u32(0))).toBe('OBJECT_HANDLE_INVALID');
+    expect(await labels(PRIVATE)).toEqual(['rsa', 'ec@1', 'rsa@1']);
+    broker.keys['ec'] = ec!;
+    expect(await sign(key)).toBe('OK');
+    expireListing();
+    expect(await keyOf('ec')).toBe(key);
+  });
+
+  test('gives each version a label and an ID, which outlast a rollback and an outage', async () => {
+    const { broker, rpc, session, keyOf, sign } = await start();
+    const key = broker.keys['ec']!;
+    key.active = key.versions.push(ecKey());
+    for (const label of ['ec', 'ec@1', 'ec@2']) {
+      expect(await rpc.find(session, PRIVATE, label)).toHaveLength(1);
+      expect(await rpc.attribute(session, await keyOf(label), ID)).toEqual(sha256(label).subarray(0, 20));
+      await sign(label);
+    }
+    key.active = 1;
+    expireListing();
+    await sign('ec');
+    broker.listKeys.mockRejectedValue(
+      new LastmileError('BROKER_UNREACHABLE', 'down', { code: 'UNAVAILABLE', performed: 'no' }),
+    );
+    expireListing();
+    await sign('ec@2');
+    expect(broker.sign.mock.calls.map(([input]) => input)).toMatchObject(
+      [2, 1, 2, 1, 2].map((version) => ({ version })),
+    );
   });
 
   test('accepts any PIN or none, but no security officer', async () => {
@@ -460,7 +485,7 @@ describe('certificates', () => {
     key.versions.push(ecKey());
     broker.keys['bare'] = { algorithms: ['ES256'], versions: [ecKey(), ecKey()] };
     await keyOf('ec');
-    expect(acknowledged()).toEqual(['bare']);
+    expect(acknowledged()).toEqual([]);
     expect(log()).toContain('the rotation of ec waits: add a certificate for version 2');
     await certify('2.pem', key.versions[1]!);
     expireListing();
@@ -470,12 +495,15 @@ describe('certificates', () => {
 
   test('refreshes in the background, so that an idle application does not block a rotation', async () => {
     vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval'] });
-    const { broker, keyOf } = await start();
-    await keyOf('ec');
+    const { broker, sign } = await start();
+    await sign('ec');
+    broker.keys['rsa']!.versions.push(ecKey());
     broker.keys['ec']!.versions.push(ecKey());
     vi.advanceTimersByTime(60_000);
     await nextTurn();
-    expect(broker.getPublicKey.mock.calls.at(-1)![0]).toEqual({ key: 'ec', version: 2 });
+    expect(broker.getPublicKey.mock.calls.flatMap(([input]) => ('passive' in input ? [] : input))).toEqual([
+      { key: 'ec', version: 2 },
+    ]);
   });
 
   test('stays at the certified version, and keeps old handles on it after the switch', async () => {

@@ -1,9 +1,11 @@
 /** Serves the workload's signing keys as a PKCS#11 token, to applications that load p11-kit-client.so. */
 
-import { statSync } from 'node:fs';
+import { accessSync, constants, mkdirSync, statSync } from 'node:fs';
+import { type Agent, describeError } from '../core/agent.ts';
 import type { Service } from '../core/service.ts';
 import { UsageError } from '../core/settings.ts';
 import { Connection } from './connection.ts';
+import { CurrentFiles } from './current-files.ts';
 import { serveFrames } from './frames.ts';
 import { Token } from './token.ts';
 
@@ -12,13 +14,20 @@ export const PKCS11: Service = {
   summary: 'Serve signing keys to PKCS#11 applications, through p11-kit-client.so',
   options: [
     { name: 'certificates', value: 'DIR', help: "folder with the keys' certificates and their issuers" },
+    { name: 'current', value: 'DIR', help: "write each key's current certificate and URI to DIR/KEY/" },
+    {
+      name: 'reload-command',
+      value: 'COMMAND',
+      help: 'shell command to run after the files in --current change',
+    },
   ],
   variables: (socket) => ({ P11_KIT_SERVER_ADDRESS: `unix:path=${socket}` }),
-  start(agent) {
+  async start(agent) {
     const folder = agent.settings.text('certificates');
     if (folder !== undefined && !statSync(folder, { throwIfNoEntry: false })?.isDirectory())
       throw new UsageError(`--certificates: ${folder} is not a folder`);
-    const token = new Token(agent, folder);
+    const token = new Token(agent, folder, currentFiles(agent));
+    if (folder !== undefined) await token.start();
     return {
       accept(socket) {
         const connection = new Connection(agent, token);
@@ -33,3 +42,19 @@ export const PKCS11: Service = {
     };
   },
 };
+
+function currentFiles({ settings, log }: Agent): CurrentFiles | undefined {
+  const [folder, command] = [settings.text('current'), settings.text('reload-command')];
+  if (folder === undefined) {
+    if (command !== undefined) throw new UsageError('--reload-command needs --current');
+    return undefined;
+  }
+  if (settings.text('certificates') === undefined) throw new UsageError('--current needs --certificates');
+  try {
+    mkdirSync(folder, { recursive: true });
+    accessSync(folder, constants.W_OK);
+  } catch (error) {
+    throw new UsageError(`--current: ${folder} is not a writable folder: ${describeError(error)}`);
+  }
+  return new CurrentFiles(log, folder, command);
+}

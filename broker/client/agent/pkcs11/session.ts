@@ -119,9 +119,10 @@ export class Session {
     const content = input.finish();
     if (key === undefined) return byteArray(content.digest);
     const signing = { key: key.key, version: key.version, ...content };
-    return this.#call(`sign with ${key.key}`, (client, options) => client.sign(signing, options)).then(
-      ({ signature }) => byteArray(signature),
-    );
+    return this.#call(`sign with ${key.key}`, async (client, options) => {
+      await this.#token.beforeSigning(key.key);
+      return client.sign(signing, options);
+    }).then(({ signature }) => byteArray(signature));
   }
 
   verify(request: Reader, hasData: boolean): Promise<Reply> {

@@ -1,177 +1,201 @@
 /** Keeps the virtual token's objects in line with the workload's keys and the certificate folder. */
 
-import { createPublicKey, type X509Certificate } from 'node:crypto';
-import { LastmileError, type PublicKey, type PublicKeyInput, type UsableKey } from '../../client.ts';
-import { type Agent, describeError } from '../core/agent.ts';
-import type { Attributes } from './attributes.ts';
-import { chainOf, readCertificates } from './certificates.ts';
+import type { X509Certificate } from 'node:crypto';
+import { LastmileError, type UsableKey } from '../../client.ts';
+import { type Agent, describeError, isLogged } from '../core/agent.ts';
+import type { Template } from './attributes.ts';
+import { chainOf, fileOf, readCertificates } from './certificates.ts';
+import type { CurrentFiles } from './current-files.ts';
 import { fail } from './errors.ts';
-import { type KeyVersion, objectsOf, type TokenObject } from './objects.ts';
+import { objectsOf, type TokenObject } from './objects.ts';
+import { isSupported, KeyVersions } from './versions.ts';
 
 /** A search reuses a listing of this age, because tools search many times in a row. */
 const FRESH_MS = 5000;
-/** Lets a rotation proceed while no application searches. */
+/** Keys with certificates are polled. A 0.2.0 broker would take a watch as an acknowledgement of every version. */
+const POLL_MS = 2000;
+const POLLS_SKIPPED_AFTER_FAILURE = 4;
+/** Lets the rotation of a key without a certificate proceed while no application searches. */
 const REFRESH_MS = 60_000;
-const MAX_EARLIER_VERSIONS = 16;
 const PARALLEL_LOOKUPS = 16;
+
+interface Entry {
+  readonly versions: KeyVersions;
+  /** The handles under the label `KEY`. Empty while the key is unusable. */
+  plain: readonly number[];
+  /** The handles under the labels `KEY@VERSION`. */
+  versioned: readonly number[];
+}
 
 export class Token {
   readonly #agent: Agent;
   readonly #folder: string | undefined;
-  /** Handles are shared by all connections, so they survive a fork, and are never reused. */
+  readonly #current: CurrentFiles | undefined;
+  /** Handles are shared by all connections, so they survive a fork. They never expire: the broker decides each use. */
   readonly #handles = new Map<string, number>();
   readonly #objects = new Map<number, TokenObject>();
-  /** By `KEY@VERSION`. Also remembers missing versions, because the broker audits each refusal. */
-  readonly #earlier = new Map<string, KeyVersion | undefined>();
-  readonly #warned = new Set<string>();
-  #lastHandle = 0;
-  #listed: readonly number[] = [];
-  #listedAt = Number.NEGATIVE_INFINITY;
-  #refreshing: Promise<void> | undefined;
+  readonly #keys = new Map<string, Entry>();
+  #certificates: readonly X509Certificate[] | undefined;
+  /** The warnings of the previous full listing, and those since. A problem that returns is logged again. */
+  #warned = [new Set<string>(), new Set<string>()] as const;
+  #searchedAt: number | undefined;
+  #loadedAt = Number.NEGATIVE_INFINITY;
+  #searching: Promise<void> | undefined;
+  #polling: Promise<void> | undefined;
+  #pollsToSkip = 0;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(agent: Agent, folder: string | undefined) {
+  constructor(agent: Agent, folder: string | undefined, current?: CurrentFiles) {
     this.#agent = agent;
     this.#folder = folder;
+    this.#current = current;
+  }
+
+  /** Starts to follow the certificate folder. Waits for one attempt to write the current files. */
+  async start(): Promise<void> {
+    const first = this.#poll();
+    if (this.#current !== undefined) await first;
+    this.#current?.markStarted();
+    this.#timer = setInterval(() => this.#poll().then(() => this.#current?.reload()), POLL_MS).unref();
   }
 
   object(handle: number): TokenObject | undefined {
     return this.#objects.get(handle);
   }
 
-  async find(matches: (attributes: Attributes) => boolean): Promise<number[]> {
-    // `Agent.call` logs the failure of a background refresh, and the next search repeats it.
-    this.#timer ??= setInterval(() => this.#refresh().catch(() => undefined), REFRESH_MS).unref();
-    if (performance.now() - this.#listedAt > FRESH_MS) await this.#refresh();
-    return this.#listed.filter((handle) => matches(this.#objects.get(handle)!.attributes));
+  /**
+   * Versioned objects come last, and stay out of most searches, for tools that take the first or only key. libp11 up to
+   * 0.4.12 lists a class and compares the labels itself, so such a search gets the versioned keys. It gets no second
+   * certificate or distinct public key, which Java and OpenSSH would take for another identity.
+   */
+  async find({ matches, scope }: Template): Promise<number[]> {
+    this.#timer ??= setInterval(() => this.#poll(), REFRESH_MS).unref();
+    if (this.#searchedAt === undefined || performance.now() - this.#searchedAt > FRESH_MS) {
+      this.#searching ??= this.#loadForSearch().finally(() => {
+        this.#searching = undefined;
+      });
+      await this.#searching;
+    }
+    const entries = [...this.#keys.values()];
+    const versioned = entries.flatMap((entry) =>
+      entry.versioned.filter((handle) => {
+        const { operation, key } = this.#objects.get(handle)!;
+        const isShown = entry.plain.length > 0 && key?.version === entry.versions.shown?.version;
+        return scope === 'name' || (scope === 'class' && (operation === 'sign' || isShown));
+      }),
+    );
+    const handles = new Set([...entries.flatMap(({ plain }) => plain), ...versioned]);
+    return [...handles].filter((handle) => matches(this.#objects.get(handle)!.attributes));
+  }
+
+  async beforeSigning(key: string): Promise<void> {
+    await this.#keys.get(key)?.versions.beforeSigning();
   }
 
   close(): void {
     clearInterval(this.#timer);
   }
 
-  #refresh(): Promise<void> {
-    this.#refreshing ??= this.#load().finally(() => {
-      this.#refreshing = undefined;
-    });
-    return this.#refreshing;
+  async #loadForSearch(): Promise<void> {
+    await this.#polling;
+    try {
+      await this.#load(true);
+    } catch (error) {
+      // A server that reloads during an outage must still find its key.
+      const isOutage =
+        error instanceof LastmileError && ['UNAVAILABLE', 'DEADLINE_EXCEEDED'].includes(error.code);
+      if (!isOutage || !Number.isFinite(this.#loadedAt)) throw error;
+    }
+    this.#searchedAt = performance.now();
   }
 
-  async #load(): Promise<void> {
-    const certificates = await this.#certificates();
+  async #poll(): Promise<void> {
+    if (this.#searching || this.#polling || this.#pollsToSkip-- > 0) return;
+    const isFull = this.#folder === undefined || performance.now() - this.#loadedAt > REFRESH_MS;
+    this.#polling = this.#load(isFull).catch((error: unknown) => {
+      if (!isLogged(error)) this.#warn(describeError(error));
+      if (this.#folder !== undefined) this.#pollsToSkip = POLLS_SKIPPED_AFTER_FAILURE;
+    });
+    await this.#polling;
+    this.#polling = undefined;
+  }
+
+  /** @param isFull false skips the keys that have no certificate, unless the folder has changed */
+  async #load(isFull: boolean): Promise<void> {
+    const certificates = await this.#readFolder();
+    const isAll = isFull || certificates.join() !== this.#certificates?.join();
+    this.#certificates = certificates;
     const usable = await this.#agent.call('pkcs11: list keys', (client, options) => client.listKeys(options));
     const keys = usable.filter(
       ({ operations }) => operations.includes('sign') || operations.includes('verify'),
     );
-    const objects: TokenObject[] = [];
-    for (let at = 0; at < keys.length; at += PARALLEL_LOOKUPS) {
-      const lookups = keys.slice(at, at + PARALLEL_LOOKUPS).map((key) => this.#objectsOf(key, certificates));
-      objects.push(...(await Promise.all(lookups)).flat());
-    }
-    const listed = new Set<number>();
-    for (const object of objects) {
-      const handle = this.#handles.get(object.identity) ?? ++this.#lastHandle;
-      this.#handles.set(object.identity, handle);
-      this.#objects.set(handle, object);
-      listed.add(handle);
-    }
-    // After a rotation, a running application keeps its handle to the version that matches its certificate.
+    const due = keys.filter(({ key }) => isAll || (this.#keys.get(key)?.versions.hasCertificate ?? true));
+    for (let at = 0; at < due.length; at += PARALLEL_LOOKUPS)
+      await Promise.all(due.slice(at, at + PARALLEL_LOOKUPS).map((key) => this.#update(key, certificates)));
     const names = new Set(keys.map(({ key }) => key));
-    for (const [handle, { identity, key }] of this.#objects) {
-      if (listed.has(handle) || (key !== undefined && names.has(key.key))) continue;
-      this.#objects.delete(handle);
-      this.#handles.delete(identity);
-    }
-    [this.#listed, this.#listedAt] = [[...listed], performance.now()];
+    for (const [name, entry] of this.#keys) if (!names.has(name)) entry.plain = [];
+    if (!isAll) return;
+    this.#warnOfUnmatched(certificates);
+    [this.#loadedAt, this.#warned] = [performance.now(), [this.#warned[1], new Set()]];
   }
 
-  /** An unreadable folder fails the listing, which would otherwise switch to versions that have no certificate. */
-  async #certificates(): Promise<X509Certificate[]> {
+  /** An unreadable folder never counts as empty, which would switch to versions that have no certificate. */
+  async #readFolder(): Promise<readonly X509Certificate[]> {
     if (this.#folder === undefined) return [];
-    return readCertificates(this.#folder, (message) => this.#warnOnce(message)).catch((error: unknown) => {
+    return readCertificates(this.#folder, this.#warn).catch((error: unknown) => {
       const problem = `cannot read the certificate folder: ${describeError(error)}`;
-      this.#warnOnce(problem);
-      fail('DEVICE_ERROR', problem);
+      this.#warn(problem);
+      return this.#certificates?.length ? this.#certificates : fail('DEVICE_ERROR', problem);
     });
   }
 
-  async #objectsOf(
+  async #update(
     { key, operations, algorithms }: UsableKey,
     certificates: readonly X509Certificate[],
-  ): Promise<TokenObject[]> {
-    const hidden = (reason: string): [] => {
-      this.#warnOnce(`${key} is not shown: ${reason}`);
-      return [];
+  ): Promise<void> {
+    const entry = this.#keys.get(key) ?? {
+      versions: new KeyVersions(this.#agent, key, this.#warn),
+      plain: [],
+      versioned: [],
     };
-    if (!algorithms.some(isSupported)) return hidden(`p11-kit cannot carry ${algorithms.join(', ')}`);
-    const published = await this.#publicKey({ key });
-    const active = keyVersion(published);
-    if (published === undefined) return [];
-    if (active === undefined)
-      return hidden('it has a different key pair on each token; use a replicated key');
-
-    const chain = (one: KeyVersion | undefined): X509Certificate[] =>
-      one ? chainOf(one.publicKey, certificates) : [];
-    let shown = active;
-    if (certificates.length > 0 && chain(active).length === 0) {
-      const oldest = Math.max(1, active.version - MAX_EARLIER_VERSIONS);
-      for (let version = active.version - 1; version >= oldest && shown === active; version--) {
-        const earlier = await this.#earlierVersion(key, version);
-        if (earlier !== undefined && chain(earlier).length > 0) shown = earlier;
-      }
+    this.#keys.set(key, entry);
+    const isCarried = algorithms.some(isSupported);
+    if (!isCarried) this.#warn(`${key} is not shown: p11-kit cannot carry ${algorithms.join(', ')}`);
+    if (!isCarried || !(await entry.versions.update(certificates))) {
+      entry.plain = [];
+      return;
     }
-    if (shown !== active)
-      this.#warnOnce(
-        `${key} stays at version ${shown.version}: add a certificate for version ${active.version}`,
-      );
-
-    const { next } = published;
-    const shownChain = chain(shown);
-    if (next !== undefined) {
-      const isCertified = next.jwks.every(
-        (jwk) =>
-          (jwk['kty'] === 'RSA' || jwk['kty'] === 'EC') &&
-          chainOf(createPublicKey({ key: jwk, format: 'jwk' }), certificates).length > 0,
-      );
-      // Requesting a version acknowledges it. Unlike `withNext`, it cannot acknowledge one that was not checked.
-      if (shownChain.length === 0 || isCertified) await this.#publicKey({ key, version: next.version });
-      else this.#warnOnce(`the rotation of ${key} waits: add a certificate for version ${next.version}`);
-    }
-    return objectsOf(key, operations, shown, shownChain);
-  }
-
-  async #earlierVersion(key: string, version: number): Promise<KeyVersion | undefined> {
-    const name = `${key}@${version}`;
-    if (!this.#earlier.has(name))
-      this.#earlier.set(name, keyVersion(await this.#publicKey({ key, version })));
-    return this.#earlier.get(name);
-  }
-
-  /** Returns undefined if the broker refuses this key or version, so that the other keys are still listed. */
-  async #publicKey(input: PublicKeyInput): Promise<PublicKey | undefined> {
+    const shown = entry.versions.shown!;
+    entry.plain = objectsOf(key, operations, shown, shown.chain).map(this.#register);
+    entry.versioned = entry.versions.all
+      .filter((one) => one.algorithms.length > 0)
+      .flatMap((one) => objectsOf(key, operations, one, one.chain.slice(0, 1), `${key}@${one.version}`))
+      .map(this.#register);
     try {
-      const label = `pkcs11: read the public key of ${input.key}`;
-      return await this.#agent.call(label, (client, options) => client.getPublicKey(input, options));
+      if (shown.chain.length > 0 && operations.includes('sign')) this.#current?.write(key, shown);
     } catch (error) {
-      const refusals = ['POLICY_DENIED', 'REQUEST_INVALID', 'KEY_UNUSABLE'];
-      if (error instanceof LastmileError && refusals.includes(error.reason)) return undefined;
-      throw error;
+      this.#warn(`cannot write the current files of ${key}: ${describeError(error)}`);
     }
   }
 
-  #warnOnce(message: string): void {
-    if (!this.#warned.has(message)) this.#agent.log(`pkcs11: ${message}`);
-    this.#warned.add(message);
+  readonly #register = (object: TokenObject): number => {
+    const handle = this.#handles.get(object.identity) ?? this.#handles.size + 1;
+    this.#handles.set(object.identity, handle);
+    this.#objects.set(handle, object);
+    return handle;
+  };
+
+  #warnOfUnmatched(certificates: readonly X509Certificate[]): void {
+    const versions = [...this.#keys.values()].flatMap((entry) => entry.versions.all);
+    for (const one of certificates) {
+      const isIssuer = certificates.some((other) => other.subject !== one.subject && other.checkIssued(one));
+      if (!isIssuer && !versions.some(({ publicKey }) => chainOf(publicKey, [one]).length > 0))
+        this.#warn(`the certificate in ${fileOf(one)} matches no key version of this workload`);
+    }
   }
-}
 
-function isSupported(algorithm: string): boolean {
-  return /^(ES|RS|PS)\d+$/.test(algorithm);
-}
-
-/** Returns undefined unless the version is one RSA or EC key pair. */
-function keyVersion(published: PublicKey | undefined): KeyVersion | undefined {
-  if (published === undefined || published.otherJwks.length > 0) return undefined;
-  const { version, algorithms, pem } = published;
-  return algorithms.some(isSupported) ? { version, algorithms, publicKey: createPublicKey(pem) } : undefined;
+  readonly #warn = (message: string): void => {
+    if (!this.#warned.some((messages) => messages.has(message))) this.#agent.log(`pkcs11: ${message}`);
+    this.#warned[1].add(message);
+  };
 }

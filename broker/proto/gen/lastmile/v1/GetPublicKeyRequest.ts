@@ -8,6 +8,7 @@ export interface GetPublicKeyRequest {
   'accepts'?: (string)[];
   'withNext'?: (boolean);
   'passive'?: (boolean);
+  'holder'?: (string);
 }
 
 export interface GetPublicKeyRequest__Output {
@@ -17,4 +18,5 @@ export interface GetPublicKeyRequest__Output {
   'accepts': (string)[];
   'withNext': (boolean);
   'passive': (boolean);
+  'holder': (string);
 }

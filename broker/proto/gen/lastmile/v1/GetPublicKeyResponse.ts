@@ -10,6 +10,9 @@ export interface GetPublicKeyResponse {
   'otherJwks'?: (string)[];
   'nextVersion'?: (number);
   'nextJwks'?: (string)[];
+  'activeVersions'?: (number)[];
+  'needs'?: (string);
+  'mayConfirm'?: (boolean);
 }
 
 export interface GetPublicKeyResponse__Output {
@@ -21,4 +24,7 @@ export interface GetPublicKeyResponse__Output {
   'otherJwks': (string)[];
   'nextVersion': (number);
   'nextJwks': (string)[];
+  'activeVersions': (number)[];
+  'needs': (string);
+  'mayConfirm': (boolean);
 }

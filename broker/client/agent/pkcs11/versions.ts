@@ -1,0 +1,177 @@
+/** Pairs a key's versions with their certificates, and tells the broker when a rotation may proceed. */
+
+import { createHash, createPublicKey, type X509Certificate } from 'node:crypto';
+import { hostname } from 'node:os';
+import { LastmileError, type PublicKey, type PublicKeyInput } from '../../client.ts';
+import type { Agent } from '../core/agent.ts';
+import { chainOf, fileOf, validityProblem } from './certificates.ts';
+import type { KeyVersion } from './objects.ts';
+
+const MAX_EARLIER_VERSIONS = 16;
+/** The broker audits each refused confirmation, such as that of a version that no rotation waits for. */
+const CONFIRM_RETRY_MS = 30_000;
+
+export interface ChainedVersion extends KeyVersion {
+  /** Empty if the version has no certificate. */
+  readonly chain: readonly X509Certificate[];
+}
+
+export class KeyVersions {
+  readonly #agent: Agent;
+  readonly #key: string;
+  readonly #warn: (message: string) => void;
+  /** Also remembers missing versions, because the broker audits each refusal. */
+  readonly #fetched = new Map<number, KeyVersion | undefined>();
+  #published: PublicKey | undefined;
+  #hasSigned = false;
+  #confirmAt = 0;
+  /** The version behind the key's plain label. */
+  shown: ChainedVersion | undefined;
+  /** Every version seen so far, in any state: an application may still be configured with it. */
+  all: readonly ChainedVersion[] = [];
+
+  constructor(agent: Agent, key: string, warn: (message: string) => void) {
+    this.#agent = agent;
+    this.#key = key;
+    this.#warn = warn;
+  }
+
+  get hasCertificate(): boolean {
+    return this.all.some(({ chain }) => chain.length > 0);
+  }
+
+  /** @returns false if the token cannot show the key */
+  async update(certificates: readonly X509Certificate[]): Promise<boolean> {
+    const published = await this.#publicKey({ passive: true });
+    if (published === undefined) return false;
+    const { version, next, activeVersions } = published;
+    if (this.#fetched.set(version, keyVersion(published)).get(version) === undefined) {
+      this.#warn(
+        `${this.#key} is not shown: it has a different key pair on each token; use a replicated key`,
+      );
+      return false;
+    }
+    const earlier = Array.from(
+      { length: Math.min(version - 1, MAX_EARLIER_VERSIONS) },
+      (_, at) => version - 1 - at,
+    );
+    // A 0.2.0 broker does not say which versions are active.
+    const active = [version, ...(activeVersions ?? earlier)];
+    for (const one of [
+      ...active,
+      ...(certificates.length > 0 ? earlier : []),
+      ...(next ? [next.version] : []),
+    ]) {
+      if (this.#fetched.has(one) && this.#fetched.get(one)?.algorithms.length !== 0) continue;
+      // Such a broker would take a request for the next version as its acknowledgement.
+      const found =
+        one === next?.version
+          ? nextVersion(published)
+          : keyVersion(await this.#publicKey({ version: one, passive: true }));
+      this.#fetched.set(one, found);
+    }
+    this.#published = published;
+    this.all = [...this.#fetched.values()]
+      .flatMap((one) => (one ? { ...one, chain: this.#chainOf(one, certificates) } : []))
+      .sort((one, other) => other.version - one.version);
+    const usable = this.all.filter((one) => active.includes(one.version));
+    const certified = [...usable, ...this.all].filter(
+      (one) => one.version <= version && one.chain.length > 0,
+    );
+    this.shown =
+      usable.find(isCertified) ??
+      certified.find((one) => usable.includes(one) && one.version === this.shown?.version) ??
+      certified[0] ??
+      usable[0]!;
+    if (this.shown.version !== version)
+      this.#warn(
+        `${this.#key} stays at version ${this.shown.version}: add a certificate for version ${version}`,
+      );
+    await (this.hasCertificate ? this.#hold(published, this.shown) : this.#acknowledge());
+    return true;
+  }
+
+  /** Call it before each signature. Signatures pin a version, so the broker then awaits an acknowledgement. */
+  async beforeSigning(): Promise<void> {
+    if (this.#hasSigned) return;
+    this.#hasSigned = true;
+    if (!this.hasCertificate) await this.#acknowledge();
+  }
+
+  /** The certificate in use outlasts the removal of its file, or its replacement by an unusable one. */
+  #chainOf({ version, publicKey }: KeyVersion, certificates: readonly X509Certificate[]): X509Certificate[] {
+    const chain = chainOf(publicKey, certificates);
+    const problem = chain[0] && validityProblem(chain[0]);
+    if (problem) this.#warn(`the certificate of ${this.#key}@${version} in ${fileOf(chain[0]!)} ${problem}`);
+    if (isCertified({ chain }) || this.shown?.version !== version || this.shown.chain.length === 0)
+      return chain;
+    if (!problem)
+      this.#warn(`the certificate of ${this.#key}@${version} has left the folder, and stays in use`);
+    return chainOf(publicKey, this.shown.chain);
+  }
+
+  async #acknowledge(): Promise<void> {
+    const { next, needs } = this.#published ?? {};
+    if (this.#hasSigned && next !== undefined && !needs) await this.#publicKey({ version: next.version });
+  }
+
+  async #hold({ next, needs, mayConfirm }: PublicKey, shown: KeyVersion): Promise<void> {
+    const key = this.#key;
+    const ready = this.all.find((one) => one.version === next?.version && isCertified(one));
+    const { version } = ready ?? shown;
+    // The hold belongs to the folder, so it outlasts this connection and this process.
+    const folder = `${hostname()} ${this.#agent.settings.text('certificates')}`;
+    await this.#publicKey({
+      version,
+      holder: createHash('sha256').update(folder).digest('hex').slice(0, 16),
+    });
+    if (next === undefined) return;
+    if (ready === undefined)
+      this.#warn(`the rotation of ${key} waits: add a certificate for version ${next.version}`);
+    else if (mayConfirm && needs === 'certificate' && performance.now() >= this.#confirmAt)
+      await this.#agent
+        .call(`pkcs11: confirm ${key}@${version}`, (client, options) =>
+          client.confirmKeyVersion({ key, version }, options),
+        )
+        .catch(() => {
+          this.#confirmAt = performance.now() + CONFIRM_RETRY_MS;
+        });
+  }
+
+  /** Returns undefined if the broker refuses this key or version, so that the other keys are still listed. */
+  async #publicKey(input: Omit<PublicKeyInput, 'key'>): Promise<PublicKey | undefined> {
+    const key = this.#key;
+    try {
+      const label = `pkcs11: read the public key of ${key}`;
+      return await this.#agent.call(label, (client, options) =>
+        client.getPublicKey({ key, ...input }, options),
+      );
+    } catch (error) {
+      const refusals = ['POLICY_DENIED', 'REQUEST_INVALID', 'KEY_UNUSABLE'];
+      if (error instanceof LastmileError && refusals.includes(error.reason)) return undefined;
+      throw error;
+    }
+  }
+}
+
+function isCertified({ chain: [leaf] }: Pick<ChainedVersion, 'chain'>): boolean {
+  return leaf !== undefined && validityProblem(leaf) === undefined;
+}
+
+export function isSupported(algorithm: string): boolean {
+  return /^(ES|RS|PS)\d+$/.test(algorithm);
+}
+
+/** Returns undefined unless the version is one RSA or EC key pair. */
+function keyVersion(published: PublicKey | undefined): KeyVersion | undefined {
+  if (published === undefined || published.otherJwks.length > 0) return undefined;
+  const { version, algorithms, pem } = published;
+  return algorithms.some(isSupported) ? { version, algorithms, publicKey: createPublicKey(pem) } : undefined;
+}
+
+/** The next version has no algorithms until it is active, so it gets no objects. */
+function nextVersion({ next }: PublicKey): KeyVersion | undefined {
+  const [jwk, ...others] = next!.jwks;
+  if (others.length > 0 || (jwk?.['kty'] !== 'RSA' && jwk?.['kty'] !== 'EC')) return undefined;
+  return { version: next!.version, algorithms: [], publicKey: createPublicKey({ key: jwk, format: 'jwk' }) };
+}
