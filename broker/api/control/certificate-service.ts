@@ -48,13 +48,22 @@ export function serveCertificates(
 ): void {
   const { catalog, keyUse, policy, certificates, clock } = services;
 
-  serve<CreateCsrRequest__Output>('Admin', 'CreateCsr', async ({ key, version }, permission) => {
+  serve<CreateCsrRequest__Output>('Admin', 'CreateCsr', async (request, permission) => {
+    const { key, version } = request;
     // Loaded lazily, because most brokers issue no certificates.
     const { issuerCsrs } = await import('../../keyuse/certificates/issuer-csr.ts');
     const { value, leafIndex } = await change(
       permission,
       { version },
-      () => issuerCsrs(keyUse.ownSigning, policy().certificateProfiles, catalog.versions(key), version),
+      () =>
+        issuerCsrs(
+          keyUse.ownSigning,
+          policy().certificateProfiles,
+          catalog.versions(key),
+          version,
+          request,
+          policy().keyTerms(key)?.rotation.needs === 'certificate',
+        ),
       { key: truncateForAudit(key) },
     );
     return { ...value, log: position(leafIndex) };

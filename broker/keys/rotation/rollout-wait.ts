@@ -14,7 +14,7 @@ import type { RotationStepOptions } from './rotation-steps.ts';
 /** The shortest time without a signature after which a workload counts as having left a version. */
 const MIN_QUIET_MS = 30_000;
 
-type Options = Pick<RotationStepOptions, 'catalog' | 'terms'>;
+type Options = Pick<RotationStepOptions, 'catalog' | 'terms' | 'missingIssuerCertificate'>;
 
 /** The mark names the version, so that it lapses if the version is replaced. */
 export function confirmed(row: RotationRow): RotationRow {
@@ -36,6 +36,9 @@ export function unconfirmed(row: RotationRow, { catalog, terms }: Options): Rota
 
 /** Says who must do what before the activation, or returns ''. */
 export function awaitedConfirmation(row: RotationRow, options: Options): string {
+  const next = row.step === 'activate' ? options.catalog.find(row.key, row.version) : undefined;
+  const uncertified = next?.state === 'pre-activation' && options.missingIssuerCertificate?.(next);
+  if (uncertified) return uncertified;
   const { needs, confirmedBy = [] } = unconfirmed(row, options) ?? {};
   if (needs === undefined) return '';
   const { key, version } = row;

@@ -30,6 +30,8 @@ export interface RotationStepOptions {
   readonly freezes: Pick<Freezes, 'isFrozen' | 'isWorkloadFrozen'>;
   /** True if activating this key's versions needs approval but importing them does not. */
   readonly isImportUnchecked: (key: string) => boolean;
+  /** Says what to do if `next` belongs to an issuer and has no certificate in the policy. */
+  readonly missingIssuerCertificate?: (next: KeyVersion) => string | undefined;
   readonly keySetAges: KeySetAgeStore;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;

@@ -1,4 +1,4 @@
-/** Builds CSRs (PKCS#10, RFC 2986) for an issuer's key, so that its parent CA can certify the next version. */
+/** Builds CSRs (PKCS#10, RFC 2986) for an issuer's key, or a key with `rotation.needs: certificate`. */
 
 import { AsnConvert } from '@peculiar/asn1-schema';
 import { Certificate } from '@peculiar/asn1-x509';
@@ -9,6 +9,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { type KeyVersion, kidOf } from '../../keys/key-catalog.ts';
 import { distinct, distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { IssuerSigning } from '../operations/issuer-signing.ts';
+import { type CsrNames, type CsrTemplate, requestedTemplate } from './csr-names.ts';
 import { encoded, integer, sequence, signed, tagged } from './issuance/der.ts';
 import { type Issuer, issuersOf } from './issuance/issuer.ts';
 import { keyIdentifierOf } from './issuance/tbs-certificate.ts';
@@ -29,8 +30,8 @@ interface IssuerCsr {
 }
 
 /**
- * Returns one CSR per public key and issuer name. The name and extensions come from the issuer's certificate in the
- * policy, so the caller cannot choose any signed content. `versions` lists all of the key's versions, oldest first, and
+ * Returns one CSR per public key and issuer name. An issuer's name and extensions come from its certificate in the
+ * policy. Only other keys take the caller's `names`. `versions` lists all of the key's versions, oldest first, and
  * `wanted` is 0 for the pre-active one. @throws Failure CONFLICT, REQUEST_INVALID, or as `IssuerSigning.sign`
  */
 export async function issuerCsrs(
@@ -38,16 +39,32 @@ export async function issuerCsrs(
   profiles: readonly CertificateProfile[],
   versions: readonly KeyVersion[],
   wanted: number,
+  names?: CsrNames,
+  needsCertificate = false,
 ): Promise<{ readonly version: number; readonly requests: readonly IssuerCsr[] }> {
   const key = versions[0]?.name;
   if (key === undefined) throw new Failure('REQUEST_INVALID', 'there is no key of that name');
   const ofKey = profiles.filter((profile) => isProfileFor(profile, key) && profile.issuer !== 'self');
   const issuers = ofKey.flatMap(issuersOf);
-  const templates = templatesOf(ofKey, versions);
+  const templates = templatesOf(ofKey, versions).map(issuerTemplate);
+  const requested = names && requestedTemplate(names);
+  if (templates.length > 0 && requested !== undefined)
+    throw new Failure(
+      'REQUEST_INVALID',
+      `${key} is an issuer, so its names come from the policy: omit --like, --subject and --dns`,
+    );
+  if (templates.length === 0 && needsCertificate) {
+    if (requested === undefined)
+      throw new Failure(
+        'REQUEST_INVALID',
+        'the CSR needs names: add --like CERTIFICATE, or --subject and --dns',
+      );
+    templates.push(requested);
+  }
   if (templates.length === 0)
     throw new Failure(
       'CONFLICT',
-      `no certificate profile has a certificate of ${key} as its issuer, so there is no name to copy into the CSR: for a first certificate, see docs/guides/issue-certificates.md`,
+      `no certificate profile has a certificate of ${key} as its issuer, so there is no name to copy into the CSR: for a CA's first certificate, see docs/guides/issue-certificates.md; for any other key, set \`rotation.needs: certificate\` in the policy`,
     );
   const version = versions.findLast((one) =>
     wanted === 0 ? one.state === 'pre-activation' : one.version === wanted,
@@ -57,7 +74,7 @@ export async function issuerCsrs(
   if (version === undefined)
     throw new Failure(
       'CONFLICT',
-      `${key} has no next version yet: create one with ${lastmile`keys rotate ${key} --reason '…'`}, or name the active version to renew its certificate`,
+      `${key} has no next version yet: create one with ${lastmile`keys rotate ${key} --reason '…'`}, or name the active version, as in ${key}@${versions.findLast(({ state }) => state === 'active')?.version ?? 'VERSION'}`,
     );
   const jose = version.algorithms[0]!;
   // Rejects an algorithm that cannot sign certificates, before the key is used.
@@ -67,7 +84,8 @@ export async function issuerCsrs(
     for (const template of templates) {
       const message = requestInfo(template, publicKey, identifierOf(publicKey, template, issuers));
       const detail = {
-        subject: template.x509.subject.replaceAll('\n', ', '),
+        subject: template.subject,
+        ...(template.alternativeNames && { alternativeNames: template.alternativeNames }),
         kid: kidOf(publicKey),
       };
       const signature = await signing.sign({
@@ -98,18 +116,30 @@ function templatesOf(
 }
 
 /** A renewal keeps the identifier in use, because issued certificates name it in their authorityKeyIdentifier. */
-function identifierOf(publicKey: Uint8Array, { nameDigest }: Issuer, issuers: readonly Issuer[]): Uint8Array {
+function identifierOf(
+  publicKey: Uint8Array,
+  { nameDigest }: CsrTemplate,
+  issuers: readonly Issuer[],
+): Uint8Array {
   const [inUse] = issuers
     .filter((issuer) => issuer.nameDigest === nameDigest && issuer.spki.equals(publicKey))
     .sort((a, b) => b.notAfter - a.notAfter);
   return inUse?.keyIdentifier ?? keyIdentifierOf(publicKey);
 }
 
-/** CertificationRequestInfo (RFC 2986, section 4.1). */
-function requestInfo({ x509, name }: Issuer, publicKey: Uint8Array, keyId: Uint8Array): Uint8Array {
+function issuerTemplate({ x509, name, nameDigest }: Issuer): CsrTemplate {
   const { extensions = [] } = AsnConvert.parse(x509.raw, Certificate).tbsCertificate;
   const copied = [...extensions].filter(({ extnID }) => COPIED.has(extnID)).map(encoded);
+  return { name, nameDigest, subject: x509.subject.replaceAll('\n', ', '), extensions: copied };
+}
+
+/** CertificationRequestInfo (RFC 2986, section 4.1). */
+function requestInfo(
+  { name, extensions }: CsrTemplate,
+  publicKey: Uint8Array,
+  keyId: Uint8Array,
+): Uint8Array {
   const identifier = sequence(SUBJECT_KEY_IDENTIFIER, tagged(0x04, tagged(0x04, keyId)));
-  const attribute = sequence(EXTENSION_REQUEST, tagged(0x31, sequence(...copied, identifier)));
+  const attribute = sequence(EXTENSION_REQUEST, tagged(0x31, sequence(...extensions, identifier)));
   return sequence(integer('0'), encoded(name), publicKey, tagged(0xa0, attribute));
 }

@@ -93,11 +93,20 @@ export async function openRotationComponents({
       ['Admin.ImportKey', 'Admin.PrepareKeyVersion'].every(
         (method) => policy.current.lifecycleQuorum(method, key) === undefined,
       ),
+    missingIssuerCertificate: (next) =>
+      checkNextIssuerKey(
+        policy.current.certificateProfiles,
+        { id: next.id, publicKeys: distinctPublicKeys(next) },
+        needs.catalog
+          .versions(next.name)
+          .filter(({ version }) => version < next.version)
+          .flatMap(distinctPublicKeys),
+      ),
     isPlanPaused: (id) => plans.isPaused(id),
     onStopped: ({ key, version }) => tell('rotation.stopped', { key, version }),
     onUnconfirmed: ({ key, version }, todo) => {
-      const { rotation, owner = '' } = policy.current.keyTerms(key)!;
-      tell('rotation.waiting', { key, version, needs: rotation.needs!, owner, todo });
+      const { rotation, owner = '' } = policy.current.keyTerms(key) ?? {};
+      tell('rotation.waiting', { key, version, needs: rotation?.needs ?? 'certificate', owner, todo });
     },
     onChange: (key) => {
       needs.onChange?.(key);

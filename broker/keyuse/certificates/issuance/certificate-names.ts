@@ -56,7 +56,7 @@ export function subjectFor(
   return subject;
 }
 
-function checkText(type: SubjectAttribute, value: string): void {
+export function checkText(type: SubjectAttribute, value: string): void {
   const problem = textProblem(type, value);
   if (problem !== undefined) throw invalid(problem);
 }

@@ -106,7 +106,7 @@ export function certificateDisplayName(text: string): string {
   return text.replaceAll('\n', ', ').slice(0, 128).toWellFormed();
 }
 
-function nameOf(subject: readonly RequestedSubject[]): Name {
+export function nameOf(subject: readonly RequestedSubject[]): Name {
   return new Name(
     subject.map(
       ({ type, value: text }) =>
@@ -165,7 +165,7 @@ function extensionsOf(plan: CertificatePlan, own: Uint8Array): Extensions {
   return new Extensions(found);
 }
 
-function extension(extnID: string, critical: boolean, content: object): Extension {
+export function extension(extnID: string, critical: boolean, content: object): Extension {
   return new Extension({ extnID, critical, extnValue: new OctetString(AsnConvert.serialize(content)) });
 }
 

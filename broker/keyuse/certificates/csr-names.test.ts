@@ -1,0 +1,85 @@
+import { X509Certificate } from 'node:crypto';
+import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
+import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
+import { ParentCa } from '../../../test/fakes/parent-ca.ts';
+import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { rotationWarnings } from '../../server/status/rotations.ts';
+import { issuerCsrs } from './issuer-csr.ts';
+
+const key = 'web/tls';
+const ca = await ParentCa.make();
+let broker: RotatingFixture;
+beforeEach(async () => {
+  broker = new RotatingFixture();
+  await broker.keys.create(key, 'ES256');
+  await broker.keys.administration.prepareNext(key, []);
+  await broker.start();
+});
+afterEach(() => broker.close());
+afterAll(() => ca[Symbol.dispose]());
+
+const csr = (names, needsCertificate = true) =>
+  issuerCsrs(
+    broker.keys.keyUse.ownSigning,
+    broker.keys.policy.certificateProfiles,
+    broker.keys.catalog.versions(key),
+    0,
+    { like: Buffer.of(), subject: [], dnsNames: [], ...names },
+    needsCertificate,
+  );
+const printed = async (names) =>
+  ca.openssl`req -verify -inform DER -in ${(await csr(names)).requests[0].der} -noout -text`;
+async function like(names) {
+  const extensions = `basicConstraints=CA:TRUE\n1.2.3.4=DER:0001\nsubjectAltName=${names}\n`;
+  const pem =
+    await ca.openssl`x509 -new -subj /DC=org/CN=web/emailAddress=web@example.org -key root.key -extfile ${extensions}`;
+  return { like: new X509Certificate(pem).raw };
+}
+
+it("copies a certificate's names and nothing else, and audits them", async () => {
+  const text = await printed(
+    await like('DNS:*.example.org,IP:127.0.0.1,IP:::1,URI:spiffe://example.org/web'),
+  );
+  expect(text).toContain('verify OK');
+  expect(text).toMatch(/DC ?= ?org, CN ?= ?web, emailAddress ?= ?web@example.org/);
+  expect(text).toContain(
+    'DNS:*.example.org, IP Address:127.0.0.1, IP Address:0:0:0:0:0:0:0:1, URI:spiffe://example.org/web',
+  );
+  expect(text).not.toMatch(/CA:TRUE|1\.2\.3\.4/);
+  expect(broker.entries.at(-1).detail.alternativeNames).toContain('*.example.org');
+});
+
+it('takes a subject, DNS names or both for a first certificate', async () => {
+  expect(await printed({ subject: ['O=Example', 'CN=web'], dnsNames: ['web'] })).toMatch(
+    /Example, CN ?= ?web.*DNS:web/s,
+  );
+  expect(await printed({ dnsNames: ['web'] })).toContain('Alternative Name: critical');
+  expect(await printed({ subject: ['CN=web'] })).not.toContain('Alternative Name');
+});
+
+it('signs nothing but well-formed names, and only for a key that needs a certificate', async () => {
+  for (const names of [
+    {},
+    { like: Buffer.from('hello') },
+    await like('otherName:1.2.3;OCT:bytes'),
+    { ...(await like('DNS:web')), dnsNames: ['api'] },
+    { subject: ['CN=a\0b'] },
+    { subject: ['web'] },
+    { dnsNames: ['a b'] },
+    { dnsNames: [''] },
+    { dnsNames: Array(251).fill('web') },
+  ])
+    await expect(csr(names)).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
+  await expect(csr({ dnsNames: ['web'] }, false)).rejects.toThrow('rotation.needs: certificate');
+  expect(broker.keys.log.uses).toEqual([]);
+});
+
+it("announces an issuer's wait from the start of the overlap, and takes its names only from the policy", async () => {
+  const issuer = await ca.certifyKey(broker.keys.catalog.find(key, 1).objects[0].publicKey);
+  Object.assign(broker.keys.policy, { certificateProfiles: [{ ...ROOT, issuer }] });
+  await broker.admin('RotateKey', { key, reason: 'test' });
+  expect(rotationWarnings(broker.rotating.rotations).join()).toContain('`lastmile keys csr web/tls`');
+  expect(broker.notices).toMatchObject([{ type: 'rotation.waiting', key, version: 2, needs: 'certificate' }]);
+  await expect(csr({ dnsNames: ['web'] })).rejects.toThrow('is an issuer');
+  expect(await printed({})).toContain('CA:TRUE');
+});
