@@ -105,7 +105,7 @@ func sign(ctx context.Context, client lastmilev1.KeyUseClient, key string) error
 	if err != nil {
 		return err
 	}
-	verifies, err := publicKey(ctx, client, key)
+	verifies, err := publicKey(ctx, client, key, signed.Version)
 	if err != nil {
 		return err
 	}
@@ -118,8 +118,9 @@ func sign(ctx context.Context, client lastmilev1.KeyUseClient, key string) error
 }
 
 // publicKey fetches the public key and returns a verifier for r||s signatures (RFC 7518, section 3.4).
-func publicKey(ctx context.Context, client lastmilev1.KeyUseClient, key string) (func(message, signature []byte) bool, error) {
-	answer, err := client.GetPublicKey(ctx, &lastmilev1.GetPublicKeyRequest{Key: key})
+// The look-up is passive, because a client that keeps no public key need not delay a rotation.
+func publicKey(ctx context.Context, client lastmilev1.KeyUseClient, key string, version uint32) (func(message, signature []byte) bool, error) {
+	answer, err := client.GetPublicKey(ctx, &lastmilev1.GetPublicKeyRequest{Key: key, Version: version, Passive: true})
 	if err != nil {
 		return nil, err
 	}

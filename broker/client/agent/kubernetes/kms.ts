@@ -3,14 +3,16 @@
 import type { CallOptions } from '../../client.ts';
 import { invalidRequest } from '../../transport/errors.ts';
 import { type Agent, describeError } from '../core/agent.ts';
+import { lookUpKey } from '../core/key-lookup.ts';
 import { type Caller, within } from '../grpc/server.ts';
+import { KeyIds } from './key-ids.ts';
 import type { Methods } from './methods.ts';
 
 /** Keeps the socket from decrypting the key's other ciphertexts. Changing it makes stored data unreadable. */
 const associatedData = 'kubernetes-kms-v2';
 
 export function kmsMethods(agent: Agent, key: string): Methods {
-  const keyId = (version: number): string => `${key}@${version}`;
+  const ids = new KeyIds();
   const call = <T>(
     name: string,
     uid: string,
@@ -28,11 +30,14 @@ export function kmsMethods(agent: Agent, key: string): Methods {
     async Status(_request: object, caller) {
       try {
         const usable = (await agent.client.listKeys(within(caller))).find((each) => each.key === key);
-        if (!usable?.activeVersion || !['encrypt', 'decrypt'].every((op) => usable.operations.includes(op)))
+        const isAllowed = ['encrypt', 'decrypt'].every((op) => usable?.operations.includes(op));
+        const watched = isAllowed ? await lookUpKey(agent.client, key, within(caller)) : undefined;
+        const active = watched?.versions.findLast(({ state }) => state === 'active');
+        if (watched === undefined || active === undefined)
           throw new Error(
             `${key} has no active version, or no rule lets this workload encrypt and decrypt with it`,
           );
-        return { version: 'v2', healthz: 'ok', keyId: keyId(usable.activeVersion) };
+        return { version: 'v2', healthz: 'ok', keyId: ids.of(watched, active.version) };
       } catch (error) {
         agent.log(`kubernetes: KMS is unhealthy: ${describeError(error)}`);
         return { version: 'v2', healthz: describeError(error) };
@@ -43,7 +48,7 @@ export function kmsMethods(agent: Agent, key: string): Methods {
       const { ciphertext, version } = await call('encrypt', uid, caller, (options) =>
         agent.client.encrypt({ key, plaintext, associatedData }, options),
       );
-      return { ciphertext, keyId: keyId(version) };
+      return { ciphertext, keyId: ids.of(await lookUpKey(agent.client, key, within(caller)), version) };
     },
 
     async Decrypt(request: { ciphertext: Uint8Array; uid: string; keyId: string }, caller) {

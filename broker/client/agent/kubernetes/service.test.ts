@@ -29,7 +29,8 @@ const version = (number: number, state: string, algorithm = 'ES256') => ({
 
 async function start(methods: object = {}) {
   const updates = new EventEmitter();
-  async function* watchKeys({ signal }: { signal: AbortSignal }) {
+  async function* watchKeys({ keys, signal }) {
+    if (keys[0] === 'k') yield { keys: [{ key: 'k', versions: [version(3, 'active')] }] };
     for await (const [versions] of on(updates, 'versions', { signal }))
       yield { keys: versions ? [{ versions }] : [] };
   }

@@ -1,26 +1,39 @@
 /** Lists the workload's key versions that SSH can use, and signs with them. */
 
 import { SSH_ALGORITHMS, sshKeyBlob, sshSignatureBlob } from '../../../proto/ssh-format.ts';
-import type { WatchedKey } from '../../client.ts';
+import type { WatchedKey, WatchedVersion } from '../../client.ts';
 import type { Agent } from '../core/agent.ts';
+import { acknowledgeNext } from '../core/key-lookup.ts';
 import { describeData, type SignRequest, SshRequestError } from './messages.ts';
 
 const RSA_SHA2_256 = 2;
 const RSA_SHA2_512 = 4;
 /** The most names that `watchKeys` accepts. */
 const BATCH = 100;
+/** How long the broker lets a rolled-back version of a key with `needs` sign. */
+const ROLLBACK_GRACE_MS = 300_000;
 
 export interface SshIdentity {
   readonly key: string;
   readonly version: number;
   readonly algorithms: readonly string[];
   readonly blob: Buffer;
+  readonly watched: WatchedKey;
 }
 
-/** Includes every active version, newest first, so that a rotation does not lock the workload out of its servers. */
+/** Every version that can sign, the default first, so that a rotation does not lock the workload out of its servers. */
+function offeredVersions({ needs, versions }: WatchedKey): WatchedVersion[] {
+  const inGrace = versions.filter(
+    ({ rolledBack, stateSince }) =>
+      needs && rolledBack && Date.now() - Number(stateSince) < ROLLBACK_GRACE_MS,
+  );
+  return [...inGrace, ...versions.filter(({ state }) => state === 'active')].reverse();
+}
+
+/** Neither delays a rotation nor acknowledges a version. */
 export async function listIdentities(agent: Agent, signal: AbortSignal): Promise<SshIdentity[]> {
   const chosen = agent.settings.list('ssh-key');
-  const watched = await agent.call('ssh: list keys', async (client) => {
+  const listed = await agent.call('ssh: list keys', async (client) => {
     const usable = (await client.listKeys({ signal }))
       .filter(({ operations }) => operations.includes('sign'))
       .map(({ key }) => key);
@@ -30,17 +43,20 @@ export async function listIdentities(agent: Agent, signal: AbortSignal): Promise
     const names = usable.filter((key) => chosen.length === 0 || chosen.includes(key));
     const keys: WatchedKey[] = [];
     for (let at = 0; at < names.length; at += BATCH) {
-      const { value } = await client.watchKeys({ keys: names.slice(at, at + BATCH), signal }).next();
+      const { value } = await client
+        .watchKeys({ keys: names.slice(at, at + BATCH), passive: true, signal })
+        .next();
       keys.push(...(value?.keys ?? []));
     }
     return keys;
   });
-  return watched.flatMap(({ key, versions }) =>
-    [...versions].reverse().flatMap(({ version, state, jwks, algorithms: all }) => {
+  return listed.flatMap((watched) =>
+    offeredVersions(watched).flatMap(({ version, jwks, algorithms: all }) => {
+      const { key } = watched;
       const algorithms = all.filter((algorithm) => SSH_ALGORITHMS.has(algorithm));
-      if (state !== 'active' || algorithms.length === 0) return [];
+      if (algorithms.length === 0) return [];
       const blob = jwks.length === 1 ? sshKeyBlob(jwks[0]!) : undefined;
-      if (blob !== undefined) return [{ key, version, algorithms, blob }];
+      if (blob !== undefined) return [{ key, version, algorithms, blob, watched }];
       agent.log(
         `ssh: ${key}@${version} is left out, because each token has its own key pair: create SSH keys on a single token`,
       );
@@ -74,5 +90,6 @@ export async function signAs(
     (client, options) => client.sign({ key, version, algorithm, message: data }, options),
     { signal, context: { artefact: describeData(data) } },
   );
+  await acknowledgeNext(agent.client, identity.watched, { signal });
   return sshSignatureBlob(SSH_ALGORITHMS.get(algorithm)!, signature);
 }

@@ -2,11 +2,13 @@
 
 import { createHash } from 'node:crypto';
 import type { CallOptions, LastmileClient, LogPosition, SignInput } from '../../client.ts';
+import type { KeyReaders } from './key-readers.ts';
 import { type Encoding, type Parameters, Refusal } from './parameters.ts';
-import { readKey } from './read-key.ts';
+import { describeKey } from './read-key.ts';
 
 interface TransitCall {
   readonly client: LastmileClient;
+  readonly readers: KeyReaders;
   readonly options: CallOptions;
   readonly key: string;
   readonly parameters: Parameters;
@@ -27,7 +29,13 @@ const DECRYPTING = ['ciphertext', 'associated_data'];
 
 /** By path, below `/v1/transit/` and above the key's name. */
 export const ENDPOINTS: ReadonlyMap<string, Endpoint> = new Map<string, Endpoint>([
-  ['keys', { parameters: [], run: ({ client, key, options }) => readKey(client, key, options.signal) }],
+  [
+    'keys',
+    {
+      parameters: [],
+      run: ({ readers, key, options }) => readers.read(key, options.signal).then(describeKey),
+    },
+  ],
   ['sign', { parameters: [...SIGNING, 'key_version'], run: sign }],
   ['verify', { parameters: [...SIGNING, 'signature', 'hmac'], run: verify }],
   ['hmac', { parameters: [...HASHING, 'key_version'], run: hmac }],

@@ -1,8 +1,7 @@
 /** Describes a key and its versions in the form of Transit's "read key". */
 
 import { createPublicKey } from 'node:crypto';
-import type { LastmileClient, WatchedKey, WatchedVersion } from '../../client.ts';
-import { LastmileError } from '../../transport/errors.ts';
+import type { WatchedKey, WatchedVersion } from '../../client.ts';
 
 const TYPES: Readonly<Record<string, string>> = {
   ES256: 'ecdsa-p256',
@@ -13,23 +12,11 @@ const TYPES: Readonly<Record<string, string>> = {
 /** The states in which a version's public key is still, or already, trusted. */
 const LISTED_STATES = ['pre-activation', 'active', 'suspended', 'deactivated'];
 
-/** @throws LastmileError */
-export async function readKey(client: LastmileClient, key: string, signal?: AbortSignal): Promise<object> {
-  for await (const { keys } of client.watchKeys({ keys: [key], ...(signal && { signal }) })) {
-    if (keys[0] !== undefined) return describeKey(keys[0]);
-    throw new LastmileError('POLICY_DENIED', 'the key does not exist, or no rule lets this workload use it', {
-      code: 'PERMISSION_DENIED',
-      performed: 'no',
-    });
-  }
-  throw new LastmileError('CANCELLED', 'the call was cancelled', { code: 'CANCELLED', performed: 'no' });
-}
-
-function describeKey({ key, purpose, versions }: WatchedKey): object {
+export function describeKey({ key, purpose, versions }: WatchedKey): object {
   const listed = versions.filter(({ state }) => LISTED_STATES.includes(state));
   // Clients expect `latest_version` to be the version that signs, which a prepared version is not yet.
   const latest = ['active', 'deactivated']
-    .map((wanted) => listed.filter(({ state }) => state === wanted).at(-1))
+    .map((wanted) => listed.filter(({ state, rolledBack }) => state === wanted && !rolledBack).at(-1))
     .find((version) => version !== undefined);
   return {
     name: key,

@@ -8,6 +8,7 @@ import { type Agent, describeError } from '../core/agent.ts';
 import type { Service } from '../core/service.ts';
 import { UsageError } from '../core/settings.ts';
 import { ENDPOINTS } from './endpoints.ts';
+import { KeyReaders } from './key-readers.ts';
 import { Parameters, Refusal } from './parameters.ts';
 
 /** Fits the broker's largest message, 1 MiB, in base64. */
@@ -41,6 +42,7 @@ export const TRANSIT: Service = {
   }),
   start(agent) {
     const aliases = parseAliases(agent.settings.list('alias'));
+    const readers = new KeyReaders(agent.client);
     const timeoutMs = Math.min(agent.settings.durationMs('read-timeout'), 2 ** 31 - 1);
     /** Node enforces its own request timeouts only on a server that listens. */
     const timers = new WeakMap<Duplex, NodeJS.Timeout>();
@@ -76,7 +78,7 @@ export const TRANSIT: Service = {
       if (!socket.writable) return;
       clearTimeout(timers.get(socket));
       try {
-        reply(socket, 200, { data: await answer(agent, aliases, request, body, gone.signal) });
+        reply(socket, 200, { data: await answer(agent, readers, aliases, request, body, gone.signal) });
       } catch (error) {
         reply(socket, ...failure(error));
       }
@@ -134,6 +136,7 @@ async function readBody(request: IncomingMessage): Promise<Buffer> {
 /** Logs every failure. @returns the response's `data` */
 async function answer(
   agent: Agent,
+  readers: KeyReaders,
   aliases: ReadonlyMap<string, string>,
   request: IncomingMessage,
   body: Buffer,
@@ -142,7 +145,7 @@ async function answer(
   const { method = '', url = '' } = request;
   return await agent.call(
     `transit: ${method} ${url.split('?')[0]!.slice(0, 200)}`,
-    (client, options) => {
+    async (client, options) => {
       const [, path = '', rest = ''] = ROUTE.exec(url) ?? [];
       const endpoint = ENDPOINTS.get(path);
       if (url.includes('?')) throw new Refusal('query parameters are not supported: send a JSON body');
@@ -156,7 +159,10 @@ async function answer(
       const suffix = endpoint.parameters.includes('hash_algorithm') ? HASH_SUFFIX.exec(rest) : null;
       const name = rest.slice(0, suffix?.index).replace(/\/$/, '').replace(/%2f/gi, '/');
       const parameters = new Parameters(body, endpoint.parameters);
-      return endpoint.run({ client, options, parameters, key: aliases.get(name) ?? name, hash: suffix?.[1] });
+      const key = aliases.get(name) ?? name;
+      const data = await endpoint.run({ client, readers, options, parameters, key, hash: suffix?.[1] });
+      if (parameters.version() > 0) await readers.notePinned(key);
+      return data;
     },
     { signal, ...headerOptions(request) },
   );

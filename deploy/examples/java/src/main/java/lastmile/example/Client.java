@@ -79,7 +79,10 @@ public final class Client {
       throws IOException, GeneralSecurityException {
     ByteString message = ByteString.readFrom(System.in);
     SignResponse signed = broker.sign(request(key, message));
-    String pem = broker.getPublicKey(GetPublicKeyRequest.newBuilder().setKey(key).build()).getPem();
+    // Passive, because a client that keeps no public key need not delay a rotation.
+    GetPublicKeyRequest lookup =
+        GetPublicKeyRequest.newBuilder().setKey(key).setVersion(signed.getVersion()).setPassive(true).build();
+    String pem = broker.getPublicKey(lookup).getPem();
     byte[] spki = Base64.getMimeDecoder().decode(pem.replaceAll("-----[A-Z ]+-----", ""));
     Signature verifier = Signature.getInstance("SHA256withECDSA");
     verifier.initVerify(KeyFactory.getInstance("EC").generatePublic(new X509EncodedKeySpec(spki)));

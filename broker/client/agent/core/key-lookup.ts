@@ -1,0 +1,32 @@
+/** Reads keys without delaying their rotations, and acknowledges new versions separately. */
+
+import type { CallOptions, LastmileClient, WatchedKey } from '../../client.ts';
+import { LastmileError } from '../../transport/errors.ts';
+
+type Limits = Pick<CallOptions, 'signal' | 'deadlineMs'>;
+
+/** @throws LastmileError */
+export async function lookUpKey(client: LastmileClient, key: string, limits: Limits): Promise<WatchedKey> {
+  for await (const { keys } of client.watchKeys({ ...limits, keys: [key], passive: true })) {
+    if (keys[0] !== undefined) return keys[0];
+    throw new LastmileError('POLICY_DENIED', 'the key does not exist, or no rule lets this workload use it', {
+      code: 'PERMISSION_DENIED',
+      performed: 'no',
+    });
+  }
+  throw new LastmileError('CANCELLED', 'the call was cancelled', { code: 'CANCELLED', performed: 'no' });
+}
+
+/** Pinning a version of a key without `needs` holds its rotation. Releases that hold, for a client that will follow. */
+export async function acknowledgeNext(
+  client: LastmileClient,
+  { key, needs, versions }: WatchedKey,
+  limits: Limits,
+): Promise<void> {
+  if (needs !== undefined || versions.at(-1)?.state !== 'pre-activation') return;
+  // A failure only delays the rotation until the next attempt, so it must not fail the client's request.
+  await client
+    .watchKeys({ ...limits, keys: [key] })
+    .next()
+    .catch(() => undefined);
+}
