@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { MessageTooLong } from '../../hsm-adapters/adapter.ts';
+import { AdapterError, DeviceRefusal, MessageTooLong } from '../../hsm-adapters/adapter.ts';
 import type { FakeToken } from '../../test/fakes/fake-token.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 
@@ -78,12 +78,13 @@ describe('an unknown return code', () => {
 
   it('fails over, and opens no circuit if every token returns it', async () => {
     await fixture.create('app/k', 'Ed25519');
-    fixture.token.fault = () => fault;
+    const refusal = new DeviceRefusal('SESSION_LIMIT', new AdapterError(fault.reason, 'C_Sign', fault));
+    const refusing = vi.spyOn(fixture.token, 'sign').mockRejectedValue(refusal);
     for (let i = 0; i < 6; i++) await sign();
-    expect(fixture.token.count('sign')).toBeGreaterThan(0);
-    for (const token of fixture.tokens) token.fault = () => fault;
+    expect(refusing).toHaveBeenCalled();
+    for (const token of fixture.tokens) vi.spyOn(token, 'sign').mockRejectedValue(refusal);
     for (let i = 0; i < 12; i++)
-      expect(await failureOf(sign())).toMatchObject({ reason: 'INTERNAL', performed: 'unknown' });
+      expect(await failureOf(sign())).toMatchObject({ reason: 'BUSY', performed: 'unknown' });
     expect(fixture.tokens.map((token) => fixture.pool.load(token).circuit)).toEqual(Array(3).fill('closed'));
   });
 

@@ -75,7 +75,9 @@ export const overridesSchema = z
     max_message_bytes: z
       .int()
       .min(256)
-      .describe('The longest message that the device accepts for EdDSA, ML-DSA, HMAC and AES-GCM.'),
+      .describe(
+        'The longest message that the device accepts for EdDSA, ML-DSA, HMAC and AES-GCM. For AES-GCM it includes the associated data, the key’s name and 21 more bytes.',
+      ),
     typed_hmac_keys: z.boolean().describe('Create HMAC keys with a type such as CKK_SHA256_HMAC.'),
     templates: z
       .array(templateChange)

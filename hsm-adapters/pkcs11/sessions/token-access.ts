@@ -53,14 +53,18 @@ export function logInToToken(
     let failure: AdapterError | undefined;
     sessionLogins.set(cryptoki, (next) => {
       if (failure === undefined) {
-        const { outcome, ckr, why } = login(cryptoki, next, kept.copy());
+        const { outcome, ckr } = login(cryptoki, next, kept.copy());
         if (outcome === 'accepted') return;
         kept.forget();
         const reason = outcome === 'rejected' ? 'TOKEN_LOGIN_BLOCKED' : 'TOKEN_UNREACHABLE';
-        const error = new AdapterError(reason, `a new session cannot log in: ${why}`, {
-          performed: 'no',
-          ckr,
-        });
+        const error = new AdapterError(
+          reason,
+          'a new session cannot log in: the device is unavailable, or its PIN has changed',
+          {
+            performed: 'no',
+            ckr,
+          },
+        );
         // The caller may still be using the module.
         queueMicrotask(() => lost?.(error));
         failure = new AdapterError('TOKEN_UNREACHABLE', `${error.message} (${ckr})`, { performed: 'no' });

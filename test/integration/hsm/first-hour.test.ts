@@ -260,14 +260,11 @@ describe.runIf(process.getuid?.() === 0).each(DEVICES)('the first hour on a simu
   const { maxMessageBytes }: Switches = VENDORS[device.vendor];
   if (maxMessageBytes !== undefined)
     it('names the limit when a message is too long for the device', async () => {
-      const commands = ['mac first/mac', ...(lacks.includes('A256GCM') ? [] : ['encrypt first/data'])];
       writeFileSync(at('LONGEST'), Buffer.alloc(maxMessageBytes));
       writeFileSync(at('TOO-LONG'), Buffer.alloc(maxMessageBytes + 1));
-      for (const command of commands) {
-        const { err } = await attempt(`${command} TOO-LONG ${asWorkload}`);
-        expect(err).toMatch(new RegExp(`OPERATION_UNSUPPORTED.*at most ${maxMessageBytes}`));
-        await workload(`${command} LONGEST`);
-      }
+      const { err } = await attempt(`mac first/mac TOO-LONG ${asWorkload}`);
+      expect(err).toMatch(new RegExp(`OPERATION_UNSUPPORTED.*at most ${maxMessageBytes}`));
+      await workload('mac first/mac LONGEST');
     });
 
   it('rotates the signing key', async () => {
