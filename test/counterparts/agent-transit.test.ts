@@ -111,9 +111,9 @@ counterpart('the Transit agent', [MICROMAMBA, CURL], () => {
       Number(await sh('vault read -field=latest_version transit/keys/payments/data'));
     const before = await latest();
     await guide.follow('Sign');
-    await guide.next('Encrypt');
+    await guide.next('Rotate');
     await expect.poll(latest, { interval: 500 }).toBe(before + 1);
-    await guide.next('Encrypt');
+    await guide.next('Rotate');
     expect(guide.left()).toEqual([]);
     expect(await sh('echo "$OLD $NEW"')).toMatch(new RegExp(`^vault:v${before}:\\S+ vault:v${before + 1}:`));
     for (const [key, proof] of [
