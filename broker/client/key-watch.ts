@@ -24,6 +24,8 @@ export interface WatchedVersion {
   readonly stateSince?: Date | undefined;
   /** True if a rollback deactivated it. It may be resumed. */
   readonly rolledBack?: boolean | undefined;
+  /** True if it is active again after a suspension or a rollback. */
+  readonly resumed?: boolean | undefined;
 }
 
 /** A watched key with all its versions. */
@@ -117,10 +119,11 @@ function watchedKey({
     key,
     purpose,
     ...(needs && { needs, mayConfirm }),
-    versions: versions.map(({ jwks, usedFrom, stateSince, rolledBack, ...version }) => ({
+    versions: versions.map(({ jwks, usedFrom, stateSince, rolledBack, resumed, ...version }) => ({
       ...version,
       ...(stateSince && { stateSince: new Date(stateSince) }),
       ...(rolledBack && { rolledBack }),
+      ...(resumed && { resumed }),
       jwks: jwks.map(readJwk),
       usedFrom: usedFrom === '' ? undefined : new Date(usedFrom),
     })),

@@ -21,7 +21,7 @@ import type { SignStreamRequest__Output } from '../../proto/gen/lastmile/v1/Sign
 import type { VerifyMacRequest__Output } from '../../proto/gen/lastmile/v1/VerifyMacRequest.ts';
 import type { VerifyRequest__Output } from '../../proto/gen/lastmile/v1/VerifyRequest.ts';
 import type { WatchKeysRequest__Output } from '../../proto/gen/lastmile/v1/WatchKeysRequest.ts';
-import { isRolledBack } from '../../state/tables/key-rows.ts';
+import { isResumed, isRolledBack } from '../../state/tables/key-rows.ts';
 import type { KeyUseHandlers } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 import { wireStatus } from '../wire/status.ts';
@@ -256,6 +256,7 @@ function watchedKey({ name, versions, needs, mayConfirm }: WatchedKey): object {
         usedFrom,
         stateSince,
         rolledBack: isRolledBack({ state, stateSince }),
+        resumed: isResumed({ state, stateSince }),
       }),
     ),
   };

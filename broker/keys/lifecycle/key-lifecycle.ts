@@ -115,7 +115,8 @@ export class KeyLifecycle {
         continue;
       }
       const others = this.#catalog.versions(name).filter((one) => one.version === remaining);
-      const at = transition === 'roll-back' ? rollbackTime(new Date().toISOString()) : undefined;
+      const isMarked = transition === 'roll-back' || (transition === 'resume' && to === 'active');
+      const at = isMarked ? rollbackTime(new Date().toISOString()) : undefined;
       const changed = await this.#catalog.changeStates([current], to, others, step, at);
       if (changed !== undefined) return changed[0]!;
       if (step !== undefined)

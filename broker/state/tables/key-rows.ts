@@ -373,6 +373,11 @@ export function rollbackTime(at: string): string {
   return at.replace('Z', '+00:00');
 }
 
+/** On an active version, the mark of `rollbackTime` says that it has been active before. */
+export function isResumed({ state, stateSince }: StateAndTime): boolean {
+  return state === 'active' && stateSince.endsWith('+00:00');
+}
+
 /** Unlike other deactivated versions, a rolled-back one can be resumed or suspended. */
 export function isRolledBack({ state, stateSince }: StateAndTime): boolean {
   return state === 'deactivated' && stateSince.endsWith('+00:00');

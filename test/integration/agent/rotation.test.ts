@@ -164,7 +164,8 @@ test('KMS never reuses a key_id, and a new replica agrees on it and decrypts eve
     ['resume r/etcd@2', 2],
   ]) {
     await change(command);
-    await expect.poll(status).toMatch(new RegExp(`^r/etcd@${version}(\\d{13})?$`));
+    const time = command.startsWith('rotate') ? '' : '\\d{13}';
+    await expect.poll(status).toMatch(new RegExp(`^r/etcd@${version}${time}$`));
     const replica = await start('kubernetes', '--kms-key', 'r/etcd');
     const [ciphertext, id] = await kms(replica, 'Encrypt', 'seed');
     expect(String(id)).toBe(await status());

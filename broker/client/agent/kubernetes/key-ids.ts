@@ -13,7 +13,7 @@ export class KeyIds {
     const times = versions
       .filter((each) =>
         each.version === version
-          ? version > 1
+          ? each.resumed
           : each.version > version && !['pre-activation', 'active'].includes(each.state),
       )
       .map(({ stateSince }) => stateSince?.getTime() ?? 0);

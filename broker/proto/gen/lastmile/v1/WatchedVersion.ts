@@ -10,6 +10,7 @@ export interface WatchedVersion {
   'usedFrom'?: (string);
   'stateSince'?: (string);
   'rolledBack'?: (boolean);
+  'resumed'?: (boolean);
 }
 
 export interface WatchedVersion__Output {
@@ -21,4 +22,5 @@ export interface WatchedVersion__Output {
   'usedFrom': (string);
   'stateSince': (string);
   'rolledBack': (boolean);
+  'resumed': (boolean);
 }
