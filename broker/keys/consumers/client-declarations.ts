@@ -38,6 +38,16 @@ export class ClientDeclarations {
     return before?.[1] !== version && this.#holds.some(([name]) => name === holder);
   }
 
+  /** Returns the version that `holder` holds, if any. */
+  versionOf(holder: string): number | undefined {
+    return this.#holds.find(([name]) => name === holder)?.[1] || undefined;
+  }
+
+  /** True if the latest holder leaves the wait to a confirmation. */
+  get isReleased(): boolean {
+    return this.#holds[0]?.[1] === 0;
+  }
+
   /** True if an agent held the key after `since`. */
   isHeldSince(since: number): boolean {
     return (this.#holds[0]?.[2] ?? 0) > since;

@@ -24,6 +24,8 @@ export interface Consumer {
   client?: string | undefined;
   readonly traces: Map<number, VersionActivity>;
   readonly looks: KeyFetches;
+  /** The holds of running jobs that have not used the key, by holder. Not stored. */
+  leases?: Map<string, { readonly version: number; readonly until: number }>;
 }
 
 export function leastRecentFetcher(consumers: Iterable<Consumer>): Consumer | undefined {
@@ -33,8 +35,8 @@ export function leastRecentFetcher(consumers: Iterable<Consumer>): Consumer | un
 }
 
 /** Returns the newest version that all recent connections know. Replicas share a SPIFFE ID but fetch separately. */
-export function knownVersion({ traces, looks }: Consumer, now: number): number {
-  let known = 0;
+export function knownVersion({ traces, looks }: Consumer, now: number, atLeast = 0): number {
+  let known = atLeast;
   for (const { version, lookedAt: at } of traces.values()) if (at > 0) known = Math.max(known, version);
   for (const { version, at } of looks.values())
     if (now - at < FETCH_STALE_MS) known = Math.min(known, version);

@@ -99,6 +99,51 @@ describe('a rotation has to wait', () => {
   });
 });
 
+describe("an agent's hold", () => {
+  const hold = (version, holder = 'one', holds = true) =>
+    consumers.held('web', {}, KEY, version, holder, holds);
+
+  it.each([false, true])(
+    'ends only through its holder, on any connection (restart: %s)',
+    async (isRestarted) => {
+      hold(1);
+      consumers.used('web', {}, KEY, 1, true);
+      consumers.looked('web', {}, KEY, 2);
+      hold(2, 'replica');
+      if (isRestarted) {
+        await consumers.close();
+        consumers = await open();
+      }
+      expect(names()).toEqual(['web']);
+      hold(2);
+      expect(names()).toEqual([]);
+    },
+  );
+
+  it('outlasts a stopped agent, but not by more than an hour if another replaces it', () => {
+    hold(1);
+    expect(consumers.isHeld(KEY)).toBe(true);
+    pass(DAY);
+    consumers.looked('web', {}, KEY, 2);
+    expect([names(), consumers.isHeld(KEY)]).toEqual([['web'], false]);
+    hold(2, 'successor');
+    expect(names()).toEqual([]);
+  });
+
+  it('leaves a key with `needs` to its confirmation, also if the setting is new', () => {
+    hold(1);
+    hold(1, 'one', false);
+    expect(names()).toEqual([]);
+  });
+
+  it('lapses after a job that did not use the key', () => {
+    consumers.leased('web', {}, KEY, 1, 'one');
+    expect(names()).toEqual(['web']);
+    pass(15_000);
+    expect([names(), consumers.of(KEY).consumers]).toEqual([[], []]);
+  });
+});
+
 describe('consumers', () => {
   it('outlive the broker: written soon where they are new, and seldom where only time has passed', async () => {
     let puts = 0;

@@ -20,6 +20,7 @@ const WRITE_AGAIN_MS = 600_000;
 const WRITE_SOON_MS = 5_000;
 /** A running agent's hold is never older, even as another broker or the store knows it. */
 const LIVE_HOLD_MS = 2 * WRITE_AGAIN_MS;
+const LEASE_MS = 15_000;
 const RETRY_MS = 15_000;
 const BATCH = 200;
 
@@ -180,6 +181,7 @@ export class KeyConsumers {
     const consumer = this.#consumer(key, workload, holdsActivation ? now : 0);
     if (consumer === undefined) return;
     const trace = this.#traceOf(consumer, key, version);
+    consumer.leases?.delete(holder);
     // This also acknowledges the version for the workload's earlier fetches and signatures.
     const isAcknowledged = consumer.lookedAt > 0 && trace.lookedAt === 0;
     if (holdsActivation) consumer.lookedAt = now;
@@ -189,6 +191,30 @@ export class KeyConsumers {
     const isNews = consumer.statements.hold(holder, holdsActivation ? version : 0, now) || isAcknowledged;
     this.#recordActivity(consumer, connection, trace, now, isNews);
     if (isNews) for (const follower of this.#listeners) follower(key);
+  }
+
+  /** Like `held`, but lapses unless it is renewed, so that a finished job leaves nothing behind. */
+  leased(workload: string, connection: Connection, key: string, version: number, holder: string): void {
+    const now = this.#options.now();
+    const consumer = this.#consumer(key, workload, 0);
+    if (consumer === undefined) return;
+    if ((consumer.statements.versionOf(holder) ?? version) < version)
+      this.held(workload, connection, key, version, holder, true);
+    const before = consumer.leases?.get(holder)?.version ?? version;
+    const live = [...(consumer.leases ?? [])].filter(([, { until }]) => until > now);
+    consumer.leases = new Map(live.slice(-this.#limits.connections)).set(holder, {
+      version,
+      until: now + LEASE_MS,
+    });
+    if (before < version) for (const follower of this.#listeners) follower(key);
+  }
+
+  /** True if an agent has lately served the key with a certificate. */
+  isHeld(key: string): boolean {
+    const since = this.#options.now() - LIVE_HOLD_MS;
+    return [...(this.#keys.get(key)?.consumers.values() ?? [])].some(({ statements }) =>
+      statements.isHeldSince(since),
+    );
   }
 
   /** Records a fetch of public keys up to `version`. `accepts` is undefined if the RPC cannot declare algorithms. */
@@ -254,21 +280,23 @@ export class KeyConsumers {
     const users = this.#keys.get(key);
     if (users === undefined) return { consumers: [], hasOthers: false };
     const now = this.#options.now();
-    const consumers = [...users.consumers.values()].map((consumer) => ({
-      workload: consumer.workload,
-      usedAt: consumer.usedAt,
-      versions: [...consumer.traces.values()]
-        .filter(({ usedAt }) => usedAt > 0)
-        .map(({ version }) => version)
-        .sort((one, other) => other - one),
-      lookedAt: consumer.lookedAt,
-      knownVersion: Math.min(
-        knownVersion(consumer, now),
-        consumer.statements.heldVersion(now, now - FETCH_STALE_MS),
-      ),
-      clients: consumer.statements.clients(now),
-      accepts: consumer.statements.accepted(now),
-    }));
+    const consumers = [...users.consumers.values()]
+      .filter(({ usedAt, lookedAt }) => usedAt > 0 || lookedAt > 0)
+      .map((consumer) => ({
+        workload: consumer.workload,
+        usedAt: consumer.usedAt,
+        versions: [...consumer.traces.values()]
+          .filter(({ usedAt }) => usedAt > 0)
+          .map(({ version }) => version)
+          .sort((one, other) => other - one),
+        lookedAt: consumer.lookedAt,
+        knownVersion: Math.min(
+          knownVersion(consumer, now),
+          consumer.statements.heldVersion(now, now - FETCH_STALE_MS),
+        ),
+        clients: consumer.statements.clients(now),
+        accepts: consumer.statements.accepted(now),
+      }));
     const at = (one: KeyConsumer): number => Math.max(one.usedAt, one.lookedAt);
     consumers.sort((one, other) => at(other) - at(one));
     return { consumers, hasOthers: users.hasOthers };
@@ -285,8 +313,14 @@ export class KeyConsumers {
     const now = this.#options.now();
     const unaware = [...users.consumers.values()].filter(
       (consumer) =>
-        consumer.lookedAt >= since &&
-        Math.min(knownVersion(consumer, now), consumer.statements.heldVersion(now, since)) < version,
+        [...(consumer.leases?.values() ?? [])].some(
+          (lease) => lease.until > now && lease.version < version,
+        ) ||
+        (consumer.lookedAt >= since &&
+          Math.min(
+            knownVersion(consumer, now, consumer.statements.isReleased ? version : 0),
+            consumer.statements.heldVersion(now, since),
+          ) < version),
     );
     const hasOthers = users.othersLookedAt > 0 && users.othersLookedAt >= since;
     return { workloads: unaware.map(({ workload }) => workload).sort(), hasOthers };

@@ -102,6 +102,8 @@ export class KeyLookup {
       const [workload, key] = [caller.identity.spiffeId.id, version.name];
       const needs = this.#policy().keyTerms(key)?.rotation.needs ?? '';
       if (request.passive === true) {
+        if (holder !== '' && needs === '')
+          this.#consumers.leased(workload, caller, key, known.version, holder);
         const activeVersions = this.#catalog
           .versions(key)
           .flatMap((one) => (one.state === 'active' ? one.version : []));

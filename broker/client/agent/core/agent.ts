@@ -87,6 +87,11 @@ export class Agent {
     this.#context = configuredContext(settings);
   }
 
+  /** True if the agent ends with one command, whose name is then its tool. */
+  get isJob(): boolean {
+    return this.#tool !== 'lastmile-agent';
+  }
+
   /**
    * Makes one call with an idempotency key and the request context, waits for approval if the call needs it, and logs
    * a failure. Pass a `signal` that aborts when the client disconnects, so that no approval is spent on it.

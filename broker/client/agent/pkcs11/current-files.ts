@@ -1,11 +1,22 @@
 /** Writes each key's current certificate and URI to files, and runs the reload command after a change. */
 
 import { spawn } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { createHash, type X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
-import { existsSync, mkdirSync, readlinkSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readlinkSync,
+  renameSync,
+  rmSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { type Agent, describeError } from '../core/agent.ts';
+import { readCertificates } from './certificates.ts';
 import type { ChainedVersion } from './versions.ts';
 
 const RELOAD_TIMEOUT_MS = 60_000;
@@ -33,6 +44,21 @@ export class CurrentFiles {
   /** From now on, an application may have read the files. */
   markStarted(): void {
     this.#isStarted = true;
+  }
+
+  /** Returns the chain that was last written for each version of the key. */
+  async chainsOf(key: string): Promise<Map<number, readonly X509Certificate[]>> {
+    const folder = join(this.#folder, key);
+    const chains = new Map<number, readonly X509Certificate[]>();
+    const writtenAt = (name: string): number => statSync(join(folder, name)).mtimeMs;
+    try {
+      const names = existsSync(folder) ? readdirSync(folder).filter((name) => /^@\d+-/.test(name)) : [];
+      for (const name of names.sort((one, other) => writtenAt(one) - writtenAt(other)))
+        chains.set(Number.parseInt(name.slice(1), 10), await readCertificates(join(folder, name), this.#log));
+    } catch (error) {
+      this.#log(`pkcs11: cannot read the current files of ${key}: ${describeError(error)}`);
+    }
+    return chains;
   }
 
   /** Idempotent. One rename switches all of a key's files. @throws if the folder is not writable */

@@ -154,7 +154,7 @@ export class Token {
     certificates: readonly X509Certificate[],
   ): Promise<void> {
     const entry = this.#keys.get(key) ?? {
-      versions: new KeyVersions(this.#agent, key, this.#warn),
+      versions: new KeyVersions(this.#agent, key, this.#warn, await this.#current?.chainsOf(key)),
       plain: [],
       versioned: [],
     };

@@ -22,6 +22,8 @@ export class KeyVersions {
   readonly #warn: (message: string) => void;
   /** Also remembers missing versions, because the broker audits each refusal. */
   readonly #fetched = new Map<number, KeyVersion | undefined>();
+  /** The chain that each version was last shown with. */
+  readonly #served: Map<number, readonly X509Certificate[]>;
   #published: PublicKey | undefined;
   #hasSigned = false;
   #confirmAt = 0;
@@ -30,7 +32,13 @@ export class KeyVersions {
   /** Every version seen so far, in any state: an application may still be configured with it. */
   all: readonly ChainedVersion[] = [];
 
-  constructor(agent: Agent, key: string, warn: (message: string) => void) {
+  constructor(
+    agent: Agent,
+    key: string,
+    warn: (message: string) => void,
+    served: Map<number, readonly X509Certificate[]> = new Map(),
+  ) {
+    this.#served = served;
     this.#agent = agent;
     this.#key = key;
     this.#warn = warn;
@@ -62,7 +70,9 @@ export class KeyVersions {
       ...(certificates.length > 0 ? earlier : []),
       ...(next ? [next.version] : []),
     ]) {
-      if (this.#fetched.has(one) && this.#fetched.get(one)?.algorithms.length !== 0) continue;
+      const known = this.#fetched.get(one);
+      if (known ? known.algorithms.length > 0 : this.#fetched.has(one) && !activeVersions?.includes(one))
+        continue;
       // Such a broker would take a request for the next version as its acknowledgement.
       const found =
         one === next?.version
@@ -83,11 +93,12 @@ export class KeyVersions {
       certified.find((one) => usable.includes(one) && one.version === this.shown?.version) ??
       certified[0] ??
       usable[0]!;
+    this.#served.set(this.shown.version, this.shown.chain);
     if (this.shown.version !== version)
       this.#warn(
         `${this.#key} stays at version ${this.shown.version}: add a certificate for version ${version}`,
       );
-    await (this.hasCertificate ? this.#hold(published, this.shown) : this.#acknowledge());
+    await this.#report();
     return true;
   }
 
@@ -95,34 +106,38 @@ export class KeyVersions {
   async beforeSigning(): Promise<void> {
     if (this.#hasSigned) return;
     this.#hasSigned = true;
-    if (!this.hasCertificate) await this.#acknowledge();
+    await this.#report();
   }
 
-  /** The certificate in use outlasts the removal of its file, or its replacement by an unusable one. */
+  /** A served certificate outlasts the removal or replacement of its file, also for a rollback. */
   #chainOf({ version, publicKey }: KeyVersion, certificates: readonly X509Certificate[]): X509Certificate[] {
     const chain = chainOf(publicKey, certificates);
     const problem = chain[0] && validityProblem(chain[0]);
     if (problem) this.#warn(`the certificate of ${this.#key}@${version} in ${fileOf(chain[0]!)} ${problem}`);
-    if (isCertified({ chain }) || this.shown?.version !== version || this.shown.chain.length === 0)
-      return chain;
-    if (!problem)
+    if (isCertified({ chain })) return chain;
+    const served = chainOf(publicKey, this.#served.get(version) ?? []);
+    if (served.length === 0) return chain;
+    if (!problem && this.shown?.version === version)
       this.#warn(`the certificate of ${this.#key}@${version} has left the folder, and stays in use`);
-    return chainOf(publicKey, this.shown.chain);
+    return served;
   }
 
-  async #acknowledge(): Promise<void> {
-    const { next, needs } = this.#published ?? {};
-    if (this.#hasSigned && next !== undefined && !needs) await this.#publicKey({ version: next.version });
+  async #report(): Promise<void> {
+    const { next, needs } = this.#published!;
+    if (this.hasCertificate) await this.#hold(this.#published!, this.shown!);
+    else if (this.#hasSigned && next !== undefined && !needs)
+      await this.#publicKey({ version: next.version });
   }
 
   async #hold({ next, needs, mayConfirm }: PublicKey, shown: KeyVersion): Promise<void> {
     const key = this.#key;
     const ready = this.all.find((one) => one.version === next?.version && isCertified(one));
     const { version } = ready ?? shown;
-    // The hold belongs to the folder, so it outlasts this connection and this process.
+    // The hold belongs to the folder, so it outlasts this connection and this process, unless a job never uses the key.
     const folder = `${hostname()} ${this.#agent.settings.text('certificates')}`;
     await this.#publicKey({
       version,
+      passive: this.#agent.isJob && !this.#hasSigned && this.#agent.settings.text('current') === undefined,
       holder: createHash('sha256').update(folder).digest('hex').slice(0, 16),
     });
     if (next === undefined) return;
