@@ -55,6 +55,7 @@ describe('the import graph', () => {
       'broker/cli/input/file-attributes.ts',
       // The agent runs chgrp and the user's command, in the workload's own environment.
       'broker/client/agent/core/sockets.ts',
+      'broker/client/agent/pkcs11/current-files.ts',
       'broker/client/agent/run-services.ts',
       // The SDK runs the user's evidence command and tpm2-tools, likewise.
       'broker/client/identity/hardware.ts',
