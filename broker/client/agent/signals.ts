@@ -1,7 +1,5 @@
 /** Handles signals. Start before opening a socket or running a command: without a listener, they skip the clean-up. */
 
-import type { ChildProcess } from 'node:child_process';
-
 const STOP_SIGNALS = ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const;
 /** Signals that mean something only to an application. Those that report the agent's own faults keep their default. */
 const APPLICATION_SIGNALS = [
@@ -28,7 +26,7 @@ export function stopSignal(): Promise<unknown> {
   });
 }
 
-export function forwardSignals(started: Promise<ChildProcess>): void {
+export function forwardSignals(started: Promise<{ kill(signal: NodeJS.Signals): boolean }>): void {
   for (const signal of [...STOP_SIGNALS, ...APPLICATION_SIGNALS])
     process.on(signal, () => void started.then((child) => child.kill(signal)));
   process.once('SIGTSTP', async function suspend(): Promise<void> {
