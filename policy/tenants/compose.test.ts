@@ -60,6 +60,18 @@ describe("a tenant's file", () => {
     ],
     [{ approvers: [person('shop.a', ANNA, { alsoRequestsAs: [id('**')] })] }, 'not among the identities'],
     [{ keys: [{ id: 'shop.k', keys: ['shop/k'], publish: { as: 'shop-x' } }] }, 'not a path of this tenant'],
+    [
+      {
+        keys: [
+          {
+            id: 'shop.k',
+            keys: ['shop/k'],
+            rotation: { needs: 'certificate', confirmedBy: [id('bank/api')] },
+          },
+        ],
+      },
+      'not among the `workloads`',
+    ],
     [lifecycle({ keys: undefined }), '`keys` is required'],
     [lifecycle({ methods: ['Admin.BindKeyVersion'] }), 'is reserved for the platform'],
     ...['roles', 'weights', 'governance', 'clock', 'tenants'].map((name): [object, string] => [

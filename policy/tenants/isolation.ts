@@ -166,6 +166,8 @@ function checkIdentities(file: TenantFileDocument, tenant: Tenant, report: Repor
     // A tenant may deny its own keys to any workload.
     if (rule.effect === 'allow') among(workloads, '`workloads`', rule.workloads, ['rules', i, 'workloads']);
   }
+  for (const [i, { rotation }] of file.keys.entries())
+    among(workloads, '`workloads`', rotation?.confirmedBy ?? [], ['keys', i, 'rotation', 'confirmedBy']);
   for (const [i, { spiffeId, alsoRequestsAs = [] }] of file.approvers.entries()) {
     if (spiffeId !== undefined) among(approvers, '`approvers`', [spiffeId], ['approvers', i, 'spiffeId']);
     const path = ['approvers', i, 'alsoRequestsAs'];
