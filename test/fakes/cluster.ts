@@ -22,6 +22,8 @@ import { type Ended, typeIn } from './terminal.ts';
 export interface ClusterSettings {
   /** Default: 3. Each takes some seconds. */
   readonly brokers?: number;
+  /** Each broker's entry point. Default: this build's. */
+  readonly programs?: readonly string[];
   readonly standby?: 'synchronous' | 'asynchronous';
   /** In place of one that is started for them. The caller ends it. */
   readonly postgres?: Postgres;
@@ -107,6 +109,7 @@ export async function startCluster(settings: ClusterSettings = {}): Promise<Runn
     paths.push(opened.use(await NetworkPath.to(postgres.servers.map(({ port }) => port))));
   let brokers: readonly ClusterBroker[] = [];
   const founder = await startInstance({
+    program: settings.programs?.[0],
     prepare: async (directory) => {
       await settings.prepare?.(directory);
       const direct = settings.isDirect === true ? postgres.servers.map(({ port }) => port) : undefined;
@@ -118,8 +121,12 @@ export async function startCluster(settings: ClusterSettings = {}): Promise<Runn
   opened.defer(async () => void (await Promise.all(brokers.map(({ instance }) => instance?.end()))));
   brokers[0]!.instance = founder;
   const starts = await Promise.allSettled(
-    brokers.slice(1).map(async (broker) => {
-      broker.instance = await serveInstance({ parent: broker.directory, directory: broker.directory });
+    brokers.slice(1).map(async (broker, i) => {
+      broker.instance = await serveInstance({
+        parent: broker.directory,
+        directory: broker.directory,
+        program: settings.programs?.[i + 1] ?? MAIN,
+      });
     }),
   );
   for (const start of starts) if (start.status === 'rejected') throw start.reason;

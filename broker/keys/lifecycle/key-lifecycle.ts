@@ -172,7 +172,7 @@ export class KeyLifecycle {
     if (!isDiscarded && !isAllowed(transition, current))
       throw new Failure(
         'CONFLICT',
-        `${current.id} is ${current.state}${transitionHint(current, transition)}`,
+        `${current.id} is ${isRolledBack(current) ? 'rolled back' : current.state}${transitionHint(current, transition)}`,
       );
     if (remaining !== 0 && this.#catalog.find(name, remaining)?.state !== 'active')
       throw new Failure('CONFLICT', `${name}#${remaining} is not active: ${current.id} is kept in use`);
@@ -206,7 +206,7 @@ function isAllowed(transition: Transition, version: KeyVersion): boolean {
 }
 
 function transitionHint(current: KeyVersion, transition: Transition): string {
-  if (current.state === TRANSITIONS[transition].to) return ' already';
+  if (current.state === TRANSITIONS[transition].to && !isRolledBack(current)) return ' already';
   const ways = (Object.keys(TRANSITIONS) as Transition[]).filter(
     (way) => way !== 'roll-back' && isAllowed(way, current),
   );

@@ -10,9 +10,9 @@ import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites, SerialWork } from '../../state/restriction-writes.ts';
 import { isSupersedable, type RotationRow, type RotationStore } from '../../state/tables/rotation-rows.ts';
 import { startDueRotations } from './automatic-rotation.ts';
-import { awaitedConsumers, pausedOrResumed, Unaware } from './consumer-wait.ts';
+import { awaitedConsumers, Unaware } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
-import { awaitedConfirmation, confirmed, isConfirmed, unconfirmed } from './rollout-wait.ts';
+import { awaitedConfirmation, confirmed, isConfirmed, withPause, withWaitLimit } from './rollout-wait.ts';
 import { alreadyRotating, dueAt, type Rotation, type Step } from './rotation-state.ts';
 import {
   applyTransition,
@@ -272,7 +272,7 @@ export class Rotations {
         const row: RotationRow =
           isUrgent || planned === undefined
             ? { ...lost, ...again, ...URGENT, algorithm }
-            : restarted(planned, again.since, hurryMs);
+            : restarted(withWaitLimit(planned, this.#options), again.since, hurryMs);
         if (await store.begin(row)) await this.#afterWrite(key, row, true);
         else await this.#change(row);
         return true;
@@ -288,10 +288,7 @@ export class Rotations {
   async pause(key: string, isPaused: boolean): Promise<Rotation> {
     const changed = await this.#work.inTurn(key, async () => {
       const before = this.#rowOf(key);
-      // The wait limit does not apply to a confirmation, so resuming must not make the rotation urgent.
-      const row = unconfirmed(before, this.#options)
-        ? { ...before, isPaused }
-        : pausedOrResumed(before, isPaused, this.#options.clock.now());
+      const row = withPause(before, isPaused, this.#options);
       // In a cluster no step can run while the database is unreachable, so a pause is refused then.
       if (isPaused && this.#shared === undefined) await this.#pauseAtOnce(row);
       else await this.#change(row, before);

@@ -130,6 +130,13 @@ describe('deactivation', () => {
     expect(broker.states(key)).toEqual(['deactivated', 'active']);
   });
 
+  it('does not advise leaving the old version while the new one is suspended', async () => {
+    await rotateAndConfirm();
+    await admin('SuspendKeyVersion', { version: 2 });
+    await keepSigning(2);
+    expect(warnings()).toContain('web/tls#1 is kept in use');
+  });
+
   it('stops at the wait limit until an operator resumes', async () => {
     await rotateAndConfirm();
     await keepSigning(12);
@@ -166,6 +173,27 @@ describe('a rolled-back version', () => {
     expect(await verify(signed)).toMatchObject({ valid: true });
     await admin('ResumeKeyVersion', { version: 2 });
     expect((await sign(0)).version).toBe(2);
+  });
+
+  it('completes a signature that a token was computing', async () => {
+    const holds = broker.keys.tokens.map((token) => token.hold('sign'));
+    const signing = sign(0);
+    await Promise.race(holds.map(({ reached }) => reached));
+    await admin('RollBackRotation');
+    for (const held of holds) held.release();
+    expect(await verify(await signing)).toMatchObject({ valid: true });
+  });
+
+  it('points an operator who deactivates it to suspend, which ends the grace', async () => {
+    await admin('RollBackRotation');
+    await expect(admin('DeactivateKeyVersion', { version: 2 })).rejects.toThrow(/rolled back.*suspend/);
+  });
+
+  it("is in a bulk plan's forecast, as is the confirmation", async () => {
+    await admin('RollBackRotation');
+    const forecast = JSON.stringify(await admin('PlanRotations', { settings: { selectors: [key] } }));
+    expect(forecast).toMatch(/needs-person.*needs a certificate/);
+    expect(forecast).toContain('rolled back: ');
   });
 
   it('has no grace without the setting', async () => {

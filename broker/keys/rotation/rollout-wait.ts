@@ -7,7 +7,8 @@ import type { RotationPolicy } from '../../../policy/decision.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyVersion } from '../key-catalog.ts';
-import { isPastWaitLimit, namesOf, Unaware } from './consumer-wait.ts';
+import { isPastWaitLimit, namesOf, pausedOrResumed, Unaware } from './consumer-wait.ts';
+import { WAIT_LIMIT_MS } from './plan-rotation.ts';
 import { dueAt } from './rotation-state.ts';
 import type { RotationStepOptions } from './rotation-steps.ts';
 
@@ -26,12 +27,28 @@ export function isConfirmed(row: RotationRow): boolean {
 }
 
 /** Returns the key's settings if its next version awaits a confirmation. An urgent rotation awaits none. */
-export function unconfirmed(row: RotationRow, { catalog, terms }: Options): RotationPolicy | undefined {
+function unconfirmed(row: RotationRow, { catalog, terms }: Options): RotationPolicy | undefined {
   const rotation = terms(row.key)?.rotation;
   const isNext = row.step === 'activate' && catalog.find(row.key, row.version)?.state === 'pre-activation';
   return rotation?.needs === undefined || !isNext || row.waitMs === undefined || isConfirmed(row)
     ? undefined
     : rotation;
+}
+
+/** Resuming past the wait limit ends a wait for workloads, but never waives a confirmation. */
+export function withPause(row: RotationRow, isPaused: boolean, options: RotationStepOptions): RotationRow {
+  if (unconfirmed(row, options)) return { ...row, isPaused };
+  const changed = pausedOrResumed(row, isPaused, options.clock.now());
+  // The mark tells it from an urgent rotation, even if an operator activated the version without confirming it.
+  return changed.waitMs !== row.waitMs && options.terms(row.key)?.rotation.needs
+    ? confirmed(changed)
+    : changed;
+}
+
+/** An operator who ended one wait has not ended those of the next step, or of a replacement version. */
+export function withWaitLimit(row: RotationRow, { terms }: Options): RotationRow {
+  if (!isConfirmed(row)) return row;
+  return { ...row, waitMs: row.waitMs ?? terms(row.key)?.rotation.waitLimitMs ?? WAIT_LIMIT_MS };
 }
 
 /** Says who must do what before the activation, or returns ''. */

@@ -20,10 +20,11 @@ export interface Rotation extends RotationRow {
 }
 
 export function alreadyRotating({ key, plan, step }: RotationRow): Failure {
+  const ofPlan = plan === '' ? '' : ` (for a paused plan, ${lastmile`rotate resume ${plan} --reason '…'`})`;
   // At this step only a pause keeps a new rotation from superseding it.
   const way =
     step === 'deactivate'
-      ? `it is paused, and ${lastmile`keys rotation resume ${key} --reason '…'`} lets the next one start`
+      ? `it is paused, and ${lastmile`keys rotation resume ${key} --reason '…'`}${ofPlan} lets the next one start`
       : `${lastmile`keys rotation roll-back ${key} --reason '…'`} ends it`;
   return new Failure(
     'CONFLICT',

@@ -16,8 +16,8 @@ import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts'
 import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
 import { requireAccepted, switchesTo } from './algorithm-switch.ts';
 import { waitForConsumers } from './consumer-wait.ts';
-import { AUTOMATIC, type RotationRequest, WAIT_LIMIT_MS } from './plan-rotation.ts';
-import { awaitedConfirmation, isConfirmed, waitForSigners } from './rollout-wait.ts';
+import { AUTOMATIC, type RotationRequest } from './plan-rotation.ts';
+import { awaitedConfirmation, waitForSigners, withWaitLimit } from './rollout-wait.ts';
 import { replacedBy, type Step } from './rotation-state.ts';
 import { outputOfVersion } from './version-output.ts';
 
@@ -122,6 +122,8 @@ export const ROTATION_STEPS: Record<
       // A CA version ignores `keep`: after deactivation, renewalInfo tells all certificate holders to renew at once.
       const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
       if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.now() - clock.doubtMs()) {
+        // Without an active successor, nobody must be told to leave this version.
+        options.lifecycle.check('deactivate', row.key, earlier.version, row.version);
         await waitForSigners(row, earlier, options);
         // Require the new version to stay active. It could be revoked concurrently, leaving none.
         await applyTransition('deactivate', earlier, row, options, row.version);
@@ -135,14 +137,10 @@ export const ROTATION_STEPS: Record<
   },
 };
 
-function afterActivation(
-  row: RotationRow,
-  { catalog, clock, terms }: RotationStepOptions,
-): RotationRow | 'over' {
+function afterActivation(row: RotationRow, options: RotationStepOptions): RotationRow | 'over' {
+  const { catalog, clock } = options;
   if (replacedBy(row.version, catalog.versions(row.key)).length === 0) return 'over';
-  // An operator who ended the wait before the activation has not ended the one before the deactivation.
-  const again = isConfirmed(row) ? (terms(row.key)?.rotation.waitLimitMs ?? WAIT_LIMIT_MS) : undefined;
-  return { ...row, step: 'deactivate', since: clock.now(), waitMs: row.waitMs ?? again };
+  return { ...withWaitLimit(row, options), step: 'deactivate', since: clock.now() };
 }
 
 /**

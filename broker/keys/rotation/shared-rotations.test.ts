@@ -1,5 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { planOfKeys } from '../../../test/conformance/state/rotation-store.ts';
+import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { once } from '../../../test/fakes/memory-cluster.ts';
 
@@ -92,6 +93,22 @@ it('waits for a workload of another broker, says so there, and goes on when that
   all.clock.advance(5000);
   await reached(b, 'active', 'active');
   expect(a.consumers.of('k').consumers).toMatchObject([{ workload: 'api', knownVersion: 2 }]);
+});
+
+it("takes a confirmation at any broker, and keeps the old version for another broker's signer", async () => {
+  for (const { policy } of [a, b])
+    policy.current = policyOf(
+      'version: 1\nrules: []\nkeys: [{ id: k, keys: [k], rotation: { needs: distribution } }]',
+    );
+  await b.rotations.begin({ ...asked, overlapMs: 0, keepMs: 0 });
+  await waits(b, 'version 2 must be distributed');
+  b.consumers.used('api', {}, 'k', 1, true, false);
+  await b.rotations.confirm('k', 2);
+  await waits(b, 'version 1 still signs for api');
+  expect(a.states('k')).toEqual(['active', 'active']);
+  all.clock.jump(60_000);
+  a.rotations.recheck();
+  await reached(b, 'deactivated', 'active');
 });
 
 it('keeps the old version for as long as a JWT of any broker lives', async () => {

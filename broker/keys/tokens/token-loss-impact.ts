@@ -3,6 +3,7 @@
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import type { Freezes } from '../../state/freezes.ts';
+import { isRolledBack } from '../../state/tables/key-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { STATE_USES } from '../key-state.ts';
 import { replicasOf } from '../replicas.ts';
@@ -82,7 +83,9 @@ export function strandedWithout<Token extends TokenAdapter>(
 }
 
 /** Signature verification needs no token. */
-function needsToken({ state, purpose }: KeyVersion): boolean {
+function needsToken(version: KeyVersion): boolean {
+  if (isRolledBack(version)) return true;
+  const { state, purpose } = version;
   const { makes, reads } = STATE_USES[state];
   return makes || state === 'pre-activation' || state === 'suspended' || (reads && purpose !== 'sign');
 }

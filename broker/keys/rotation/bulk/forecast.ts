@@ -4,6 +4,7 @@ import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import type { VersionUse } from '../../../audit/entry/version-use.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
+import { isRolledBack } from '../../../state/tables/key-rows.ts';
 import type { PlanRow } from '../../../state/tables/plan-rows.ts';
 import { isSupersedable, type RotationRow } from '../../../state/tables/rotation-rows.ts';
 import type { KeyVersion } from '../../key-catalog.ts';
@@ -111,8 +112,8 @@ function* forecastKey(
     const next = catalog.versions(key).at(-1)!;
     if (isReservedKeyName(key))
       return `the log's key, which has its own command: ${lastmile`audit rotate-key --reason '…'`}`;
-    if (version.state === 'suspended')
-      return `suspended: ${lastmile`keys compromise KEY@VERSION --reason '…'`} prevents it from being resumed`;
+    if (version.state === 'suspended' || isRolledBack(version))
+      return `${isRolledBack(version) ? 'rolled back' : 'suspended'}: ${lastmile`keys compromise KEY@VERSION --reason '…'`} prevents it from being resumed`;
     if (version.state === 'pre-activation')
       return `not in use yet, and a rotation would activate it: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
     if (version !== catalog.find(key, 0))
@@ -134,7 +135,10 @@ function* forecastKey(
   for (const version of catalog.versions(key)) {
     const { state } = version;
     const answer =
-      (state === 'active' || state === 'suspended' || (state === 'pre-activation' && isNextListed)) &&
+      (state === 'active' ||
+        state === 'suspended' ||
+        isRolledBack(version) ||
+        (state === 'pre-activation' && isNextListed)) &&
       isAffected(version);
     if (answer === false) continue;
     const why = exclusionReason(version, answer === true);
@@ -164,8 +168,11 @@ function outlookOf(
   const since = now - (known.terms(key)?.rotation.lookbackMs ?? LOOKBACK_MS);
   const { workloads, hasOthers } = known.consumers.unawareOf(key, version.version + 1, since);
   const who = [...workloads.slice(0, 3), ...(hasOthers || workloads.length > 3 ? ['others'] : [])].join(', ');
+  const needs = rotation.waitMs !== undefined && known.terms(key)?.rotation.needs;
   const people = [
     request.agreement,
+    needs &&
+      `its next version needs ${needs === 'certificate' ? 'a certificate' : needs}, then ${lastmile`keys confirm KEY@VERSION --reason '…'`}`,
     known.isIssuer(version) && `a CA's key: have its next version certified, ${lastmile`keys csr KEY`}`,
     pinnedAt >= since &&
       `a workload names this version and has to be given the next: ${lastmile`keys consumers KEY`}`,
