@@ -137,6 +137,14 @@ describe('deactivation', () => {
     expect(warnings()).toContain('web/tls#1 is kept in use');
   });
 
+  it('also waits without the setting if an agent serves the key with a certificate', async () => {
+    await rotateAndConfirm();
+    settings('');
+    broker.keys.consumers.held(API, {}, key, 2, 'agent', true);
+    await keepSigning(1.5);
+    expect(warnings()).toContain(`version 1 still signs for ${API}`);
+  });
+
   it('stops at the wait limit until an operator resumes', async () => {
     await rotateAndConfirm();
     await keepSigning(12);

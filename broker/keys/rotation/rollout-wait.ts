@@ -81,7 +81,8 @@ export async function waitForSigners(
   const { key, keepMs = 0, waitMs } = row;
   const { needs, afterLimit } = terms(key)?.rotation ?? {};
   const isOver = isPastWaitLimit(row, clock.now());
-  if (needs === undefined || waitMs === undefined || (isOver && afterLimit === 'activate')) return;
+  if (needs === undefined && !consumers.isHeld(key)) return;
+  if (waitMs === undefined || (isOver && afterLimit === 'activate')) return;
   const since = clock.now() - Math.max(MIN_QUIET_MS, Math.min(keepMs, waitMs));
   const elsewhere = (await sharedUses?.signersOf(key, old.version, since)) ?? [];
   const signers = [...new Set([...consumers.signersOf(key, old.version, since), ...elsewhere])]

@@ -24,7 +24,7 @@ import { outputOfVersion } from './version-output.ts';
 export interface RotationStepOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names' | 'follow'>;
   readonly terms: (key: string) => KeyPolicy | undefined;
-  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'signersOf' | 'follow'>;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'signersOf' | 'isHeld' | 'follow'>;
   readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
   readonly freezes: Pick<Freezes, 'isFrozen' | 'isWorkloadFrozen'>;
