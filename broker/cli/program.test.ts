@@ -112,6 +112,7 @@ describe('help', async () => {
       'keys rotation resume',
       'keys rotation roll-back',
       'keys prepare',
+      'keys confirm',
       'keys activate',
       'keys suspend',
       'keys resume',
