@@ -19,6 +19,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'keys watch': 'does not end',
   'keys import': 'needs an object that other tools made',
   'keys take-off': 'needs a token that is gone',
+  'keys confirm': 'needs a key with rotation.needs',
   'tokens unblock': 'needs a refused PIN',
   'tokens change-pin': 'needs a next PIN',
   'tokens accept': 'needs another token under a known label',
