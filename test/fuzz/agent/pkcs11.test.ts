@@ -22,7 +22,7 @@ import { runsOf } from '../../fakes/property-runs.ts';
 
 const bytes = (maxLength: number) => fc.uint8Array({ maxLength }).map((array) => Buffer.from(array));
 
-/** Valid exchanges on session 1, in which objects 1 and 2 are the EC key and object 3 is the private RSA key. */
+/** Valid exchanges on session 1, in which objects 1 and 2 are the EC key and object 5 is the private RSA key. */
 const EXCHANGES = [
   [
     message('FindObjectsInit', 1, template(3, 'ec')),
@@ -32,7 +32,7 @@ const EXCHANGES = [
   [message('GetAttributeValue', 1, 1, ...[2, 3, 64, 0x40000600, 0].map(u32))],
   [message('SignInit', 1, mechanism(0x1041), 1), message('Sign', 1, ay(Buffer.alloc(32)), u32(64))],
   [
-    message('SignInit', 1, mechanism(0x43, Buffer.concat([0x250, 2, 32].map(u64))), 3),
+    message('SignInit', 1, mechanism(0x43, Buffer.concat([0x250, 2, 32].map(u64))), 5),
     message('SignUpdate', 1, ay('data')),
     message('SignFinal', 1, u32(256)),
   ],
@@ -75,7 +75,7 @@ test('every mutated call gets a reply, and none causes an internal error', async
     await rpc.find(await rpc.open(), 3);
     for (const body of exchanges.flat()) results.add((await rpc.send(body)).result);
     expect(results).not.toContain('GENERAL_ERROR');
-    expect(await rpc.find(await rpc.open(), 3)).toEqual([1, 3]);
+    expect(await rpc.find(await rpc.open(), 3)).toEqual([1, 5, 3, 7]);
     rpc.socket.destroy();
   });
   await fc.assert(property, { numRuns: runsOf(2000) });
