@@ -49,6 +49,8 @@ function lookbackStart(
 ): number | undefined {
   // With no active version, there is nothing for consumers to migrate from.
   if (waitMs === undefined || catalog.find(key, 0) === undefined) return undefined;
+  // The confirmation says that every verifier has the version. Exporting a key for them does not make a workload one.
+  if (terms(key)?.rotation.needs === 'distribution') return undefined;
   return clock.now() - (terms(key)?.rotation.lookbackMs ?? LOOKBACK_MS);
 }
 

@@ -108,6 +108,17 @@ describe('activation', () => {
     expect(broker.states(key)).toEqual(['active', 'compromised', 'pre-activation']);
   });
 
+  it('follows a confirmed distribution, whoever exported an earlier version', async () => {
+    settings('needs: distribution');
+    await broker.keys.keyUse.lookup.publicKey(callerOf(), callFor(), { key, version: 1 });
+    await admin('RotateKey');
+    await broker.pass(MINUTE);
+    expect(broker.inUse(key)).toBe(1);
+    await admin('ConfirmRotation', { version: 2 });
+    await broker.pass(0);
+    expect(broker.inUse(key)).toBe(2);
+  });
+
   it('is not delayed by passive look-ups', async () => {
     settings('');
     const { lookup, watch } = broker.keys.keyUse;
