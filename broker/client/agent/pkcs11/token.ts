@@ -190,7 +190,9 @@ export class Token {
     for (const one of certificates) {
       const isIssuer = certificates.some((other) => other.subject !== one.subject && other.checkIssued(one));
       if (!isIssuer && !versions.some(({ publicKey }) => chainOf(publicKey, [one]).length > 0))
-        this.#warn(`the certificate in ${fileOf(one)} matches no key version of this workload`);
+        this.#warn(
+          `the certificate in ${fileOf(one)} matches no key version of this workload, or only a rolled-back one`,
+        );
     }
   }
 
