@@ -42,7 +42,7 @@ const CHILDREN = startingFromBuild(/\/hsm-adapters\/processes\/(isolation|role-c
 
 /** Files that take minutes. A fresh clone has no timings, and would start these small files last. */
 const LONGEST =
-  /\/(cluster\/(checker|demo)|rotate-all|advisory|images|release|kill|killed-changes|module-faults|trouble|replaced-token|approvals\/approvals)\.test\.ts$/;
+  /\/(cluster\/(checker|demo)|journeys\/rotation|rotate-all|advisory|images|release|kill|killed-changes|module-faults|trouble|replaced-token|approvals\/approvals)\.test\.ts$/;
 
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {

@@ -6,7 +6,7 @@ import { relative } from 'node:path';
 
 /** The test areas that have their own time budget in .ci/run, matched by path. */
 const PARTS = {
-  rotation: /^test\/.*\brotation\b/,
+  rotation: /^test\/(?!journeys\/).*\brotation\b/,
   identity: /^test\/.*\bidentity\b/,
   audit: /^test\/.*\baudit\b/,
   'cluster and images': /^test\/.*\b(cluster|images?|container)\b/,

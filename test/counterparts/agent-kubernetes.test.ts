@@ -3,29 +3,26 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { request } from 'node:https';
+import { symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { text } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { createLocalJWKSet, decodeProtectedHeader, jwtVerify } from 'jose';
 import { afterAll, beforeAll, expect, test, vi } from 'vitest';
 import { pathWithAgent } from '../fakes/agent.ts';
-import { freePort } from '../fakes/free-port.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
-import { condaBin, MICROMAMBA } from './conda.ts';
+import { MICROMAMBA } from './conda.ts';
+import { type ControlPlane, configureControlPlane } from './control-plane.ts';
 import { counterpart } from './support.ts';
 
 const SECRETS = '/api/v1/namespaces/default/secrets';
-const ADMIN = randomBytes(16).toString('hex');
 const PATIENTLY = { timeout: 240_000, interval: 250 };
 
 counterpart('kube-apiserver through the agent', [MICROMAMBA], () => {
   let instance: RunningInstance;
   let guide: Guide;
   let cwd: string;
-  let port: number;
+  let plane: ControlPlane;
   let env: Record<string, string>;
   let apiserver: ChildProcess;
   let apiserverCommand: string;
@@ -46,22 +43,11 @@ counterpart('kube-apiserver through the agent', [MICROMAMBA], () => {
     if (child.kill('SIGKILL')) await once(child, 'close');
   }
 
-  async function api(path: string, body?: object) {
-    const call = request(`https://127.0.0.1:${port}${path}`, {
-      method: body ? 'POST' : 'GET',
-      ca: readFileSync(join(cwd, 'certs/apiserver.crt')),
-      headers: { authorization: `Bearer ${ADMIN}`, 'content-type': 'application/json' },
-    });
-    const [response] = await once(call.end(JSON.stringify(body)), 'response');
-    const content = await text(response);
-    if (response.statusCode >= 300) throw new Error(`${path}: ${content}`);
-    return content.startsWith('{') ? JSON.parse(content) : content;
-  }
+  const api = (path: string, body?: object) => plane.api(path, body);
 
   async function startApiserver(): Promise<void> {
     apiserver = start(apiserverCommand);
-    const isReady = () => Promise.all([api('/readyz'), api('/api/v1/namespaces/default')]).catch(() => false);
-    while (!(await isReady())) {
+    while (!(await plane.isReady())) {
       if (apiserver.exitCode !== null) throw new Error(`kube-apiserver exited:\n${logs.slice(-3000)}`);
       await delay(250);
     }
@@ -98,30 +84,12 @@ counterpart('kube-apiserver through the agent', [MICROMAMBA], () => {
   }
 
   beforeAll(async () => {
-    const bin = await condaBin('kubernetes-server=1.34.3', 'kubernetes-client=1.34.3', 'etcd=3.4.16');
     instance = await startInstance();
     cwd = dirname(instance.directory);
     symlinkSync(instance.directory, join(cwd, '.lastmile'));
-    port = await freePort();
-    const [etcd, peer] = [`http://127.0.0.1:${await freePort()}`, `http://127.0.0.1:${await freePort()}`];
-    env = {
-      PATH: pathWithAgent(bin),
-      HOME: cwd,
-      ETCDCTL_ENDPOINTS: etcd,
-      KUBECONFIG: join(cwd, 'kubeconfig'),
-    };
-    const cluster = { server: `https://127.0.0.1:${port}`, 'certificate-authority': 'certs/apiserver.crt' };
-    const kubeconfig = {
-      clusters: [{ name: 'test', cluster }],
-      users: [{ name: 'test', user: { token: ADMIN } }],
-      contexts: [{ name: 'test', context: { cluster: 'test', user: 'test' } }],
-      'current-context': 'test',
-    };
-    writeFileSync(join(cwd, 'kubeconfig'), JSON.stringify(kubeconfig));
-    writeFileSync(join(cwd, 'tokens.csv'), `${ADMIN},admin,1,system:masters\n`);
-    start(
-      `etcd --data-dir etcd --listen-client-urls ${etcd} --advertise-client-urls ${etcd} --listen-peer-urls ${peer} --initial-advertise-peer-urls ${peer} --initial-cluster default=${peer}`,
-    );
+    plane = await configureControlPlane(cwd);
+    env = { ...plane.env, PATH: pathWithAgent(plane.bin), HOME: cwd };
+    start(plane.etcdCommand);
     guide = new Guide('docs/integrations/kubernetes.md', {
       cwd,
       env,
@@ -132,7 +100,7 @@ counterpart('kube-apiserver through the agent', [MICROMAMBA], () => {
           await vi.waitFor(() => expect(logs).toContain('lastmile-agent: listening on'), PATIENTLY);
         },
         'kube-apiserver ': (command) => {
-          apiserverCommand = `${command} --etcd-servers ${etcd} --bind-address 127.0.0.1 --advertise-address 127.0.0.1 --secure-port ${port} --endpoint-reconciler-type none --cert-dir certs --token-auth-file tokens.csv --service-cluster-ip-range 10.0.0.0/24`;
+          apiserverCommand = `${command} ${plane.apiserverFlags}`;
           return startApiserver();
         },
       },
@@ -165,7 +133,7 @@ counterpart('kube-apiserver through the agent', [MICROMAMBA], () => {
       for (; !isRotated; await delay(500)) await work();
     })();
     const rotate = async () => {
-      await guide.next('Rotate the keys');
+      await guide.next('Rotate');
       await expect.poll(published, PATIENTLY).toHaveLength(2);
       expect(new Set(tokens.map(kidOf)).size).toBe(1);
       await sh("lastmile keys activate cluster/tokens@2 --reason 'the API server has it'");
@@ -184,7 +152,7 @@ counterpart('kube-apiserver through the agent', [MICROMAMBA], () => {
     await startApiserver();
     expect(await stored(secrets[0]!)).toContain('cluster/secrets@1');
     for (const [at, token] of tokens.entries()) await expectUsable(token, secrets[at]!);
-    await guide.next('Rotate the keys');
+    await guide.next('Rotate');
     const records = await sh('etcdctl get --prefix /registry/secrets/');
     expect(records.match(/cluster\/secrets@\d/g)).toEqual(
       Array(secrets.length + 1).fill('cluster/secrets@2'),

@@ -73,13 +73,15 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
   /** Opens a guide in a folder of its own, with `key` in place of the EC key. */
   function open(name: string, key: string, reader: Partial<Reader> = {}) {
     const cwd = mkdtempSync(join(home, `${name}-`));
-    for (const shared of ['.lastmile', 'certs']) symlinkSync(join(home, shared), join(cwd, shared));
+    for (const shared of ['.lastmile', 'certs', 'ca.key']) symlinkSync(join(home, shared), join(cwd, shared));
     const guide = new Guide(`docs/integrations/${name}.md`, {
       ...reader,
       cwd,
       env: { ...env, ...reader.env },
       fill: { 'release-ec': key, ...reader.fill },
     });
+    // test/journeys/rotation.test.ts follows these sections.
+    if (['nginx', 'jarsigner'].includes(name)) guide.without('Rotate');
     const followAll = async (): Promise<string> => {
       const printed = await guide.follow();
       expect(guide.left()).toEqual([]);

@@ -2,22 +2,21 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { symlinkSync } from 'node:fs';
 import { userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { pathWithAgent, startAgent } from '../fakes/agent.ts';
-import { freePort } from '../fakes/free-port.ts';
 import { Guide } from '../fakes/guide.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { SERVER_ENV, SSHD } from './debian-tools.ts';
-import { counterpart, must } from './support.ts';
+import { configureSshd, SERVER } from './sshd.ts';
+import { counterpart } from './support.ts';
 
 const NEEDS = [SSHD, 'ssh', 'git'].map((what) => ({ what, from: 'bash deploy/bootstrap.sh --tools' }));
 
 counterpart('OpenSSH and git through the agent', NEEDS, () => {
-  const { username, uid } = userInfo();
-  const SERVER = '-F ssh_config 127.0.0.1';
+  const { username } = userInfo();
   let instance: RunningInstance;
   let agent: Awaited<ReturnType<typeof startAgent>>;
   let sshd: ChildProcess;
@@ -40,21 +39,7 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
     cwd = dirname(instance.directory);
     symlinkSync(instance.directory, join(cwd, '.lastmile'));
     agent = await startAgent(['ssh', '--instance', instance.directory, '--as', 'billing']);
-    const port = await freePort();
-    await must('ssh-keygen', ['-q', '-t', 'ed25519', '-N', '', '-f', 'host'], { cwd });
-    writeFileSync(join(cwd, 'known_hosts'), `[127.0.0.1]:${port} ${readFileSync(join(cwd, 'host.pub'))}`);
-    writeFileSync(
-      join(cwd, 'ssh_config'),
-      `Port ${port}\nBatchMode yes\nIdentityFile none\nUserKnownHostsFile ${cwd}/known_hosts\n`,
-    );
-    writeFileSync(
-      join(cwd, 'sshd_config'),
-      `ListenAddress 127.0.0.1:${port}\nHostKey ${cwd}/host\nAuthorizedKeysFile ${cwd}/deploy.pub\n` +
-        'AuthenticationMethods publickey\nStrictModes no\nPidFile none\nMaxAuthTries 20\n',
-    );
-    // Under root, sshd needs the empty directory that its service unit would create.
-    if (uid === 0) mkdirSync('/run/sshd', { recursive: true, mode: 0o755 });
-    sshd = spawn(SSHD, ['-D', '-e', '-f', join(cwd, 'sshd_config')], { env: SERVER_ENV });
+    sshd = spawn(SSHD, await configureSshd(cwd), { env: SERVER_ENV });
     let log = '';
     sshd.stderr!.on('data', (chunk) => (log += chunk));
     await vi.waitFor(() => expect(log).toContain('Server listening'), { timeout: 60_000 });
@@ -70,6 +55,8 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
     ['git-signing', 'billing/commits', 'SSH signature for git'],
   ])('follows %s.md, and audits what was signed', async (page, key, artefact) => {
     const guide = guideTo(page);
+    // test/journeys/rotation.test.ts follows this section.
+    if (page === 'ssh') guide.without('Rotate');
     await guide.follow();
     expect(guide.left()).toEqual([]);
     expect(await shell(`lastmile audit query --key ${key} --json --as auditor`)).toContain(artefact);

@@ -48,7 +48,8 @@ counterpart('the Transit agent', [MICROMAMBA, CURL], () => {
 
   it('curl follows the reference, and the audit log has its reason', async () => {
     const { guide, sh } = open('transit');
-    const printed = await guide.follow();
+    // test/journeys/rotation.test.ts follows this section.
+    const printed = await guide.without('Rotate').follow();
     expect(guide.left()).toEqual([]);
     const pem = await sh('lastmile public-key payments/jwt --as payments');
     expect(verify('sha256', Buffer.from('hello'), pem, signatureIn(printed))).toBe(true);

@@ -155,6 +155,12 @@ export class Guide {
     this.#compare(block, seen, this.#filled(block.text, fill));
   }
 
+  /** Drops the blocks under a heading that another test follows. */
+  without(heading: string): this {
+    while (this.#under(heading) !== undefined) this.#shift(heading);
+    return this;
+  }
+
   /** The blocks that were neither run nor used: place and first line. */
   left(): readonly string[] {
     return this.#left.map(({ line, text }) => `${this.#path}:${line}: ${text.split('\n')[0]}`);

@@ -159,6 +159,11 @@ export class Site {
     return this.as(name);
   }
 
+  /** Replaces a workload's SVID and its key, and returns the path of the new certificate. */
+  async renewIdentity(name: string): Promise<string> {
+    return (await this.#issue(name, `client/${name}`)).certificate;
+  }
+
   /** Like `editPolicy`, this only writes the file. It does not wait for a running broker to load it. */
   editConfig(edit: (config: Yaml) => void): void {
     this.#edit('.lastmile/lastmile.yaml', edit);
