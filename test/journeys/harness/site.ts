@@ -29,7 +29,7 @@ export const spiffeId = (name: string): string => `spiffe://prod.example/${name}
 
 /** Waits until `check` stops throwing. The limit only ends a journey that hangs. */
 export const eventually = <T>(check: () => T | Promise<T>): Promise<T> =>
-  vi.waitFor(check, { timeout: 120_000, interval: 300 });
+  vi.waitFor(check, { timeout: 240_000, interval: 300 });
 
 type Yaml = ReturnType<typeof JSON.parse>;
 

@@ -50,6 +50,7 @@ abstract class SdkUser extends Consumer {
 export class Sdk extends SdkUser {
   readonly creates = { sign: SIGNING, data: ENCRYPTION };
   override readonly operations = ['sign', 'verify', 'encrypt', 'decrypt'];
+  override readonly pauseMs = 1000;
 
   async request(message: string) {
     const { signature, version } = await this.client.sign({ key: 'sdk/sign', message });
@@ -68,7 +69,7 @@ export class Sdk extends SdkUser {
 export class Cli extends Consumer {
   readonly creates = { sign: SIGNING, data: ENCRYPTION };
   override readonly operations = ['sign', 'verify', 'encrypt', 'decrypt'];
-  override readonly pauseMs = 4000;
+  override readonly pauseMs = 6000;
 
   async start() {
     // Nothing runs between requests.

@@ -13,7 +13,7 @@ const NAMESPACE = '/api/v1/namespaces/default';
 export class KubeApiserver extends Consumer {
   readonly creates = { secrets: ENCRYPTION, tokens: SIGNING };
   override readonly page = 'kubernetes';
-  override readonly pauseMs = 1000;
+  override readonly pauseMs = 1500;
   #plane!: ControlPlane;
   #command = '';
   #server: Program | undefined;

@@ -8,7 +8,7 @@ export class TransitClient extends Consumer {
   readonly creates = { jwt: SIGNING, data: ENCRYPTION };
   override readonly operations = ['sign', 'verify', 'encrypt', 'decrypt'];
   override readonly page = 'transit';
-  override readonly pauseMs = 1000;
+  override readonly pauseMs = 1500;
 
   async start() {
     this.fill['payments'] = this.name;
