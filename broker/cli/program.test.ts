@@ -197,6 +197,7 @@ describe('help', async () => {
       'audit acknowledge',
       'audit rotate-key',
       'audit fsck',
+      'audit copy',
       'audit restore',
       'audit accept',
       'console',

@@ -69,6 +69,7 @@ export async function handOver(
       authentication: authenticationSettings(core.config),
       issuerKeys: core.issuers.held,
       indexFormat: INDEX_FORMAT,
+      readsCompressed: true,
     });
     reportUpgradeStep('offered', log);
     await untilHolding(peer, core, checkPins);

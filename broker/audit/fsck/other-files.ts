@@ -12,6 +12,7 @@ import { equalHashes, HASH_BYTES, leafHash, TlogError } from '../tlog/hash.ts';
 import { parseSnapshot, parseSnapshotPath, SNAPSHOTS, snapshotPath } from '../tlog/heads/snapshot.ts';
 import { MissingError, type PublishedLog, readTile, requireTile } from '../tlog/published.ts';
 import { parseTilePath, splitBundle, TILE_WIDTH, type TileName, tileWidth } from '../tlog/tile.ts';
+import { isFullBundle, ZSTD_SUFFIX } from '../write/compressed-bundle.ts';
 import { EVIDENCE_ENTRY, EVIDENCE_FILE } from '../write/evidence-store.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from '../write/segment.ts';
 import { filesIn, readIfPresent, type Storage } from '../write/storage.ts';
@@ -66,6 +67,7 @@ export class OtherFiles {
   async checkPartials(directory: string, treeSize: number): Promise<void> {
     for (const name of await this.#storage.list(directory)) {
       const path = `${directory}/${name}`;
+      if (path.endsWith(ZSTD_SUFFIX) && isFullBundle(path.slice(0, -ZSTD_SUFFIX.length))) continue;
       const tile = parseTilePath(path);
       if (tile !== undefined) await this.#runCheck(path, () => this.#checkPartial(path, tile, treeSize));
       else if (TILE_DIRECTORY.test(path)) await this.checkPartials(path, treeSize);

@@ -3,7 +3,7 @@
 import { bundlePath } from '../publish/pruned-prefix.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
-import { AtomicFileWriter, INCOMING, removeIncoming } from '../write/atomic-files.ts';
+import { AtomicFileWriter, type Compression, INCOMING, removeIncoming } from '../write/atomic-files.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
 
 const ORIGIN = 'origin';
@@ -73,7 +73,7 @@ export class Archive {
   }
 
   /** Call before each round of writes. Throws if the directory belongs to another log or cannot hold an archive. */
-  async claim(origin: string, requireRunning: () => void): Promise<void> {
+  async claim(origin: string, requireRunning: () => void, compression?: Compression): Promise<void> {
     // Never create the directory. If its volume is not mounted, the archive would fill the underlying disk.
     if ((await this.storage.identify('.')) === undefined)
       throw new Error('the directory of the archive does not exist');
@@ -84,6 +84,7 @@ export class Archive {
     await this.storage.makeDirectory(INCOMING);
     await removeIncoming(this.storage);
     this.#files = new AtomicFileWriter(this.storage, requireRunning);
+    this.#files.compression = compression;
     await this.put(ORIGIN, Buffer.from(`${origin}\n`));
   }
 
@@ -98,7 +99,8 @@ export class Archive {
   /** Writes the file durably and verifies it by reading it back. */
   async put(path: string, bytes: Uint8Array): Promise<void> {
     await this.#files!.write([{ path, bytes }]);
-    if (Buffer.compare(await this.storage.read(path), bytes) !== 0)
+    const found = await readIfPresent(this.storage, path);
+    if (found === undefined || Buffer.compare(found, bytes) !== 0)
       throw new Error(`${path} of the archive does not read back as it was written`);
   }
 

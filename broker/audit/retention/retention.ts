@@ -11,12 +11,15 @@ import { allEntries } from '../query/queries.ts';
 import type { LogReader } from '../reader/log-reader.ts';
 import { snapshotPath } from '../tlog/heads/snapshot.ts';
 import { formatPruned, PRUNE_OPERATION, PRUNED, parsePruned } from '../tlog/pruned.ts';
+import { requireTile } from '../tlog/published.ts';
 import { splitBundle, TILE_WIDTH } from '../tlog/tile.ts';
-import { parentOf } from '../write/atomic-files.ts';
+import { type Compression, parentOf } from '../write/atomic-files.ts';
 import type { Clock } from '../write/clock.ts';
+import { ZSTD_SUFFIX } from '../write/compressed-bundle.ts';
 import { EVIDENCE, EVIDENCE_ENTRY } from '../write/evidence-store.ts';
-import type { Storage } from '../write/storage.ts';
+import { filesIn, type Storage } from '../write/storage.ts';
 import { Archive, archivePath, type Seal } from './archive.ts';
+import { compressPlainBundles } from './backfill.ts';
 import { PrunedSummary } from './pruned-summary.ts';
 
 /** About a million entries. */
@@ -48,6 +51,8 @@ export class Retention {
   #obstacle: string | undefined;
   /** Entries before this leaf index are known to be deleted from the directory. */
   #swept = 0;
+  /** The setting under which all earlier bundles were compressed. */
+  #backfilled: Compression | undefined;
   #isStopped = false;
 
   constructor(options: RetentionOptions) {
@@ -64,6 +69,12 @@ export class Retention {
   configure(settings: { readonly keepMs: number; readonly archive: Storage } | undefined): void {
     this.#settings = settings && { keepMs: settings.keepMs, archive: new Archive(settings.archive) };
     this.#obstacle = undefined;
+    this.#runAfter(0);
+  }
+
+  /** Applies to new bundles at once, and to the log's earlier ones in the next round. Undefined changes no file. */
+  setCompression(compression: Compression | undefined): void {
+    this.#options.publisher.files.compression = compression;
     this.#runAfter(0);
   }
 
@@ -87,13 +98,31 @@ export class Retention {
         if (this.#isStopped) return;
         this.#obstacle = messageOf(error);
         this.#options.onWarning('old entries of the audit log could not be archived', error);
-      });
+      })
+      .then(() => this.#backfill());
     await this.#running;
+  }
+
+  async #backfill(): Promise<void> {
+    const { storage, publisher, onWarning } = this.#options;
+    const { compression } = publisher.files;
+    if (compression === undefined || compression === this.#backfilled) return;
+    try {
+      await compressPlainBundles(
+        storage,
+        publisher,
+        () => !this.#isStopped && compression === publisher.files.compression,
+      );
+      this.#backfilled = compression;
+    } catch (error) {
+      if (!this.#isStopped) onWarning('old entries of the audit log could not be compressed', error);
+    }
   }
 
   #runAfter(ms: number): void {
     this.#cancelTimer?.();
-    if (this.#holds === undefined || this.#settings === undefined || this.#isStopped) return;
+    const isIdle = this.#settings === undefined && this.#options.publisher.files.compression === undefined;
+    if (this.#holds === undefined || isIdle || this.#isStopped) return;
     this.#cancelTimer = this.#options.clock.after(ms, () =>
       this.run().then(() => this.#runAfter(INTERVAL_MS)),
     );
@@ -111,7 +140,7 @@ export class Retention {
       throw new Error(
         `the archive has no origin file, although entries were archived before: is it mounted? To start a new archive, write ${log.origin} into that file`,
       );
-    await archive.claim(log.origin, () => this.#requireRunning());
+    await archive.claim(log.origin, () => this.#requireRunning(), publisher.files.compression);
     do await this.#sweep();
     while (settings === this.#settings && (await this.#pruneSegment(archive, firstDay)));
     await this.#moveEvidence(archive, firstDay);
@@ -168,7 +197,11 @@ export class Retention {
     this.#obstacle = undefined;
     for (; end + TILE_WIDTH <= most; end += TILE_WIDTH) {
       const path = bundlePath(end / TILE_WIDTH);
-      const bundle = await storage.read(path);
+      const bundle = await requireTile(filesIn(storage), {
+        level: 'entries',
+        index: end / TILE_WIDTH,
+        width: TILE_WIDTH,
+      });
       requireBundleOf(await publisher.readTile(0, end / TILE_WIDTH), bundle, path);
       const entries = splitBundle(bundle).map((bytes) => ({ bytes, entry: parseEntry(bytes) }));
       const ahead = entries.find(
@@ -204,7 +237,7 @@ export class Retention {
       this.#requireRunning();
       const full = bundlePath(leaf / TILE_WIDTH);
       const partials = (await storage.list(`${full}.p`)).map((width) => `${full}.p/${width}`);
-      for (const path of [full, ...partials]) {
+      for (const path of [full, full + ZSTD_SUFFIX, ...partials]) {
         if ((await storage.identify(path)) === undefined) continue;
         await storage.remove(path);
         changed.add(parentOf(path));

@@ -18,6 +18,7 @@ const SEVERITIES = {
   root: 'problem',
   'pruned-file': 'problem',
   file: 'problem',
+  'unreadable-file': 'missing',
   'missing-file': 'missing',
   'missing-entries': 'missing',
   'missing-tile': 'missing',

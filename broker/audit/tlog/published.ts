@@ -17,6 +17,11 @@ export class MissingError extends TlogError {
   override readonly name: string = 'MissingError';
 }
 
+/** A compressed file cannot be decoded. Like a missing file, it says nothing about the entries that it held. */
+export class UnreadableError extends MissingError {
+  override readonly name = 'UnreadableError';
+}
+
 /** The entries were pruned and are not in an archive. Their hashes remain in the tree. */
 export class PrunedError extends MissingError {
   override readonly name = 'PrunedError';

@@ -50,6 +50,16 @@ export function tileWidth(treeSize: number, level: number, index: number): numbe
   return Math.max(0, Math.min(TILE_WIDTH, nodes - index * TILE_WIDTH));
 }
 
+/** Yields every hash tile of a tree, and its entry bundles from `prunedBefore` on. */
+export function* tilesOf(treeSize: number, prunedBefore: number): Generator<TileName> {
+  for (let level = 0; treeSize >= TILE_WIDTH ** level; level++)
+    for (let index = 0; tileWidth(treeSize, level, index) > 0; index++) {
+      const width = tileWidth(treeSize, level, index);
+      yield { level, index, width };
+      if (level === 0 && index * TILE_WIDTH >= prunedBefore) yield { level: 'entries', index, width };
+    }
+}
+
 /** Splits a tile into its hashes without copying. @throws TlogError if it has fewer than `width` */
 export function splitTile(bytes: Uint8Array, width: number): Uint8Array[] {
   if (bytes.length % HASH_BYTES !== 0 || bytes.length < width * HASH_BYTES)

@@ -1,5 +1,6 @@
 /** Writes files atomically (temporary file, sync, rename), so that a crash leaves either the old or the new version. */
 
+import { compressBundle, isFullBundle, ZSTD_SUFFIX } from './compressed-bundle.ts';
 import { type Storage, StorageError } from './storage.ts';
 
 export const INCOMING = 'incoming';
@@ -11,11 +12,18 @@ export interface FileToWrite {
   readonly bytes: Uint8Array;
 }
 
+export interface Compression {
+  /** Awaited before each compressed file is written. Must durably stop older versions from opening the log. */
+  claimFormat(): Promise<void>;
+}
+
 /** The counter is process-wide, so that several writers can share a directory. */
 let temporaries = 0;
 
 /** The `incoming` directory must exist and must have been cleared with `removeIncoming`. */
 export class AtomicFileWriter {
+  /** If set, full entry bundles are stored compressed. */
+  compression: Compression | undefined;
   readonly #storage: Storage;
   readonly #requireRunning: () => void;
   readonly #directories = new Set(['.', INCOMING]);
@@ -29,14 +37,29 @@ export class AtomicFileWriter {
   /** Resolves when all files are durable at their final paths. Creates missing directories. */
   async write(files: readonly FileToWrite[]): Promise<void> {
     const queue = files.values();
+    const compressed: string[] = [];
     const lanes = Array.from({ length: Math.min(FILES_AT_A_TIME, files.length) }, async () => {
-      for (const file of queue) await this.#writeFile(file);
+      for (const { path, bytes } of queue) {
+        if (this.compression !== undefined && isFullBundle(path)) {
+          this.#requireRunning();
+          await this.compression.claimFormat();
+          await this.#writeFile({ path: path + ZSTD_SUFFIX, bytes: await compressBundle(bytes) });
+          compressed.push(path);
+        } else await this.#writeFile({ path, bytes });
+      }
     });
     // Wait for all concurrent writes to settle before reporting a failure.
     const failed = (await Promise.allSettled(lanes)).find((lane) => lane.status === 'rejected');
     if (failed !== undefined) throw failed.reason;
     const directories = new Set(files.map(({ path }) => parentOf(path)));
     for (const directory of directories) await this.#storage.syncDirectory(directory);
+    // Readers prefer a plain file, so remove it, but only now that its replacement is durable.
+    for (const path of compressed) {
+      if ((await this.#storage.identify(path)) === undefined) continue;
+      this.#requireRunning();
+      await this.#storage.remove(path);
+      await this.#storage.syncDirectory(parentOf(path));
+    }
   }
 
   async #writeFile({ path, bytes }: FileToWrite): Promise<void> {

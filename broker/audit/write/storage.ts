@@ -14,6 +14,9 @@
  * Paths are relative to the log directory and use `/`. test/fakes/fake-storage.ts provides only these guarantees, and
  * fails any caller that breaks the third rule.
  */
+
+import { readDecompressed } from './compressed-bundle.ts';
+
 export interface Storage {
   /** Creates an empty file. Rejects with `exists` if the path exists. */
   create(path: string): Promise<AppendFile>;
@@ -64,7 +67,12 @@ export function filesIn(storage: Storage): {
   return { read: (path) => readIfPresent(storage, path), list: (path) => storage.list(path) };
 }
 
-export async function readIfPresent(storage: Storage, path: string): Promise<Uint8Array | undefined> {
+/** Returns an entry bundle's plain bytes, however it is stored. @throws UnreadableError, StorageError */
+export function readIfPresent(storage: Storage, path: string): Promise<Uint8Array | undefined> {
+  return readDecompressed((stored) => readStored(storage, stored), path);
+}
+
+async function readStored(storage: Storage, path: string): Promise<Uint8Array | undefined> {
   try {
     return await storage.read(path);
   } catch (error) {

@@ -11,8 +11,10 @@ import {
   type PublishedLog,
   type ReadPublished,
   requireTile,
+  UnreadableError,
 } from '../../audit/tlog/published.ts';
 import { splitBundle, TILE_WIDTH } from '../../audit/tlog/tile.ts';
+import { readDecompressed } from '../../audit/write/compressed-bundle.ts';
 import { readLogFile } from '../../audit/write/file-storage.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
@@ -29,6 +31,9 @@ interface ReadableEntries extends PublishedLog {
   readonly missingFileHint: string;
 }
 
+export const UNREADABLE_HINT =
+  'keep the unreadable file, and restore it from a backup or another copy of the log';
+
 const ABSENT: ReadonlySet<string> = new Set(['REQUEST_INVALID', 'AUDIT_INCONSISTENT']);
 
 /** A file counts as absent if the broker never had it (`REQUEST_INVALID`) or has lost it (`AUDIT_INCONSISTENT`). */
@@ -38,8 +43,10 @@ export function logFromBroker(client: ControlClient): ReadableEntries {
       try {
         return await readInPieces(client, path);
       } catch (error) {
-        if (error instanceof LastmileError && ABSENT.has(error.reason)) return undefined;
-        throw error;
+        if (!(error instanceof LastmileError && ABSENT.has(error.reason))) throw error;
+        const unreadable = /tile\/\S{1,64} is unreadable/.exec(error.message)?.[0];
+        if (unreadable !== undefined) throw new UnreadableError(unreadable);
+        return undefined;
       }
     },
     missingFileHint:
@@ -84,7 +91,8 @@ export function logFromDirectory(context: CliContext, directory: string): Readab
       throw new CliError(EXIT.usage, `cannot read ${join(directory, path)}: ${code}`, { cause });
     }
   };
-  const read: ReadPublished = (path) => unlessAbsent(path, readLogFile(join(root, path), path));
+  const readStored: ReadPublished = (path) => unlessAbsent(path, readLogFile(join(root, path), path));
+  const read: ReadPublished = (path) => readDecompressed(readStored, path);
   return {
     read,
     missingFileHint:
@@ -140,7 +148,7 @@ export async function* entriesSince(log: ReadableEntries, since: string): AsyncG
 export function toLogReadError(error: unknown, log: Pick<ReadableEntries, 'missingFileHint'>): unknown {
   if (error instanceof MissingError)
     return new CliError(EXIT.incomplete, `the log: ${error.message}`, {
-      advice: log.missingFileHint,
+      advice: error instanceof UnreadableError ? UNREADABLE_HINT : log.missingFileHint,
       cause: error,
     });
   return error instanceof TlogError

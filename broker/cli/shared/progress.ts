@@ -10,6 +10,7 @@ const ACTIVITIES: Readonly<Record<string, string>> = {
   'policy blast-radius': 'Reviewing access',
   'audit bundle': 'Building the bundle',
   'audit find': 'Searching the audit log',
+  'audit copy': 'Copying the audit log',
   'audit fsck': 'Checking the files of the audit log',
   'audit impact': 'Assessing the impact',
   'audit mine': 'Fetching entries',

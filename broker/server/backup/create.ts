@@ -9,8 +9,9 @@ import { TlogError } from '../../audit/tlog/hash.ts';
 import { snapshotPath } from '../../audit/tlog/heads/snapshot.ts';
 import { PRUNED, parsePruned } from '../../audit/tlog/pruned.ts';
 import { requireTile } from '../../audit/tlog/published.ts';
-import { TILE_WIDTH, type TileName, tilePath, tileWidth } from '../../audit/tlog/tile.ts';
+import { tilePath, tilesOf } from '../../audit/tlog/tile.ts';
 import { WITNESSED } from '../../audit/tlog/witness/cosignature.ts';
+import { isFullBundle, ZSTD_SUFFIX } from '../../audit/write/compressed-bundle.ts';
 import { lockDirectory } from '../../audit/write/directory-lock.ts';
 import { EVIDENCE, EVIDENCE_FILE } from '../../audit/write/evidence-store.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
@@ -120,8 +121,13 @@ async function copyLogAndFiles(
   const head = await copy.ifPresent('log', log, TREE_HEAD);
   if (head === undefined) throw new TlogError(`it has no ${TREE_HEAD}`);
   const prunedBefore = pruned === undefined ? 0 : parsePruned(pruned).size;
-  for (const tile of tilesOf(parseTreeHead(Buffer.from(head).toString()).treeSize, prunedBefore))
-    await copy.put(`log/${tilePath(tile)}`, await requireTile(filesIn(log), tile));
+  for (const tile of tilesOf(parseTreeHead(Buffer.from(head).toString()).treeSize, prunedBefore)) {
+    const path = tilePath(tile);
+    const bytes = await requireTile(filesIn(log), tile);
+    if (isFullBundle(path) && (await log.identify(path)) === undefined)
+      await copy.ifPresent('log', log, path + ZSTD_SUFFIX);
+    else await copy.put(`log/${path}`, bytes);
+  }
   const evidence = (await pathsIn(log, EVIDENCE)).filter((path) => EVIDENCE_FILE.test(path));
   for (const path of ['format', snapshotPath(prunedBefore), ...evidence, ...more])
     await copy.ifPresent('log', log, path);
@@ -145,15 +151,6 @@ async function pathsIn(storage: Storage, directory: string): Promise<readonly st
   return (await storage.list(directory))
     .filter((name) => name[0] !== '.')
     .map((name) => `${directory}/${name}`);
-}
-
-function* tilesOf(treeSize: number, prunedBefore: number): Generator<TileName> {
-  for (let level = 0; treeSize >= TILE_WIDTH ** level; level++)
-    for (let index = 0; tileWidth(treeSize, level, index) > 0; index++) {
-      const width = tileWidth(treeSize, level, index);
-      yield { level, index, width };
-      if (level === 0 && index * TILE_WIDTH >= prunedBefore) yield { level: 'entries', index, width };
-    }
 }
 
 class BackupWriter {

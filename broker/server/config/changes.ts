@@ -111,6 +111,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'audit.checkpoint_interval': LIVE,
   'audit.heads_interval': LIVE,
   'audit.public_tiles': LIVE,
+  'audit.compression': LIVE,
   'audit.witnesses': LIVE,
   'audit.witnesses.policy': LIVE,
   'audit.witnesses.ca': LIVE,

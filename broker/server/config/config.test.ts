@@ -71,6 +71,7 @@ describe('reading', () => {
         key: 'lastmile/log',
         checkpointIntervalMs: 1000,
         headsIntervalMs: 300_000,
+        compression: 'none',
         refusalWindowMs: 60_000,
         refusalQuotaBytesPerHour: 1_048_576,
       },

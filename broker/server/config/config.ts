@@ -84,6 +84,7 @@ export interface LastmileConfig {
     readonly checkpointIntervalMs: number;
     readonly headsIntervalMs: number;
     readonly hasPublicTiles: boolean;
+    readonly compression: 'none' | 'zstd';
     readonly retention: { readonly keepMs: number; readonly archive: string } | undefined;
     readonly refusalWindowMs: number;
     readonly refusalQuotaBytesPerHour: number;
@@ -273,6 +274,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       checkpointIntervalMs: audit.checkpoint_interval,
       headsIntervalMs: audit.heads_interval,
       hasPublicTiles: audit.public_tiles,
+      compression: audit.compression,
       retention: audit.retention && { keepMs: audit.retention.keep, archive: at(audit.retention.archive) },
       refusalWindowMs: audit.refusal_window,
       refusalQuotaBytesPerHour: audit.refusal_quota,

@@ -293,6 +293,12 @@ export const configSchema = z.strictObject({
         .describe(
           'Serves the checkpoint and the hash tiles without authentication, under `/log/` on `listen.publication`. They reveal how fast the log grows, but not the content of its entries.',
         ),
+      compression: z
+        .enum(['none', 'zstd'])
+        .default('none')
+        .describe(
+          'With `zstd`, the broker compresses the full entry bundles in the log, and those that it archives. Hashes, proofs and served bytes do not change. Lastmile 0.2.0 cannot open the log afterwards.',
+        ),
       witnesses: witnessesSchema,
       retention: z
         .strictObject({

@@ -9,7 +9,8 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { messageOf } from '../../common/unknown.ts';
-import type { Upgrade } from './messages.ts';
+import { isLogCompressed } from './log-format.ts';
+import type { Offer, Upgrade } from './messages.ts';
 import { checkProgram } from './program.ts';
 
 interface ControlOptions {
@@ -31,6 +32,8 @@ export class UpgradeControl implements BrokerControl {
     | undefined;
   #previous = '';
   #noWayBack = '';
+  /** Set if the replaced build reads only plain entry bundles. */
+  #plainLogDirectory: string | undefined;
   #isDraining = false;
 
   constructor(options: ControlOptions) {
@@ -52,6 +55,14 @@ export class UpgradeControl implements BrokerControl {
     if (by === 'previous' && this.#previous === '')
       throw this.#conflict(
         `it has not replaced another build: install the one you want as ${installed}, then ${lastmile`upgrade --reason '…'`}`,
+      );
+    if (
+      by === 'previous' &&
+      this.#plainLogDirectory !== undefined &&
+      (await isLogCompressed(this.#plainLogDirectory))
+    )
+      throw this.#conflict(
+        'the previous build cannot read the log, which now has compressed files (audit.compression): stay on this build or a later one',
       );
     const program = await checkProgram(by === 'installed' ? installed : this.#previous, isProduction).catch(
       (error: unknown) => {
@@ -78,10 +89,14 @@ export class UpgradeControl implements BrokerControl {
   }
 
   /** `noWayBack` is the reason why a rollback is impossible, or empty. */
-  markAsNewBroker(upgrade: Upgrade, noWayBack: string): void {
+  markAsNewBroker(
+    upgrade: Upgrade & Pick<Offer, 'logDirectory' | 'readsCompressed'>,
+    noWayBack: string,
+  ): void {
     this.#last = { upgrade, state: 'running', problem: '' };
     this.#previous = noWayBack === '' ? upgrade.previous : '';
     this.#noWayBack = noWayBack;
+    this.#plainLogDirectory = upgrade.readsCompressed ? undefined : upgrade.logDirectory;
   }
 
   /** Audits the upgrade's outcome, and allows the next one to start. `problem` is empty on success. */

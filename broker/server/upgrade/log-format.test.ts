@@ -3,7 +3,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
-import { checkLogFormat, claimLogFormat } from './log-format.ts';
+import { UpgradeControl } from './control.ts';
+import { checkLogFormat, claimCompressedFormat, claimLogFormat, isLogCompressed } from './log-format.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-format-'));
 const file = join(directory, 'format');
@@ -30,6 +31,33 @@ it.each([
   writeFileSync(file, text);
   await expect(claimLogFormat(directory)).rejects.toThrow(why);
   expect(readFileSync(file, 'utf8')).toBe(text);
+});
+
+it('keeps the mark of compression when it updates the format', async () => {
+  writeFileSync(file, 'lastmile 0.0.1\nentries 1\nkinds log zstd-compressed\n');
+  await claimLogFormat(directory);
+  expect([await checkLogFormat(directory), await isLogCompressed(directory)]).toEqual([true, true]);
+});
+
+it('refuses a rollback to a build without compression once the log is compressed', async () => {
+  const rollBack = async (offered = {}) => {
+    const previous = join(directory, 'absent');
+    const control = new UpgradeControl({
+      installed: 'new',
+      program: 'new',
+      isProduction: false,
+      stop: () => undefined,
+      log: () => undefined,
+    });
+    control.markAsNewBroker({ id: '1', program: 'new', previous, logDirectory: directory, ...offered }, '');
+    await control.replace('previous');
+  };
+  rmSync(file, { force: true });
+  await claimLogFormat(directory);
+  await expect(rollBack()).rejects.toThrow('the previous build cannot be run');
+  await claimCompressedFormat(directory);
+  await expect(rollBack()).rejects.toThrow('now has compressed files');
+  await expect(rollBack({ readsCompressed: true })).rejects.toThrow('the previous build cannot be run');
 });
 
 it('a log that is shorter than what was handed over is not written to', async () => {

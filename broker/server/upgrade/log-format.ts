@@ -16,6 +16,9 @@ const FILE = 'format';
 /** Includes freeze kinds, because a version that does not know one would list it as active without enforcing it. */
 const KINDS: ReadonlySet<string> = new Set([...ENTRY_KINDS, ...FREEZE_KINDS.map((kind) => `freeze:${kind}`)]);
 
+/** Listed among the kinds once a bundle is compressed, because that line makes every older version refuse the log. */
+const COMPRESSED = 'zstd-compressed';
+
 /** True if the file covers all that this version writes. @throws AuditError if the log may have unreadable entries */
 export async function checkLogFormat(directory: string): Promise<boolean> {
   const bytes = await readIfPresent(new FileStorage(directory), FILE);
@@ -27,7 +30,7 @@ export async function checkLogFormat(directory: string): Promise<boolean> {
       'AUDIT_UNAVAILABLE',
       `${join(directory, FILE)} does not say which format the log has: restore it from a backup, or move it away if no newer version has run here`,
     );
-  const kinds = names.split(' ');
+  const kinds = names.split(' ').filter((kind) => kind !== COMPRESSED);
   const unknown = [
     ...(Number(version) > ENTRY_VERSION ? [`entries of version ${version}`] : []),
     ...kinds.filter((kind) => !KINDS.has(kind)).map((kind) => `entries of kind ${kind}`),
@@ -43,8 +46,25 @@ export async function checkLogFormat(directory: string): Promise<boolean> {
 /** Call this with the state lock held, before writing the first entry. */
 export async function claimLogFormat(directory: string): Promise<void> {
   if (await checkLogFormat(directory)) return;
+  await writeFormat(directory, await isLogCompressed(directory));
+}
+
+/** True if the log or its archive may have compressed files. */
+export async function isLogCompressed(directory: string): Promise<boolean> {
+  return Buffer.from((await readIfPresent(new FileStorage(directory), FILE)) ?? []).includes(
+    ` ${COMPRESSED}`,
+  );
+}
+
+/** Call this after `claimLogFormat`, before writing the first compressed file. */
+export async function claimCompressedFormat(directory: string): Promise<void> {
+  await writeFormat(directory, true);
+}
+
+async function writeFormat(directory: string, isCompressed: boolean): Promise<void> {
+  const kinds = isCompressed ? [...KINDS, COMPRESSED] : [...KINDS];
   await replaceFile(
     join(directory, FILE),
-    `lastmile ${VERSION}\nentries ${ENTRY_VERSION}\nkinds ${[...KINDS].join(' ')}\n`,
+    `lastmile ${VERSION}\nentries ${ENTRY_VERSION}\nkinds ${kinds.join(' ')}\n`,
   );
 }

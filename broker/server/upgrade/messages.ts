@@ -48,6 +48,8 @@ export interface Offer extends Upgrade {
   readonly issuerKeys?: IssuerReloader['held'];
   /** Not sent by earlier versions, which also wrote no snapshots of chain heads. */
   readonly indexFormat?: number;
+  /** Not sent by versions that cannot read compressed entry bundles. */
+  readonly readsCompressed?: true;
 }
 
 export interface TokenReport {

@@ -9,8 +9,10 @@ import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { LogRows } from '../../state/tables/log-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ConfigReloader } from '../reload/config-reloader.ts';
+import { claimCompressedFormat } from '../upgrade/log-format.ts';
 
 interface Parts {
+  readonly config: LastmileConfig;
   readonly signedLog: { readonly audit: Sequencer };
   readonly configuration: ConfigReloader;
   readonly sinks: { neededFrom(): number };
@@ -24,14 +26,37 @@ export function configureRetention(audit: Sequencer, settings: LastmileConfig['a
   );
 }
 
-/** Starts pruning, but keeps every entry that the next startup or a sink still needs. */
+function configureCompression(audit: Sequencer, directory: string, isOn: boolean): void {
+  let claimed: Promise<void> | undefined;
+  const claimFormat = (): Promise<void> =>
+    (claimed ??= claimCompressedFormat(directory).catch((error: unknown) => {
+      claimed = undefined;
+      throw error;
+    }));
+  audit.retention.setCompression(isOn ? { claimFormat } : undefined);
+}
+
+/** Starts compressing and pruning, but keeps every entry that the next startup or a sink still needs. */
 export function startRetention(
-  { signedLog: { audit }, configuration, sinks, approvals }: Parts,
+  {
+    config: {
+      audit: { directory, compression },
+    },
+    signedLog: { audit },
+    configuration,
+    sinks,
+    approvals,
+  }: Parts,
   store: StateStore,
 ): void {
   configuration.follow(
     (config) => config.audit.retention,
     (settings) => configureRetention(audit, settings),
+  );
+  configureCompression(audit, directory, compression === 'zstd');
+  configuration.follow(
+    (config) => config.audit.compression,
+    (next) => configureCompression(audit, directory, next === 'zstd'),
   );
   audit.retention.start(async () => ({
     reconciliation: await recordNeededFrom(audit.reader),

@@ -196,6 +196,8 @@ class Log:
             if len(items) != has or (level != "entries" and len(data) != has * HASH):
                 raise Unproven(4, f"{path} has not the {has} that its name says")
             return items
+        if (self.directory / f"{name}.zst").is_file():
+            raise Unproven(5, f"{name}.zst is compressed: use a plain copy from `lastmile audit copy`, or run `zstd -d` on each .zst file")
         raise Unproven(5, f"this copy lacks {name}, or as much of it as the checkpoint needs")
 
     def full(self, level, index, size):

@@ -15,6 +15,7 @@ state: /var/lib/lastmile/state
 audit:
   directory: /var/lib/lastmile/audit
   origin: example.org/lastmile/1
+  compression: zstd
 tokens:
   - name: a
     module: /opt/hsm/lib/libpkcs11.so

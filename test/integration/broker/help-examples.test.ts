@@ -41,6 +41,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   console: 'does not end',
   'audit monitor': 'does not end',
   'audit origins': 'needs the logs of two brokers',
+  'audit copy': 'needs the directory of a production log',
   'audit fsck': 'needs an archive',
   'audit restore': 'needs an archive',
   'audit accept': 'needs a log that was cut, and no broker',

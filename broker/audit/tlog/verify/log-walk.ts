@@ -6,7 +6,7 @@ import { equalHashes, leafHash, TlogError } from '../hash.ts';
 import { Chains, readFields } from '../heads/chains.ts';
 import { snapshotPath } from '../heads/snapshot.ts';
 import { PRUNED, type Pruned, verifyPruneEntry } from '../pruned.ts';
-import { type PublishedLog, readTile } from '../published.ts';
+import { type PublishedLog, readTile, UnreadableError } from '../published.ts';
 import { splitBundle, splitTile, TILE_WIDTH, tilePath, tileWidth } from '../tile.ts';
 import { type HashTile, TreeEdge } from '../tree-edge.ts';
 
@@ -99,7 +99,7 @@ export class LogWalk {
       .map((size) => tileWidth(size, 0, index))
       .filter((width, i, all) => width > 0 && all.indexOf(width) === i);
     for (const width of [wanted, ...narrower]) {
-      const bytes = await readTile(this.#log, { level: 'entries', index, width });
+      const bytes = await this.#ifReadable(readTile(this.#log, { level: 'entries', index, width }));
       if (bytes === undefined) continue;
       if (this.#chains.isAfterGap(firstLeaf)) await this.#resume();
       for (const entry of splitBundle(bytes)) this.#entry(entry);
@@ -119,7 +119,7 @@ export class LogWalk {
   /** Uses the leaf hashes of a pruned bundle, and checks its retained entries against them. @returns like `#bundle` */
   async #prunedBundle(index: number): Promise<boolean> {
     const name = { level: 0, index, width: TILE_WIDTH };
-    const archived = await this.#log.readArchived?.(index);
+    const archived = await this.#ifReadable(this.#log.readArchived?.(index));
     const leaves =
       archived === undefined
         ? await readTile(this.#log, name)
@@ -141,6 +141,17 @@ export class LogWalk {
     }
     this.#chains.skipTo(this.size);
     return true;
+  }
+
+  /** Reports a damaged compressed file and treats it as absent, so that the walk still checks the rest. */
+  async #ifReadable(reading: Promise<Uint8Array | undefined> | undefined): Promise<Uint8Array | undefined> {
+    try {
+      return await reading;
+    } catch (error) {
+      if (!(error instanceof UnreadableError)) throw error;
+      this.#findings.add('unreadable-file', error.message);
+      return undefined;
+    }
   }
 
   #checkRecord(pruned: Pruned, entry: Uint8Array): void {

@@ -15,7 +15,12 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { readTextFile } from '../../input/files.ts';
-import { logFromBroker, logFromDirectory, withReadProgress } from '../../input/log-entries.ts';
+import {
+  logFromBroker,
+  logFromDirectory,
+  UNREADABLE_HINT,
+  withReadProgress,
+} from '../../input/log-entries.ts';
 import { originsKeyOption } from '../../input/origins.ts';
 import {
   earlierKeyOption,
@@ -110,7 +115,9 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
           EXIT.incomplete,
           'the audit log is incomplete; the parts that are present are valid',
           {
-            advice: verification.missingFileHint,
+            advice: report.findings.some(({ kind }) => kind === 'unreadable-file')
+              ? UNREADABLE_HINT
+              : verification.missingFileHint,
           },
         );
     });

@@ -13,7 +13,7 @@ it('lists every audit command under a heading', async () => {
     ['Read entries', ['query', 'find', 'tail', 'show', 'evidence', 'mine']],
     ['Investigate and review', ['impact', 'report', 'access-review', 'relint', 'reconcile', 'acknowledge']],
     ['Export and verify', ['bundle', 'verify', 'checkpoint', 'monitor', 'origins', 'verifier-key']],
-    ['Maintain the log', ['reindex', 'rotate-key', 'fsck', 'restore', 'accept']],
+    ['Maintain the log', ['reindex', 'rotate-key', 'fsck', 'copy', 'restore', 'accept']],
     ['Help', ['help']],
   ]);
 });

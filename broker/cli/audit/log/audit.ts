@@ -41,6 +41,7 @@ import { addAuditTail } from '../query/tail.ts';
 import { addAuditReconcile } from '../reconcile/reconcile.ts';
 import { addAccessReview } from '../review/access-review.ts';
 import { addRelint } from '../review/relint.ts';
+import { addAuditCopy } from '../storage/copy.ts';
 import { withReceipt } from '../storage/external-entry.ts';
 import { addAuditFsck } from '../storage/fsck.ts';
 import { addAuditRestore } from '../storage/restore.ts';
@@ -65,7 +66,7 @@ const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Read entries:': ['query', 'find', 'tail', 'show', 'evidence', 'mine'],
   'Investigate and review:': ['impact', 'report', 'access-review', 'relint', 'reconcile', 'acknowledge'],
   'Export and verify:': ['bundle', 'verify', 'checkpoint', 'monitor', 'origins', 'verifier-key'],
-  'Maintain the log:': ['reindex', 'rotate-key', 'fsck', 'restore', 'accept'],
+  'Maintain the log:': ['reindex', 'rotate-key', 'fsck', 'copy', 'restore', 'accept'],
 };
 
 export function addAudit(program: Command, context: CliContext): void {
@@ -94,6 +95,7 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditReconcile(audit, context);
   addAuditRotateKey(audit, context);
   addAuditFsck(audit, context);
+  addAuditCopy(audit, context);
   addAuditRestore(audit, context);
   addAuditAccept(audit, context);
   for (const [heading, names] of Object.entries(HELP_GROUPS))

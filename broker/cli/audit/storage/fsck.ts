@@ -19,7 +19,7 @@ export function addAuditFsck(audit: Command, context: CliContext): void {
     .command('fsck')
     .summary("check the log's files for damage")
     .description(
-      "Check an audit log's files: recompute every tile from the entries, and read the write-ahead segments, snapshots, evidence and archive. Needs no broker or key, and checks no signatures. The log may grow during the check. Exit code 4 if a file is damaged, 5 if one is missing.",
+      "Check an audit log's files: recompute every tile from the entries, and read the write-ahead segments, snapshots, evidence and archive. Needs no broker or key, and checks no signatures. The log may grow during the check. Exit code 4 if a file is damaged, 5 if one is missing or cannot be decompressed.",
     )
     .requiredOption('--directory <dir>', "the broker's audit directory, or a copy")
     .option('--archive <dir>', "the log's archive, to check against the Merkle tree")
@@ -44,7 +44,7 @@ export function addAuditFsck(audit: Command, context: CliContext): void {
         : `keep an unmodified copy, restore the listed files from a backup, and run ${lastmile`audit verify`}`;
       throw report.verdict === 'changed'
         ? new CliError(EXIT.unverified, 'files of the log are damaged', { advice })
-        : new CliError(EXIT.incomplete, 'files of the log are missing', { advice });
+        : new CliError(EXIT.incomplete, 'files of the log are missing or unreadable', { advice });
     });
 }
 
