@@ -1,7 +1,7 @@
 /** Decides whether an audit log covers the period of a query. Every command that answers from the log uses `gapsIn`. */
 
 import type { Entry } from '../entry/entry-format.ts';
-import type { NamedLog } from './multi-log.ts';
+import { logsOf, type NamedLog } from './multi-log.ts';
 import {
   allEntries,
   type Coverage,
@@ -79,12 +79,30 @@ export async function findGaps(
   include: string,
 ): Promise<Gap[][]> {
   const gaps: Gap[][] = [];
-  for (const [i, { log }] of logs.entries()) {
+  for (const [i, { log, unread = [] }] of logs.entries()) {
+    const parts = logsOf(log);
+    if (parts[0]!.log !== log) {
+      const pages = await Promise.all(parts.map((part) => part.log.page({}, { before: 0, limit: 1 })));
+      gaps.push(withOrigins(parts, await findGaps(parts, pages, period, include)));
+      continue;
+    }
     const start = await logStartOf(log, answers[i]!);
     const named = start.predecessor ? logs.find(({ origin }) => origin === start.predecessor) : undefined;
     gaps.push(gapsIn(start, period, include, named && (await predecessorCopy(named, start))));
+    gaps[i]!.push(...unreadGaps(unread));
   }
   return gaps;
+}
+
+export function unreadGaps(messages: readonly string[] = []): Gap[] {
+  return messages.map((message) => ({ cause: 'unread', message }));
+}
+
+/** Flattens the result of `findGaps`, and names the log that has each gap. */
+export function withOrigins(logs: readonly NamedLog[], gaps: readonly Gap[][]): Gap[] {
+  return logs.flatMap(({ origin }, i) =>
+    gaps[i]!.map((gap) => (gap.cause === 'unread' ? gap : { ...gap, message: `${origin}: ${gap.message}` })),
+  );
 }
 
 async function predecessorCopy(

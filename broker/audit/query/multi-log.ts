@@ -2,16 +2,34 @@
 
 import type { Dimension } from './dimensions.ts';
 import type { Filter } from './filter.ts';
-import { addTo, type Counts, type Coverage, countAll, type Group, type LogQueries } from './queries.ts';
+import {
+  addTo,
+  type Counts,
+  type Coverage,
+  countAll,
+  DEFAULT_LIMIT,
+  firstEntries,
+  type Group,
+  type LeafRange,
+  type LogQueries,
+  type PageRequest,
+} from './queries.ts';
 
 export interface NamedLog {
   readonly origin: string;
   readonly log: LogQueries;
   /** True for a copy from a backup, whose broker may have written later entries. */
   readonly isBackup?: boolean;
+  /** The control address, if the client profile lists the broker. */
+  readonly address?: string;
+  /** On the first log of a cluster: one message for each broker that was not read. `findGaps` reports them. */
+  readonly unread?: readonly string[];
 }
 
-export function unqueriedOrigins(asked: readonly string[], answers: readonly Coverage[]): readonly string[] {
+export function unqueriedOrigins(
+  asked: readonly string[],
+  answers: readonly Pick<Coverage, 'otherOrigins'>[],
+): readonly string[] {
   return [...new Set(answers.flatMap(({ otherOrigins = [] }) => otherOrigins)).difference(new Set(asked))];
 }
 
@@ -62,4 +80,69 @@ export async function countAcrossLogs(
     lastAt,
   }));
   return { groups: groups.sort((one, other) => other.count - one.count), each };
+}
+
+/** The remaining range of each log, by origin. A log without one is exhausted. */
+export interface MergedRange extends LeafRange {
+  readonly each?: Readonly<Record<string, LeafRange>> | undefined;
+}
+
+/** An entry from `mergedLog` names the log that its leaf index refers to. */
+export const originOf = (item: object): string | undefined => (item as { origin?: string }).origin;
+
+/** Returns the logs behind a `mergedLog`, or else the log itself with an empty origin. */
+export function logsOf(log: LogQueries): readonly NamedLog[] {
+  return (log as { logs?: readonly NamedLog[] }).logs ?? [{ origin: '', log }];
+}
+
+/** Presents several logs as one, ordered by time. A leaf range applies to each, and a group's leaf indexes mean nothing. */
+export function mergedLog(logs: readonly NamedLog[]): LogQueries & { readonly logs: readonly NamedLog[] } {
+  const coverageOf = (answers: readonly Coverage[]): Coverage => ({
+    logSize: answers.reduce((sum, { logSize }) => sum + logSize, 0),
+    prunedBefore: Math.max(0, ...answers.map(({ prunedBefore }) => prunedBefore)),
+    scoped: answers.some(({ scoped }) => scoped),
+  });
+  const totalOf = (answers: readonly { total: number }[]) =>
+    answers.reduce((sum, { total }) => sum + total, 0);
+  return {
+    logs,
+    async count(filter, by, range) {
+      const each = await Promise.all(logs.map(({ log }) => countAll(log, filter, by, range)));
+      // `countAll` adds up equal groups.
+      return {
+        ...coverageOf(each),
+        groups: each.flatMap(({ groups }) => groups),
+        total: totalOf(each),
+        rest: undefined,
+      };
+    },
+    async page(filter, { each, ...request }: PageRequest & MergedRange = {}) {
+      const { limit = DEFAULT_LIMIT, oldestFirst = false } = request;
+      const ranges = logs.map(({ origin }) => (each ? (each[origin] ?? { before: 0 }) : request));
+      const pages = await Promise.all(
+        logs.map(({ log }, i) => firstEntries(log, filter, { ...request, ...ranges[i] })),
+      );
+      const sources = pages.map(({ entries }, i) =>
+        entries.map((one) => ({ ...one, entry: { ...one.entry, origin: logs[i]!.origin } })),
+      );
+      const entries: (typeof sources)[number] = [];
+      for await (const one of mergeByTime(sources, oldestFirst)) entries.push(one);
+      const later = entries.splice(limit);
+      const remaining = logs.flatMap(({ origin }, i) => {
+        const { from, before = pages[i]!.logSize } = ranges[i]!;
+        const next = later.find(({ entry }) => entry.origin === origin)?.leafIndex;
+        const range =
+          next === undefined
+            ? pages[i]!.rest
+            : oldestFirst
+              ? { from: next, before }
+              : { from, before: next + 1 };
+        return range ? [[origin, range] as const] : [];
+      });
+      const rest: MergedRange | undefined =
+        remaining.length > 0 ? { each: Object.fromEntries(remaining) } : undefined;
+      const isTotalExact = pages.every((page) => page.isTotalExact);
+      return { ...coverageOf(pages), entries, total: totalOf(pages), isTotalExact, rest };
+    },
+  };
 }

@@ -3,7 +3,8 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import { withCluster } from '../audit/query/cluster.ts';
+import { type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 import type { Backend } from './page.ts';
@@ -18,8 +19,9 @@ export function addConsole(program: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile console --as operator\n')
     .action(async (flags: ConnectionFlags & { readonly port?: number }) => {
       const { serveConsole } = await import('./server.ts');
+      const { onProgress: _onProgress, ...quiet } = context;
       const backend: Backend = {
-        withClient: (use) => withControlClient(context, flags, use),
+        withClient: (use) => withCluster(quiet, flags, ({ client, log }) => use(client, log)),
         commandOptions: commandOptions(command),
       };
       // Reports a wrong profile now. Every other failure is shown on the page, where a reload can clear it.

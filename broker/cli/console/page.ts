@@ -1,7 +1,8 @@
 /** Runs the view for an address, and renders its document or its failure with the console's navigation. */
 
+import { logsOf } from '../../audit/query/multi-log.ts';
+import type { LogQueries } from '../../audit/query/queries.ts';
 import { EXIT } from '../../common/errors/cli-error.ts';
-import { brokerQueries } from '../audit/query/broker-queries.ts';
 import { notice, paragraph } from '../document/builders.ts';
 import type { Document } from '../document/document.ts';
 import { renderHtml } from '../document/html.ts';
@@ -15,7 +16,7 @@ import type { ReadClient } from './views/view.ts';
 
 export interface Backend {
   /** Connects for one page, so a restarted broker or a renewed identity needs only a reload. */
-  withClient<T>(use: (client: ReadClient) => Promise<T>): Promise<T>;
+  withClient<T>(use: (client: ReadClient, log: LogQueries) => Promise<T>): Promise<T>;
   /** Shell-quoted options for suggested commands, each with a leading space. */
   readonly commandOptions: string;
 }
@@ -68,12 +69,13 @@ export async function renderPage(
 ): Promise<Page> {
   const { commandOptions } = backend;
   const address = (href: string): string => withPeriod(href, params);
+  let scope = '';
   const page = (status: number, document: Document): Page => {
     const tabs = Object.entries(NAVIGATION).map(
       ([to, label]) =>
         html`<a href="${relative(address(to))}"${to === (PARENTS[path] ?? path) && html` aria-current="page"`}>${label}</a>`,
     );
-    const navigation = html`<a class="skip" href="#content">Skip to content</a><nav aria-label="Views">${tabs}</nav><small>Read-only console</small>`;
+    const navigation = html`<a class="skip" href="#content">Skip to content</a><nav aria-label="Views">${tabs}</nav><small>Read-only console${scope}</small>`;
     const controls = html`${status !== 404 && !WITHOUT_PERIOD.includes(path) && periodChooser(path, params)}`;
     return {
       status,
@@ -84,9 +86,11 @@ export async function renderPage(
   if (view === undefined) return page(404, problem('Page not found', `The console has no view at ${path}.`));
   try {
     const period = periodOf(params, Date.now());
-    const document = await backend.withClient((full) => {
-      const client = readOnly(full);
-      return view({ client, log: brokerQueries(client), period, params, upload });
+    const document = await backend.withClient(async (full, log) => {
+      const { address, unread = [] } = logsOf(log)[0]!;
+      if (address) scope = `, ${logsOf(log).length} ${logsOf(log).length === 1 ? 'broker' : 'brokers'}`;
+      const shown = await view({ client: readOnly(full), log, period, params, upload });
+      return { ...shown, gaps: [...new Set([...unread, ...shown.gaps])] };
     });
     return page(200, document);
   } catch (error) {

@@ -12,6 +12,8 @@ export interface Link {
 /** Cites an audit entry by its leaf index. */
 export interface Citation {
   readonly leaf: number;
+  /** The entry's log, if the document covers several. */
+  readonly log?: string | undefined;
 }
 
 export type Tone = 'good' | 'warning' | 'bad';

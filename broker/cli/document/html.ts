@@ -47,8 +47,11 @@ ${shell && html`<script>${new Markup(shell.script)}</script>`}</body></html>
 
 function inline(content: Inline, link: Linker): Markup {
   if (typeof content === 'string') return withCode(content);
-  if ('leaf' in content)
-    return link(`/entry?leaf=${content.leaf}`, html`<span class="leaf">#${content.leaf}</span>`);
+  if ('leaf' in content) {
+    const { leaf, log = '' } = content;
+    const href = `/entry?leaf=${leaf}${log && `&log=${encodeURIComponent(log)}`}`;
+    return link(href, html`${log && `${log} `}<span class="leaf">#${leaf}</span>`);
+  }
   if (!('text' in content)) return html`${content.map((part) => inline(part, link))}`;
   const text = content.code ? html`<code>${breakable(content.text)}</code>` : html`${content.text}`;
   return link(content.href, content.tone ? html`<span class="badge ${content.tone}">${text}</span>` : text);

@@ -91,7 +91,7 @@ function inline(content: Inline): string {
   let [result, text] = ['', ''];
   for (const part of partsOf(content)) {
     if (typeof part === 'string') text += part;
-    else if ('leaf' in part) text += `#${part.leaf}`;
+    else if ('leaf' in part) text += `${part.log ? `${part.log} ` : ''}#${part.leaf}`;
     else if (!part.code || part.text === '') text += part.text;
     else [result, text] = [result + (escapeText(text) || (result && ' ')) + codeSpan(part.text), ''];
   }

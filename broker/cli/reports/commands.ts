@@ -2,10 +2,10 @@
 
 import { type Command, InvalidArgumentError } from 'commander';
 import type { ControlClient } from '../../client/control-client.ts';
+import { parseFindingId } from '../audit/query/cluster-client.ts';
 import { withLogOptions } from '../audit/query/open-log.ts';
 import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../audit/query/several-logs.ts';
 import { requireRange, timeOrAgo } from '../input/time.ts';
-import { withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type Finding, type Logs, unlessDenied } from './log-records.ts';
 import { formatOf, type ReportFlags, withReportOptions, writeReport } from './report-output.ts';
@@ -26,19 +26,21 @@ function gathered<Report extends { findings: Finding[]; gaps: string[] }>(
   gather: (logs: Logs, client?: ControlClient) => Promise<Report>,
 ) {
   const flags = command.opts<Flags>();
-  return withQueryableLogs(context, flags, command, (logs) => {
-    const run = async (client?: ControlClient) => {
-      const report = await gather(logs, client);
-      const live = await client
-        ?.audit('ListFindings', { includeAcknowledged: true })
-        .catch(unlessDenied(report.gaps, 'Audit.ListFindings', "the detector's state and latest figures"));
-      if (live?.state === 'stalled') report.gaps.push(...live.problems.slice(0, 1));
-      const texts = new Map(live?.findings.map(({ leafIndex, text }) => [leafIndex, text]));
-      for (const one of report.findings.filter(({ origin }) => !origin || origin === logs[0]!.origin))
-        if (texts.has(one.leaf)) Object.assign(one, { text: texts.get(one.leaf), asRaised: false });
-      return { ...report, detector: live?.state ?? null };
-    };
-    return flags.directory === undefined ? withControlClient(context, flags, run) : run();
+  return withQueryableLogs(context, flags, command, async (logs, client) => {
+    const report = await gather(logs, logs[0]!.client);
+    const live = await client
+      ?.audit('ListFindings', { includeAcknowledged: true })
+      .catch(unlessDenied(report.gaps, 'Audit.ListFindings', "the detector's state and latest figures"));
+    if (live?.state === 'stalled') report.gaps.push(...live.problems.slice(0, 1));
+    const at = (leaf: number, origin = logs[0]!.origin): string => `${origin} ${leaf}`;
+    const latest = new Map(
+      live?.findings.map((one) => [at(one.leafIndex, parseFindingId(one.id).origin), one]),
+    );
+    for (const one of report.findings) {
+      const found = latest.get(at(one.leaf, one.origin));
+      if (found) Object.assign(one, { text: found.text, asRaised: false });
+    }
+    return { ...report, detector: live?.state ?? null };
   });
 }
 

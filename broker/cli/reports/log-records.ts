@@ -1,7 +1,7 @@
 /** Reads the changes, findings and counts that reports list, and says what could not be read. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { findGaps, logStartOf, type Period, WITH_ALSO } from '../../audit/query/completeness.ts';
+import { findGaps, logStartOf, type Period, WITH_ALSO, withOrigins } from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
@@ -157,7 +157,10 @@ export function unlessDenied(gaps: string[], method: string, missing: string) {
  */
 export async function gapsOf(logs: Logs, period: Period, withScope = true, include?: string) {
   const answers = await Promise.all(logs.map(({ log }) => log.page({}, { limit: 1 })));
-  const gaps = (await findGaps(logs, answers, period, include ?? WITH_ALSO)).flat().map((gap) => gap.message);
+  const found = await findGaps(logs, answers, period, include ?? WITH_ALSO);
+  const gaps = (logs[0]!.address ? withOrigins(logs, found) : found.flat())
+    .filter(({ cause }) => withScope || cause !== 'unread')
+    .map(({ message }) => message);
   const starts = await Promise.all(logs.map(({ log }, i) => logStartOf(log, answers[i]!)));
   for (const [i, { origin, isBackup }] of logs.entries()) {
     // `findGaps` covers the copy of a predecessor.
@@ -172,7 +175,7 @@ export async function gapsOf(logs: Logs, period: Period, withScope = true, inclu
     gaps.push('your role can read only part of the log: uses, freezes and rotations outside it are omitted');
   const queried = logs.map(({ origin }) => origin);
   const missing = unqueriedOrigins(queried, answers).join(', ');
-  if (missing)
+  if (missing && !logs[0]!.unread)
     gaps.push(
       `the logs of the cluster's brokers ${missing} are not included${include ? '' : ': name each with --also'}`,
     );

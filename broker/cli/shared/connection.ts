@@ -129,12 +129,27 @@ export async function withControlClient<T>(
   flags: ConnectionFlags,
   use: (client: ControlClient) => Promise<T>,
 ): Promise<T> {
-  const { connectControl } = await import('../../client/control-client.ts');
   return await asOperator(async () => {
-    await using client = await connectControl(connectOptions(context, flags, 'control'));
-    client.onConfirmation = context.onConfirmation;
+    await using client = await openControlClient(context, flags);
     return await use(client);
   });
+}
+
+/** The caller closes the client. */
+export async function openControlClient(context: CliContext, flags: ConnectionFlags): Promise<ControlClient> {
+  const { connectControl } = await import('../../client/control-client.ts');
+  const client = await connectControl(connectOptions(context, flags, 'control'));
+  client.onConfirmation = context.onConfirmation;
+  return client;
+}
+
+/** Returns the client profile's `controls`, or nothing if `--control` or `--directory` selects one log. */
+export function listedBrokers(
+  context: CliContext,
+  flags: ConnectionFlags & { readonly directory?: string | undefined },
+): readonly string[] {
+  if ((flags.control ?? flags.directory) !== undefined) return [];
+  return [...new Set(readProfile(context, flags, 'control').controls)];
 }
 
 /** Returns the flags for an additional broker. `name` is its control listener's `host:port`, or a client profile. */

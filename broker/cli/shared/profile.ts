@@ -40,6 +40,9 @@ function schemaIn(instance: string) {
     .object({
       target: z.string(),
       control: z.string(),
+      controls: z
+        .array(z.string().regex(/^[^\s,]+:\d{1,5}$/, 'write one control address as host:port'))
+        .min(1),
       brokerId: z.string(),
       certificate: path,
       key: path,
@@ -59,6 +62,8 @@ type Text = 'target' | 'control' | 'brokerId' | 'certificate' | 'key' | 'trustBu
 export type Profile = { readonly [name in Text]?: string | undefined } & {
   /** The profile's source, for error messages. */
   readonly file: string;
+  /** The control address of every broker in the cluster. */
+  readonly controls?: readonly string[] | undefined;
   readonly workloadApi?: string | true | undefined;
   readonly evidence?: readonly (EvidenceSource | HardwareEvidenceSource)[] | undefined;
   readonly onBehalfOf?: EvidenceSource | undefined;
@@ -77,7 +82,8 @@ export function validateClientProfile(json: unknown, file: string, instance: str
       throw new CliError(EXIT.usage, `${file}: ${name}: write \`${meant}\``);
   }
   const parsed = schema.safeParse(json);
-  if (parsed.success) return { ...parsed.data, file };
+  if (parsed.success)
+    return { ...(parsed.data.controls && { control: parsed.data.controls[0] }), ...parsed.data, file };
   const issue = parsed.error.issues[0]!;
   throw new CliError(EXIT.usage, `${file}: ${issue.path.join('.')}: ${issue.message}`);
 }

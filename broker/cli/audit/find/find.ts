@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import type { Gap } from '../../../audit/query/completeness.ts';
+import { logsOf, originOf } from '../../../audit/query/multi-log.ts';
 import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -12,8 +13,9 @@ import { json, write } from '../../shared/output.ts';
 import { gapsOfLog, requireComplete } from '../query/completeness.ts';
 import { type Format, formatOption } from '../query/entry-records.ts';
 import { filterFromOptions, withFilterOptions } from '../query/filter-options.ts';
-import { coverageText, type LogFlags, withLogOptions, withQueryableLog } from '../query/open-log.ts';
-import { findingRows, findingText, type Generations, VERDICT_LABELS } from './findings-text.ts';
+import { coverageText, type LogFlags, withLogOptions } from '../query/open-log.ts';
+import { withClusterLog } from '../query/several-logs.ts';
+import { findingRows, findingText, type Generations, generationId, VERDICT_LABELS } from './findings-text.ts';
 import { type Finding, lookUp, VERDICTS } from './lookup.ts';
 import { readSearchItems, type SearchItemFlags } from './search-items.ts';
 
@@ -26,7 +28,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     .command('find')
     .summary('trace a signature or signed file to its entry')
     .description(
-      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, evidence and software involved. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as in a cluster, where another broker may have the entry.',
+      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, evidence and software involved. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read.',
     )
     .option(
       '--signature <files...>',
@@ -43,7 +45,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     .action(async (flags: Flags) => {
       const within = filterFromOptions(command);
       const sought = await readSearchItems(context, flags);
-      const { findings, generations, ...coverage } = await withQueryableLog(
+      const { findings, generations, ...coverage } = await withClusterLog(
         context,
         flags,
         command,
@@ -64,12 +66,13 @@ export function addAuditFind(audit: Command, context: CliContext): void {
 }
 
 async function generationsOf(log: LogQueries, findings: readonly Finding[]): Promise<Generations> {
-  const generations: Record<number, Entry['detail']> = {};
-  for (const from of new Set(
-    findings.flatMap(({ entries }) => entries.flatMap(({ generation }) => generation ?? [])),
-  )) {
-    const { entries } = await firstEntries(log, { kind: 'software-generation' }, { from, before: from + 1 });
-    generations[from] = entries[0]?.entry.detail;
+  const generations: Record<string, Entry['detail']> = {};
+  for (const entry of findings.flatMap(({ entries }) => entries)) {
+    const from = entry.generation;
+    if (from === undefined || generationId(entry) in generations) continue;
+    const own = logsOf(log).find(({ origin }) => origin === originOf(entry))?.log ?? log;
+    const { entries } = await firstEntries(own, { kind: 'software-generation' }, { from, before: from + 1 });
+    generations[generationId(entry)] = entries[0]?.entry.detail;
   }
   return generations;
 }
@@ -103,7 +106,11 @@ function requireAllFound(
   { scoped, gaps, otherOrigins = [] }: Coverage & { readonly gaps: readonly Gap[] },
 ): void {
   const open = findings.filter(({ verdict }) => verdict !== 'made');
-  if (open.length === 0) return;
+  // A missing broker may have signed the same content for another workload.
+  if (open.length === 0) {
+    requireComplete(gaps.filter(({ cause }) => cause === 'unread'));
+    return;
+  }
   const isWholeLog = !scoped && gaps.length + otherOrigins.length === 0;
   const isCertain = open.some(
     ({ verdict }) => verdict === 'other-content' || (verdict === 'not-found' && isWholeLog),
@@ -113,7 +120,7 @@ function requireAllFound(
     isCertain ? EXIT.unverified : EXIT.incomplete,
     `${open.length} of ${findings.length} not recorded as produced by this broker`,
     {
-      advice: `each broker has its own log, so query the others too. Attempts with a lost response have no signature digest: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
+      advice: `each broker has its own log, so list all in the client profile's \`controls\`. Attempts with a lost response have no signature digest: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
     },
   );
 }

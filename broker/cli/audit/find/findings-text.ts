@@ -4,13 +4,18 @@ import { vendorFirmware } from '../../../../hsm-adapters/firmware.ts';
 import { citedApproval, countingPolicy } from '../../../approvals/audit/used-approval.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf, valuesOf } from '../../../audit/query/dimensions.ts';
+import { originOf } from '../../../audit/query/multi-log.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { csvRecord, fields, printable, table } from '../../shared/output.ts';
 import { describeContext } from '../query/entry-table.ts';
 import type { Finding, Verdict } from './lookup.ts';
 
-/** `detail` of `software-generation` entries, by leaf index. */
-export type Generations = Readonly<Record<number, Entry['detail']>>;
+/** `detail` of `software-generation` entries, by `generationId`. */
+export type Generations = Readonly<Record<string, Entry['detail']>>;
+
+/** Returns the leaf index of the entry's runtime manifest, followed by `@ORIGIN` in a cluster. */
+export const generationId = (entry: Entry): string =>
+  [entry.generation, originOf(entry) ?? []].flat().join('@');
 
 export const VERDICT_LABELS: Readonly<Record<Verdict, string>> = {
   made: 'made here',
@@ -40,16 +45,19 @@ const COLUMNS = [
 ];
 
 export function findingRows(findings: readonly Finding[], format: 'table' | 'csv'): string {
+  const hasOrigins = findings.some(({ entries }) => entries.some(originOf));
+  const columns = hasOrigins ? [...COLUMNS, 'origin'] : COLUMNS;
   const rows = findings.flatMap(({ verdict, name, count, entries }) =>
     (entries.length === 0 ? [undefined] : entries).map((entry) => {
       const { leaf, time, subject, key, version, rule, reason } = entry ?? {};
       const cells = [leaf, time, subject, key, version, rule, reason].map((cell) => cell ?? '');
+      if (hasOrigins) cells.push(originOf(entry ?? {}) ?? '');
       return [format === 'csv' ? verdict : VERDICT_LABELS[verdict], name, count, ...cells];
     }),
   );
-  if (format === 'csv') return [COLUMNS, ...rows].map(csvRecord).join('');
+  if (format === 'csv') return [columns, ...rows].map(csvRecord).join('');
   return table(
-    COLUMNS.map((name) => name.toUpperCase()),
+    columns.map((name) => name.toUpperCase()),
     rows,
   );
 }
@@ -63,7 +71,7 @@ export function findingText({ name, verdict, count, entries }: Finding, generati
 
 function entryText(entry: Entry, generations: Generations): string {
   const evidence = evidenceOf(entry) ?? [];
-  const software = generations[entry.generation ?? -1];
+  const software = generations[generationId(entry)];
   const tokens = (software?.['tokens'] ?? []) as readonly Readonly<Record<string, string>>[];
   const build =
     software && `Lastmile ${software['version']}, build ${software['build']}, Node ${software['node']}`;
@@ -108,6 +116,7 @@ function entryText(entry: Entry, generations: Generations): string {
         ? ''
         : `${build ?? 'not in the part of the log that you can read'} (entry ${entry.generation})`,
     ],
+    ['log', originOf(entry)],
     ['entry', `${entry.leaf}; ${proofHint(entry)}`],
   ]);
 }

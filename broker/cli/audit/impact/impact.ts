@@ -9,7 +9,12 @@ import { writeOutput } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { withLogOptions, withQueryableLog } from '../query/open-log.ts';
-import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../query/several-logs.ts';
+import {
+  alsoOption,
+  type MultiLogFlags,
+  readsSeveralLogs,
+  withQueryableLogs,
+} from '../query/several-logs.ts';
 import { gapsOf, reportText } from './report-text.ts';
 import { parseImpactQuery, type SelectorFlags, withImpactSelectors } from './selectors.ts';
 
@@ -59,10 +64,9 @@ Examples:
         if (flags.entries !== undefined) await writeOutput(context, flags.entries, lines(), 0o600);
         return gaps;
       };
-      const gaps =
-        flags.also.length > 0
-          ? await withQueryableLogs(context, flags, command, assess)
-          : await withQueryableLog(context, flags, command, (log) => assess([{ origin: '', log }]));
+      const gaps = readsSeveralLogs(context, flags)
+        ? await withQueryableLogs(context, flags, command, assess)
+        : await withQueryableLog(context, flags, command, (log) => assess([{ origin: '', log }]));
       if (gaps.length > 0)
         throw new CliError(EXIT.incomplete, `the report is incomplete: ${gaps.join('; ')}`);
     });

@@ -6,6 +6,7 @@ import {
   type Period,
   WITH_ALSO,
   WITH_DIRECTORY,
+  withOrigins,
 } from '../../../audit/query/completeness.ts';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import type { Coverage, LogQueries } from '../../../audit/query/queries.ts';
@@ -26,9 +27,7 @@ export async function gapsOfLogs(
   answers: readonly Coverage[],
   period: Period,
 ): Promise<Gap[]> {
-  return (await findGaps(logs, answers, period, WITH_ALSO)).flatMap((gaps, i) =>
-    gaps.map((gap) => ({ ...gap, message: `${logs[i]!.origin}: ${gap.message}` })),
-  );
+  return withOrigins(logs, await findGaps(logs, answers, period, WITH_ALSO));
 }
 
 /** Call this after printing the result. @throws CliError with exit code 5 if there is a gap */

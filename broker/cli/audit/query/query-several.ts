@@ -1,5 +1,6 @@
 /** Implements `lastmile audit query --also`, which merges entries or counts from several logs. */
 
+import { unreadGaps } from '../../../audit/query/completeness.ts';
 import type { Dimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import {
@@ -63,7 +64,7 @@ export async function printMergedEntries(
   const total = flags.all ? shown : last.reduce((sum, page) => sum + page.total, 0);
   const isTotalExact = flags.all === true || last.every((page) => page.isTotalExact);
   const isFromStart = reachesLogStart(shown, { ...flags, limit, oldestFirst });
-  const gaps = isFromStart ? await gapsOfLogs(logs, last, filter) : [];
+  const gaps = isFromStart ? await gapsOfLogs(logs, last, filter) : unreadGaps(logs[0]!.unread);
   if (flags.json === true) {
     const entries = rows.map(({ origin, leafIndex, entry }) => ({ origin, leafIndex, entry }));
     await write(stdout, json({ entries, total, isTotalExact, ...coverageJson(logs, last), gaps }));

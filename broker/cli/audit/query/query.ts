@@ -31,7 +31,7 @@ import {
   type QueryOutputFlags,
   reachesLogStart,
 } from './query-several.ts';
-import { alsoOption, type MultiLogFlags, withQueryableLogs } from './several-logs.ts';
+import { alsoOption, type MultiLogFlags, readsSeveralLogs, withQueryableLogs } from './several-logs.ts';
 
 interface Flags extends MultiLogFlags, QueryOutputFlags {
   readonly since?: string;
@@ -96,11 +96,11 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
       const isCount = flags.count === true || flags.countBy !== undefined;
       if (isCount)
         rejectUnusedOptions(command, ['limit', 'all', 'oldestFirst'], 'counts are always complete');
-      if (flags.also.length > 0) {
+      if (readsSeveralLogs(context, flags)) {
         rejectUnusedOptions(
           command,
           ['before', 'fromLeaf'],
-          'leaf indexes differ between logs, so use --since and --until',
+          'leaf indexes differ between logs, so use --since and --until, or select one broker with --control',
         );
         const print = isCount ? printMergedCounts : printMergedEntries;
         return await withQueryableLogs(context, flags, command, (logs) =>

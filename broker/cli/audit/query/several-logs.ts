@@ -1,18 +1,28 @@
-/** Opens several audit logs for one query, as selected by `--also`. */
+/** Opens several audit logs for one query, as selected by `--also` and the client profile's `controls`. */
 
 import { type Command, Option } from 'commander';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { logFromDirectory } from '../../input/log-entries.ts';
-import { flagsForOtherBroker } from '../../shared/connection.ts';
+import { flagsForOtherBroker, listedBrokers } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { rejectUnusedOptions } from '../../shared/unused-options.ts';
+import { withCluster } from './cluster.ts';
+import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
 import { type LogFlags, withQueryableLog } from './open-log.ts';
 
 const BACKUP_MARKER = 'backup';
 
 export interface MultiLogFlags extends LogFlags {
   readonly also: readonly string[];
+}
+
+/** Has a `client` if it is a broker's, and a `directory` if it is a copy. */
+export interface OpenLog extends NamedLog {
+  readonly client?: ControlClient | undefined;
+  readonly directory?: string | undefined;
 }
 
 export function alsoOption(): Option {
@@ -24,40 +34,64 @@ export function alsoOption(): Option {
     .default([], 'none');
 }
 
-/** @throws CliError if a log is named twice, or as `withQueryableLog` does */
+export function readsSeveralLogs(context: CliContext, flags: MultiLogFlags): boolean {
+  return flags.also.length > 0 || listedBrokers(context, flags).length > 0;
+}
+
+/**
+ * `client` is undefined if the first log is a copy.
+ * @throws CliError if a log is named twice, or as `withQueryableLog` does
+ */
 export function withQueryableLogs<T>(
   context: CliContext,
   flags: MultiLogFlags,
   command: Command,
-  ask: (logs: readonly NamedLog[]) => Promise<T>,
+  ask: (logs: readonly OpenLog[], client: ClusterClient | undefined) => Promise<T>,
 ): Promise<T> {
   const connection = { ...flags, directory: undefined, index: undefined };
-  const all: readonly LogFlags[] = [
-    flags,
-    ...flags.also.map((name) =>
-      name.includes('/') ? { ...connection, directory: name } : flagsForOtherBroker(connection, name),
-    ),
-  ];
-  const open = (logs: readonly NamedLog[]): Promise<T> => {
-    const next = all[logs.length];
-    if (next === undefined) return ask(logs);
+  const others = flags.also.map((name) =>
+    name.includes('/') ? { ...connection, directory: name } : flagsForOtherBroker(connection, name),
+  );
+  const open = (logs: readonly OpenLog[], [next, ...rest]: readonly LogFlags[]): Promise<T> => {
+    if (next === undefined) {
+      const { client, unread } = logs[0]!;
+      const brokers = logs.filter((one): one is Broker => one.client !== undefined);
+      return ask(
+        logs,
+        client && (unread || brokers.length > 1) ? clusterClient(brokers, unread ?? []) : client,
+      );
+    }
+    const { directory } = next;
     // Check for unused options only on the first log: an option that a later log ignores may be meant for it.
-    return withQueryableLog(context, next, logs.length === 0 ? command : undefined, async (log) => {
+    return withQueryableLog(context, next, logs.length === 0 ? command : undefined, async (log, client) => {
       const origin =
-        next.directory === undefined
+        directory === undefined
           ? (await log.page({}, { before: 0, limit: 1 })).origin
-          : await originIn(context, next.directory);
-      const name = origin || (flags.also[logs.length - 1] ?? next.directory ?? 'the first');
-      if (logs.some((other) => other.origin === name))
+          : await originIn(context, directory);
+      const name = origin || (flags.also.at(-rest.length - 1) ?? directory ?? 'the first');
+      const same = logs.find((other) => other.origin === name);
+      if (same?.address && client) return open(logs, rest);
+      if (same)
         throw new CliError(EXIT.usage, `the log of ${name} is named twice: its entries would count twice`);
       const isBackup =
-        next.directory !== undefined &&
-        (await logFromDirectory(context, next.directory).read(BACKUP_MARKER)) !== undefined;
-      return open([...logs, { origin: name, log, isBackup }]);
+        directory !== undefined &&
+        (await logFromDirectory(context, directory).read(BACKUP_MARKER)) !== undefined;
+      return open([...logs, { origin: name, log, isBackup, client, directory }], rest);
     });
   };
-  return open([]);
+  if (listedBrokers(context, flags).length === 0) return open([], [flags, ...others]);
+  if (flags.index !== undefined) rejectUnusedOptions(command, ['index'], 'each broker uses its own index');
+  // A broker that `--also` adds is not missing from the cluster.
+  const addresses = flags.also.filter((name) => !name.includes('/') && name.includes(':'));
+  const remaining = others.filter((_, i) => !addresses.includes(flags.also[i]!));
+  return withCluster(context, flags, ({ brokers }) => open(brokers, remaining), addresses);
 }
+
+/** Like `withQueryableLog`, but merges the logs of the brokers in the client profile's `controls`. */
+export const withClusterLog: typeof withQueryableLog = (context, flags, command, ask) =>
+  listedBrokers(context, flags).length === 0 || flags.index !== undefined
+    ? withQueryableLog(context, flags, command, ask)
+    : withCluster(context, flags, ({ log, brokers }) => ask(log, brokers[0]!.client));
 
 /** Reads the origin, which is the first line of the tree head or checkpoint. */
 async function originIn(context: CliContext, directory: string): Promise<string | undefined> {

@@ -12,7 +12,8 @@ import { timeOrAgo } from '../../input/time.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { requireComplete } from '../query/completeness.ts';
-import { coverageText, type LogFlags, withLogOptions, withQueryableLog } from '../query/open-log.ts';
+import { coverageText, type LogFlags, withLogOptions } from '../query/open-log.ts';
+import { withClusterLog } from '../query/several-logs.ts';
 import { periodCoverage } from './pruned-period.ts';
 import { type Access, reviewedPolicy, section } from './reviewed-policy.ts';
 
@@ -34,7 +35,7 @@ export function addAccessReview(audit: Command, context: CliContext): void {
     .option('--policy <file>', 'review this policy instead of the active one; required with --directory')
     .addHelpText('after', '\nExample:\n  lastmile audit access-review --since 90d\n')
     .action(async (flags: Flags, asGiven: Command) => {
-      const report = await withQueryableLog(context, flags, asGiven, async (log, client) =>
+      const report = await withClusterLog(context, flags, asGiven, async (log, client) =>
         review(context, flags, log, await client?.audit('GetAccess', {})),
       );
       await write(context.stdout, flags.json === true ? json(report) : reviewText(report));

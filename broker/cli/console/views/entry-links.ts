@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { isDimension } from '../../../audit/query/dimensions.ts';
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
+import type { MergedRange } from '../../../audit/query/multi-log.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { normaliseFilterValue } from '../../audit/query/filter-options.ts';
 
@@ -69,4 +70,19 @@ export function leafIn(params: URLSearchParams, name: string): number {
   const text = params.get(name) ?? '';
   if (/^\d{1,15}$/.test(text)) return Number(text);
   throw new CliError(EXIT.usage, `\`${name}\` must be a leaf index, not \`${text}\``);
+}
+
+/** Formats the `before` parameter: a leaf index, or `ORIGIN=LEAF` for each log of a cluster. */
+export function rangeText({ before, each }: MergedRange): string {
+  return `${each ? new URLSearchParams(Object.entries(each).map(([origin, one]): [string, string] => [origin, `${one.before}`])) : before}`;
+}
+
+export function rangeIn(params: URLSearchParams): MergedRange | undefined {
+  const text = params.get('before');
+  if (text === null) return undefined;
+  if (!text.includes('=')) return { before: leafIn(params, 'before') };
+  const leaves = new URLSearchParams(text);
+  return {
+    each: Object.fromEntries([...leaves].map(([origin]) => [origin, { before: leafIn(leaves, origin) }])),
+  };
 }

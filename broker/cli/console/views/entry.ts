@@ -3,6 +3,7 @@
 import { claimSubject } from '../../../../policy/names/claim-name.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
+import { logsOf } from '../../../audit/query/multi-log.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { describeContext } from '../../audit/query/entry-table.ts';
 import { code, command, type Fields, fields, notice } from '../../document/builders.ts';
@@ -31,9 +32,10 @@ const LABELS: Readonly<Partial<Record<Field, string>>> = {
 
 export async function entry({ log, params }: ViewRequest): Promise<Document> {
   const leaf = leafIn(params, 'leaf');
-  const { entries, prunedBefore, logSize } = await part.entryAt(log, leaf);
+  const origin = params.get('log') ?? undefined;
+  const { entries, prunedBefore, logSize } = await part.entryAt(log, leaf, origin);
   const found = entries[0]?.entry;
-  const title = `Entry #${leaf}`;
+  const title = `Entry #${leaf}${origin ? ` of ${origin}` : ''}`;
   if (found === undefined) {
     const why =
       leaf >= logSize
@@ -43,9 +45,13 @@ export async function entry({ log, params }: ViewRequest): Promise<Document> {
           : "is outside your role's scope";
     return { title, gaps: [], sections: [{ blocks: [notice('warning', `This entry ${why}.`)] }] };
   }
+  const address = logsOf(log).find((one) => one.origin === origin)?.address;
+  const show = address
+    ? lastmileLine`audit show ${leaf} --control ${address}`
+    : lastmileLine`audit show ${leaf}`;
   const record: Block[] = [
     { type: 'details', summary: 'All fields as JSON', text: JSON.stringify(found, null, 2) },
-    command('Verify that the entry is in the signed log', lastmileLine`audit show ${leaf}`),
+    command('Verify that the entry is in the signed log', show),
   ];
   const sections = [{ blocks: [entryFields(found)] }, { title: 'Record', blocks: record }];
   return { title, gaps: [], sections };
@@ -63,7 +69,7 @@ export function entryFields(entry: Entry): Block {
     ['Detail', entry.detail === undefined ? '' : JSON.stringify(entry.detail)],
   ];
   return fields([
-    ['Time', [`${formatTime(entry.time, 'second')} `, { leaf: entry.leaf }]],
+    ['Time', [`${formatTime(entry.time, 'second')} `, part.citation(entry)]],
     ['Outcome', part.outcomeBadge(entry)],
     ['Caller', workloadLink(entry.subject)],
     ...(entry.key ? [['Key', keyLink(entry.key)] as const] : []),

@@ -1,5 +1,6 @@
 /** Traces an uploaded file or signature to the workload that signed it. */
 
+import { logsOf } from '../../../audit/query/multi-log.ts';
 import { CliError } from '../../../common/errors/cli-error.ts';
 import { EXPLANATIONS, VERDICT_LABELS } from '../../audit/find/findings-text.ts';
 import { type Finding, lookUp } from '../../audit/find/lookup.ts';
@@ -40,7 +41,10 @@ export async function find({ log, upload }: ViewRequest): Promise<Document> {
     subtitle: [code(upload.name), ', searched for in the whole log'],
     gaps,
     sections: [
-      ...results.map((one) => ({ title: one.name, blocks: resultOf(one, gaps.length === 0) })),
+      ...results.map((one) => ({
+        title: one.name,
+        blocks: resultOf(one, gaps.length === 0, logsOf(log)[0]!.address ? 'cluster' : 'broker'),
+      })),
       UPLOAD_FORM,
     ],
   };
@@ -60,11 +64,11 @@ function signaturesOf({ name, bytes }: Upload): { signatures: SearchItem[]; note
   }
 }
 
-function resultOf({ verdict, count, entries }: Finding, isComplete: boolean): Block[] {
+function resultOf({ verdict, count, entries }: Finding, isComplete: boolean, scope: string): Block[] {
   if (verdict === 'not-found') {
     const text = isComplete
-      ? 'Not found: this broker has no record of producing or signing it.'
-      : 'Not found, but the search was incomplete, so this broker may still have produced or signed it.';
+      ? `Not found: this ${scope} has no record of producing or signing it.`
+      : `Not found, but the search was incomplete, so this ${scope} may still have produced or signed it.`;
     return [notice(isComplete ? 'bad' : 'warning', text)];
   }
   const label = VERDICT_LABELS[verdict];

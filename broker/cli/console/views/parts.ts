@@ -5,8 +5,10 @@ import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { FAILURE_REASONS } from '../../../audit/query/denials.ts';
 import type { Field } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
+import { logsOf, mergedLog, originOf } from '../../../audit/query/multi-log.ts';
 import { firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { rowsOf, withDecision } from '../../audit/query/counts.ts';
 import { outcomeOf } from '../../audit/query/entry-table.ts';
 import { type Activity, countRequests } from '../../document/activity.ts';
@@ -31,7 +33,7 @@ export function table<Row>(
 }
 
 const ENTRY_COLUMNS: Readonly<Record<string, (entry: Entry) => Inline>> = {
-  Entry: ({ leaf }) => ({ leaf }),
+  Entry: citation,
   Time: ({ time }) => formatTime(time, 'second'),
   Outcome: outcomeBadge,
   Caller: ({ subject }) => workloadLink(subject),
@@ -40,6 +42,10 @@ const ENTRY_COLUMNS: Readonly<Record<string, (entry: Entry) => Inline>> = {
   'Reason or rule': ({ kind, reason, rule, detail }) =>
     kind === 'refusals' ? `${reason ?? ''} ×${detail?.['count']}` : (reason ?? rule ?? ''),
 };
+
+export function citation(entry: Entry): Inline {
+  return { leaf: entry.leaf, log: originOf(entry) };
+}
 
 export function entryTable(entries: readonly Entry[], empty: string): Block[] {
   return table(entries, empty, ENTRY_COLUMNS);
@@ -51,8 +57,16 @@ export function outcomeBadge(entry: Entry): Link {
 }
 
 /** `entries` is empty if the entry is pruned, outside the role's scope, or not written yet. */
-export function entryAt(log: LogQueries, leaf: number): ReturnType<typeof firstEntries> {
-  return firstEntries(log, {}, { from: leaf, before: leaf + 1 });
+export function entryAt(log: LogQueries, leaf: number, origin?: string): ReturnType<typeof firstEntries> {
+  const own = logsOf(log).find((one) => one.origin === (origin ?? ''));
+  if (own === undefined)
+    throw new CliError(
+      origin ? EXIT.incomplete : EXIT.usage,
+      origin
+        ? `the log of ${origin} was not read`
+        : `each broker has an entry ${leaf}: add log=ORIGIN to the address`,
+    );
+  return firstEntries(origin ? mergedLog([own]) : log, {}, { from: leaf, before: leaf + 1 });
 }
 
 /** Selects the entries that `activity` counted as uses. */

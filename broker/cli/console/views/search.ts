@@ -7,7 +7,7 @@ import { countRequests } from '../../document/activity.ts';
 import { code, hiddenFields, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Form, Inline } from '../../document/document.ts';
 import { formatCount, formatPeriod } from '../../document/format.ts';
-import { conditionsIn, filterIn, filterText, leafIn } from './entry-links.ts';
+import { conditionsIn, filterIn, filterText, rangeIn, rangeText } from './entry-links.ts';
 import { UPLOAD_FORM } from './find.ts';
 import { entryTable } from './parts.ts';
 import { periodFields, periodParameters } from './period.ts';
@@ -27,9 +27,9 @@ export async function search(request: ViewRequest): Promise<Document> {
   const isBlank = [...request.params.keys()].every((name) => name in periodParameters(request.params));
   const params = new URLSearchParams(isBlank ? `${request.params}&kind=key-use` : request.params);
   const filter = { ...filterIn(params), ...period };
-  const before = params.has('before') ? leafIn(params, 'before') : undefined;
+  const before = rangeIn(params);
   const counts = await countRequests(log, filter, []);
-  const { entries, rest } = await firstEntries(log, filter, { before });
+  const { entries, rest } = await firstEntries(log, filter, before);
   const requests = counts.groups.reduce((sum, { count }) => sum + count, 0);
   const merged =
     requests === counts.total ? '' : `, for ${formatCount(requests)} requests with repeated denials`;
@@ -58,7 +58,7 @@ export async function search(request: ViewRequest): Promise<Document> {
     before === undefined ? '' : [{ text: 'Newest entries', href: href(conditions, { ...period }) }, ' '],
     rest === undefined
       ? ''
-      : { text: 'Older entries', href: href(conditions, { ...period, before: `${rest.before}` }) },
+      : { text: 'Older entries', href: href(conditions, { ...period, before: rangeText(rest) }) },
   ];
   const results = entryTable(
     entries.map(({ entry }) => entry),

@@ -4,6 +4,7 @@ import { claimSubject } from '../../../../policy/names/claim-name.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { FAILURE_REASONS } from '../../../audit/query/denials.ts';
 import { evidenceOf } from '../../../audit/query/dimensions.ts';
+import { logsOf } from '../../../audit/query/multi-log.ts';
 import { countAll, firstEntries } from '../../../audit/query/queries.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -94,7 +95,10 @@ async function denialsOf({ log, period }: ViewRequest, workload: string): Promis
     Reason: ({ name }) => code(name),
     Operation: ({ values }) => values[1]!,
     Key: ({ values }) => keyLink(values[2]),
-    Latest: ({ lastAt, lastLeaf }) => [`${formatTime(lastAt)} `, { leaf: lastLeaf! }],
+    Latest: ({ lastAt, lastLeaf }) => [
+      `${formatTime(lastAt)} `,
+      logsOf(log)[0]!.address ? '' : { leaf: lastLeaf! },
+    ],
     Denials: ({ denials }) => denials,
   });
 }
@@ -111,7 +115,7 @@ async function identityOf({ log, period }: ViewRequest, id: string) {
     regroup(groups, (values) => [values[i]!])
       .map((group) => ({ ...group, kind, label, name: group.values[0]! }))
       .filter(({ name }) => name !== '')
-      .sort((a, b) => b.firstLeaf - a.firstLeaf),
+      .sort((a, b) => b.firstAt.localeCompare(a.firstAt) || b.firstLeaf - a.firstLeaf),
   );
   const older = new Set(rows.filter(({ kind }) => kind === 'credential').slice(MAX_CREDENTIALS));
   const latest = entries[0]?.entry;
@@ -129,7 +133,7 @@ async function identityOf({ log, period }: ViewRequest, id: string) {
     rows.length,
   );
   if (latest !== undefined)
-    blocks.push(paragraph(['Latest evidence, from ', { leaf: latest.leaf }]), fields(evidenceFields(latest)));
+    blocks.push(paragraph(['Latest evidence, from ', part.citation(latest)]), fields(evidenceFields(latest)));
   const claims = ((latest && evidenceOf(latest)) ?? []).flatMap(({ issuer, claims = {} }) =>
     Object.entries(claims).map(([name, value]) => `claim ${claimSubject(`${issuer}`, name, `${value}`)}`),
   );

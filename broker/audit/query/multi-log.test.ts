@@ -1,0 +1,50 @@
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { signatureDraft } from '../../../test/fakes/aged-log.ts';
+import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
+import { findGaps } from './completeness.ts';
+import { mergedLog, originOf } from './multi-log.ts';
+import { allPages, countAll } from './queries.ts';
+
+const USES = { kind: 'key-use' };
+const ORDER = [...'aabcacccbaabbbbbca'];
+const fixtures = { a: new AuditLogFixture(), b: new AuditLogFixture(), c: new AuditLogFixture() };
+const logs = [];
+
+beforeAll(async () => {
+  const open = {};
+  for (const [origin, fixture] of Object.entries(fixtures)) {
+    open[origin] = await fixture.open();
+    logs.push({ origin, log: open[origin].reader.questions({}) });
+  }
+  for (const [i, origin] of ORDER.entries()) {
+    for (const { clock } of Object.values(fixtures)) await clock.advance(1);
+    await open[origin].append(signatureDraft('spiffe://example.org/api', `${i}`));
+  }
+});
+afterAll(() => Promise.all(Object.values(fixtures).map((fixture) => fixture.close())));
+
+it.each([1, 2, 5, 50])('returns each entry once and in order of time, in pages of %i', async (limit) => {
+  for (const oldestFirst of [true, false]) {
+    const pages = await Array.fromAsync(allPages(mergedLog(logs), USES, { limit, oldestFirst }));
+    const origins = pages.flatMap(({ entries }) => entries.map(({ entry }) => originOf(entry)));
+    expect(origins).toEqual(oldestFirst ? ORDER : ORDER.toReversed());
+  }
+});
+
+it('adds up the counts', async () => {
+  expect(await countAll(mergedLog(logs), USES, ['workload'])).toMatchObject({
+    total: ORDER.length,
+    groups: [{ count: ORDER.length }],
+  });
+});
+
+it('reports a missing broker, and names the log that was pruned', async () => {
+  const pruned = { ...logs[1].log, page: async () => ({ start: { prunedBefore: 256 } }) };
+  const log = mergedLog([
+    { ...logs[0], unread: ['c is missing'] },
+    { origin: 'b', log: pruned },
+  ]);
+  expect(await findGaps([{ origin: '', log }], [], {}, '')).toMatchObject([
+    [{ message: 'c is missing' }, { message: expect.stringMatching(/^b: .*pruned/) }],
+  ]);
+});
