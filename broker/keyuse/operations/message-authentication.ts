@@ -64,7 +64,7 @@ export class MessageAuthentication {
       const { value } = performed.value;
       // Compare the full length in constant time. A truncated MAC is not valid.
       const valid = sameBytes(value, request.mac);
-      const leafIndex = await this.#steps.conclude(performed, undefined);
+      const leafIndex = await this.#steps.conclude(performed, undefined, { valid });
       return { valid, version: permitted.version.version, leafIndex };
     });
   }
