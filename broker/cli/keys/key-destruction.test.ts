@@ -36,3 +36,12 @@ it('keys destroy says until when it can be taken back, and loses nothing that is
     /^app\/box@1 will not be destroyed, and remains compromised/,
   );
 });
+
+it.each(['bound', 'created'])(
+  'keys destroy warns of other users only for an adopted object: %s',
+  async (provenance) => {
+    shell.answers('DestroyKeyVersion', { version: { provenance } });
+    const { out } = await shell.run(['keys', 'destroy', 'app/box@1', '--reason', 'old']);
+    expect(out.includes('Other applications may still use it')).toBe(provenance === 'bound');
+  },
+);

@@ -10,6 +10,9 @@ import type { CliContext } from '../shared/context.ts';
 import { json, printable, table, write } from '../shared/output.ts';
 import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
+const SHARED_OBJECT =
+  '. Warning: this key was on the token before it was imported. Other applications may still use it directly, which the audit log does not show, and they will lose it too';
+
 interface DestroyFlags extends ConnectionFlags {
   readonly reason: string;
   readonly abandon?: number;
@@ -80,7 +83,7 @@ function addDestroy(keys: Command, context: CliContext): void {
           [...wanted.keys()],
           (id) => client.admin('DestroyKeyVersion', { ...wanted.get(id)!, reason, abandon }),
           ({ version, unseen }, id) =>
-            `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`}`,
+            `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`}${version?.provenance === 'bound' ? SHARED_OBJECT : ''}`,
         ),
       );
     });
