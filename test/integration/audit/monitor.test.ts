@@ -7,6 +7,7 @@ import { expect, it, onTestFinished } from 'vitest';
 import { parseDocument } from 'yaml';
 import { MAIN, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { operator } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
 
 it('a monitor confirms the commitments of a broker, misses it when it is killed, and follows it when it is back', async () => {
   let instance = await startInstance();
@@ -47,4 +48,26 @@ it('a monitor confirms the commitments of a broker, misses it when it is killed,
   expect(await next()).toMatchObject({ event: 'alarm', kind: 'silent' });
   instance = await instance.serveAgain();
   expect(await next()).toMatchObject({ event: 'cleared', kind: 'silent' });
+});
+
+it('reports no stop for a broker that has not reached its first checkpoint', async () => {
+  const instance = await startInstance({
+    prepare: (directory) =>
+      editYaml({ directory }, (yaml) => yaml.setIn(['audit', 'checkpoint_interval'], '1h')),
+  });
+  onTestFinished(async () => void (await instance.stop()));
+  await using admin = await operator(instance);
+  const { verifierKey } = await admin.audit('GetCheckpoint', {});
+  const { directory } = instance;
+  const where = [
+    '--instance',
+    directory,
+    '--state',
+    join(directory, 'monitor.db'),
+    '--verifier-key',
+    verifierKey,
+  ];
+  expect(await runLastmile(['audit', 'monitor', '--once', '--grace', '100ms', ...where])).toContain(
+    'no alarm',
+  );
 });

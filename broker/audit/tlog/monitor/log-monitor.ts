@@ -86,6 +86,11 @@ export class LogMonitor {
     return this.#awaited !== undefined;
   }
 
+  /** True if no checkpoint shows a running broker: there is none, or the latest ends with a shutdown. */
+  get awaitsStart(): boolean {
+    return this.#checkpoint === '' || this.#recomputed.facts.isClosed;
+  }
+
   get summary(): MonitorSummary {
     const { edge, chains, facts } = this.#recomputed;
     return {

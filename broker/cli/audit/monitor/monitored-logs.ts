@@ -19,7 +19,10 @@ export interface LogFlags extends ConnectionFlags, TrustFlags, OriginsFlags {
   readonly directory: readonly string[];
 }
 
-export type Source = (use: (log: PublishedLog) => Promise<void>) => Promise<void>;
+/** `publish` asks a broker to sign a checkpoint now. A copy has none. */
+export type Source = (
+  use: (log: PublishedLog, publish?: () => Promise<unknown>) => Promise<void>,
+) => Promise<void>;
 
 interface MonitoredLog extends Pick<MonitorOptions, 'origin' | 'keys' | 'witnessPolicy' | 'listed'> {
   readonly source: Source;
@@ -71,7 +74,9 @@ function sourcesOf(context: CliContext, flags: LogFlags, origins: readonly strin
   const broker =
     (connection: ConnectionFlags): Source =>
     (use) =>
-      withControlClient(context, connection, (client) => use(logFromBroker(client)));
+      withControlClient(context, connection, (client) =>
+        use(logFromBroker(client), () => client.audit('GetCheckpoint', { fresh: true })),
+      );
   const add = (given: string, sourceAt: (place: string) => Source): void => {
     const named = origins.find((origin) => given.startsWith(`${origin}=`));
     const origin = named ?? only;

@@ -40,13 +40,20 @@ export async function watch(options: WatchOptions, signal: AbortSignal): Promise
   };
   for (let hasConnected = false; ; await pause(intervalMs)) {
     try {
-      await source(async (log) => {
+      await source(async (log, publish) => {
         hasConnected = true;
-        for (begunAt = Date.now(); !once; await pause(intervalMs)) {
-          await monitor.check(log);
-          await report();
-        }
+        begunAt = Date.now();
         await monitor.check(log);
+        // A broker that has just started serves the checkpoint of its shutdown. If it signs no other, the alarm stays.
+        if (monitor.awaitsStart && (await publish?.().catch(() => undefined))) {
+          begunAt = Date.now();
+          await monitor.check(log);
+        }
+        while (!once) {
+          await report();
+          await pause(intervalMs);
+          await monitor.check(log);
+        }
         if (!monitor.awaitsWitnesses) return;
         await pause(graceMs);
         await monitor.check(log);
