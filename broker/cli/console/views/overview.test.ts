@@ -117,3 +117,29 @@ it('shows findings, token problems and paused rotations with their commands', as
     /F-7: canary.*lastmile findings show F-7.*check the cable.*lastmile tokens list.*rotation resume 'a b' --reason/s,
   );
 });
+
+it('leads with compromised keys, misuse and freezes, and says what is contained', async () => {
+  const lead = async () => renderMarkdown(await show()).split('Denials')[0];
+  const at = new Date(fixture.clock.now()).toISOString();
+  const finding = {
+    id: 'F-7',
+    signal: 'canary',
+    severity: 'alert',
+    workload: 'thief',
+    text: 'why',
+    firstAt: at,
+    lastAt: at,
+  };
+  answers.ListFindings.findings = [finding];
+  expect(await lead()).toContain('cannot tell whether a freeze');
+  answers.ListFreezes = { freezes: [] };
+  expect(await lead()).toMatch(/Suspected misuse.*thief.*Not contained/);
+  answers.ListFreezes = { freezes: [{ kind: 'workload', subject: 'thief' }] };
+  answers.ListFindings.findings = [{ ...finding, acknowledged: true, misuse: true }];
+  for (const operation of ['Admin.CompromiseKeyVersion', 'Admin.Unfreeze'])
+    await log.append(draftOf('operator', { kind: 'method', operation, performed: 'yes' }));
+  expect(await lead()).toMatch(
+    /compromised.*payments.jwt.*Confirmed misuse.*Contained by.*Frozen now.*thief.*lifted in this period: 1/s,
+  );
+  expect(renderMarkdown(await show())).toContain('No open findings');
+});

@@ -8,6 +8,7 @@ import type { Block, Document, Inline, Stat, Tone } from '../../document/documen
 import { formatCount, formatPeriod, formatTime } from '../../document/format.ts';
 import { keyLink, searchLink, workloadLink } from '../../document/links.ts';
 import { findingTable, markersOf } from './findings.ts';
+import { headline } from './headline.ts';
 import * as part from './parts.ts';
 import { panel, type ViewRequest } from './view.ts';
 
@@ -19,13 +20,16 @@ const MAX_FINDINGS = 3;
 export async function overview(request: ViewRequest): Promise<Document> {
   const { client, log, period } = request;
   let detector: ListFindingsResponse__Output | undefined;
+  let history: ListFindingsResponse__Output['findings'] = [];
   const totals = await activity(log, {}, period);
   const allowed = part.usesOf(totals);
   const [workloads, keys, findings, tokens, rotations] = await Promise.all([
     part.usageBy(log, allowed, 'workload'),
     part.usageBy(log, { ...allowed, allOf: [{ not: { key: '' } }] }, 'key'),
     panel(async () => {
-      detector = await client.audit('ListFindings', {});
+      const all = await client.audit('ListFindings', { includeAcknowledged: true });
+      history = all.findings;
+      detector = { ...all, findings: history.filter(({ acknowledged }) => !acknowledged) };
       return await findingBlocks(request, detector);
     }),
     panel(() => tokenBlocks(request)),
@@ -48,7 +52,7 @@ export async function overview(request: ViewRequest): Promise<Document> {
     subtitle: formatPeriod(period),
     gaps: [...totals.gaps, ...(detector?.problems ?? [])],
     sections: [
-      { blocks: [{ type: 'stats', stats }] },
+      { blocks: [...(await panel(() => headline(request, history))), { type: 'stats', stats }] },
       { title: 'Uses and denials', blocks: [{ ...totals.timeline, markers, markerName: 'Open findings' }] },
       { title: 'Open findings', blocks: findings },
       { title: 'Busiest workloads', half: true, blocks: [busiest(workloads, workloadLink)] },
