@@ -1,9 +1,10 @@
 /** Lays out an incident report for people to read. */
 
 import type { ImpactReport } from '../../incident/impact/report.ts';
+import { harmOf } from '../audit/impact/conclusion.ts';
 import { code, joined, notice, paragraph } from '../document/builders.ts';
 import type { Block, Document, Inline, Stat } from '../document/document.ts';
-import { formatTime } from '../document/format.ts';
+import { formatCount, formatTime } from '../document/format.ts';
 import * as part from './blocks.ts';
 import { actor, cited, table, when } from './blocks.ts';
 import type { IncidentReport } from './incident.ts';
@@ -16,6 +17,7 @@ const HARMS = {
   'data-lost': 'disclosed plaintexts or data keys',
 };
 const OUTCOMES = { done: '', failed: 'failed', unknown: 'outcome unknown', 'no-effect': 'dry run or search' };
+const MAX_WORKLOADS = 5;
 const NO_SUBJECT =
   'Not assessed: no freeze, compromised key or acknowledged finding with this reference names a subject.';
 
@@ -55,10 +57,13 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
   const isRotationOpen = open.some((step) => step.startsWith('Rotate '));
   const basis = `The assessment starts ${report.impactBasis}. It includes legitimate uses by the same subjects.`;
   const sections = part.sectionsOf({
-    '': [{ type: 'stats', stats }, report.notes.map((note) => notice('warning', note))],
+    '': [headline(report), { type: 'stats', stats }, report.notes.map((note) => notice('warning', note))],
     Summary: [
       part.list(subjects),
       part.fields({
+        'Key uses':
+          uses &&
+          `${formatCount(report.usesBefore)} before the first sign (${formatTime(report.firstSignAt, 'second')}), ${formatCount(uses - report.usesBefore)} from then on`,
         'Times run from': [`${start.text} (`, when(start), ')'],
         'Time to freeze': measured(timeToFreeze),
         'Time to rotate': [
@@ -100,6 +105,23 @@ export function incidentDocument(report: IncidentReport & { detector?: string | 
     gaps: report.gaps,
     sections: [...sections, part.CITATION_NOTE],
   };
+}
+
+function headline({ impact, gaps, containment }: IncidentReport): Block {
+  if (impact.length === 0) return notice('warning', `The impact is not assessed. ${containment}`);
+  const names = [...new Set(impact.flatMap(({ activity }) => activity.map(({ workload }) => workload)))];
+  const more = names.length > MAX_WORKLOADS ? ` and ${formatCount(names.length - MAX_WORKLOADS)} more` : '';
+  const callers = [
+    ' The requests came from ',
+    joined(names.slice(0, MAX_WORKLOADS).map((name) => code(name))),
+    `${more}.`,
+  ];
+  const isHarmed = impact.some(({ uses, keys }) => uses + keys.length > 0);
+  return notice(isHarmed ? 'bad' : 'warning', [
+    harmOf(impact, gaps.length > 0),
+    names.length > 0 ? callers : '',
+    ` ${containment}`,
+  ]);
 }
 
 function timeline(report: IncidentReport): Block[] {

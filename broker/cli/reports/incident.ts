@@ -3,14 +3,16 @@
 import { commandName, lastmile, shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { assessImpact } from '../../incident/impact/impact.ts';
+import { sumOf, USED } from '../../incident/impact/log-snapshot.ts';
 import type { Citation, ImpactQuery, ImpactReport, Suspect } from '../../incident/impact/report.ts';
 import { SUSPECT_KINDS } from '../../incident/impact/report.ts';
+import { containmentOf } from '../audit/impact/conclusion.ts';
 import { nextSteps } from '../audit/impact/next-steps.ts';
 import * as records from './log-records.ts';
 import { byTime, type Change, citationOf, type Finding, type Logs } from './log-records.ts';
 
 const DAY_MS = 86_400_000;
-/** Related findings and freezes are gathered from this long before the first entry with the reference. */
+/** Findings and freezes are gathered from this long before the first command, and uses before the first sign. */
 const LOOKBACK_MS = 7 * DAY_MS;
 const EXAMPLES = 10;
 /** These count a whole hour, whose first requests may be legitimate. The sign of misuse is the finding itself. */
@@ -108,30 +110,35 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     : sign
       ? { ...citationOf(sign), text: `the first sign of misuse, in finding ${sign.id}` }
       : { ...citationOf(opening), text: "the incident's first audit entry" };
-  const since = query.since ?? before.map(({ firstAt }) => firstAt).sort()[0] ?? from;
-  const impact = await assessSubjects(logs, subjects, since, now);
+  const firstSignAt = [start.time, opening.time, ...before.map(({ firstAt }) => firstAt)].sort()[0]!;
+  // A sign shows when misuse was noticed, not when it began.
+  const since = query.since ?? shifted(firstSignAt, -LOOKBACK_MS);
+  const { impact, usesBefore } = await assessSubjects(logs, subjects, { since, firstSignAt, now });
   // An unfreeze without its freeze shows that the incident began before the entries that are left.
   const isOlder = subjects.some(({ frozen, unfrozen }) => unfrozen && !frozen);
   const gaps = await records.gapsOf(logs, { since: isOlder ? '' : [since, from, start.time].sort()[0] });
   const isCut = gaps.length === 0 && (await records.gapsOf(logs, {}, false)).length > 0;
   for (const { name } of subjects.filter(({ kind }) => kind === 'trust-domain'))
     gaps.push(`the impact on trust domain ${name} is not assessed: run ${lastmile`audit impact --ca FILE`}`);
-  const open = [...impactSteps(impact, subjects, rotations), ...closingSteps(attempts, findings, subjects)];
+  gaps.push(...impact.flatMap((report) => report.gaps));
+  const remaining = withoutUnfrozen(impact, subjects);
+  const open = [...impactSteps(remaining, rotations), ...closingSteps(attempts, findings, subjects)];
   const found = { subjects, findings, actions, attempts, rotations, impact };
   return {
     reference,
     generatedAt: new Date(now).toISOString(),
-    gaps: [...new Set([...gaps, ...impact.flatMap((report) => report.gaps)])],
+    gaps: [...new Set(gaps)],
     notes: isCut ? [OLDER_COMMANDS] : [],
     start,
     ...responseTimes(start, actions, rotations),
     ...found,
+    firstSignAt,
+    usesBefore,
+    containment: containmentOf(remaining, gaps.length > 0 || impact.length === 0),
     open: [...new Set(open)].map((step) => step.replaceAll("'…'", () => shellWord(reference))),
     impactBasis: query.since
       ? 'at the time given with --since'
-      : sign
-        ? 'at the first request that a finding counts; if the compromise began earlier, give --since'
-        : '7 days before the first entry with the reference, because no finding dates the compromise; set it with --since',
+      : '7 days before the first sign of the incident; if the compromise began earlier, give --since',
     claims: await claimsOf(logs, reference),
   };
 }
@@ -140,7 +147,7 @@ function subjectOf(id: string, freezes: readonly Change[]) {
   const [kind = '', name = ''] = id.split(/ (.*)/s);
   const [frozen, last] = [freezes.find((one) => one.kind === 'freeze'), freezes.at(-1)];
   const unfrozen = last?.kind === 'unfreeze' ? citationOf(last) : undefined;
-  return { kind, name, frozen: frozen && citationOf(frozen), unfrozen };
+  return { kind, name, frozen: frozen && citationOf(frozen), unfrozen, changedAt: last?.time };
 }
 
 function unknownReference(reference: string, gaps: readonly string[]): CliError {
@@ -221,20 +228,32 @@ function responseTimes(
 }
 
 /** Assesses callers first. A key that they used is a consequence, and so does not count as stolen itself. */
-async function assessSubjects(logs: Logs, subjects: readonly Subject[], since: string, now: number) {
+async function assessSubjects(
+  logs: Logs,
+  subjects: readonly Subject[],
+  { since, firstSignAt, now }: { since: string; firstSignAt: string; now: number },
+) {
+  let usesBefore = 0;
   const reports: ImpactReport[] = [];
   const assess = async (query: Omit<ImpactQuery, 'limit'>, ends: readonly (Citation | undefined)[]) => {
     if (query.suspects.length === 0) return;
     const until = ends.every((end) => end !== undefined) ? ends.toSorted(byTime).at(-1)?.time : undefined;
     const assessed = await assessImpact(logs, { ...query, since, until, limit: EXAMPLES }, now);
-    reports.push(...assessed.map(({ report }) => report));
+    for (const [i, { report, affected }] of assessed.entries()) {
+      reports.push(report);
+      usesBefore += sumOf(
+        await records.countsOf([logs[i]!], { allOf: [USED, affected], until: firstSignAt }, 'kind'),
+      );
+    }
   };
   const isKnown = (one: Subject): one is Subject & Suspect => SUSPECT_KINDS.some((kind) => kind === one.kind);
   const known = subjects.filter(isKnown);
   const suspectsOf = (list: Suspect[]) => ({ suspects: list.map(({ kind, name }) => ({ kind, name })) });
   const callers = known.filter(({ kind }) => kind !== 'key' && kind !== 'token');
-  // Uses after an unfreeze are legitimate again. A subject that is still frozen has none.
-  const ends = callers.filter(({ frozen, unfrozen }) => unfrozen || !frozen).map(({ unfrozen }) => unfrozen);
+  // Uses after the last unfreeze are legitimate again, unless another subject was not yet frozen by then.
+  const isFrozenInTime = ({ changedAt }: Subject) =>
+    changedAt !== undefined && callers.some(({ unfrozen }) => unfrozen && unfrozen.time > changedAt);
+  const ends = callers.filter((one) => one.unfrozen || !isFrozenInTime(one)).map(({ unfrozen }) => unfrozen);
   await assess(suspectsOf(callers), ends);
   for (const { name, unfrozen } of subjects.filter(({ kind }) => kind === 'claim')) {
     const [, issuer, claim = '', value = ''] = /^([^:]+):([^=]+)=(.+)$/s.exec(name) ?? [];
@@ -248,16 +267,19 @@ async function assessSubjects(logs: Logs, subjects: readonly Subject[], since: s
   // Versions that were created after the freeze are replacements.
   const frozen = held.map((one) => one.frozen);
   await assess(suspectsOf(held), frozen);
-  return reports;
+  return { impact: reports, usesBefore };
 }
 
-function impactSteps(impact: ImpactReport[], subjects: Subject[], rotations: Rotation[]): string[] {
-  const rotating = rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
-  // Omit the advice to freeze a subject that was deliberately unfrozen, and to export the entries.
+/** Omits the advice to freeze a subject that was deliberately unfrozen, and to export the entries. */
+function withoutUnfrozen(impact: ImpactReport[], subjects: Subject[]): ImpactReport[] {
   const lifted = subjects.filter(({ unfrozen }) => unfrozen);
   const names = lifted.map(({ kind, name }) => (kind === 'claim' ? name.split(':')[0] : name));
   const isSuspect = ({ name }: Suspect) => !names.includes(name);
-  const remaining = impact.map((one) => ({ ...one, uses: 0, suspects: one.suspects.filter(isSuspect) }));
+  return impact.map((one) => ({ ...one, uses: 0, suspects: one.suspects.filter(isSuspect) }));
+}
+
+function impactSteps(remaining: ImpactReport[], rotations: Rotation[]): string[] {
+  const rotating = rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
   return [
     ...nextSteps(remaining).filter((step) => !rotating.some((key) => step.startsWith(`Rotate ${key}:`))),
     ...rotating.map((key) => `Finish the rotation of ${key}: ${lastmile`keys rotation list`}`),

@@ -140,13 +140,12 @@ describe('incident report', () => {
     expect(report).toMatchObject({
       start: { time: began },
       timeToFreeze: { ms: 2000 },
-      impact: [{ uses: 1 }],
+      impact: [{ uses: 2 }],
+      usesBefore: 1,
       gaps: [],
     });
     expect(report.open.join('\n')).toContain(`lastmile findings acknowledge ${related} --reason INC-12`);
-    expect((await incident('INC-12', { since: new Date(0).toISOString() })).impact).toMatchObject([
-      { uses: 2 },
-    ]);
+    expect((await incident('INC-12', { since: began })).impact).toMatchObject([{ uses: 1 }]);
   });
 
   it('measures from when a rate became unusual, but assesses the whole hour that it counts', async () => {
@@ -158,8 +157,30 @@ describe('incident report', () => {
     await freeze('INC-12');
     expect(await incident()).toMatchObject({
       timeToFreeze: { ms: MINUTE },
-      impact: [{ since: began, uses: 1 }],
+      firstSignAt: began,
+      impact: [{ uses: 1 }],
     });
+  });
+
+  it('looks back from a freeze that is older than the first command', async () => {
+    await use('thief', { operation: 'decrypt' });
+    pass(DAY);
+    await freeze('canary', { subject: 'lastmile' });
+    pass(10 * DAY);
+    await unfreeze('INC-12');
+    expect(await incident()).toMatchObject({
+      impact: [{ uses: 1 }],
+      containment: 'Contained at the broker.',
+    });
+  });
+
+  it("does not end one subject's impact at the unfreeze of another", async () => {
+    await freeze('INC-12');
+    await unfreeze('INC-12');
+    pass(MINUTE);
+    await use('other');
+    await freeze('INC-12', {}, { what: 'workload', whom: 'spiffe://example.org/other' });
+    expect((await incident()).impact).toMatchObject([{ uses: 1 }]);
   });
 
   it('reports no time to freeze if the freeze is the first known event', async () => {

@@ -36,6 +36,7 @@ export async function affectedKeys(
     ['version', 'operation', 'key', 'workload'],
   );
   const byVersion = Map.groupBy(groups, ({ values: [version, , key] }) => `${key}@${version}`);
+  const byKey = Map.groupBy(groups, ({ values }) => values[2]);
   const states = await statesOf(inquiry, names);
   return harmed.map(({ key, version, harm }) => {
     const uses = byVersion.get(`${key}@${version}`) ?? [];
@@ -50,6 +51,7 @@ export async function affectedKeys(
       standing: standingOf((state?.name ?? 'active') as KeyState, next !== undefined),
       state,
       successor: next && { version: next[0], ...cite(next[1], next[1].origin) },
+      operations: [...new Set(byKey.get(key)?.map(({ values }) => values[1]!))].sort(),
       dependents: regroup(uses, (values) => values.slice(3))
         .map((group) => ({ workload: group.values[0]!, ...spanOf(group) }))
         .sort((one, other) => other.lastLeaf - one.lastLeaf),

@@ -278,13 +278,16 @@ describe('what is still in use', () => {
     });
   });
 
-  it('JWTs that were not read are not called expired', async () => {
+  it('an old JWT behind many expired ones, or else the report has a gap', async () => {
     await use('thief', { operation: 'sign-jwt', inputs: { expires: fixture.clock.now() + 1 } });
     await Promise.all(
-      Array.from({ length: 500 }, () => use('thief', { operation: 'sign-jwt', inputs: { expires: 1 } })),
+      Array.from({ length: 1100 }, () => use('thief', { operation: 'sign-jwt', inputs: { expires: 1 } })),
     );
-    expect((await impact(THIEF)).jwts).toMatchObject({ count: 0, expired: 500, unexamined: 1 });
-    expect((await impact(THIEF, { limit: 2000 })).jwts).toMatchObject({ count: 1, unexamined: 0 });
+    expect(await impact(THIEF, { limit: 1 })).toMatchObject({ gaps: [], jwts: { count: 1, expired: 1100 } });
+    expect(await impact(THIEF, { examine: 1050 })).toMatchObject({
+      gaps: [expect.stringContaining('1050 of 1101')],
+      jwts: { count: 0, expired: 1050, unexamined: 51 },
+    });
   });
 
   it('a workload, unless a freeze is known to hold', async () => {
@@ -370,4 +373,28 @@ it('finds a measurement given in upper case, and lists its values until they are
     await own('freeze', { what: 'claim', whom });
   }
   expect((await impact('issuer github', { claims })).suspects[0]?.frozen).toBeDefined();
+});
+
+it('clears a known-good measurement in any spelling', async () => {
+  const [lower, upper] = ['ab'.repeat(32), 'CD'.repeat(32)];
+  for (const pcr0 of [lower, upper, 'main']) await use('api', showing({ pcr0 }));
+  const knownGood = new Set([`0x${lower.toUpperCase()}`, upper.toLowerCase(), 'MAIN']);
+  const { split } = await impact('issuer github', { split: { claim: 'pcr0', knownGood } });
+  expect(split).toMatchObject({ knownGoodUses: 2, values: [{ value: 'main' }] });
+});
+
+it('finds a data key that was unwrapped before many other decryptions', async () => {
+  await use('api', { operation: 'generate-data-key', output: sealed('key') });
+  await use('api', { operation: 'encrypt', output: sealed('card') });
+  const names = ['key', ...Array(1100).fill('card')];
+  await Promise.all(names.map((name) => use('thief', { operation: 'decrypt', input: sealed(name) })));
+  expect((await impact(THIEF, { limit: 1 })).dataKeys).toMatchObject({ count: 1, untraced: 0 });
+});
+
+it('counts a JWT from the response cache once, with the expiry of the original', async () => {
+  for (const who of ['thief', 'api']) {
+    const repeats = await use(who, { operation: 'sign-jwt', inputs: { expires: 1 } });
+    for (const _ of [1, 2]) await use('thief', { operation: 'sign-jwt', performed: 'no', repeats });
+  }
+  expect((await impact(THIEF)).jwts).toMatchObject({ count: 0, expired: 2 });
 });

@@ -9,13 +9,19 @@ import type { Filter } from '../../audit/query/filter.ts';
 import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { tally } from './activity.ts';
 import { affectedKeys } from './affected-keys.ts';
+import { examine } from './examination.ts';
 import { LogSnapshot, RELEASED, regroup, spanOf, sumOf } from './log-snapshot.ts';
-import type { Activity, ImpactQuery, ImpactReport, Listed, Window } from './report.ts';
+import {
+  type Activity,
+  DEFAULT_EXAMINED,
+  type ImpactQuery,
+  type ImpactReport,
+  type Listed,
+  type Window,
+} from './report.ts';
 import { dataKeysOf, stillValid, useOf } from './results.ts';
 import { describeSuspects, type ResolvedSuspect, resolveSuspects, unionOf } from './suspects.ts';
 
-/** At least this many decryptions, JWTs and certificates are read individually. Counts come from the index. */
-const MIN_EXAMINED = 500;
 /** All traced credentials must fit in one query. */
 const MAX_CREDENTIALS = 10_000;
 
@@ -76,38 +82,43 @@ async function findingsOf(inquiry: LogSnapshot, question: ImpactQuery, now: numb
   const all = await tally(inquiry, [affected]);
   const { rows: activity, uses } = all;
 
-  const read = async (rows: readonly Activity[], filter: Filter, most: number): Promise<Listed<Entry>> => {
+  const read = async (rows: readonly Activity[], filter: Filter): Promise<Listed<Entry>> => {
     const count = sumOf(rows);
     const before = rows.reduce((end, { lastLeaf }) => Math.max(end, lastLeaf + 1), 0);
     // Put `filter` first. Its index columns have few values, and if it matches nothing, the large columns are not read.
-    return { count, listed: await inquiry.entries([filter, affected], Math.min(count, most), before) };
+    return { count, listed: await inquiry.entries([filter, affected], Math.min(count, limit), before) };
   };
-  const released = (operation: readonly string[], most = limit) =>
+  const released = (operation: readonly string[]) =>
     read(
       uses.filter((row) => row.outcome === 'released' && operation.includes(row.operation)),
       { ...RELEASED, operation },
-      most,
     );
-  const examined = (operation: string) => released([operation], Math.max(limit, MIN_EXAMINED));
-  const shown = ({ count, listed }: Listed<Entry>) => ({ count, listed: listed.slice(0, limit).map(useOf) });
+  const most = question.examine ?? Math.max(limit, DEFAULT_EXAMINED);
+  const examined = (operation: string) => examine(inquiry, affected, uses, operation, most);
+  const shown = ({ count, listed }: Listed<Entry>) => ({ count, listed: listed.map(useOf) });
 
   const signing = new Set(uses.map(({ operation }) => operation).filter((name) => name.startsWith('sign')));
   const unknown = uses.filter(({ outcome }) => outcome === 'unknown');
-  const decrypted = await examined('decrypt');
   const keys = await affectedKeys(inquiry, resolved, all, window);
   const withdrawn = keys.filter(({ standing }) => standing === 'withdrawn');
   return {
     affected,
     uses: sumOf(uses),
-    dataKeys: await dataKeysOf(inquiry, affected, await released(['generate-data-key']), decrypted, limit),
+    dataKeys: await dataKeysOf(
+      inquiry,
+      affected,
+      await released(['generate-data-key']),
+      examined('decrypt'),
+      limit,
+    ),
     signed: shown(await released([...signing])),
-    decrypted: shown(decrypted),
+    decrypted: shown(await released(['decrypt'])),
     maced: shown(await released(['mac'])),
     encrypted: shown(await released(['encrypt', 're-encrypt'])),
-    unknown: shown(await read(unknown, { kind: 'key-use', performed: 'unknown' }, limit)),
-    certificates: await stillValid(inquiry, await examined('sign-certificate'), now, limit),
-    sshCertificates: await stillValid(inquiry, await examined('sign-ssh-certificate'), now, limit),
-    jwts: await stillValid(inquiry, await examined('sign-jwt'), now, limit, withdrawn),
+    unknown: shown(await read(unknown, { kind: 'key-use', performed: 'unknown' })),
+    certificates: await stillValid(inquiry, examined('sign-certificate'), now, limit),
+    sshCertificates: await stillValid(inquiry, examined('sign-ssh-certificate'), now, limit),
+    jwts: await stillValid(inquiry, examined('sign-jwt'), now, limit, withdrawn),
     suspects: await describeSuspects(inquiry, resolved, all, window),
     claims: Object.fromEntries(question.claims ?? []),
     split: resolved.find(({ split }) => split !== undefined)?.split,

@@ -91,19 +91,26 @@ export class LogSnapshot {
   }
 
   /** Returns the entries that match all filters, newest first. */
-  async entries(
+  async entries(allOf: readonly Filter[], limit?: number, before?: number): Promise<Entry[]> {
+    const found: Entry[] = [];
+    for await (const page of this.pages(allOf, limit, before)) found.push(...page);
+    return found;
+  }
+
+  /** Like `entries`, but holds one page in memory at a time. */
+  async *pages(
     allOf: readonly Filter[],
     limit: number = Number.POSITIVE_INFINITY,
     before: number = this.coverage.logSize,
-  ): Promise<Entry[]> {
-    const found: Entry[] = [];
-    if (limit === 0) return found;
+  ): AsyncGenerator<Entry[]> {
+    if (limit === 0) return;
+    let left = limit;
     for await (const page of allPages(this.#log, { allOf }, { before, limit: Math.min(limit, MAX_LIMIT) })) {
       this.#check(page);
-      found.push(...page.entries.map(({ entry }) => entry));
-      if (found.length >= limit) break;
+      yield page.entries.slice(0, left).map(({ entry }) => entry);
+      left -= page.entries.length;
+      if (left <= 0) return;
     }
-    return found.slice(0, limit);
   }
 
   /** Searches all logs, newest first, because a freeze, rotation or ciphertext from one broker applies to all. */

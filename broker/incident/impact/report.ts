@@ -39,8 +39,13 @@ export interface ImpactQuery extends Window {
   readonly split?:
     | { readonly claim: string; readonly knownGood?: ReadonlySet<string> | undefined }
     | undefined;
+  /** Maximum rows per list. It limits no count. */
   readonly limit: number;
+  /** Maximum entries to read of each kind that the index cannot judge. More than that make the report incomplete. */
+  readonly examine?: number | undefined;
 }
+
+export const DEFAULT_EXAMINED = 100_000;
 
 export interface Citation {
   /** Set if the entry is in another log than the report's. */
@@ -119,7 +124,7 @@ export interface Expiring
   extends Listed<Use & { readonly expiresAt: string | undefined; readonly serial: string | undefined }> {
   readonly expired: number;
   readonly revoked: number;
-  /** Not checked because of the limit, so each may still be valid. */
+  /** Beyond `examine`, so each may still be valid. The report then has a gap. */
   readonly unexamined: number;
 }
 
@@ -138,6 +143,8 @@ export interface AffectedKey {
   /** The last state change. Undefined if no entry records one; the version then counts as active. */
   readonly state: (Citation & { readonly name: string }) | undefined;
   readonly successor: (Citation & { readonly version: number }) | undefined;
+  /** The operations that any version of the key has performed, which show who trusts it. */
+  readonly operations: readonly string[];
   /** Workloads that have ever used it, most recent first. */
   readonly dependents: readonly (Span & { readonly workload: string })[];
   /** Data keys and ciphertexts that it ever produced or re-encrypted. An attacker with the key can decrypt them all. */

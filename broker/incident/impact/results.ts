@@ -5,6 +5,7 @@ import type { DigestedContent } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import type { CertificateSummary, Revocation } from '../../state/tables/certificate-rows.ts';
+import type { Examination } from './examination.ts';
 import { cite, type EntryWithOrigin, type LogSnapshot, RELEASED } from './log-snapshot.ts';
 import type { AffectedKey, Citation, DataKeys, Expiring, Listed, Use } from './report.ts';
 
@@ -35,29 +36,43 @@ export async function dataKeysOf(
   inquiry: LogSnapshot,
   affected: Filter,
   generated: Listed<Entry>,
-  decrypted: Listed<Entry>,
+  decrypted: Examination,
   limit: number,
 ): Promise<DataKeys> {
-  const origins = await originsOf(inquiry, decrypted.listed);
-  const firstUnwrappings = new Map<string | undefined, Entry>();
-  for (const entry of decrypted.listed) {
-    const origin = origins.get(entry)?.entry;
-    if (origin?.operation === 'generate-data-key') firstUnwrappings.set(origin.output?.sha256, entry);
+  // By the digest of the wrapped key as it was generated. The earliest decryption comes last, and is kept.
+  const unwrapped = new Map<string | undefined, Omit<DataKeys['listed'][number], 'lastOpened'>>();
+  let untraced = decrypted.unexamined;
+  for await (const batch of decrypted.batches) {
+    const origins = await originsOf(inquiry, batch);
+    untraced += batch.length - origins.size;
+    for (const entry of batch) {
+      const maker = origins.get(entry);
+      if (maker?.entry.operation !== 'generate-data-key') continue;
+      unwrapped.set(maker.entry.output?.sha256, {
+        ...useOf(entry),
+        wrapped: hex(entry.input),
+        generated: { ...cite(maker.entry, maker.origin), workload: maker.entry.subject },
+      });
+    }
   }
   // Skip data keys that an affected request generated, which are already counted.
-  for (const output of batchesOf(
-    [...firstUnwrappings.values()].map((entry) => origins.get(entry)?.entry.output),
-  ))
+  for (const output of batchesOf([...unwrapped.keys()]))
     for (const { values } of (await inquiry.count([affected, { output }], ['output'])).groups)
-      firstUnwrappings.delete(values[0]);
-  const unwrapped = [...firstUnwrappings.values()];
-  const shown = [...generated.listed, ...unwrapped]
+      unwrapped.delete(values[0]);
+  const shown = [
+    ...generated.listed.map((entry) => ({
+      ...useOf(entry),
+      wrapped: hex(entry.output),
+      generated: undefined,
+    })),
+    ...unwrapped.values(),
+  ]
     .sort((one, other) => other.leaf - one.leaf)
     .slice(0, limit);
-  const wrappedIn = (entry: Entry) => (origins.has(entry) ? entry.input : entry.output);
+  const digests = shown.map(({ wrapped }) => wrapped && Buffer.from(wrapped, 'hex').toString('base64url'));
 
   const opened = new Map<string | undefined, Citation>();
-  for (const input of batchesOf(shown.map(wrappedIn))) {
+  for (const input of batchesOf(digests)) {
     const { groups } = await inquiry.count(
       [{ input, operation: ['decrypt', 're-encrypt'], not: affected }, RELEASED],
       ['input'],
@@ -66,19 +81,13 @@ export async function dataKeysOf(
       opened.set(values[0], { leaf: lastLeaf, time: lastAt });
   }
   return {
-    count: generated.count + unwrapped.length,
+    count: generated.count + unwrapped.size,
     generated: generated.count,
-    unwrapped: unwrapped.length,
-    untraced: decrypted.count - origins.size,
-    listed: shown.map((entry) => {
-      const maker = origins.get(entry);
-      const last = opened.get(wrappedIn(entry)?.sha256);
-      return {
-        ...useOf(entry),
-        wrapped: hex(wrappedIn(entry)),
-        generated: maker && { ...cite(maker.entry, maker.origin), workload: maker.entry.subject },
-        lastOpened: last !== undefined && last.leaf > entry.leaf ? last : undefined,
-      };
+    unwrapped: unwrapped.size,
+    untraced,
+    listed: shown.map((key, i) => {
+      const last = opened.get(digests[i]);
+      return { ...key, lastOpened: last !== undefined && last.leaf > key.leaf ? last : undefined };
     }),
   };
 }
@@ -97,7 +106,7 @@ async function originsOf(
   }));
   while (open.length > 0) {
     const makers = new Map<string | undefined, EntryWithOrigin>();
-    for (const output of batchesOf(open.map(({ at }) => at.input))) {
+    for (const output of batchesOf(open.map(({ at }) => at.input?.sha256))) {
       for (const maker of await inquiry.everywhere([{ output, operation: [...ENCRYPTING] }]))
         makers.set(maker.entry.output?.sha256, maker);
     }
@@ -115,8 +124,8 @@ async function originsOf(
   return origins;
 }
 
-function* batchesOf(contents: readonly (DigestedContent | undefined)[]): Generator<string[]> {
-  const digests = [...new Set(contents.flatMap((content) => content?.sha256 ?? []))];
+function* batchesOf(all: readonly (string | undefined)[]): Generator<string[]> {
+  const digests = [...new Set(all.flatMap((digest) => digest ?? []))];
   while (digests.length > 0) yield digests.splice(0, DIGESTS_PER_QUERY);
 }
 
@@ -126,42 +135,34 @@ function* batchesOf(contents: readonly (DigestedContent | undefined)[]): Generat
  */
 export async function stillValid(
   inquiry: LogSnapshot,
-  made: Listed<Entry>,
+  made: Examination,
   now: number,
   limit: number,
   withdrawn: readonly AffectedKey[] = [],
 ): Promise<Expiring> {
-  const live = made.listed
-    .map((entry) => {
+  const counts = { count: 0, expired: 0, revoked: 0, unexamined: made.unexamined };
+  const listed: Expiring['listed'][number][] = [];
+  let revoked: ReadonlySet<string> | undefined;
+  for await (const batch of made.batches)
+    for (const entry of batch) {
       const certificate = entry.detail?.['certificate'] as CertificateSummary | undefined;
-      const expires = certificate?.notAfter ?? entry.inputs?.['expires'];
-      return { entry, certificate, expires: typeof expires === 'number' ? new Date(expires) : undefined };
-    })
-    .filter(({ expires }) => expires === undefined || !(expires.getTime() < now));
-  const revoked = live.some(({ certificate }) => certificate)
-    ? await revokedCertificates(inquiry)
-    : new Set();
-  const trusted = live.filter(
-    ({ entry }) => !withdrawn.some(({ key, version }) => key === entry.key && version === entry.version),
-  );
-  if (trusted.length < live.length)
-    inquiry.notes.add(
-      'JWTs of a withdrawn key count as revoked, but verifiers that cache the key accept them',
-    );
-  const valid = trusted.filter(
-    ({ certificate }) => !revoked.has(`${certificate?.authorityKeyId} ${certificate?.serial}`),
-  );
-  return {
-    count: valid.length,
-    expired: made.listed.length - live.length,
-    revoked: live.length - valid.length,
-    unexamined: made.count - made.listed.length,
-    listed: valid.slice(0, limit).map(({ entry, certificate, expires }) => ({
-      ...useOf(entry),
-      expiresAt: expires?.toJSON(),
-      serial: (certificate ?? (entry.detail?.['sshCertificate'] as { serial: string } | undefined))?.serial,
-    })),
-  };
+      const expiry = certificate?.notAfter ?? entry.inputs?.['expires'];
+      const expires = typeof expiry === 'number' ? new Date(expiry) : undefined;
+      if (certificate) revoked ??= await revokedCertificates(inquiry);
+      if (expires !== undefined && expires.getTime() < now) counts.expired++;
+      else if (withdrawn.some(({ key, version }) => key === entry.key && version === entry.version)) {
+        counts.revoked++;
+        inquiry.notes.add(
+          'JWTs of a withdrawn key count as revoked, but verifiers that cache the key accept them',
+        );
+      } else if (revoked?.has(`${certificate?.authorityKeyId} ${certificate?.serial}`)) counts.revoked++;
+      else if (counts.count++ < limit) {
+        const serial = (certificate ?? (entry.detail?.['sshCertificate'] as { serial: string } | undefined))
+          ?.serial;
+        listed.push({ ...useOf(entry), expiresAt: expires?.toJSON(), serial });
+      }
+    }
+  return { ...counts, listed };
 }
 
 async function revokedCertificates(inquiry: LogSnapshot): Promise<ReadonlySet<string>> {

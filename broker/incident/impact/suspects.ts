@@ -176,7 +176,10 @@ async function splitByClaim(
   const dimension = claimDimension(issuer, claim);
   const inWindow = [all, { since, until }];
   const { groups } = await inquiry.count(inWindow, [dimension]);
-  const suspicious = groups.filter(({ values: [value = ''] }) => value === '' || !knownGood?.has(value));
+  const listed = new Set([...(knownGood ?? [])].map(canonicalClaimValue));
+  const suspicious = groups.filter(
+    ({ values: [value = ''] }) => value === '' || !listed.has(canonicalClaimValue(value)),
+  );
   const isAnyCleared = suspicious.length < groups.length;
   const unlisted = isAnyCleared ? { [dimension]: suspicious.map(({ values }) => values[0]!) } : {};
   const used = await inquiry.count([...inWindow, unlisted, USED], [dimension]);

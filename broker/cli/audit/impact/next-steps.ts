@@ -3,6 +3,7 @@
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import type { Activity, AffectedKey, ImpactReport, SuspectReport } from '../../../incident/impact/report.ts';
 import { ARCHIVE_HINT } from '../query/open-log.ts';
+import { trustSteps } from './remaining-trust.ts';
 
 /** Returns attempted administrative changes. Each is counted by its `begun` entry, except freezes, which have none. */
 export function changesIn({ activity }: ImpactReport): Activity[] {
@@ -45,6 +46,7 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
     ...keys
       .filter(mustBeWithdrawn)
       .flatMap((key) => replacement({ ...key, ciphertexts: ciphertextsOf(key) })),
+    ...trustSteps(keys),
     any(({ decrypted, dataKeys }) => decrypted.count + dataKeys.generated > 0) &&
       'Notify the data owners: plaintexts or data keys are exposed, which no rotation undoes.',
     any(({ uses }) => uses > 0) &&
@@ -99,7 +101,7 @@ function replacement({ key, version, standing, successor, ciphertexts }: Affecte
   steps.push(
     ciphertexts > 0
       ? `Withdraw ${id}, keeping its data readable: ${lastmile`keys compromise ${id} --still-decrypt --reason '…'`}`
-      : `Withdraw ${id}, which also invalidates its legitimate output: ${lastmile`keys compromise ${id} --reason '…'`}`,
+      : `Withdraw ${id}, so that the broker stops using and accepting it: ${lastmile`keys compromise ${id} --reason '…'`}`,
   );
   return steps;
 }

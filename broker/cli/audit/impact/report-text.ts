@@ -84,7 +84,7 @@ function summaryText(report: ImpactReport): string {
       [
         `${number(dataKeys.count)} (${number(dataKeys.generated)} generated, ${number(dataKeys.unwrapped)} unwrapped)`,
         dataKeys.untraced > 0
-          ? `and up to ${number(dataKeys.untraced)} more: decryptions not traced to an encryption (a higher --limit traces more)`
+          ? `and up to ${number(dataKeys.untraced)} more: decryptions not traced to an encryption`
           : [],
         exposed > 0
           ? `and the stolen keys can decrypt all data keys and ciphertexts that they ever produced: up to ${number(exposed)}`
@@ -114,7 +114,7 @@ function validity({ count, expired, revoked, unexamined }: Expiring): string {
     'STILL VALID': count,
     expired,
     revoked,
-    'not examined (raise --limit)': unexamined,
+    'not examined (raise --examine)': unexamined,
   })
     .flatMap(([what, many]) => (many === 0 ? [] : `${number(many)} ${what}`))
     .join(', ');

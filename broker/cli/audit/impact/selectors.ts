@@ -6,6 +6,7 @@ import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import {
+  DEFAULT_EXAMINED,
   type ImpactQuery,
   SUSPECT_KINDS,
   type Suspect,
@@ -25,6 +26,7 @@ export type SelectorFlags = {
     readonly since?: string;
     readonly until?: string;
     readonly limit: number;
+    readonly examine?: number;
   };
 
 const MAX_FILE_BYTES = 64 * 1024 * 1024;
@@ -98,7 +100,12 @@ export function withImpactSelectors(command: Command): Command {
       timeOrAgo,
     )
     .option('--until <time>', 'end of the compromise, exclusive; default now', timeOrAgo)
-    .option('--limit <n>', 'maximum rows per list; counts are not limited', positiveInteger, 50);
+    .option('--limit <n>', 'maximum rows per list; counts are not limited', positiveInteger, 50)
+    .option(
+      '--examine <n>',
+      `maximum decryptions, JWTs and certificates to read, of each kind; exit code 5 if there are more; default ${DEFAULT_EXAMINED}`,
+      positiveInteger,
+    );
 }
 
 export async function parseImpactQuery(context: CliContext, flags: SelectorFlags): Promise<ImpactQuery> {
@@ -110,8 +117,8 @@ export async function parseImpactQuery(context: CliContext, flags: SelectorFlags
     throw usage(
       `select the compromised item with one of ${SUSPECT_KINDS.map((kind) => `--${kind}`).join(', ')}`,
     );
-  const { since, until, limit } = flags;
-  return { suspects, since, until, limit, ...(await claimsOf(context, flags)) };
+  const { since, until, limit, examine } = flags;
+  return { suspects, since, until, limit, examine, ...(await claimsOf(context, flags)) };
 }
 
 /** Never reads a file. @throws CliError for a name that no entry could contain */

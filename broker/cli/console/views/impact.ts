@@ -20,8 +20,6 @@ import type { ViewRequest } from './view.ts';
 
 const KINDS = [...SUSPECT_KINDS, 'measurement'] as const;
 const LIMIT = 20;
-const UNEXAMINED =
-  'Older certificates or JWTs were not examined and may be valid too. Print the full report with a higher --limit.';
 
 export async function impact({ log, period, params }: ViewRequest): Promise<Document> {
   const kind = KINDS.find((one) => params.has(one) || params.get('kind') === one) ?? 'workload';
@@ -143,9 +141,6 @@ function reachOf(report: ImpactReport, within: Filter): Section[] {
     const common = shared.length > 0 ? [fields(shared)] : [];
     return { title, blocks: rows.length > 0 ? [...common, ...part.table(rows, '', columns, count)] : [] };
   };
-  const unexamined = [report.certificates, report.sshCertificates, report.jwts].some(
-    (one) => one.unexamined > 0,
-  );
   const bars = [...Map.groupBy(report.activity, ({ workload }) => workload)].map(([workload, rows]) => ({
     label: workloadLink(workload),
     value: rows.reduce((sum, { count }) => sum + count, 0),
@@ -160,7 +155,6 @@ function reachOf(report: ImpactReport, within: Filter): Section[] {
     ...[tables.keys, tables.dataKeys, tables.certificates, tables.sshCertificates, tables.jwts].map(
       sectionOf,
     ),
-    { blocks: unexamined ? [notice('warning', UNEXAMINED)] : [] },
     sectionOf({ ...tables.users, title: 'Users of the affected keys' }),
     {
       title: 'Affected entries of the busiest callers, including denials',

@@ -1,0 +1,51 @@
+/** Names who still trusts a key after the broker withdraws it. The audit log cannot confirm these steps, so they stay listed. */
+
+import type { Operation } from '../../../../policy/operations.ts';
+import { commandName } from '../../../common/command-hint.ts';
+import type { AffectedKey } from '../../../incident/impact/report.ts';
+
+type Step = (versions: string) => string;
+
+const signatures: Step = (ids) =>
+  `Remove the public key of ${ids} from every verifier and trust store, revoke any certificate for it, and sign again what must stay valid. Verifiers with a copy never ask the broker; ${commandName('keys consumers')} lists those that it knows.`;
+const macs: Step = (ids) =>
+  `Review the messages that were accepted with a MAC of ${ids}. Systems with their own copy of the secret trust it until you replace it there.`;
+const ciphertexts: Step = (ids) =>
+  `Check the data under ${ids} for forged records, move it with ${commandName('re-encrypt')}, and end --still-decrypt. Senders with a copy of a public key use it until you replace it. A stolen key still decrypts every old copy of the data.`;
+const checkpoints: Step = (ids) =>
+  `Give monitors, witnesses and auditors the log's new verifier key. They trust ${ids} until they remove it.`;
+const unknown: Step = (ids) =>
+  `Remove ${ids} from any server, verifier or trust store that has a copy. The log shows no use that tells who trusts it.`;
+
+const STEPS: Readonly<Record<Operation, Step | undefined>> = {
+  sign: signatures,
+  verify: signatures,
+  'sign-jwt': (ids) =>
+    `Make JWT verifiers drop ${ids}. After its withdrawal they trust it until their cached JWKS expires, or until you replace a configured copy. End the sessions that forged JWTs opened.`,
+  'sign-certificate': (ids) =>
+    `Have the parent CA revoke the CA certificate of ${ids}, or remove it from every trust store, and reissue its certificates. Until then, relying parties accept whatever it signs.`,
+  'sign-dsse': (ids) =>
+    `Remove ${ids} from the trust policies that verify attestations, such as admission controllers, and attest genuine artifacts again.`,
+  'sign-ssh-certificate': (ids) =>
+    `Remove the SSH CA ${ids} from TrustedUserCAKeys on every server, and from cert-authority lines in authorized_keys and known_hosts. SSH never asks the broker, and revoking serials does not stop a holder of the key.`,
+  encrypt: ciphertexts,
+  decrypt: ciphertexts,
+  're-encrypt': ciphertexts,
+  'generate-data-key': ciphertexts,
+  mac: macs,
+  'verify-mac': macs,
+  random: undefined,
+};
+
+/** Returns one step for each kind of output. `keys` may come from several logs. */
+export function trustSteps(keys: readonly AffectedKey[]): string[] {
+  const versions = new Map<Step, Set<string>>();
+  for (const { key, version, harm, standing } of keys) {
+    if (harm === 'data-lost' || (harm === 'issued' && standing !== 'withdrawn')) continue;
+    const operations = keys.flatMap((one) => (one.key === key ? one.operations : []));
+    const known = Object.entries(STEPS).flatMap(([name, step]) => (operations.includes(name) && step) || []);
+    for (const step of key.startsWith('lastmile/') ? [checkpoints] : known.length > 0 ? known : [unknown])
+      versions.set(step, (versions.get(step) ?? new Set<string>()).add(`${key}@${version}`));
+  }
+  return [...versions].map(([step, ids]) => step([...ids].join(', ')));
+}

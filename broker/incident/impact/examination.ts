@@ -1,0 +1,49 @@
+/** Reads the affected results that the index cannot judge: whether each has expired, or was a data key. */
+
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+import { commandName } from '../../common/command-hint.ts';
+import { type LogSnapshot, RELEASED, sumOf } from './log-snapshot.ts';
+import type { Activity } from './report.ts';
+
+export interface Examination {
+  /** Newest first. A result that a retry received again from the cache appears once. */
+  readonly batches: AsyncIterable<readonly Entry[]>;
+  readonly unexamined: number;
+}
+
+/** Reads at most `most` results of one operation, and records a gap if there are more. */
+export function examine(
+  inquiry: LogSnapshot,
+  affected: Filter,
+  uses: readonly Activity[],
+  operation: string,
+  most: number,
+): Examination {
+  const count = sumOf(uses.filter((row) => row.outcome === 'released' && row.operation === operation));
+  if (count > most)
+    inquiry.gaps.add(
+      `only the newest ${most} of ${count} results of ${operation} were examined: shorten the window, or run ${commandName('audit impact')} with a higher --examine`,
+    );
+  const pages = inquiry.pages([{ ...RELEASED, operation }, affected], Math.min(count, most));
+  return { batches: distinctResults(inquiry, pages), unexamined: Math.max(0, count - most) };
+}
+
+/** A cached result's entry has no digest or expiry. If its original is not affected, it takes them from there. */
+async function* distinctResults(
+  inquiry: LogSnapshot,
+  pages: AsyncIterable<Entry[]>,
+): AsyncGenerator<Entry[]> {
+  const isCached = ({ repeats, performed }: Entry): boolean => repeats !== undefined && performed === 'no';
+  const retries = new Map<number, Entry>();
+  for await (const page of pages) {
+    for (const entry of page)
+      if (isCached(entry)) retries.set(entry.repeats!, entry);
+      else retries.delete(entry.repeats ?? entry.leaf);
+    yield page.filter((entry) => !isCached(entry));
+  }
+  for (const [leaf, retry] of retries) {
+    const [original] = await inquiry.entries([RELEASED], 1, leaf + 1);
+    yield [original?.leaf === leaf ? { ...original, ...retry } : retry];
+  }
+}
