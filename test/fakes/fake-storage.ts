@@ -196,6 +196,11 @@ export class FakeStorage implements Storage {
     });
   }
 
+  async removeDirectory(path: string): Promise<void> {
+    if ((await this.list(path)).length > 0) this.#tellOff(`${path} is not empty`);
+    await this.remove(path);
+  }
+
   async makeDirectory(path: string): Promise<void> {
     await this.#step('makeDirectory', path, () => {
       const [directory, name] = this.#parent(path);

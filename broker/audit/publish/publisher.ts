@@ -15,7 +15,7 @@ import {
   tileWidth,
 } from '../tlog/tile.ts';
 import type { HashTile, TreeEdge } from '../tlog/tree-edge.ts';
-import { AtomicFileWriter, type FileToWrite } from '../write/atomic-files.ts';
+import { AtomicFileWriter, type FileToWrite, parentOf } from '../write/atomic-files.ts';
 import type { Batch } from '../write/batch.ts';
 import { encodeBatch } from '../write/segment.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
@@ -260,11 +260,19 @@ export class Publisher {
       try {
         await this.#options.storage.remove(path);
         this.#partials.delete(path);
+        if (this.files.compression !== undefined) await this.#removeIfFinished(parentOf(path), needed);
       } catch (error) {
         this.#options.onWarning(`cannot remove ${path}`, error);
       }
     }
     for (const path of needed) this.#partials.add(path);
+  }
+
+  /** The two empty `.p` directories of a full bundle would take 32 bytes per entry, a tenth of a compressed log. */
+  async #removeIfFinished(directory: string, needed: ReadonlySet<string>): Promise<void> {
+    const { storage } = this.#options;
+    if ([...needed, ...this.#partials].some((path) => parentOf(path) === directory)) return;
+    if ((await storage.list(directory)).length === 0) await storage.removeDirectory(directory);
   }
 
   /** Returns the hashes in a tile of the published tree. @throws TlogError if the tree has no such tile */

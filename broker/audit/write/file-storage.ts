@@ -1,7 +1,7 @@
 /** Implements `Storage` on a directory in a local file system. */
 
 import { constants } from 'node:fs';
-import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
+import { type FileHandle, mkdir, open, readdir, rename, rm, rmdir, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { readBytes } from '../../common/text/read-file.ts';
 import { withStorageErrors, writeAllBytes } from './file-handle.ts';
@@ -69,6 +69,10 @@ export class FileStorage implements Storage {
 
   async remove(path: string): Promise<void> {
     await withStorageErrors(path, rm(this.#at(path), { force: true }));
+  }
+
+  async removeDirectory(path: string): Promise<void> {
+    await withStorageErrors(path, rmdir(this.#at(path)));
   }
 
   async makeDirectory(path: string): Promise<void> {

@@ -28,6 +28,8 @@ export interface Storage {
   rename(from: string, to: string): Promise<void>;
   /** Succeeds if the file does not exist. */
   remove(path: string): Promise<void>;
+  /** The directory must exist and be empty. */
+  removeDirectory(path: string): Promise<void>;
   /** Succeeds if the directory already exists. Its parent must exist. */
   makeDirectory(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;

@@ -82,6 +82,14 @@ it.each(ownSteps)('loses no entry, and finishes after a restart: $name', async (
   }
 });
 
+it('removes the directories of partial tiles once the tile is full', async () => {
+  restart(compressed, 'all');
+  for (const level of ['0', 'entries']) {
+    expect(await aged.storage.list(`tile/${level}`)).not.toContain('002.p');
+    expect(await aged.storage.list(`tile/${level}`)).toContain('003.p');
+  }
+});
+
 it('compresses nothing until the format is claimed', async () => {
   restart(original);
   await compress(-1, undefined, () => Promise.reject(new Error('ENOSPC')));
