@@ -2,13 +2,15 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { isKeyName, isReservedKeyName } from '../../../policy/names/key-name.ts';
+import type { LogQueries } from '../../audit/query/queries.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { withCluster } from '../audit/query/cluster.ts';
 import { requireComplete } from '../audit/query/completeness.ts';
 import { collect } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
 import { confirm } from '../shared/confirm.ts';
-import { asOperator, type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import { asOperator, type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { failureReportOf, formatReport, reportJson } from '../shared/failure.ts';
 import { warnAboutImport } from '../shared/import-warnings.ts';
@@ -49,9 +51,17 @@ export function addInventory(program: Command, context: CliContext): void {
     .action(async (flags: InventoryFlags) => {
       if (flags.adopt !== true && (flags.prefix ?? flags.dryRun ?? flags.yes) !== undefined)
         throw new CliError(EXIT.usage, '--prefix, --dry-run and --yes need --adopt');
-      await withControlClient(context, flags, async (client) => {
-        const inventory = await readInventory(client, flags.token);
-        await (flags.adopt === true ? adopt : list)(context, flags, client, inventory);
+      await withCluster(context, flags, async ({ brokers, log }) => {
+        const { client } = brokers[0]!;
+        // The broker that adopts a key must reach its token.
+        const inventory = await readInventory(
+          client,
+          flags.token,
+          flags.adopt ? [] : brokers.slice(1).map((one) => one.client),
+        );
+        await (flags.adopt === true
+          ? adopt(context, flags, client, inventory)
+          : list(context, flags, log, inventory));
         requireComplete([
           ...inventory.omissions.map((message) => ({ cause: 'unread' as const, message })),
           ...inventory.gaps,
@@ -72,10 +82,10 @@ function keyPrefix(text: string): string {
 async function list(
   context: CliContext,
   flags: InventoryFlags,
-  client: ControlClient,
+  log: LogQueries,
   inventory: Inventory,
 ): Promise<void> {
-  await addUses(client, inventory);
+  await addUses(log, inventory);
   if (flags.cbom !== undefined)
     await writeOutput(context, flags.cbom, [Buffer.from(json(cbomOf(inventory)))]);
   if (flags.cbom === '-') return;

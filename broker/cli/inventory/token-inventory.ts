@@ -1,14 +1,14 @@
 /** Collects the objects on a broker's tokens, and their uses from its audit log. */
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { type Gap, gapsIn } from '../../audit/query/completeness.ts';
-import { countAll } from '../../audit/query/queries.ts';
+import type { Gap } from '../../audit/query/completeness.ts';
+import { countAll, type LogQueries } from '../../audit/query/queries.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { TokenObject__Output } from '../../proto/gen/lastmile/v1/TokenObject.ts';
-import { brokerQueries } from '../audit/query/broker-queries.ts';
+import { gapsOfLog } from '../audit/query/completeness.ts';
 
 export interface InventoryObject extends TokenObject__Output {
   readonly token: string;
@@ -30,21 +30,31 @@ export interface Inventory {
 }
 
 /** Lists every token if `names` is empty. A token that fails becomes an omission, and none of its objects is listed. */
-export async function readInventory(client: ControlClient, names: readonly string[]): Promise<Inventory> {
-  const configured = (await client.admin('ListTokens', {})).tokens;
+export async function readInventory(
+  client: ControlClient,
+  names: readonly string[],
+  peers: readonly ControlClient[] = [],
+): Promise<Inventory> {
+  const all = [];
+  for (const through of [client, ...peers])
+    for (const { name, serial, knownSerial, model, state } of (await through.admin('ListTokens', {})).tokens)
+      all.push({ name, serial, model, state, through, id: `${name} ${knownSerial || serial}` });
+  // A token that several brokers share is read once, through one that reaches it.
+  const configured = [...Map.groupBy(all, ({ id }) => id).values()].map(
+    (same) => same.find(({ state }) => state === 'ready') ?? same[0]!,
+  );
   const unknown = names.find((name) => !configured.some((token) => token.name === name));
   if (unknown !== undefined)
     throw new CliError(EXIT.failed, `there is no token \`${unknown}\``, {
       advice: `choose from ${configured.map(({ name }) => name).join(', ')}`,
     });
-  const tokens = configured
-    .filter(({ name }) => names.length === 0 || names.includes(name))
-    .map(({ name, serial, model }) => ({ name, serial, model }));
+  const selected = configured.filter(({ name }) => names.length === 0 || names.includes(name));
+  const tokens = selected.map(({ name, serial, model }) => ({ name, serial, model }));
   const omissions: string[] = [];
   const objects: InventoryObject[][] = [];
-  for (const { name } of tokens) {
+  for (const { name, through } of selected) {
     try {
-      objects.push(await readToken(client, name));
+      objects.push(await readToken(through, name));
     } catch (error) {
       if (!(error instanceof LastmileError) || error.reason === 'POLICY_DENIED') throw error;
       omissions.push(`token ${name} was not listed (${error.reason}: ${error.message})`);
@@ -86,16 +96,15 @@ function isPostQuantum(keyType: string, bits: number): boolean | null {
 }
 
 /** Fills in `users` and `lastUsedAt` of managed objects. Both describe the key version, on any of its tokens. */
-export async function addUses(client: ControlClient, { objects, omissions, gaps }: Inventory): Promise<void> {
+export async function addUses(log: LogQueries, { objects, omissions, gaps }: Inventory): Promise<void> {
   const filter = { kind: 'key-use', decision: 'allow' };
-  const counts = await countAll(brokerQueries(client), filter, ['key', 'version', 'workload']).catch(
-    (error: unknown) => {
-      if (!(error instanceof LastmileError)) throw error;
-      omissions.push(`uses were not read from the audit log (${error.reason}: ${error.message})`);
-    },
-  );
+  const counts = await countAll(log, filter, ['key', 'version', 'workload']).catch((error: unknown) => {
+    if (!(error instanceof LastmileError)) throw error;
+    omissions.push(`uses were not read from the audit log (${error.reason}: ${error.message})`);
+  });
   if (counts === undefined) return;
-  gaps.push(...gapsIn(counts.start ?? {}, {}, `run ${lastmile`audit query --users --also DIR`}`));
+  const include = `run ${lastmile`audit query --users --also DIR`}`;
+  gaps.push(...(await gapsOfLog(log, { start: {}, ...counts }, {}, include)));
   if (counts.scoped) omissions.push('your role can read only part of the audit log');
   if (counts.otherOrigins !== undefined)
     omissions.push(

@@ -5,6 +5,7 @@ import type { Gap } from '../../audit/query/completeness.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../proto/methods.ts';
+import { withCluster } from '../audit/query/cluster.ts';
 import { requireComplete } from '../audit/query/completeness.ts';
 import { collect } from '../input/arguments.ts';
 import { applyToEach } from '../shared/apply-to-each.ts';
@@ -128,13 +129,13 @@ function addUses(keys: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile keys uses payments/jwt@1 --since 30d\n')
     .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly since?: string }) => {
       const gaps: Gap[] = [];
-      await withControlClient(context, flags, (client) =>
+      await withCluster(context, flags, (cluster) =>
         applyToEach(
           context,
           flags.json === true,
           ids,
           async (id) => {
-            const uses = await fetchKeyUses(client, parseKeyVersionArgument(id), flags.since);
+            const uses = await fetchKeyUses(cluster, parseKeyVersionArgument(id), flags.since);
             gaps.push(...uses.gaps);
             return uses;
           },
@@ -228,7 +229,10 @@ function addStateCommand(keys: Command, context: CliContext, name: string, verb:
           name === 'compromise'
             ? {
                 name: 'uses',
-                ask: (_outcome, id) => fetchKeyUses(client, wanted.get(id)!, flags.since),
+                ask: (_outcome, id) =>
+                  withCluster(context, flags, (cluster) =>
+                    fetchKeyUses(cluster, wanted.get(id)!, flags.since),
+                  ),
                 textOf: usesText,
                 later: (id) => lastmile`keys uses ${id}`,
               }

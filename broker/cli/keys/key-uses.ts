@@ -1,12 +1,12 @@
 /** Counts and formats the uses of a key version for `keys uses` and `keys compromise`. */
 
 import { InvalidArgumentError } from 'commander';
-import { type Gap, gapsIn } from '../../audit/query/completeness.ts';
+import { type Gap, gapsIn, unreadGaps } from '../../audit/query/completeness.ts';
 import type { LogStart } from '../../audit/query/queries.ts';
-import type { ControlClient } from '../../client/control-client.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { UseTotal__Output } from '../../proto/gen/lastmile/v1/UseTotal.ts';
+import type { Cluster } from '../audit/query/cluster.ts';
 import { timeOrAgo } from '../input/time.ts';
 import { printable, table } from '../shared/output.ts';
 
@@ -24,36 +24,40 @@ interface Uses {
 
 /** Parses `--since` (`typedSince`) only here, so that a typo cannot stop `keys compromise` from disabling the key. */
 export async function fetchKeyUses(
-  client: ControlClient,
+  { brokers, missing }: Cluster,
   of: Pick<Uses, 'key' | 'version'>,
   typedSince: string | undefined,
 ): Promise<Uses> {
   const since = typedSince === undefined ? '' : parseSince(typedSince);
   const sums = new Map<string, UseTotal__Output>();
   let scoped = false;
-  let before = 0;
-  let start: LogStart = {};
-  do {
-    const page = await client.audit('CountUses', { ...of, since, before });
-    for (const { workload, operation, released, failed, firstAt, lastAt } of page.totals) {
-      const id = `${workload} ${operation}`;
-      const sum = sums.get(id) ?? { workload, operation, released: 0, failed: 0, firstAt, lastAt };
-      sums.set(id, sum);
-      sum.released += released;
-      sum.failed += failed;
-      if (firstAt < sum.firstAt) sum.firstAt = firstAt;
-      if (lastAt > sum.lastAt) sum.lastAt = lastAt;
-    }
-    scoped ||= page.scoped;
-    start = page.start ?? {};
-    before = page.continueBefore;
-  } while (before !== 0);
   const query = lastmile`audit query --users --key ${of.key} --key-version ${of.version} --also DIR`;
+  const gaps = unreadGaps(missing);
+  for (const { client } of brokers) {
+    let before = 0;
+    let start: LogStart = {};
+    do {
+      const page = await client.audit('CountUses', { ...of, since, before });
+      for (const { workload, operation, released, failed, firstAt, lastAt } of page.totals) {
+        const id = `${workload} ${operation}`;
+        const sum = sums.get(id) ?? { workload, operation, released: 0, failed: 0, firstAt, lastAt };
+        sums.set(id, sum);
+        sum.released += released;
+        sum.failed += failed;
+        if (firstAt < sum.firstAt) sum.firstAt = firstAt;
+        if (lastAt > sum.lastAt) sum.lastAt = lastAt;
+      }
+      scoped ||= page.scoped;
+      start = page.start ?? {};
+      before = page.continueBefore;
+    } while (before !== 0);
+    gaps.push(...gapsIn(start, { since }, `run ${query}`));
+  }
   return {
     ...of,
     since,
     scoped,
-    gaps: gapsIn(start, { since }, `run ${query}`),
+    gaps,
     totals: [...sums.values()].sort((one, other) => other.released - one.released),
   };
 }

@@ -153,11 +153,10 @@ export function unlessDenied(gaps: string[], method: string, missing: string) {
 /**
  * Returns the reasons why the logs may lack entries of the period. Call it last, because retention may prune meanwhile.
  * @param withScope includes the gaps that affect every period alike: a scoped role and other brokers' logs
- * @param include tells the user how to read another log, if the command has no `--also`
  */
-export async function gapsOf(logs: Logs, period: Period, withScope = true, include?: string) {
+export async function gapsOf(logs: Logs, period: Period, withScope = true) {
   const answers = await Promise.all(logs.map(({ log }) => log.page({}, { limit: 1 })));
-  const found = await findGaps(logs, answers, period, include ?? WITH_ALSO);
+  const found = await findGaps(logs, answers, period, WITH_ALSO);
   const gaps = (logs[0]!.address ? withOrigins(logs, found) : found.flat())
     .filter(({ cause }) => withScope || cause !== 'unread')
     .map(({ message }) => message);
@@ -177,7 +176,7 @@ export async function gapsOf(logs: Logs, period: Period, withScope = true, inclu
   const missing = unqueriedOrigins(queried, answers).join(', ');
   if (missing && !logs[0]!.unread)
     gaps.push(
-      `the logs of the cluster's brokers ${missing} are not included${include ? '' : ': name each with --also'}`,
+      `the logs of the cluster's brokers ${missing} are not included: list them in the client profile's \`controls\`, or name each with --also`,
     );
   return gaps;
 }

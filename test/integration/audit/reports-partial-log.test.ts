@@ -1,6 +1,6 @@
 /** Runs the three reports on one broker whose log is first pruned, and then replaced by a restore. */
 
-import { existsSync, mkdirSync, renameSync } from 'node:fs';
+import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
@@ -46,6 +46,23 @@ it('is incomplete only if the report reaches back to the pruned entries', async 
     expect(await gaps(line)).toContain('entries before #512');
 });
 
+it("covers a key's whole life with the archive, and rejects a damaged or foreign one", async () => {
+  await run('keys dossier payments/jwt --archive archive --out whole.json');
+  const { events, users } = JSON.parse(readFileSync(path('whole.json'), 'utf8'));
+  expect(events[0]).toMatchObject({ operation: 'init' });
+  expect(users).toContainEqual(expect.objectContaining({ workload: PAYMENTS }));
+  writeFileSync(path('old.vkey'), await run('audit verifier-key'));
+  await run('audit verify --dossier whole.json --verifier-key @old.vkey');
+
+  cpSync(path('archive'), path('damaged'), { recursive: true });
+  const bundle = path(`damaged/${'0'.repeat(16)}/tile/entries/000`);
+  writeFileSync(bundle, readFileSync(bundle, 'latin1').replace('payments', 'paymentz'), 'latin1');
+  await run('keys dossier payments/jwt --archive damaged', 4);
+  rmSync(bundle);
+  await run('keys dossier payments/jwt --archive damaged', 5);
+  await run('keys dossier payments/jwt --archive client', 2);
+});
+
 it('is incomplete after a restore, until the whole old log is added', async () => {
   await run('backup create backup');
   await instance.end();
@@ -60,6 +77,12 @@ it('is incomplete after a restore, until the whole old log is added', async () =
   expect(await run('keys dossier payments/jwt', 5)).not.toContain('records no use');
   expect(await gaps('incident report INC-1 --also backup/log')).toContain('in between are missing');
   expect(await run('incident report INC-1 --directory backup/log', 5)).toContain('later entries are missing');
+
+  await run('keys dossier payments/jwt --also ./old-audit --archive old-archive --out both.json');
+  writeFileSync(path('new.vkey'), await run('audit verifier-key'));
+  expect(
+    await run('audit verify --dossier both.json --verifier-key @old.vkey --verifier-key @new.vkey'),
+  ).toMatch(/#\d+ .* init /);
 
   // Both logs record the freeze.
   const { actions, impact } = await report('incident report INC-1 --also ./old-audit');

@@ -1,6 +1,7 @@
 /** Implements `lastmile audit bundle`, which exports one workload's entries with proofs for offline verification. */
 
 import { type Command, Option } from 'commander';
+import { unreadGaps } from '../../../audit/query/completeness.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
@@ -16,6 +17,8 @@ import {
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { write } from '../../shared/output.ts';
+import { withCluster } from '../query/cluster.ts';
+import { requireComplete } from '../query/completeness.ts';
 import { bundlePath, type FetchTrailPage, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
 import { type BundleFlags, readBundleTrust, verifyAndReportBundle } from './verify.ts';
 
@@ -63,7 +66,13 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       const origins = (await readOriginsOption(context, flags))?.note;
       const file = flags.out ?? `audit-${new Date().toISOString().replace(/[-:.]/g, '')}.bundle`;
       const predecessors = new Map<string, string>();
-      const namedKeys = await withBrokers(context, flags, predecessors, async (brokers) => {
+      const { brokers, missing } = await withCluster(context, flags, async (cluster) => cluster);
+      const [control, ...others] = brokers.flatMap(({ address }) => address ?? []);
+      const listed =
+        control === undefined
+          ? flags
+          : { ...flags, control, also: [...new Set([control, ...others, ...flags.also])].slice(1) };
+      const namedKeys = await withBrokers(context, listed, predecessors, async (brokers) => {
         const wanted = { ...flags, subject: flags.workload, now: Date.now() };
         const fetched = await fetchBundle(brokers, wanted, origins);
         // The file is private because evidence may contain more personal data than entries do.
@@ -72,6 +81,7 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
         return fetched.namedKeys;
       });
       await verifyAndReportBundle(context, file, flags, trust, namedKeys, predecessors);
+      requireComplete(unreadGaps(missing));
     });
   withConnection(withOrigins(command), context, PAGE_TIMEOUT_SECONDS);
 }

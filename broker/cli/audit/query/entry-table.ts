@@ -74,6 +74,7 @@ function isBeginning(entry: Entry): boolean {
 export function outcomeOf(entry: Entry): string {
   if (entry['decision'] !== 'allow') return cell(entry['decision']);
   if (isBeginning(entry)) return 'begun';
+  if (detailOf(entry)['valid'] === false) return 'invalid';
   return entry['reason'] === undefined ? 'allow' : 'failed';
 }
 

@@ -23,6 +23,8 @@ export interface MultiLogFlags extends LogFlags {
 export interface OpenLog extends NamedLog {
   readonly client?: ControlClient | undefined;
   readonly directory?: string | undefined;
+  /** Entries before this leaf index come from an archive. */
+  readonly archivedBefore?: number;
 }
 
 export function alsoOption(): Option {

@@ -21,16 +21,18 @@ export function assess(facts: KeyFacts) {
   const name = (serial: string): string => tokenName(facts, serial);
   // A destroyed version no longer shows that it was compromised, and pruning can remove the entry that does.
   const marked = [...versions, ...events].filter(({ state }) => state?.startsWith('compromised'));
-  const compromised = new Map(marked.map((one) => [one.version, 'leaf' in one ? one.leaf : undefined]));
-  const concerns: { text: string; leaf: number | undefined }[] = [];
-  const doubt = (leaf: number | undefined, text: string) => concerns.push({ text, leaf });
-  for (const [version, leaf] of compromised) doubt(leaf, `Version ${version} was marked compromised.`);
-  for (const { text, leaf, acknowledged } of findings)
-    doubt(leaf, `Reconciliation finding (${acknowledged ? 'acknowledged' : 'open'}): ${text}.`);
-  for (const { version, serial, finding, lastLeaf } of selfTests.filter(({ passed }) => !passed))
-    doubt(lastLeaf, `Version ${version} failed a self-test on token ${name(serial)}: ${finding}.`);
-  for (const { leaf, serial, finding } of facts.quarantines)
-    doubt(leaf, `Token ${name(serial)} was quarantined for a wrong result: ${finding}.`);
+  const compromised = new Map(marked.map((one) => [one.version, 'leaf' in one ? one : undefined]));
+  const concerns: { text: string; leaf: number | undefined; origin: string | undefined }[] = [];
+  const doubt = (leaf: number | undefined, origin: string | undefined, text: string) =>
+    concerns.push({ text, leaf, origin });
+  for (const [version, at] of compromised)
+    doubt(at?.leaf, at?.origin, `Version ${version} was marked compromised.`);
+  for (const { text, leaf, origin, acknowledged } of findings)
+    doubt(leaf, origin, `Reconciliation finding (${acknowledged ? 'acknowledged' : 'open'}): ${text}.`);
+  for (const { version, serial, finding, lastLeaf, origin } of selfTests.filter(({ passed }) => !passed))
+    doubt(lastLeaf, origin, `Version ${version} failed a self-test on token ${name(serial)}: ${finding}.`);
+  for (const { leaf, origin, serial, finding } of facts.quarantines)
+    doubt(leaf, origin, `Token ${name(serial)} was quarantined for a wrong result: ${finding}.`);
 
   const unproven = new Set<string>();
   // A restore can lose a version that a token still holds.
@@ -69,8 +71,8 @@ export function assess(facts: KeyFacts) {
     else if (uncounted > 0)
       add(`${uncounted} of ${records} reconciliation records lack a complete usage count`);
   }
-  for (const { operation, leaf } of events.filter(({ outcome }) => outcome === 'unknown'))
-    unproven.add(`The outcome of ${operation} at entry ${leaf} is unknown.`);
+  for (const { operation, leaf, origin } of events.filter(({ outcome }) => outcome === 'unknown'))
+    unproven.add(`The outcome of ${operation} at entry ${leaf}${origin ? ` of ${origin}` : ''} is unknown.`);
 
   const withoutConcerns = facts.gaps.length > 0 ? 'incomplete' : unproven.size > 0 ? 'unproven' : 'protected';
   const verdict = concerns.length > 0 ? 'concerns' : withoutConcerns;

@@ -1,11 +1,9 @@
-/** Collects the facts about one key from the broker's catalog and audit log. */
+/** Collects the facts about one key from the catalog and the audit logs. */
 
 import type { Filter } from '../../../audit/query/filter.ts';
-import { allEntries, type LogQueries } from '../../../audit/query/queries.ts';
+import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { RECORD_OPERATION } from '../../../audit/tlog/reconciled/record.ts';
-import type { ControlClient } from '../../../client/control-client.ts';
-import { commandName } from '../../../common/command-hint.ts';
-import { brokerQueries } from '../../audit/query/broker-queries.ts';
+import type { ClusterClient } from '../../audit/query/cluster-client.ts';
 import * as records from '../log-records.ts';
 import { type Change, changesOf, countsOf, type Detail, listOf, unlessDenied } from '../log-records.ts';
 
@@ -22,11 +20,7 @@ export function creationOf<Event extends Change>({ events }: { events: Event[] }
 
 const isVersionOf = (key: string, id: unknown): boolean => String(id).replace(/#\d+$/, '') === key;
 
-export async function collectFacts(
-  client: ControlClient,
-  key: string,
-  onProgress?: (detail: string) => void,
-) {
+export async function collectFacts(client: ClusterClient, whole: records.Logs, key: string) {
   const gaps: string[] = [];
   const catalog = await client
     .admin('GetKey', { key })
@@ -36,16 +30,22 @@ export async function collectFacts(
     .catch(unlessDenied(gaps, 'Admin.ListTokens', "the tokens' names and models"));
   const versions = catalog?.versions ?? [];
 
-  const whole = brokerQueries(client, onProgress);
-  const { origin = '', logSize } = await whole.page({ key }, { limit: 1 });
-  // Every query ends at the same entry, so the parts agree with each other.
-  const log: LogQueries = {
-    page: (filter, request) => whole.page(filter, { before: logSize, ...request }),
-    count: (filter, by, range) => whole.count(filter, by, { before: logSize, ...range }),
+  const logs = await Promise.all(
+    whole.map(async ({ origin, log: growing }) => {
+      const { logSize } = await growing.page({ key }, { limit: 1 });
+      // Every query ends at the same entry, so the parts agree with each other.
+      const log: LogQueries = {
+        page: (filter, request) => growing.page(filter, { before: logSize, ...request }),
+        count: (filter, by, range) => growing.count(filter, by, { before: logSize, ...range }),
+      };
+      return { origin, log, logSize };
+    }),
+  );
+  const { origin, logSize } = logs[0]!;
+  const detailAt = async (leaf: number, at = origin): Promise<Detail> => {
+    const { log } = logs.find((one) => one.origin === at)!;
+    return (await log.page({}, { from: leaf, before: leaf + 1 })).entries[0]?.entry.detail ?? {};
   };
-  const logs = [{ origin, log }];
-  const detailAt = async (leaf: number): Promise<Detail> =>
-    (await log.page({}, { from: leaf, before: leaf + 1 })).entries[0]?.entry.detail ?? {};
 
   // Freezes and replica removals name the key only in `detail`.
   const anyOf = [
@@ -60,14 +60,14 @@ export async function collectFacts(
     if (change.key !== key && !isNamed) continue;
     const approvers = [];
     for (const leaf of approval?.votes ?? [])
-      approvers.push({ approver: (await detailAt(leaf)).approver ?? 'unknown', leaf });
+      approvers.push({ approver: (await detailAt(leaf, change.origin)).approver ?? 'unknown', leaf });
     events.push({ ...change, approvers });
   }
 
   const selfTests = [];
   const proofs = await countsOf(logs, { key, kind: 'key-proof' }, 'version', 'token', 'decision');
   for (const { version, token: serial, decision, ...span } of proofs) {
-    const { custody = 'unknown', finding = '' } = await detailAt(span.lastLeaf);
+    const { custody = 'unknown', finding = '' } = await detailAt(span.lastLeaf, span.origin);
     selfTests.push({
       version: Number(version),
       serial,
@@ -92,18 +92,38 @@ export async function collectFacts(
       firmware,
     }))
     .filter(({ serial }) => serials.has(serial));
-  const from = Math.min(...selfTests.map(({ firstLeaf }) => firstLeaf), events[0]?.leaf ?? logSize);
+  const firsts = [
+    ...selfTests.map((one) => ({ origin: one.origin, leaf: one.firstLeaf, time: one.firstAt })),
+    ...events,
+  ].sort(records.byTime);
+  /** The leaf index in each log from which the key existed. */
+  const starts = new Map<string | undefined, number>();
   const reconciliation = [];
-  for (const serial of serials) reconciliation.push(await sumRecords(log, key, serial, from));
+  for (const { log, ...named } of logs) {
+    const at = logs.length > 1 ? named.origin : undefined;
+    const leaves = firsts.filter((one) => one.origin === at).map(({ leaf }) => leaf);
+    if (firsts[0] && firsts[0].origin !== at) {
+      const { entries } = await firstEntries(log, { since: firsts[0].time }, { oldestFirst: true, limit: 1 });
+      leaves.push(...entries.map(({ leafIndex }) => leafIndex));
+    }
+    starts.set(at, Math.min(named.logSize, ...leaves));
+    for (const serial of serials)
+      reconciliation.push({ ...(await sumRecords(log, key, serial, starts.get(at)!)), origin: at });
+  }
   const closing = await changesOf(logs, { operation: 'Admin.AcknowledgeFindings' });
   const about: Filter = { kind: 'token', anyOf: [{ key }, { key: '', token: [...serials] }] };
   const findings = (await records.findingsOf(logs, closing, about)).filter(
-    (one) => one.key === key || one.leaf >= from,
+    (one) => one.key === key || one.leaf >= starts.get(one.origin)!,
   );
   const quarantined = { kind: 'token', operation: 'quarantine', token: [...serials] };
   const quarantines = (await records.entriesOf(logs, quarantined))
-    .filter(({ leaf }) => leaf >= from)
-    .map(({ leaf, detail }) => ({ leaf, serial: String(detail['token']), finding: detail.finding }));
+    .filter(({ leaf, origin }) => leaf >= starts.get(origin)!)
+    .map(({ leaf, origin, detail }) => ({
+      leaf,
+      origin,
+      serial: String(detail['token']),
+      finding: detail.finding,
+    }));
 
   const uses = { key, kind: 'key-use', decision: 'allow' };
   const users = await countsOf(logs, uses, 'workload', 'version', 'operation', 'performed');
@@ -112,10 +132,14 @@ export async function collectFacts(
   // No receipt covers the catalog's dates, so only the creation entries show that older entries do not matter.
   const isWhole = versions.every(({ version }) => creationOf({ events }, version));
   const since = isWhole ? versions.map((one) => one.createdAt).sort()[0] : undefined;
-  const include = `read them with ${commandName('audit query')} and --directory DIR`;
-  gaps.push(...(await records.gapsOf([{ origin, log: whole }], { since }, true, include)));
+  gaps.push(
+    ...(await records.gapsOf(whole, { since })).map((gap) =>
+      gap.replace(/were pruned.*/, '$&: add --archive DIR'),
+    ),
+  );
   const history = { events, selfTests, users, denials, reconciliation, findings, quarantines };
-  return { key, origin, logSize, gaps, versions, tokens, ...history };
+  const sizes = logs.map(({ log: _log, ...size }) => size);
+  return { key, origin, logSize, logs: sizes, gaps, versions, tokens, ...history };
 }
 
 /** Sums a token's reconciliation records. `uncounted` records lack a usable count from the token. */

@@ -31,14 +31,15 @@ const ORIGINS: Readonly<Record<string, string>> = {
 };
 
 const VERIFYING = `Take the log's verifier key from your own records, such as a copy kept when the log was set up, and never from whoever gave you this file. To check that the whole log is intact, run ${commandName('audit verify')}.`;
+type CitedSpan = Span & { origin: string | undefined };
 const SPAN = {
   Entries: ({ count }: Span) => count,
-  First: ({ firstAt, firstLeaf }: Span) => when({ time: firstAt, leaf: firstLeaf }),
-  Last: ({ lastAt, lastLeaf }: Span) => when({ time: lastAt, leaf: lastLeaf }),
+  First: ({ firstAt, firstLeaf, origin }: CitedSpan) => when({ origin, time: firstAt, leaf: firstLeaf }),
+  Last: ({ lastAt, lastLeaf, origin }: CitedSpan) => when({ origin, time: lastAt, leaf: lastLeaf }),
 };
 
 const approvers = (event: KeyFacts['events'][number]): Inline =>
-  joined(event.approvers.map(({ approver, leaf }) => [`${approver} `, { leaf }]));
+  joined(event.approvers.map(({ approver, leaf }) => [`${approver} `, { leaf, log: event.origin }]));
 
 export function dossierDocument(dossier: Dossier, file: string): Document {
   const { verdict, concerns, versions, selfTests, users, receipts } = dossier;
@@ -53,7 +54,7 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
   const Workload = ({ workload }: { workload: string }): Inline => code(workload);
   const stats: Stat[] = [
     { label: 'Versions', value: new Set([...versions, ...selfTests].map(({ version }) => version)).size },
-    { label: 'Tokens', value: dossier.reconciliation.length },
+    { label: 'Tokens', value: new Set(dossier.reconciliation.map(({ serial }) => serial)).size },
     { label: 'Users', value: new Set(users.map(({ workload }) => workload)).size },
     { label: 'Concerns', value: concerns.length, tone: concerns.length > 0 ? 'bad' : undefined },
     { label: 'Receipts', value: receipts.length },
@@ -61,7 +62,11 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
   const command = lastmileLine`audit verify --dossier ${file} --verifier-key @log.vkey`;
   const sections = part.sectionsOf({
     Conclusion: [notice(TONES[verdict], VERDICTS[verdict]), { type: 'stats', stats }],
-    Concerns: list(concerns.map(({ text, leaf }) => (leaf === undefined ? text : [`${text} `, { leaf }]))),
+    Concerns: list(
+      concerns.map(({ text, leaf, origin }) =>
+        leaf === undefined ? text : [`${text} `, { leaf, log: origin }],
+      ),
+    ),
     'What this dossier cannot prove': list(dossier.unproven),
     ...Object.fromEntries(versions.map((one) => [`Version ${one.version}`, [versionFields(dossier, one)]])),
     'Custody and lifecycle': table(
@@ -112,7 +117,8 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
       'Counted by the token': ({ calls, countedUntil: time }) =>
         time ? [`${formatCount(calls.token)} until `, when({ time })] : 'no usage count',
       Records: ({ records }) => records,
-      Latest: ({ lastLeaf: leaf }) => (leaf === undefined ? 'no record' : { leaf }),
+      Latest: ({ lastLeaf: leaf, origin }) =>
+        leaf === undefined ? `no record${origin ? ` in ${origin}` : ''}` : { leaf, log: origin },
     }),
     'Reconciliation findings': table(
       dossier.findings,
@@ -125,12 +131,15 @@ export function dossierDocument(dossier: Dossier, file: string): Document {
     ),
     'Limits of any dossier': list(dossier.limits),
     Receipts: [
-      paragraph(VERIFYING),
+      paragraph(dossier.logs.length > 1 ? `${VERIFYING} Give --verifier-key once for each log.` : VERIFYING),
       { type: 'command', purpose: 'Verify the cited entries without a broker', command },
       { type: 'details', summary: `${receipts.length} entries with their receipts`, text: armour(receipts) },
     ],
   });
-  const subtitle = `Compiled ${formatTime(dossier.createdAt)} from the first ${formatCount(dossier.logSize)} entries of the audit log ${dossier.origin}`;
+  const sources = dossier.logs.map(
+    ({ origin, logSize }) => `the first ${formatCount(logSize)} entries of the audit log ${origin}`,
+  );
+  const subtitle = `Compiled ${formatTime(dossier.createdAt)} from ${sources.join(', ')}`;
   return { title: `Key dossier: ${dossier.key}`, subtitle, gaps: dossier.gaps, sections };
 }
 

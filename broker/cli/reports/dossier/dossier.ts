@@ -1,10 +1,13 @@
 /** Defines `lastmile keys dossier`, which reports how a key was protected through its life. */
 
 import { basename } from 'node:path';
-import type { Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import { withArchives } from '../../audit/query/archived-log.ts';
+import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../../audit/query/several-logs.ts';
+import { collect } from '../../input/arguments.ts';
+import { withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type ReportFlags, withReportOptions, writeReport } from '../report-output.ts';
 import { assess } from './assess.ts';
@@ -13,29 +16,42 @@ import { type Dossier, dossierDocument } from './dossier-document.ts';
 import { fetchReceipts } from './receipts.ts';
 
 export function addKeyDossier(keys: Command, context: CliContext): void {
-  const command = keys
+  const command: Command = keys
     .command('dossier')
     .description(
       'Report how a key was protected through its life. Covers the origin, attributes, tokens, custody, lifecycle, users and reconciliation of all versions, with receipts that verify offline, and states what it cannot prove. Exit code 5 if the dossier is incomplete.',
     )
     .argument('<key>', 'key name')
+    .addOption(alsoOption())
+    .addOption(
+      new Option(
+        '--archive <dir>',
+        'the archive of one of the logs, to include its pruned entries; repeatable',
+      )
+        .argParser(collect)
+        .default([], 'none'),
+    )
     .addHelpText(
       'after',
       '\nExamples:\n  lastmile keys dossier payments/jwt\n  lastmile keys dossier payments/jwt --out dossier.html\n',
     )
-    .action(async (key: string, flags: ConnectionFlags & ReportFlags) => {
-      if (!isKeyName(key))
-        throw new CliError(EXIT.usage, `\`${key}\` is not a key name`, {
-          advice: 'give a name such as payments/jwt, without a version',
-        });
-      const dossier = await withControlClient(context, flags, async (client): Promise<Dossier> => {
-        const facts = await collectFacts(client, key, context.onProgress);
-        const receipts = await fetchReceipts(context, client, facts);
-        return { createdAt: new Date().toISOString(), ...assess(facts), ...facts, receipts };
-      });
-      const { out = '-' } = flags;
-      const document = dossierDocument(dossier, out === '-' ? 'FILE' : basename(out));
-      await writeReport(context, flags, dossier, document);
-    });
+    .action(
+      async (key: string, flags: MultiLogFlags & ReportFlags & { readonly archive: readonly string[] }) => {
+        if (!isKeyName(key))
+          throw new CliError(EXIT.usage, `\`${key}\` is not a key name`, {
+            advice: 'give a name such as payments/jwt, without a version',
+          });
+        const dossier = await withQueryableLogs(context, flags, command, (retained, client) =>
+          withArchives(context, retained, flags.archive, async (logs): Promise<Dossier> => {
+            const facts = await collectFacts(client!, logs, key);
+            const receipts = await fetchReceipts(context, logs, facts);
+            return { createdAt: new Date().toISOString(), ...assess(facts), ...facts, receipts };
+          }),
+        );
+        const { out = '-' } = flags;
+        const document = dossierDocument(dossier, out === '-' ? 'FILE' : basename(out));
+        await writeReport(context, flags, dossier, document);
+      },
+    );
   withConnection(withReportOptions(command), context, 30);
 }

@@ -1,11 +1,18 @@
 /** Fetches the receipts of a dossier, embeds them in it, and verifies them offline. */
 
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
+import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../../audit/tlog/hash.ts';
-import type { ControlClient } from '../../../client/control-client.ts';
+import { parseNote } from '../../../audit/tlog/note.ts';
+import { inclusionProof } from '../../../audit/tlog/proof.ts';
+import { requireTile } from '../../../audit/tlog/published.ts';
+import { nodesFromTiles, tileWidth } from '../../../audit/tlog/tile.ts';
+import { formatTlogProof, parseTlogProof } from '../../../audit/tlog/tlog-proof.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { filesOf } from '../../audit/query/archived-log.ts';
+import type { OpenLog } from '../../audit/query/several-logs.ts';
 import { readTextFile } from '../../input/files.ts';
 import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -14,6 +21,8 @@ import { checkReceipt, checkReceiptWitnesses } from '../../workload/receipt.ts';
 import type { KeyFacts } from './collect.ts';
 
 export interface Receipt {
+  /** Set if the dossier covers several logs. */
+  readonly origin?: string | undefined;
   readonly leaf: number;
   /** Exactly as logged. */
   readonly entry: string;
@@ -30,23 +39,28 @@ const BEGIN = '-----BEGIN LASTMILE RECEIPTS-----';
 const END = '-----END LASTMILE RECEIPTS-----';
 
 /** Fetches a receipt for each entry that the dossier cites, those about custody first. A missing one adds a gap. */
-export async function fetchReceipts({ onProgress }: CliContext, client: ControlClient, facts: KeyFacts) {
+export async function fetchReceipts(context: CliContext, logs: readonly OpenLog[], facts: KeyFacts) {
   const { events, findings, selfTests, reconciliation, users, denials, gaps } = facts;
-  const cited = new Set([
-    ...events.flatMap(({ leaf, approvers }) => [leaf, ...approvers.map((vote) => vote.leaf)]),
-    ...findings.flatMap(({ leaf, acknowledged }) => [leaf, acknowledged?.leaf ?? leaf]),
-    ...facts.quarantines.map(({ leaf }) => leaf),
-    ...reconciliation.flatMap(({ lastLeaf }) => lastLeaf ?? []),
-    ...[...selfTests, ...users, ...denials].flatMap(({ firstLeaf, lastLeaf }) => [firstLeaf, lastLeaf]),
-  ]);
+  const cited = new Map<string, Pick<Receipt, 'origin' | 'leaf'>>();
+  const cite = ({ origin }: Pick<Receipt, 'origin'>, ...leaves: (number | undefined)[]): void => {
+    for (const leaf of leaves) if (leaf !== undefined) cited.set(`${origin} ${leaf}`, { origin, leaf });
+  };
+  for (const one of events) cite(one, one.leaf, ...one.approvers.map((vote) => vote.leaf));
+  for (const one of findings) cite(one, one.leaf, one.acknowledged?.leaf);
+  for (const one of facts.quarantines) cite(one, one.leaf);
+  for (const one of reconciliation) cite(one, one.lastLeaf);
+  for (const one of [...selfTests, ...users, ...denials]) cite(one, one.firstLeaf, one.lastLeaf);
   const receipts: Receipt[] = [];
   let why = `a dossier holds at most ${MAX_RECEIPTS}`;
-  for (const leaf of [...cited].slice(0, MAX_RECEIPTS)) {
-    onProgress?.(`receipt ${receipts.length + 1} of ${cited.size}`);
+  for (const { origin, leaf } of [...cited.values()].slice(0, MAX_RECEIPTS)) {
+    context.onProgress?.(`receipt ${receipts.length + 1} of ${cited.size}`);
     try {
-      const { entry, receipt } = await client.audit('GetEntry', { leafIndex: leaf });
-      if (entry && receipt !== '')
-        receipts.push({ leaf, entry: Buffer.from(entry.entry).toString(), receipt });
+      const { bytes, receipt } = await prove(
+        context,
+        logs.find((one) => one.origin === origin) ?? logs[0]!,
+        leaf,
+      );
+      if (bytes && receipt) receipts.push({ origin, leaf, entry: Buffer.from(bytes).toString(), receipt });
       else why = 'no signed checkpoint covers them';
     } catch (error) {
       if (!(error instanceof LastmileError) || !NO_RECEIPT.includes(error.reason)) throw error;
@@ -57,6 +71,25 @@ export async function fetchReceipts({ onProgress }: CliContext, client: ControlC
   const missing = cited.size - receipts.length;
   if (missing > 0) gaps.push(`${missing} cited entries have no receipt: ${why}`);
   return receipts.sort((a, b) => a.leaf - b.leaf);
+}
+
+/** Asks the broker for a receipt. For a copy or an archived entry, builds it from the tree and the last checkpoint. */
+async function prove(context: CliContext, source: OpenLog, leafIndex: number) {
+  const { client, log, archivedBefore = 0 } = source;
+  if (client && leafIndex >= archivedBefore) {
+    const { entry, receipt } = await client.audit('GetEntry', { leafIndex });
+    return { bytes: entry?.entry, receipt };
+  }
+  const files = filesOf(context, source);
+  const checkpoint = Buffer.from((await files.read('checkpoint')) ?? []).toString();
+  const size = checkpoint ? parseTreeHead(parseNote(checkpoint).text).treeSize : 0;
+  if (leafIndex >= size) return {};
+  const nodes = nodesFromTiles((level, index) =>
+    requireTile(files, { level, index, width: tileWidth(size, level, index) }),
+  );
+  const hashes = await inclusionProof(leafIndex, size, nodes);
+  const { entries } = await log.page({}, { from: leafIndex, before: leafIndex + 1 });
+  return { bytes: entries[0]?.bytes, receipt: formatTlogProof({ leafIndex, hashes, checkpoint }) };
 }
 
 /** Encodes the receipts as text that neither Markdown nor HTML needs to escape. */
@@ -102,8 +135,9 @@ export async function verifyDossier(
   });
   if (entries.length === 0)
     throw new CliError(EXIT.incomplete, `\`${file}\` has no receipts, so nothing was verified`);
-  const rows = entries.map((e) => [
-    e.leaf,
+  const origins = receipts.map(({ receipt }) => parseTlogProof(receipt).checkpoint.split('\n', 1)[0]);
+  const rows = entries.map((e, i) => [
+    origins.some((origin) => origin !== origins[0]) ? `${origins[i]} #${e.leaf}` : e.leaf,
     e.time,
     e.operation,
     e.key ?? '',
