@@ -1,6 +1,6 @@
 /** Rolls back rotations in a cluster of this build and release 0.2.0, which comes from the git history. */
 
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { cpSync, mkdtempDisposableSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,6 +13,10 @@ const [DATA, JWT] = ['payments/data', 'payments/jwt'];
 const message = Buffer.from('hello');
 const checkout = mkdtempDisposableSync(join(tmpdir(), 'lastmile-release-'));
 const RELEASE = join(checkout.path, 'broker/main.ts');
+
+/** A shallow clone or a source archive lacks the commit, and reports these tests as skipped. */
+const hasRelease = spawnSync('git', ['cat-file', '-e', '143a45c1^{commit}'], { cwd: ROOT }).status === 0;
+if (!hasRelease) checkout.remove();
 
 beforeAll(() => {
   execFileSync('bash', ['-o', 'pipefail', '-c', 'git archive 143a45c1 | tar -xC "$0"', checkout.path], {
@@ -28,7 +32,7 @@ beforeAll(() => {
 });
 afterAll(() => checkout.remove());
 
-it.each([
+it.runIf(hasRelease).each([
   ['leads', [RELEASE, MAIN]],
   ['follows', [MAIN, RELEASE]],
 ])(
