@@ -182,6 +182,7 @@ describe('help', async () => {
       'audit show',
       'audit impact',
       'audit report',
+      'audit posture',
       'audit evidence',
       'audit bundle',
       'audit mine',

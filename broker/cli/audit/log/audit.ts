@@ -17,6 +17,7 @@ import { reportedVerifierKeys, verifierKeyOption } from '../../input/verifier-ke
 import { readTrustOptions, type TrustFlags, witnessPolicyOption } from '../../input/witness-policy.ts';
 import { addAuditRotateKey } from '../../keys/audit-rotate-key.ts';
 import { addAuditReport } from '../../reports/commands.ts';
+import { addAuditPosture } from '../../reports/posture/posture.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
@@ -81,6 +82,7 @@ export function addAudit(program: Command, context: CliContext): void {
   addShow(audit, context);
   addAuditImpact(audit, context);
   addAuditReport(audit, context);
+  addAuditPosture(audit, context);
   addAuditEvidence(audit, context);
   addAuditBundle(audit, context);
   addAuditMine(audit, context);

@@ -1,0 +1,61 @@
+/** Reads an earlier posture report, and compares rows with it by check and subject. */
+
+import { z } from 'zod';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { printable } from '../../shared/output.ts';
+import type { PostureRow } from './checks.ts';
+
+const SCHEMA = z.object({
+  origins: z.array(z.string()).min(1),
+  checks: z.array(z.string()).min(1),
+  rows: z.array(
+    z.object({
+      check: z.string(),
+      subject: z.string(),
+      result: z.enum(['pass', 'fail', 'unknown']),
+      detail: z.string(),
+    }),
+  ),
+});
+export type Baseline = z.infer<typeof SCHEMA>;
+
+/** Accepts a cluster that has gained or lost brokers. @throws CliError for another file or another deployment's report */
+export function parseBaseline(text: string, file: string, origins: readonly string[]): Baseline {
+  const refusal = (why: string): CliError =>
+    new CliError(EXIT.usage, printable(`${file} ${why}`), {
+      advice: `${lastmile`audit posture --out posture.json`} writes a baseline`,
+    });
+  let baseline: Baseline;
+  try {
+    baseline = SCHEMA.parse(JSON.parse(text));
+  } catch {
+    throw refusal('is not a posture report in JSON');
+  }
+  if (!baseline.origins.some((origin) => origins.includes(origin)))
+    throw refusal(`is the baseline of ${baseline.origins.join(', ')}, not of ${origins.join(', ')}`);
+  return baseline;
+}
+
+const idOf = ({ check, subject }: PostureRow): string => `${check} ${subject}`;
+const failures = (rows: readonly PostureRow[]) => rows.filter(({ result }) => result === 'fail');
+
+/** Only a failure in the baseline accepts a risk; `unknown` does not. A check that it lacks is no regression. */
+export function compare(rows: readonly PostureRow[], baseline: Baseline) {
+  const accepted = new Set(failures(baseline.rows).map(idOf));
+  const results = new Map(rows.map((row) => [idOf(row), row.result]));
+  const incomplete = new Set(rows.filter(({ result }) => result === 'unknown').map(({ check }) => check));
+  const {
+    newFailures = [],
+    knownFailures = [],
+    newChecks = [],
+  } = Object.groupBy(failures(rows), (row) => {
+    if (!baseline.checks.includes(row.check)) return 'newChecks';
+    return accepted.has(idOf(row)) ? 'knownFailures' : 'newFailures';
+  });
+  // A subject that has gone counts as fixed only if its check saw everything.
+  const fixed = failures(baseline.rows).filter(
+    (row) => (results.get(idOf(row)) ?? (incomplete.has(row.check) ? 'unknown' : 'pass')) === 'pass',
+  );
+  return { newFailures, fixed, knownFailures, newChecks };
+}

@@ -1,0 +1,170 @@
+/** Defines the posture checks. A subject is a key's name and never a version, so that a rotation changes no row. */
+
+import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
+import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { DAY_MS, type PostureFacts, UNUSED_DAYS } from './facts.ts';
+
+export interface PostureRow {
+  readonly check: string;
+  /** Empty if the check could not list its subjects. */
+  readonly subject: string;
+  readonly result: 'pass' | 'fail' | 'unknown';
+  readonly detail: string;
+}
+
+/** The failure's description, false for a pass, or undefined if the facts do not say. */
+type Verdict = string | false | undefined;
+type Check = (facts: PostureFacts) => readonly (readonly [subject: string, verdict: Verdict])[] | undefined;
+type Versions = NonNullable<PostureFacts['versions']>;
+type Broker = PostureFacts['brokers'][number];
+
+const OPEN_DAYS = 7;
+const GONE = ['compromised', 'destroy-scheduled', 'destroying', 'destroyed'];
+const JWT_KINDS = ['oidc', 'jwt-svid'];
+
+const eachRule =
+  (judge: (rule: LoadedRule, facts: PostureFacts) => Verdict): Check =>
+  (facts) =>
+    facts.loaded?.rules
+      .filter(
+        ({ effect, dynamic }) =>
+          effect === 'allow' &&
+          Math.max(dynamic?.schedule.notAfter ?? Infinity, dynamic?.observeUntil ?? 0) > facts.now,
+      )
+      .map((rule) => [rule.id, judge(rule, facts)]);
+
+/** Covers the versions that need their private key. The log key has one replica, and no settings in the policy. */
+const eachKey =
+  (judge: (key: string, versions: Versions, facts: PostureFacts) => Verdict, withLogKey = false): Check =>
+  (facts) => {
+    const needed = facts.versions
+      ?.filter(({ key }) => withLogKey || !isReservedKeyName(key))
+      .filter(
+        ({ state, purpose }) => !GONE.includes(state) && (state !== 'deactivated' || purpose !== 'sign'),
+      );
+    return (
+      needed && [...Map.groupBy(needed, ({ key }) => key)].map(([key, own]) => [key, judge(key, own, facts)])
+    );
+  };
+
+const eachBroker =
+  (judge: (broker: Broker, facts: PostureFacts) => ReturnType<Check>): Check =>
+  (facts) => [
+    ...facts.brokers.flatMap((broker) => judge(broker, facts) ?? [[broker.origin, undefined] as const]),
+    ...(facts.isWhole ? [] : [['', undefined] as const]),
+  ];
+
+const replicasOf = ({ replicas }: Versions[number]) => replicas.filter(({ state }) => state !== 'taken-off');
+
+/** Baselines store these names, so never rename one. */
+export const CHECKS: Readonly<Record<string, Check>> = {
+  governance: ({ loaded }) =>
+    loaded && [['policy', !loaded.governance && 'one person can change the policy: set `governance`']],
+  'destruction-approval': eachKey(
+    (key, _, { policy }) =>
+      policy &&
+      !policy.lifecycleQuorum('Admin.DestroyKeyVersion', key) &&
+      'no `lifecycle` rule names Admin.DestroyKeyVersion for it',
+  ),
+  'bearer-tokens': eachRule(({ dynamic }) => {
+    const { refusesBearer, strength } = dynamic?.identity?.evidence ?? {};
+    const isBound =
+      refusesBearer ||
+      strength === 'hardware-signed' ||
+      dynamic?.evidence.some((kind) => !JWT_KINDS.includes(kind));
+    return !isBound && 'it would accept a bearer token: set `evidence: { bearer: false }`';
+  }),
+  'rule-limit': eachRule(
+    ({ dynamic, operations }) =>
+      !dynamic?.limits.length &&
+      !dynamic?.quorum &&
+      operations.some((one) => one !== 'verify') &&
+      'it has no `limits` and no `quorum`',
+  ),
+  'dry-run': eachRule(
+    ({ dynamic }, { now }) =>
+      (dynamic?.observeUntil ?? 0) > now && 'it has `mode: observe`, and denies nothing',
+  ),
+  'unused-rule': eachRule(({ id, operations, dynamic }, { history }) => {
+    // The log does not name the rule of a successful `verify`.
+    if (operations.includes('verify') || dynamic?.quorum?.emergency || history?.usedRules.has(id))
+      return false;
+    if (history === undefined || history.gaps.length > 0) return undefined;
+    return !history.isYoung && `it allowed nothing in the last ${UNUSED_DAYS} days`;
+  }),
+  'rotation-schedule': eachKey((key, _, { policy }) => {
+    const { everyMs, afterUses } = policy?.keyTerms(key)?.rotation ?? {};
+    return (
+      policy &&
+      (everyMs ?? afterUses) === undefined &&
+      'the policy sets no `rotation.every` or `rotation.afterUses`'
+    );
+  }),
+  'rotation-overdue': eachKey((key, _, { overdue, policy, isWhole }) => {
+    const isUncounted = !isWhole && policy?.keyTerms(key)?.rotation.afterUses !== undefined;
+    const isUnknown =
+      overdue === undefined || isUncounted || overdue.gaps.some((gap) => gap.startsWith(`${key} `));
+    return overdue?.keys.find((one) => one.key === key)?.why ?? (isUnknown ? undefined : false);
+  }),
+  replicas: eachKey((_, versions, { brokers, isWhole }) => {
+    const isThere = ({ serial, state }: Versions[number]['replicas'][number]): boolean =>
+      state === 'gone'
+        ? brokers.some(({ tokens }) => tokens?.some(({ knownSerial }) => knownSerial === serial))
+        : state !== 'unusable';
+    const single = versions.find((one) => replicasOf(one).filter(isThere).length < 2);
+    // The token may be configured at a broker that was not read.
+    if (!isWhole && single?.replicas.some(({ state }) => state === 'gone')) return undefined;
+    return single !== undefined && `version ${single.version} has fewer than two replicas`;
+  }),
+  'software-token': eachKey((_, versions, { brokers }) => {
+    const serials = new Set(versions.flatMap(replicasOf).map(({ serial }) => serial));
+    const soft = brokers
+      .flatMap(({ tokens = [] }) => tokens)
+      .find(({ knownSerial, software }) => software && serials.has(knownSerial));
+    if (soft !== undefined)
+      return `token ${soft.name} ${soft.custody === 'software' ? 'is a software token' : 'is not known to keep keys in hardware'}`;
+    return brokers.every(({ tokens }) => tokens !== undefined) ? false : undefined;
+  }, true),
+  'extra-usages': eachKey((_, versions) => {
+    const usages = new Set(versions.flatMap(({ extraUsages }) => extraUsages));
+    return usages.size > 0 && `anyone with the PIN can also use it to ${[...usages].join(', ')}`;
+  }, true),
+  witness: eachBroker(({ origin, checkpoint }) => {
+    const isCosigned = checkpoint
+      ?.split('\n')
+      .some((line) => line.startsWith('— ') && !line.startsWith(`— ${origin} `));
+    return [[origin, checkpoint && !isCosigned && 'no quorum of witnesses cosigned its latest checkpoint']];
+  }),
+  'usage-counts': eachBroker(({ origin, reconciled }) =>
+    reconciled?.tokens.map(({ name, source, until }) => [
+      `token ${name} at ${origin}`,
+      (source === '' || until === '') && 'it gives no usage count, so direct use of its keys goes unnoticed',
+    ]),
+  ),
+  detection: eachBroker(({ origin, detector }) => [
+    [
+      origin,
+      detector && ['off', 'stalled'].includes(detector.state) && `anomaly detection is ${detector.state}`,
+    ],
+  ]),
+  'open-finding': eachBroker(({ origin, detector }, { history, now }) => {
+    if (detector === undefined || detector.state === 'starting' || history === undefined) return undefined;
+    const bypasses = history.bypasses
+      .filter((one) => (one.origin ?? origin) === origin)
+      .map((one) => ({ ...one, id: `reconciliation-${one.leaf}` }));
+    return [...detector.findings, ...bypasses]
+      .filter(({ firstAt }) => now - Date.parse(firstAt) > OPEN_DAYS * DAY_MS)
+      .map(({ id, text }) => [`${id} at ${origin}`, `open for over ${OPEN_DAYS} days: ${text}`]);
+  }),
+};
+
+export function runChecks(facts: PostureFacts): PostureRow[] {
+  return Object.entries(CHECKS).flatMap(([check, run]) =>
+    (run(facts) ?? [['', undefined]]).map(([subject, verdict]) => ({
+      check,
+      subject,
+      result: verdict === undefined ? 'unknown' : verdict === false ? 'pass' : 'fail',
+      detail: verdict || '',
+    })),
+  );
+}

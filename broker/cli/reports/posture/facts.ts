@@ -1,0 +1,77 @@
+/** Reads what the posture checks judge. A fact that cannot be read is undefined, and adds to `gaps`. */
+
+import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
+import { firstEntries } from '../../../audit/query/queries.ts';
+import { LastmileError } from '../../../client/client.ts';
+import type { OpenLog } from '../../audit/query/several-logs.ts';
+import { reviewedPolicy } from '../../audit/review/reviewed-policy.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { isDenial } from '../../shared/denied-request.ts';
+import { changesOf, countsOf, findingsOf, gapsOf } from '../log-records.ts';
+import { overdueRotations } from '../overdue-rotations.ts';
+
+export const DAY_MS = 86_400_000;
+export const UNUSED_DAYS = 90;
+
+export type PostureFacts = Awaited<ReturnType<typeof collectPosture>>;
+
+/** The first log must be a broker's. */
+export async function collectPosture(context: CliContext, logs: readonly OpenLog[], now: number) {
+  const gaps: string[] = [];
+  const read = <T>(what: string, call: Promise<T>): Promise<T | undefined> =>
+    call.catch((error: unknown) => {
+      if (!(error instanceof LastmileError)) throw error;
+      const { message } = error;
+      gaps.push(isDenial(error) ? `your role may not call ${what}` : `${what} failed: ${message}`);
+      return undefined;
+    });
+  const first = logs[0]!.client!;
+  const access = await read('Audit.GetAccess', first.audit('GetAccess', {}));
+  const loaded = access && (await reviewedPolicy(context, undefined, access)).loaded;
+  const versions = (await read('Admin.ListKeyVersions', first.admin('ListKeyVersions', {})))?.keys;
+  const brokers = [];
+  for (const { origin, client } of logs) {
+    if (client === undefined) continue;
+    const at = logs.length > 1 ? ` at ${origin}` : '';
+    brokers.push({
+      origin,
+      tokens: (await read(`Admin.ListTokens${at}`, client.admin('ListTokens', {})))?.tokens,
+      checkpoint: (await read(`Audit.GetCheckpoint${at}`, client.audit('GetCheckpoint', { fresh: true })))
+        ?.checkpoint,
+      reconciled: await read(`Audit.Reconcile${at}`, client.audit('Reconcile', {})),
+      detector: await read(`Audit.ListFindings${at}`, client.audit('ListFindings', {})),
+    });
+  }
+  const rotationGaps: string[] = [];
+  const rotations = await read('Audit.Count', overdueRotations(context, logs, rotationGaps, first));
+  const history = await read('Audit.Count', historyOf(logs, now));
+  // A scope or a missing broker affects even an empty period.
+  const missing = await gapsOf(logs, { since: new Date(now).toISOString() });
+  return {
+    now,
+    gaps: [...gaps, ...missing],
+    loaded,
+    policy: loaded && compileLoadedPolicy(loaded, ''),
+    versions,
+    brokers,
+    /** False if other brokers, or entries beyond the role's scope, were not read. */
+    isWhole: missing.length === 0,
+    overdue: rotations?.keys ? { keys: rotations.keys, gaps: rotationGaps } : undefined,
+    history,
+  };
+}
+
+async function historyOf(logs: readonly OpenLog[], now: number) {
+  const since = new Date(now - UNUSED_DAYS * DAY_MS).toISOString();
+  const uses = await countsOf(logs, { kind: 'key-use', decision: 'allow', since }, 'rule');
+  const oldest = await Promise.all(
+    logs.map(({ log }) => firstEntries(log, {}, { oldestFirst: true, limit: 1 })),
+  );
+  const closing = await changesOf(logs, { operation: 'Admin.AcknowledgeFindings' });
+  return {
+    usedRules: new Set(uses.map(({ rule }) => rule)),
+    isYoung: oldest.every(({ entries }) => entries.every(({ entry }) => entry.time > since)),
+    bypasses: (await findingsOf(logs, closing, { kind: 'token' })).filter((one) => !one.acknowledged),
+    gaps: await gapsOf(logs, { since }),
+  };
+}

@@ -1,0 +1,89 @@
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { Guide } from '../../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { issueSvid } from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+let instance: RunningInstance;
+const path = (name) => join(instance.directory, name);
+const env = () => ({ LASTMILE_INSTANCE: instance.directory });
+
+async function run(line, exitCode = 0) {
+  const result = await typeIn(instance.directory, `${line} --timeout 100`.split(' '), '', env());
+  expect(result.code, `${line}\n${result.out}${result.err}`).toBe(exitCode);
+  return result;
+}
+
+async function addToPolicy(section, item) {
+  await editYaml(instance, (yaml) => yaml.addIn([section], yaml.createNode(item)), 'policy.yaml');
+  await run('policy reload');
+}
+
+beforeAll(async () => {
+  instance = await startInstance();
+});
+afterAll(() => instance?.stop());
+
+it('follows the guide, and reports what a development instance lacks', async () => {
+  const guide = new Guide('docs/guides/check-posture.md', { cwd: instance.directory, env: env() });
+  await guide.follow();
+  expect(guide.left()).toEqual([]);
+  const { rows } = JSON.parse(readFileSync(path('posture.json'), 'utf8'));
+  expect(rows.filter(({ result }) => result === 'fail').map(({ check }) => check)).toEqual(
+    expect.arrayContaining(['governance', 'software-token', 'witness', 'usage-counts']),
+  );
+});
+
+it('sees no change in a rotation and its rollback, with a baseline that PowerShell saved', async () => {
+  await run('keys rotate payments/data --overlap 0 --keep 1h --reason test');
+  await run('keys rotation roll-back payments/data --reason test');
+  writeFileSync(
+    path('utf16.json'),
+    `\ufeff${readFileSync(path('posture.json'), 'utf8').replaceAll('\n', '\r\n')}`,
+    'utf16le',
+  );
+  const { changes } = JSON.parse((await run('audit posture --baseline utf16.json --json')).out);
+  expect(changes).toMatchObject({ newFailures: [], fixed: [] });
+});
+
+it('exits with code 1 for a new rule without a limit', async () => {
+  const workloads = ['spiffe://example.org/new'];
+  await addToPolicy('rules', {
+    id: 'open',
+    workloads,
+    keys: ['payments/jwt'],
+    operations: ['sign'],
+    evidence: { bearer: false },
+  });
+  expect((await run('audit posture --baseline posture.json', 1)).err).toContain(
+    'new failures (1): rule-limit of open',
+  );
+});
+
+it('refuses a foreign or damaged baseline', async () => {
+  const own = readFileSync(path('posture.json'), 'utf8');
+  writeFileSync(path('foreign.json'), JSON.stringify({ ...JSON.parse(own), origins: ['other.example/log'] }));
+  writeFileSync(path('cut.json'), own.slice(0, 200));
+  expect((await run('audit posture --baseline foreign.json', 2)).err).toContain(
+    'baseline of other.example/log',
+  );
+  expect((await run('audit posture --baseline cut.json', 2)).err).toContain(
+    'cut.json is not a posture report',
+  );
+});
+
+it('exits with code 5 if the role cannot read the keys', async () => {
+  const reader = 'spiffe://example.org/human/reader';
+  await addToPolicy('roles', { id: 'log', members: [reader], allow: { methods: ['Audit.*'] } });
+  await issueSvid(instance, 'reader', { spiffeId: reader });
+  const { out } = await run(
+    'audit posture --json --certificate pki/reader.crt --private-key pki/reader.key',
+    5,
+  );
+  expect(JSON.parse(out).rows.filter(({ check }) => check === 'replicas')).toMatchObject([
+    { result: 'unknown' },
+  ]);
+});
