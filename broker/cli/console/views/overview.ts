@@ -28,8 +28,10 @@ export async function overview(request: ViewRequest): Promise<Document> {
     part.usageBy(log, { ...allowed, allOf: [{ not: { key: '' } }] }, 'key'),
     panel(async () => {
       const all = await client.audit('ListFindings', { includeAcknowledged: true });
-      history = all.findings;
-      detector = { ...all, findings: history.filter(({ acknowledged }) => !acknowledged) };
+      detector = { ...all, findings: all.findings.filter(({ acknowledged }) => !acknowledged) };
+      // If the response was cut short, acknowledged findings must not displace open ones.
+      if (all.problems.length > 0) detector.findings = (await client.audit('ListFindings', {})).findings;
+      history = [...detector.findings, ...all.findings.filter(({ acknowledged }) => acknowledged)];
       return await findingBlocks(request, detector);
     }),
     panel(() => tokenBlocks(request)),
