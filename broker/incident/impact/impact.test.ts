@@ -398,3 +398,21 @@ it('counts a JWT from the response cache once, with the expiry of the original',
   }
   expect((await impact(THIEF)).jwts).toMatchObject({ count: 0, expired: 2 });
 });
+
+it('counts a data key once if several brokers handed it out', async () => {
+  await use('api', { operation: 'generate-data-key', output: sealed('theirs') });
+  await use('thief', { operation: 'generate-data-key', output: sealed('own') });
+  await use('thief', { operation: 'decrypt', input: sealed('theirs') });
+  const logs = [{ origin: 'a', log: log.reader.questions() }];
+  const other = new AuditLogFixture();
+  log = await other.open();
+  for (const name of ['theirs', 'own']) await use('thief', { operation: 'decrypt', input: sealed(name) });
+  logs.push({ origin: 'b', log: log.reader.questions() });
+  const assessed = await assessImpact(
+    logs,
+    { suspects: [{ kind: 'workload', name: id('thief') }], limit: 1 },
+    0,
+  );
+  await other.close();
+  expect(assessed.map(({ report }) => report.dataKeys.count)).toEqual([2, 0]);
+});

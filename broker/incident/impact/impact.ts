@@ -19,7 +19,7 @@ import {
   type Listed,
   type Window,
 } from './report.ts';
-import { dataKeysOf, stillValid, useOf } from './results.ts';
+import { type AcrossLogs, dataKeysOf, stillValid, useOf } from './results.ts';
 import { describeSuspects, type ResolvedSuspect, resolveSuspects, unionOf } from './suspects.ts';
 
 /** All traced credentials must fit in one query. */
@@ -36,31 +36,36 @@ export async function assessImpact(
   question: ImpactQuery,
   now: number,
 ): Promise<readonly Assessed[]> {
+  const { since, until } = question;
   const byOrigin = new Map<string, LogSnapshot>();
   for (const { origin, log } of logs) byOrigin.set(origin, await LogSnapshot.open(log));
   const inquiries = [...byOrigin.values()];
   const coverages = inquiries.map(({ coverage }) => coverage);
   const windowGaps = await findGaps(logs, coverages, question, WITH_ALSO);
-  const findings = [];
+  const suspects: ResolvedSuspect[][] = [];
+  const shared = { affected: new Map<LogSnapshot, Filter>(), dataKeys: new Set<string | undefined>() };
   for (const [i, inquiry] of inquiries.entries()) {
     inquiry.others = new Map([...byOrigin].filter(([, other]) => other !== inquiry));
     inquiry.checkWindow(logs[i]!.origin, question, windowGaps[i]!);
-    findings.push(await findingsOf(inquiry, question, now));
+    suspects.push(await resolveSuspects(inquiry, question));
+    shared.affected.set(inquiry, { since, until, ...unionOf(suspects[i]!) });
   }
+  const findings = [];
+  for (const [i, inquiry] of inquiries.entries())
+    findings.push(await findingsOf(inquiry, suspects[i]!, shared, question, now));
   const ofAll = [...inquiries.map(({ unmatched }) => unmatched).reduce((all, one) => all.intersection(one))];
   const missing = unqueriedOrigins([...byOrigin.keys()], coverages);
   if (missing.length > 0)
     ofAll.push(
       `the logs of ${missing.join(', ')}, brokers of the same cluster, are not included: name each with --also`,
     );
-  const { since, until } = question;
   return findings.map(({ affected, ...found }, i) => {
     const { coverage, endsAt, gaps, notes } = inquiries[i]!;
     const { logSize, prunedBefore } = coverage;
     const isAlone = logs.length === 1;
     if (!isAlone)
       notes.add(
-        'a data key that several brokers handed out counts once for each; current users of data keys and keys are reported per log',
+        'a data key that several brokers handed out counts in only one log; current users of data keys and keys are reported per log',
       );
     const head = {
       ...(isAlone ? {} : { origin: logs[i]!.origin }),
@@ -74,11 +79,16 @@ export async function assessImpact(
   });
 }
 
-async function findingsOf(inquiry: LogSnapshot, question: ImpactQuery, now: number) {
+async function findingsOf(
+  inquiry: LogSnapshot,
+  resolved: readonly ResolvedSuspect[],
+  shared: AcrossLogs,
+  question: ImpactQuery,
+  now: number,
+) {
   const { since, until, limit } = question;
   const window = { since, until };
-  const resolved = await resolveSuspects(inquiry, question);
-  const affected = { ...window, ...unionOf(resolved) };
+  const affected = shared.affected.get(inquiry)!;
   const all = await tally(inquiry, [affected]);
   const { rows: activity, uses } = all;
 
@@ -106,7 +116,7 @@ async function findingsOf(inquiry: LogSnapshot, question: ImpactQuery, now: numb
     uses: sumOf(uses),
     dataKeys: await dataKeysOf(
       inquiry,
-      affected,
+      shared,
       await released(['generate-data-key']),
       examined('decrypt'),
       limit,

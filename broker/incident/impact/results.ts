@@ -31,14 +31,21 @@ function hex(content: DigestedContent | undefined): string | undefined {
   return content?.sha256 && Buffer.from(content.sha256, 'base64url').toString('hex');
 }
 
+export interface AcrossLogs {
+  readonly affected: ReadonlyMap<LogSnapshot, Filter>;
+  /** The digests of the unwrapped data keys that another log's report has counted. */
+  readonly dataKeys: Set<string | undefined>;
+}
+
 /** Finds the data keys that affected requests received, by generating them or by decrypting their wrapped form. */
 export async function dataKeysOf(
   inquiry: LogSnapshot,
-  affected: Filter,
+  shared: AcrossLogs,
   generated: Listed<Entry>,
   decrypted: Examination,
   limit: number,
 ): Promise<DataKeys> {
+  const affected = shared.affected.get(inquiry)!;
   // By the digest of the wrapped key as it was generated. The earliest decryption comes last, and is kept.
   const unwrapped = new Map<string | undefined, Omit<DataKeys['listed'][number], 'lastOpened'>>();
   let untraced = decrypted.unexamined;
@@ -57,8 +64,12 @@ export async function dataKeysOf(
   }
   // Skip data keys that an affected request generated, which are already counted.
   for (const output of batchesOf([...unwrapped.keys()]))
-    for (const { values } of (await inquiry.count([affected, { output }], ['output'])).groups)
-      unwrapped.delete(values[0]);
+    for (const [log, filter] of shared.affected)
+      for (const { values } of (await log.count([filter, { output }], ['output'])).groups)
+        unwrapped.delete(values[0]);
+  for (const digest of unwrapped.keys())
+    if (shared.dataKeys.has(digest)) unwrapped.delete(digest);
+    else shared.dataKeys.add(digest);
   const shown = [
     ...generated.listed.map((entry) => ({
       ...useOf(entry),
