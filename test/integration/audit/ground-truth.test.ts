@@ -1,0 +1,242 @@
+/** A seeded thief with a stolen SVID works among honest callers. Each report must find exactly what the thief received. */
+
+import { generateKeyPairSync, hash } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import type { LastmileClient } from '../../../broker/client/client.ts';
+import { OPERATIONS, type Operation, operationsReturning } from '../../../policy/operations.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import {
+  BILLING,
+  fingerprint,
+  issueSvid,
+  operator,
+  PAYMENTS,
+  refusal,
+  workload,
+} from '../../fakes/instance-clients.ts';
+import { editYaml } from '../../fakes/instance-config.ts';
+import { ParentCa, webProfile } from '../../fakes/parent-ca.ts';
+import { randomFrom, SEED } from '../../fakes/seed.ts';
+import { SSH_REQUEST } from '../../fakes/ssh-request.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { connectWithSvid } from '../../incident-demo/week.ts';
+
+const random = randomFrom(SEED);
+const pick = <T>(items: readonly T[]) => items[Math.floor(random() * items.length)]!;
+const message = Buffer.from('a message');
+const SIGN = { key: 'payments/jwt', algorithm: 'ES256', message } as const;
+const MAC = { key: 'payments/webhook', message };
+const DATA = { key: 'payments/data' };
+const lifetimeSeconds = 3600;
+const publicKey = generateKeyPairSync('ed25519').publicKey.export({ format: 'der', type: 'spki' });
+
+/** `dataKey` identifies a data key that the caller saw in the clear. */
+type Received = { log?: { leafIndex: number }; dataKey?: string; signature?: Uint8Array; valid?: boolean };
+const ciphertexts: Uint8Array[] = [];
+const macs: Uint8Array[] = [Buffer.alloc(32)];
+const stored = <T extends { ciphertext: Uint8Array }>(result: T) => {
+  ciphertexts.push(result.ciphertext);
+  return result;
+};
+
+const PLAYS: Record<Operation, (client: LastmileClient) => Promise<Received>> = {
+  sign: (client) => client.sign(SIGN),
+  verify: (client) => client.verify({ ...SIGN, signature: Buffer.alloc(64, 1) }),
+  'sign-jwt': (client) => client.signJwt({ key: 'truth/jwt', claims: { sub: 'x' }, lifetimeSeconds }),
+  'sign-certificate': (client) =>
+    client.signCertificate({
+      key: 'payments/ca',
+      profile: 'web',
+      publicKey,
+      dnsNames: ['api.example'],
+      lifetimeSeconds,
+    }),
+  'sign-dsse': (client) =>
+    client.signDsse({ key: 'truth/dsse', payloadType: 'text/plain', payload: message }),
+  'sign-ssh-certificate': (client) =>
+    client.signSshCertificate({ ...SSH_REQUEST, key: 'truth/ssh', lifetimeSeconds }),
+  encrypt: (client) => client.encrypt({ ...DATA, plaintext: message }).then(stored),
+  're-encrypt': (client) => client.reEncrypt({ ...DATA, ciphertext: pick(ciphertexts) }).then(stored),
+  async decrypt(client) {
+    const { plaintext, log } = await client.decrypt({ ...DATA, ciphertext: pick(ciphertexts) });
+    return message.equals(plaintext) ? { log } : { log, dataKey: hash('sha256', plaintext) };
+  },
+  async 'generate-data-key'(client) {
+    const { plaintext, wrapped, log } = await client.generateDataKey(DATA);
+    return stored({ log, ciphertext: wrapped, dataKey: hash('sha256', plaintext) });
+  },
+  mac: (client) => client.mac(MAC),
+  'verify-mac': (client) => client.verifyMac({ ...MAC, mac: macs.reverse()[0]! }),
+  random: (client) => client.generateRandom(16),
+};
+
+let instance: RunningInstance;
+let credential: string;
+const played: (Received & { operation: Operation; isThief: boolean; isEarly: boolean })[] = [];
+let detectedAt: string;
+
+async function run(line: string) {
+  const { directory } = instance;
+  const { code, out, err } = await typeIn(directory, line.split(' '), '', { LASTMILE_INSTANCE: directory });
+  expect(code, `${line}\n${out}${err}`).toBe(0);
+  return out;
+}
+const data = async (line: string) => JSON.parse(await run(`${line} --json`));
+const stolen = (operations: Iterable<string> = OPERATIONS) =>
+  played.filter(({ isThief, log, operation }) => isThief && log && [...operations].includes(operation));
+const leavesOf = (results: Received[]) => results.map(({ log }) => log!.leafIndex);
+
+beforeAll(async () => {
+  instance = await startInstance({
+    prepare: (directory) =>
+      editYaml(
+        { directory },
+        (yaml) => {
+          const rules = [
+            { keys: [SIGN.key], operations: ['sign', 'verify'] },
+            { keys: [DATA.key], operations: ['encrypt', 'decrypt', 're-encrypt', 'generate-data-key'] },
+            { keys: [MAC.key], operations: ['mac', 'verify-mac'] },
+            { keys: ['truth/jwt', 'truth/dsse'], operations: ['sign-jwt', 'sign-dsse'] },
+            { keys: ['payments/ca'], operations: ['sign-certificate'] },
+            {
+              keys: ['truth/ssh'],
+              operations: ['sign-ssh-certificate'],
+              ssh: { principals: ['deploy'], maxLifetime: '1h' },
+            },
+            { operations: ['random'] },
+          ];
+          yaml.set(
+            'rules',
+            rules.map((rule, i) => ({ id: `rule-${i}`, workloads: [PAYMENTS, BILLING], ...rule })),
+          );
+        },
+        'policy.yaml',
+      ),
+  });
+  for (const name of ['jwt', 'dsse', 'ssh'])
+    await run(`keys create truth/${name} --purpose sign --algorithm ES256`);
+  using parent = await ParentCa.make();
+  await using admin = await operator(instance);
+  const issuer = await parent.certifyKey(
+    (await admin.admin('GetKey', { key: 'payments/ca' })).versions[0]!.publicKeyPem,
+  );
+  const profile = { ...webProfile(issuer, ''), crl: undefined };
+  await editYaml(instance, (yaml) => yaml.set('certificateProfiles', [profile]), 'policy.yaml');
+  await admin.admin('ReloadPolicy', {});
+  await issueSvid(instance, 'stolen', { spiffeId: PAYMENTS });
+  credential = fingerprint(instance, 'stolen');
+  await using thief = await connectWithSvid(instance, 'stolen');
+  await using owner = await workload(instance, 'payments');
+  await using neighbour = await workload(instance, 'billing');
+  await PLAYS['generate-data-key'](owner);
+  macs.push((await owner.mac(MAC)).mac);
+
+  async function play(isEarly: boolean) {
+    const callers = [thief, owner, neighbour];
+    const turns = OPERATIONS.flatMap((operation) =>
+      [...callers, pick(callers), pick(callers)].map((client) => ({ operation, client, order: random() })),
+    );
+    for (const { operation, client } of turns.sort((a, b) => a.order - b.order))
+      played.push({ ...(await PLAYS[operation](client)), operation, isThief: client === thief, isEarly });
+  }
+  await play(true);
+  const boundary = Date.now() + 1;
+  detectedAt = new Date(boundary).toISOString();
+  do await refusal(thief.sign({ ...SIGN, key: 'billing/invoices' }));
+  while (Date.now() < boundary);
+  await run(`keys prepare ${DATA.key} --reason planned`);
+  await run(`keys activate ${DATA.key}@2 --reason planned`);
+  await play(false);
+  await run(`freeze credential ${credential} --reason INC-1`);
+  await refusal(thief.sign(SIGN));
+}, 180_000);
+afterAll(() => instance?.stop());
+
+function truth(limit: number) {
+  const results = (operations: Iterable<string>) => {
+    const leaves = leavesOf(stolen(operations)).reverse();
+    return { count: leaves.length, listed: leaves.slice(0, limit).map((leaf) => ({ leaf })) };
+  };
+  return {
+    gaps: [],
+    uses: stolen().length,
+    signed: results(operationsReturning('signature')),
+    decrypted: results(operationsReturning('plaintext')),
+    encrypted: results(operationsReturning('ciphertext')),
+    maced: results(operationsReturning('mac')),
+    jwts: results(['sign-jwt']),
+    certificates: results(['sign-certificate']),
+    sshCertificates: results(['sign-ssh-certificate']),
+    dataKeys: { count: new Set(stolen().flatMap(({ dataKey }) => dataKey ?? [])).size, untraced: 0 },
+    unknown: { count: 0 },
+  };
+}
+
+it('audits every operation but verify, which uses only the public key', () => {
+  expect(OPERATIONS.filter((operation) => stolen([operation]).length === 0)).toEqual(['verify']);
+});
+
+it.each([1, 1000])('audit impact finds the results with --limit %i', async (limit) => {
+  const report = await data(
+    `audit impact --credential ${credential} --limit ${limit} --entries found-${limit}`,
+  );
+  expect(report).toMatchObject(truth(limit));
+  const lines = readFileSync(join(instance.directory, `found-${limit}`), 'utf8')
+    .trim()
+    .split('\n');
+  const allowed = lines.map((line) => JSON.parse(line)).filter(({ decision }) => decision === 'allow');
+  expect(allowed.map(({ leaf }) => leaf)).toEqual(leavesOf(stolen()));
+});
+
+it('incident report finds the results before and after the detection, and leads with them', async () => {
+  expect(await data(`incident report INC-1 --detected-at ${detectedAt}`)).toMatchObject({
+    impact: [truth(10)],
+    usesBefore: stolen().filter(({ isEarly }) => isEarly).length,
+  });
+  const [lead] = (await run('incident report INC-1')).split('Time to freeze');
+  for (const text of [
+    `${stolen().length} key uses`,
+    `${stolen(['decrypt']).length} decryptions`,
+    PAYMENTS,
+    'Not contained',
+  ])
+    expect(lead).toContain(text);
+  expect(lead).not.toContain(BILLING);
+});
+
+it('audit query counts each operation, and has the verdict of each MAC check', async () => {
+  const { groups } = await data(`audit query --credential ${credential} --users --count-by operation`);
+  for (const operation of OPERATIONS)
+    expect(groups.find((row) => row.operation === operation)?.count ?? 0, operation).toBe(
+      stolen([operation]).length,
+    );
+  const { entries } = await data('audit query --operation verify-mac --oldest-first');
+  expect(entries.map(({ entry }) => entry.detail.valid)).toEqual(
+    played.filter(({ operation }) => operation === 'verify-mac').map(({ valid }) => valid),
+  );
+});
+
+it("audit find attributes only the thief's signatures to the stolen SVID", async () => {
+  for (const { signature, isThief } of played.filter(({ operation }) => operation === 'sign')) {
+    writeFileSync(join(instance.directory, 'signature'), signature!);
+    expect((await run('audit find --signature signature --json')).includes(credential)).toBe(isThief);
+  }
+});
+
+it.each([
+  ['truth/ssh', 'TrustedUserCAKeys'],
+  ['truth/jwt', 'JWKS'],
+  ['truth/dsse', 'attestations'],
+  ['payments/ca', 'parent CA'],
+  [SIGN.key, 'every verifier'],
+  [MAC.key, 'copy of the secret'],
+  [DATA.key, 'old copy of the data'],
+])('keeps the trust in %s open after its withdrawal', async (key, who) => {
+  await run(`keys compromise ${key}@1 --reason INC-1,theft:${key}`);
+  for (const reference of ['INC-1', `theft:${key}`]) {
+    const { open } = await data(`incident report ${reference}`);
+    expect(open.filter((step) => step.includes(who))).toEqual([expect.stringContaining(`${key}@1`)]);
+  }
+});
