@@ -23,6 +23,6 @@ export function hiddenFields(pairs: readonly (readonly [string, string])[]): For
 
 export function plainText(inline: Inline): string {
   if (typeof inline === 'string') return inline;
-  if ('leaf' in inline) return `#${inline.leaf}`;
+  if ('leaf' in inline) return `${inline.log ?? ''}#${inline.leaf}`;
   return 'text' in inline ? inline.text : inline.map(plainText).join('');
 }

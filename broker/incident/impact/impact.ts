@@ -46,7 +46,11 @@ export async function assessImpact(
   const shared = { affected: new Map<LogSnapshot, Filter>(), dataKeys: new Set<string | undefined>() };
   for (const [i, inquiry] of inquiries.entries()) {
     inquiry.others = new Map([...byOrigin].filter(([, other]) => other !== inquiry));
-    inquiry.checkWindow(logs[i]!.origin, question, windowGaps[i]!);
+    inquiry.checkWindow(
+      logs[i]!.origin,
+      question,
+      windowGaps[i]!.filter(({ cause }) => cause !== 'unread'),
+    );
     suspects.push(await resolveSuspects(inquiry, question));
     shared.affected.set(inquiry, { since, until, ...unionOf(suspects[i]!) });
   }
@@ -55,7 +59,8 @@ export async function assessImpact(
     findings.push(await findingsOf(inquiry, suspects[i]!, shared, question, now));
   const ofAll = [...inquiries.map(({ unmatched }) => unmatched).reduce((all, one) => all.intersection(one))];
   const missing = unqueriedOrigins([...byOrigin.keys()], coverages);
-  if (missing.length > 0)
+  if (logs[0]!.unread) ofAll.push(...logs[0]!.unread);
+  else if (missing.length > 0)
     ofAll.push(
       `the logs of ${missing.join(', ')}, brokers of the same cluster, are not included: name each with --also`,
     );

@@ -41,7 +41,7 @@ const SHARED_COLUMNS: readonly string[] = ['Workload', 'On behalf of', 'Operatio
 
 export const second = (time: string): string => time.replace(/\.\d+Z$/, 'Z');
 const at = (entry: Citation | undefined): Inline | undefined =>
-  entry && [`${second(entry.time)} ${entry.origin ?? ''}`, { leaf: entry.leaf }];
+  entry && [`${second(entry.time)} `, { leaf: entry.leaf, log: entry.origin }];
 const Workload = ({ workload }: Pick<Use, 'workload'>): Inline => workloadLink(workload);
 const Key = ({ key, version }: Pick<Use, 'key' | 'version'>) => key && [keyLink(key), `@${version ?? '?'}`];
 

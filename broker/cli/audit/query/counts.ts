@@ -1,7 +1,9 @@
 /** Splits the counts of `audit query` into allowed and denied entries, and formats them. */
 
+import { FAILURE_REASONS } from '../../../audit/query/denials.ts';
 import type { Dimension } from '../../../audit/query/dimensions.ts';
-import type { Group } from '../../../audit/query/queries.ts';
+import type { Filter } from '../../../audit/query/filter.ts';
+import { countAll, type Group, type LogQueries } from '../../../audit/query/queries.ts';
 import { csvRecord, json, table } from '../../shared/output.ts';
 import type { Format } from './entry-records.ts';
 
@@ -42,6 +44,15 @@ export function rowsOf(groups: readonly CountedGroup[], by: readonly Dimension[]
   return by[0] === 'day' || by[0] === 'hour'
     ? rows.sort((a, b) => a.values[0]!.localeCompare(b.values[0]!) || b.count - a.count)
     : rows.sort((a, b) => b.count - a.count || (a.firstLeaf ?? 0) - (b.firstLeaf ?? 0));
+}
+
+/** Explains why `denied` is higher here than in the console and the reports, if it is. */
+export async function failuresText(log: LogQueries, filter: Filter, rows: readonly Row[]): Promise<string> {
+  if (rows.every(({ denied }) => denied === 0)) return '';
+  const { total } = await countAll(log, { allOf: [filter], decision: 'deny', reason: FAILURE_REASONS }, []);
+  return total === 0
+    ? ''
+    : 'denied includes requests that the broker could not serve, such as BUSY, which the console and reports do not count as denials; --count-by reason separates them\n';
 }
 
 export function namedRows(rows: readonly Row[], by: readonly Dimension[]): object[] {

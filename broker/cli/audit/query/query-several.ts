@@ -6,6 +6,7 @@ import type { Filter } from '../../../audit/query/filter.ts';
 import {
   countAcrossLogs,
   mergeByTime,
+  mergedLog,
   type NamedLog,
   unqueriedOrigins,
 } from '../../../audit/query/multi-log.ts';
@@ -20,7 +21,7 @@ import {
 import type { CliContext } from '../../shared/context.ts';
 import { csvRecord, json, printable, write } from '../../shared/output.ts';
 import { gapsOfLogs, requireComplete } from './completeness.ts';
-import { countsText, namedRows, rowsOf, withDecision } from './counts.ts';
+import { countsText, failuresText, namedRows, rowsOf, withDecision } from './counts.ts';
 import { CSV_HEADER, entryRecords, type Format } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
 import { coverageText, omittedLogsText } from './open-log.ts';
@@ -107,6 +108,7 @@ export async function printMergedCounts(
     await write(stdout, countsText(rows, by, { format, total, hasLeaves: false }));
     const parts = logs.map(({ origin }, i) => `${each[i]!.total} in ${printable(origin)}`);
     await write(stderr, `${total} in ${logs.length} logs: ${parts.join(', ')}\n${coveragesText(logs, each)}`);
+    await write(stderr, await failuresText(mergedLog(logs), filter, rows));
   }
   requireComplete(gaps);
 }

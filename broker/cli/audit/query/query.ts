@@ -20,7 +20,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { gapsOfLog, requireComplete } from './completeness.ts';
-import { countsText, namedRows, rowsOf, withDecision } from './counts.ts';
+import { countsText, failuresText, namedRows, rowsOf, withDecision } from './counts.ts';
 import { CSV_HEADER, entryRecords, formatOption } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
 import { dimensionList, filterFromOptions, spellingHint, withFilterOptions } from './filter-options.ts';
@@ -186,7 +186,7 @@ async function printCounts(
     const overlap = isOverlapping ? '; an entry with several values counts under each' : '';
     await write(
       stderr,
-      `${entriesText(counts.total)} in a log of ${counts.logSize}${overlap}\n${coverageText(counts)}`,
+      `${entriesText(counts.total)} in a log of ${counts.logSize}${overlap}\n${coverageText(counts)}${await failuresText(log, filter, rows)}`,
     );
   }
   requireComplete(gaps);

@@ -1,6 +1,7 @@
 /** The Impact view: what a compromise reaches, with the remaining steps first. */
 
 import type { Filter } from '../../../audit/query/filter.ts';
+import { logsOf } from '../../../audit/query/multi-log.ts';
 import { lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { assessImpact } from '../../../incident/impact/impact.ts';
@@ -8,10 +9,11 @@ import { RELEASED, USED } from '../../../incident/impact/log-snapshot.ts';
 import { type ImpactReport, SUSPECT_KINDS } from '../../../incident/impact/report.ts';
 import { conclusionOf } from '../../audit/impact/conclusion.ts';
 import { nextSteps } from '../../audit/impact/next-steps.ts';
+import { gapsOf } from '../../audit/impact/report-text.ts';
 import { suspectNamed } from '../../audit/impact/selectors.ts';
 import { type Table, tablesOf } from '../../audit/impact/tables.ts';
 import { code, command, fields, notice, paragraph } from '../../document/builders.ts';
-import type { Block, Document, Section, Stat } from '../../document/document.ts';
+import type { Block, Document, Inline, Section, Stat } from '../../document/document.ts';
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { searchLink, viewLink, workloadLink } from '../../document/links.ts';
 import * as part from './parts.ts';
@@ -31,10 +33,18 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
   // The log always ends a moment before now, which would count as a gap.
   const until = params.get('until') ? period.until : undefined;
   const question = { suspects: [suspect], claims, since: period.since, until, limit: LIMIT };
-  const { report, affected } = (await assessImpact([{ origin: '', log }], question, Date.now()))[0]!;
-  const end = Math.max(Date.parse(period.until), Date.parse(report.endsAt ?? period.since) + 1);
+  const logs = logsOf(log);
+  const assessed = await assessImpact(logs, question, Date.now());
+  const reports = assessed.map(({ report }) => report);
+  const anyOf = [...new Map(assessed.map((one) => [JSON.stringify(one.affected), one.affected])).values()];
+  const affected = anyOf.length > 1 ? { anyOf } : anyOf[0]!;
+  const gaps = gapsOf(reports);
+  const end = Math.max(
+    Date.parse(period.until),
+    ...reports.map(({ endsAt }) => Date.parse(endsAt ?? period.since) + 1),
+  );
   const within = { allOf: [affected], since: period.since, until: until ?? new Date(end).toISOString() };
-  const steps = nextSteps([report]);
+  const steps = nextSteps(reports);
   const window = `--since ${period.since}${until ? ` --until ${until}` : ''}`;
   const line = `${lastmileLine`audit impact --entries affected.jsonl`} ${selector.map(shellWord).join(' ')} ${window}`;
   const actions = [
@@ -46,19 +56,24 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
     href: viewLink('/impact', { [kind]: text, since: '1970-01-01' }),
   };
   const when = until ? `from ${formatPeriod(period)}` : `since ${formatTime(period.since)}`;
-  const tone = report.uses > 0 ? 'bad' : steps.length + report.gaps.length > 0 ? 'warning' : 'good';
+  const tone = reports.some(({ uses }) => uses > 0)
+    ? 'bad'
+    : steps.length + gaps.length > 0
+      ? 'warning'
+      : 'good';
   const sections: Section[] = [
-    { blocks: [notice(tone, conclusionOf([report], conclusionLinks(report, within)))] },
+    { blocks: [notice(tone, conclusionOf(reports, conclusionLinks(reports, within)))] },
     { title: 'What to do', blocks: actions },
-    { blocks: [{ type: 'stats', stats: statsOf(report, within) }] },
-    ...reachOf(report, within),
-    { title: 'Notes', blocks: report.notes.map(paragraph) },
+    { blocks: [{ type: 'stats', stats: statsOf(reports, within) }] },
+    ...reports.flatMap((report, i) => reachOf(report, logs[i]!.origin)),
+    callersOf(reports, within),
+    { title: 'Notes', blocks: [...new Set(reports.flatMap(({ notes }) => notes))].map(paragraph) },
     chooser,
   ];
   return {
     title: 'Impact',
     subtitle: [`If the ${kind} `, code(text), ` is compromised ${when}. `, all],
-    gaps: report.gaps,
+    gaps,
     sections: sections.filter(({ blocks }) => blocks.length > 0),
   };
 }
@@ -98,12 +113,13 @@ function hrefOf(within: Filter, { allOf = [], ...filter }: Filter): string {
 }
 
 /** Selects results by digest if the report lists them all. Otherwise a link lists every candidate. */
-function conclusionLinks(report: ImpactReport, within: Filter): string[] {
+function conclusionLinks(reports: readonly ImpactReport[], within: Filter): string[] {
   const logged = (hex = ''): string => Buffer.from(hex, 'hex').toString('base64url');
-  const { listed, unwrapped } = report.dataKeys;
+  const listed = reports.flatMap(({ dataKeys }) => dataKeys.listed);
+  const unwrapped = reports.reduce((sum, { dataKeys }) => sum + dataKeys.unwrapped, 0);
   const input = listed.filter((one) => one.operation === 'decrypt').map((one) => logged(one.wrapped));
   const decrypted = { operation: 'decrypt', ...(input.length === unwrapped && { input }) };
-  const valid = [report.certificates, report.sshCertificates, report.jwts];
+  const valid = reports.flatMap((one) => [one.certificates, one.sshCertificates, one.jwts]);
   const output = valid.flatMap((kind) => kind.listed.map((one) => logged(one.output)));
   const operation = valid.flatMap((kind) => kind.listed[0]?.operation ?? []);
   const begun = { decision: 'allow', performed: 'unknown', not: { kind: ['key-use', 'freeze'] } };
@@ -115,10 +131,16 @@ function conclusionLinks(report: ImpactReport, within: Filter): string[] {
   ].map((filter) => hrefOf(within, filter));
 }
 
-function statsOf(report: ImpactReport, within: Filter): Stat[] {
-  const signing = [...new Set(report.activity.flatMap(({ operation }) => operation.match(/^sign.*/) ?? []))];
+function statsOf(reports: readonly ImpactReport[], within: Filter): Stat[] {
+  const signing = [
+    ...new Set(
+      reports
+        .flatMap(({ activity }) => activity)
+        .flatMap(({ operation }) => operation.match(/^sign.*/) ?? []),
+    ),
+  ];
   const released = (operation: string[]): Filter => ({ ...RELEASED, operation });
-  const rows: [string, number, Filter][] = [
+  const rowsOf = (report: ImpactReport): [string, number, Filter][] => [
     ['Key uses affected', report.uses, USED],
     ['Signed', report.signed.count, released(signing)],
     ['Data keys generated', report.dataKeys.generated, released(['generate-data-key'])],
@@ -127,21 +149,40 @@ function statsOf(report: ImpactReport, within: Filter): Stat[] {
     ['MACed', report.maced.count, released(['mac'])],
     ['Outcome unknown', report.unknown.count, { kind: 'key-use', decision: 'allow', performed: 'unknown' }],
   ];
-  return rows
+  return reports
+    .map(rowsOf)
+    .reduce((sums, rows) => rows.map(([label, value, filter], i) => [label, value + sums[i]![1], filter]))
     .filter(([, value], i) => i === 0 || value > 0)
     .map(([label, value, filter]) => ({ label, value, href: hrefOf(within, filter) }));
 }
 
-function reachOf(report: ImpactReport, within: Filter): Section[] {
+/** Assigns to `log` each citation that names no other log. */
+function citedIn(log: string, cell: Inline): Inline {
+  if (!log || typeof cell === 'string' || 'text' in cell) return cell;
+  return 'leaf' in cell ? { leaf: cell.leaf, log: cell.log ?? log } : cell.map((one) => citedIn(log, one));
+}
+
+function reachOf(report: ImpactReport, origin: string): Section[] {
   const tables = tablesOf(report, LIMIT);
   const sectionOf = ({ title, count, shared, head, rows }: Table): Section => {
     const columns = Object.fromEntries(
-      head.map((name, i) => [name, (row: Table['rows'][number]) => row[i]!]),
+      head.map((name, i) => [name, (row: Table['rows'][number]) => citedIn(origin, row[i]!)]),
     );
     const common = shared.length > 0 ? [fields(shared)] : [];
-    return { title, blocks: rows.length > 0 ? [...common, ...part.table(rows, '', columns, count)] : [] };
+    return {
+      title: origin ? `${title}, at ${origin}` : title,
+      blocks: rows.length > 0 ? [...common, ...part.table(rows, '', columns, count)] : [],
+    };
   };
-  const bars = [...Map.groupBy(report.activity, ({ workload }) => workload)].map(([workload, rows]) => ({
+  const users = { ...tables.users, title: 'Users of the affected keys' };
+  return [tables.keys, tables.dataKeys, tables.certificates, tables.sshCertificates, tables.jwts, users].map(
+    sectionOf,
+  );
+}
+
+function callersOf(reports: readonly ImpactReport[], within: Filter): Section {
+  const activity = reports.flatMap((report) => report.activity);
+  const bars = [...Map.groupBy(activity, ({ workload }) => workload)].map(([workload, rows]) => ({
     label: workloadLink(workload),
     value: rows.reduce((sum, { count }) => sum + count, 0),
     href: hrefOf(within, { workload }),
@@ -151,14 +192,8 @@ function reachOf(report: ImpactReport, within: Filter): Section[] {
     bars: bars.sort((a, b) => b.value - a.value).slice(0, LIMIT),
     empty: '',
   };
-  return [
-    ...[tables.keys, tables.dataKeys, tables.certificates, tables.sshCertificates, tables.jwts].map(
-      sectionOf,
-    ),
-    sectionOf({ ...tables.users, title: 'Users of the affected keys' }),
-    {
-      title: 'Affected entries of the busiest callers, including denials',
-      blocks: bars.length > 0 ? [busiest] : [],
-    },
-  ];
+  return {
+    title: 'Affected entries of the busiest callers, including denials',
+    blocks: bars.length > 0 ? [busiest] : [],
+  };
 }
