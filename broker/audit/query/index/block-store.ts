@@ -3,6 +3,7 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
 import { ALL_FIRST, BLOCK_ROWS, type Block, type BlockBuilder, type Column, EMPTY_COLUMN } from './block.ts';
+import { FAN_OUT, RollupStore } from './rollup-store.ts';
 
 /** Increment this when the layout or the meaning of a dimension changes. An index in another format is rebuilt. */
 export const INDEX_FORMAT = 6;
@@ -24,6 +25,11 @@ type Summary = Pick<Block, 'prunedRows' | 'minTime' | 'maxTime'>;
 
 /** A block's number is its first leaf index divided by `BLOCK_ROWS`. Methods propagate SQLite errors. */
 export class BlockStore {
+  readonly rollups: RollupStore;
+  /** The first block of each smallest run that may lack rollups. */
+  readonly pendingRuns: Set<number> = new Set();
+  /** How often `put` has replaced a block. */
+  replacements = 0;
   readonly #db: DatabaseSync;
   readonly #summaries = new Map<number, Summary>();
   readonly #getColumn: StatementSync;
@@ -34,13 +40,14 @@ export class BlockStore {
   constructor(db: DatabaseSync, size: number) {
     this.#db = db;
     db.exec(SCHEMA);
+    this.rollups = new RollupStore(db);
     this.#getColumn = db.prepare('SELECT dictionary, data FROM columns WHERE block = ? AND name = ?');
     this.#putColumn = db.prepare('INSERT INTO columns VALUES (?, ?, ?, ?)');
     this.#getTerm = db.prepare('SELECT 1 FROM terms WHERE term = ?');
     for (const table of ['blocks', 'columns'])
       db.prepare(`DELETE FROM ${table} WHERE block >= ?`).run(Math.floor(size / BLOCK_ROWS));
     for (const row of db.prepare('SELECT * FROM blocks').iterate())
-      this.#summaries.set(Number(row['block']), row as Summary);
+      this.#register(Number(row['block']), row as Summary);
   }
 
   summary(number: number): Summary | undefined {
@@ -98,7 +105,13 @@ export class BlockStore {
     } finally {
       if (db.isTransaction) db.exec('ROLLBACK');
     }
-    this.#summaries.set(number, { prunedRows, minTime, maxTime });
+    this.#register(number, { prunedRows, minTime, maxTime });
+  }
+
+  #register(number: number, summary: Summary): void {
+    if (this.#summaries.has(number)) this.replacements++;
+    this.#summaries.set(number, summary);
+    if (summary.prunedRows === 0) this.pendingRuns.add(number - (number % FAN_OUT));
   }
 
   /** False if no stored block in the partition has any of these values in the column. */

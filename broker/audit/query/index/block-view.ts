@@ -3,31 +3,9 @@
 import { TILE_WIDTH } from '../../tlog/tile.ts';
 import type { DigestDimension, Dimension } from '../dimensions.ts';
 import type { LoggedEntry } from '../queries.ts';
-import { BLOCK_ROWS, type Block, type Column, ColumnBuilder, valuesAt } from './block.ts';
+import { type Block, type Column, ColumnBuilder, valuesAt } from './block.ts';
+import { isDigest, isPeriod, type Mask, periodColumn, rowsOf } from './rows.ts';
 import { type EntrySource, entryAt } from './search-index.ts';
-
-/** One byte per row, 1 if the row is selected. */
-export type Mask = Uint8Array;
-
-const PERIODS = { day: { ms: 86_400_000, length: 10 }, hour: { ms: 3_600_000, length: 13 } } as const;
-
-export function rowsOf(mask: Mask): Uint16Array {
-  const rows = new Uint16Array(BLOCK_ROWS);
-  let count = 0;
-  for (let row = 0; row < BLOCK_ROWS; row++) {
-    rows[count] = row;
-    count += mask[row]!;
-  }
-  return rows.subarray(0, count);
-}
-
-export function isDigest(dimension: Dimension): dimension is DigestDimension {
-  return dimension === 'input' || dimension === 'output';
-}
-
-export function isPeriod(dimension: Dimension): dimension is keyof typeof PERIODS {
-  return dimension === 'day' || dimension === 'hour';
-}
 
 export class BlockView {
   readonly block: Block;
@@ -60,17 +38,9 @@ export class BlockView {
 
   /** Returns a column that is valid for the selected rows. Other rows may have no value. */
   async column(dimension: Dimension, mask: Mask): Promise<Column> {
-    if (isPeriod(dimension)) return this.#periods(PERIODS[dimension], mask);
+    if (isPeriod(dimension)) return periodColumn(this.block, dimension, mask);
     if (isDigest(dimension)) return await this.#digests(dimension, mask);
     return dimension === 'approver' ? await this.#approvers(mask) : this.stored(dimension);
-  }
-
-  #periods({ ms, length }: { readonly ms: number; readonly length: number }, mask: Mask): Column {
-    const column = new ColumnBuilder();
-    const times = this.block.times();
-    for (const row of rowsOf(mask)) column.add(row, Math.floor(times[row]! / ms));
-    const values = column.values.map((n) => n && new Date(Number(n) * ms).toISOString().slice(0, length));
-    return { codes: column.codes, parents: column.parents, values };
   }
 
   async #digests(dimension: DigestDimension, mask: Mask): Promise<Column> {

@@ -26,7 +26,13 @@ export function isConstant({ codes }: Column): boolean {
   return codes === ALL_FIRST || codes === EMPTY_COLUMN.codes;
 }
 
+export type RowSums = Readonly<
+  Record<'count' | 'minTime' | 'maxTime' | 'firstLeaf' | 'lastLeaf', Float64Array>
+>;
+
 export interface Block {
+  /** Set in a part of a rollup, where a row stands for several entries. */
+  readonly sums?: RowSums;
   readonly firstLeaf: number;
   /** Number of leading entries that were already pruned when the block was built. */
   readonly prunedRows: number;

@@ -3,7 +3,7 @@
 import type { Group } from '../queries.ts';
 import { type Block, type Column, isConstant, valuesAt } from './block.ts';
 
-interface Sum {
+export interface Sum {
   readonly values: readonly string[];
   count: number;
   minTime: number;
@@ -64,7 +64,9 @@ function renumber(ids: Float64Array): number {
 export class GroupCounter {
   #remainingBytes: number;
   readonly #root = nodeOf([]);
-  readonly #sums: Sum[] = [];
+  readonly sums: Sum[] = [];
+  /** Number of entries counted. */
+  total = 0;
 
   constructor(maxBytes: number) {
     this.#remainingBytes = maxBytes;
@@ -72,6 +74,7 @@ export class GroupCounter {
 
   /** @returns the number of rows counted, which is lower than `rows.length` if the response is full */
   add(block: Block, columns: readonly Column[], rows: Uint16Array): number {
+    const { sums } = block;
     const times = block.times();
     const ids = combinationsOf(columns, rows);
     const sumsById: Sum[][] = [];
@@ -79,21 +82,25 @@ export class GroupCounter {
       if (this.#remainingBytes <= 0) return i;
       const row = rows[i]!;
       if (ids[i] === sumsById.length) sumsById.push(this.#collect(this.#root, columns, row, []));
-      const time = times[row]!;
-      const leaf = block.firstLeaf + row;
+      const count = sums ? sums.count[row]! : 1;
+      const minTime = times[row]!;
+      const maxTime = sums ? sums.maxTime[row]! : minTime;
+      const firstLeaf = sums ? sums.firstLeaf[row]! : block.firstLeaf + row;
+      const lastLeaf = sums ? sums.lastLeaf[row]! : firstLeaf;
+      this.total += count;
       for (const sum of sumsById[ids[i]!]!) {
-        sum.count++;
-        if (time < sum.minTime) sum.minTime = time;
-        if (time > sum.maxTime) sum.maxTime = time;
-        if (leaf < sum.firstLeaf) sum.firstLeaf = leaf;
-        if (leaf > sum.lastLeaf) sum.lastLeaf = leaf;
+        sum.count += count;
+        if (minTime < sum.minTime) sum.minTime = minTime;
+        if (maxTime > sum.maxTime) sum.maxTime = maxTime;
+        if (firstLeaf < sum.firstLeaf) sum.firstLeaf = firstLeaf;
+        if (lastLeaf > sum.lastLeaf) sum.lastLeaf = lastLeaf;
       }
     }
     return rows.length;
   }
 
   groups(): Group[] {
-    return this.#sums.map(({ minTime, maxTime, ...sum }) => ({
+    return this.sums.map(({ minTime, maxTime, ...sum }) => ({
       ...sum,
       firstAt: new Date(minTime).toISOString(),
       lastAt: new Date(maxTime).toISOString(),
@@ -120,7 +127,7 @@ export class GroupCounter {
   #newSum(values: readonly string[]): Sum {
     const most = Number.POSITIVE_INFINITY;
     const sum = { values, count: 0, minTime: most, maxTime: -most, firstLeaf: most, lastLeaf: 0 };
-    this.#sums.push(sum);
+    this.sums.push(sum);
     this.#remainingBytes -= GROUP_BYTES + Buffer.byteLength(values.join()) + 2 * values.length;
     return sum;
   }

@@ -8,6 +8,7 @@ import { MissingError } from '../../tlog/published.ts';
 import { TILE_WIDTH } from '../../tlog/tile.ts';
 import { BLOCK_ROWS, type Block, BlockBuilder } from './block.ts';
 import type { BlockStore } from './block-store.ts';
+import { Rollups } from './rollups.ts';
 
 /** Reads entries from a running broker's log or from a copy. */
 export interface EntrySource {
@@ -25,13 +26,15 @@ export function entryAt(leaf: number, bytes: Uint8Array): Entry {
 
 export class SearchIndex {
   readonly store: BlockStore;
+  readonly rollups: Rollups | undefined;
   readonly #onWarning: (message: string, error: unknown) => void;
   /** Partial blocks by number. The writer and queries share each builder, and the first with the next entry adds it. */
   readonly #unfinished = new Map<number, BlockBuilder>();
   #isFailing = false;
 
-  constructor(store: BlockStore, onWarning: (message: string, error: unknown) => void) {
+  constructor(store: BlockStore, onWarning: (message: string, error: unknown) => void, hasRollups = true) {
     this.store = store;
+    this.rollups = hasRollups ? new Rollups(store, onWarning) : undefined;
     this.#onWarning = onWarning;
   }
 
@@ -83,6 +86,7 @@ export class SearchIndex {
       this.#unfinished.delete(number);
       if (isOver()) return builder.nextLeaf;
     }
+    void this.rollups?.update();
     return undefined;
   }
 
@@ -104,6 +108,7 @@ export class SearchIndex {
     try {
       this.store.put(builder);
       this.#isFailing = false;
+      void this.rollups?.update();
     } catch (error) {
       if (!this.#isFailing)
         this.#onWarning(

@@ -16,10 +16,13 @@ import {
   type PageRequest,
   type PartialCounts,
 } from '../queries.ts';
-import { BLOCK_ROWS, type Column, valuesAt } from './block.ts';
+import { BLOCK_ROWS, type Block, type Column, valuesAt } from './block.ts';
 import { PARTITION_BLOCKS } from './block-store.ts';
-import { BlockView, type Mask, rowsOf } from './block-view.ts';
+import { BlockView } from './block-view.ts';
 import { combinationsOf, GroupCounter } from './group-counter.ts';
+import { SPANS } from './rollup-store.ts';
+import { exactnessTest } from './rollups.ts';
+import { allRowsOf, type Mask, rowsOf } from './rows.ts';
 import type { EntrySource, SearchIndex } from './search-index.ts';
 import { selectorOf, windowOf } from './selector.ts';
 
@@ -38,12 +41,15 @@ interface SearchPageRequest extends PageRequest {
   readonly maxBytes?: number | undefined;
 }
 
-/** The matching rows of one block in ascending order, and the range that remains after the block. */
+/** The matching rows of a block or of a rollup's part, in ascending order. */
 interface Selection {
   readonly view: BlockView;
   readonly mask: Mask;
   readonly rows: Uint16Array;
+  /** The range that remains after the block or the whole rollup. */
   readonly rest: LeafRange | undefined;
+  /** True if the rollup has further parts. No leaf range describes those, so a query cannot stop here. */
+  readonly hasMoreParts?: boolean;
 }
 
 /** Half of a gateway frame, because the last entry or group may exceed this limit. */
@@ -120,28 +126,39 @@ export class Search implements LogQueries {
     };
   }
 
-  async count(filter: Filter, by: readonly Dimension[], range: LeafRange = {}): Promise<PartialCounts> {
+  count(filter: Filter, by: readonly Dimension[], range: LeafRange = {}): Promise<PartialCounts> {
+    void this.#index.rollups?.update();
+    return this.#count(filter, by, range, true);
+  }
+
+  async #count(
+    filter: Filter,
+    by: readonly Dimension[],
+    range: LeafRange,
+    fromRollups: boolean,
+  ): Promise<PartialCounts> {
     const logSize = this.#source.size();
     const counter = new GroupCounter(MAX_ANSWER_BYTES);
-    let total = 0;
     let uncounted: LeafRange | undefined;
-    for await (const { view, mask, rows, rest } of this.#select(filter, within(range, logSize), false)) {
+    const selections = this.#select(filter, within(range, logSize), false, fromRollups ? by : undefined);
+    for await (const { view, mask, rows, rest, hasMoreParts } of selections) {
       if (rows.length > 0) {
         const columns: Column[] = [];
         for (const dimension of by) columns.push(await view.column(dimension, mask));
         const counted = counter.add(view.block, columns, rows.reverse());
-        total += counted;
         if (counted < rows.length) {
+          // A full response must end at a leaf index, which only a scan can find.
+          if (view.block.sums) return await this.#count(filter, by, range, false);
           uncounted = { from: range.from, before: view.block.firstLeaf + rows[counted]! + 1 };
           break;
         }
       }
-      if (this.#isPastDeadline) {
+      if (this.#isPastDeadline && !hasMoreParts) {
         uncounted = rest;
         break;
       }
     }
-    return { groups: counter.groups(), total, rest: uncounted, ...this.#coverage(logSize) };
+    return { groups: counter.groups(), total: counter.total, rest: uncounted, ...this.#coverage(logSize) };
   }
 
   get #isPastDeadline(): boolean {
@@ -156,20 +173,51 @@ export class Search implements LogQueries {
     };
   }
 
-  /** Yields every block that was scanned, even without matches, so that the caller can stop after any of them. */
+  /**
+   * Yields every block that was scanned, even without matches, so that the caller can stop after any of them.
+   * @param countBy if set, rollups take the place of their blocks; otherwise they only rule out blocks
+   */
   async *#select(
     filter: Filter,
     { from, before }: { readonly from: number; readonly before: number },
     oldestFirst: boolean,
+    countBy?: readonly Dimension[],
   ): AsyncGenerator<Selection> {
     const selector = selectorOf(filter);
     if (from >= before) return;
     const { since, until } = windowOf(filter);
-    const { store } = this.#index;
-    const [first, last] = [Math.floor(from / BLOCK_ROWS), Math.floor((before - 1) / BLOCK_ROWS)];
+    const { store, rollups } = this.#index;
+    const isExact = exactnessTest(filter, countBy ?? []);
+    const matchesIn = async (
+      view: BlockView,
+      mask: Mask,
+      start: number,
+      span: number,
+    ): Promise<Selection> => {
+      await selector.narrow(view, mask);
+      this.#keepInScope(view, mask);
+      const rest = oldestFirst
+        ? { from: (start + span) * BLOCK_ROWS, before }
+        : { from, before: start * BLOCK_ROWS };
+      return { view, mask, rows: rowsOf(mask), rest: rest.from < rest.before ? rest : undefined };
+    };
+    const rollupAt = (number: number, maxSpan: number) => {
+      const retained = this.#source.prunedBefore();
+      // Counts go from newest to oldest. A rollup that only rules out blocks may reach beyond the remaining range.
+      const [start, end] = countBy
+        ? [Math.max(from, retained), Math.min(before, (number + 1) * BLOCK_ROWS)]
+        : [retained, this.#source.size()];
+      return isExact && rollups?.find(number, maxSpan, start, end, isExact);
+    };
+    const [first, last] = [blockOf(from), blockOf(before - 1)];
     let known: { readonly partition: number; readonly mayMatch: boolean } | undefined;
+    /** For each block, the largest rollup still worth reading. 0 if a rollup has counted the block or ruled it out. */
+    const maxSpans = new Uint16Array(last + 1).fill(SPANS.at(-1)!);
+    /** While every block has matches, a page fills sooner without rollups. */
+    let isSparse = false;
     for (let step = 0; step <= last - first; step++) {
       const number = oldestFirst ? first + step : last - step;
+      if (maxSpans[number] === 0) continue;
       if (this.#index.isStored(this.#source, number)) {
         const { minTime, maxTime } = store.summary(number)!;
         if (maxTime < since || minTime >= until) continue;
@@ -184,14 +232,29 @@ export class Search implements LogQueries {
         known = undefined;
       }
       await this.#yieldIfDue();
+      const rollup = countBy || isSparse ? rollupAt(number, maxSpans[number]!) : undefined;
+      if (rollup !== undefined) {
+        maxSpans.fill(0, rollup.first, rollup.first + rollup.span);
+        for (const part of rollup.parts) {
+          const found = await matchesIn(this.#viewOf(part), allRowsOf(part), rollup.first, rollup.span);
+          const { firstLeaf, lastLeaf } = part.sums;
+          if (countBy) yield { ...found, hasMoreParts: part !== rollup.parts.at(-1) };
+          else
+            for (const row of found.rows) {
+              const [start, end] = [blockOf(firstLeaf[row]!), blockOf(lastLeaf[row]!) + 1];
+              maxSpans.fill(Math.min(end - start, rollup.span - 1), start, end);
+            }
+          await this.#yieldIfDue();
+        }
+        if (maxSpans[number] === 0) continue;
+      }
       const view = await this.#view(number);
       const { firstLeaf } = view.block;
       const mask = new Uint8Array(BLOCK_ROWS).fill(1, Math.max(0, from - firstLeaf), before - firstLeaf);
       if (firstLeaf < this.#source.prunedBefore()) clearPruned(view, mask);
-      await selector.narrow(view, mask);
-      this.#keepInScope(view, mask);
-      const rest = oldestFirst ? { from: firstLeaf + BLOCK_ROWS, before } : { from, before: firstLeaf };
-      yield { view, mask, rows: rowsOf(mask), rest: rest.from < rest.before ? rest : undefined };
+      const found = await matchesIn(view, mask, number, 1);
+      isSparse ||= found.rows.length === 0;
+      yield found;
     }
   }
 
@@ -204,7 +267,10 @@ export class Search implements LogQueries {
   }
 
   async #view(number: number): Promise<BlockView> {
-    const block = await this.#index.block(this.#source, number);
+    return this.#viewOf(await this.#index.block(this.#source, number));
+  }
+
+  #viewOf(block: Block): BlockView {
     return new BlockView(block, this.#source, (vote) => this.#approverOf(vote));
   }
 
@@ -241,6 +307,10 @@ export class Search implements LogQueries {
     this.#approvers.set(vote, approver);
     return approver;
   }
+}
+
+function blockOf(leaf: number): number {
+  return Math.floor(leaf / BLOCK_ROWS);
 }
 
 function within({ from = 0, before }: LeafRange, logSize: number): { from: number; before: number } {

@@ -5,7 +5,8 @@ import { type Condition, conditionsOf, type Filter } from '../filter.ts';
 import { patternTest } from '../values.ts';
 import { BLOCK_ROWS, type Column, fingerprint, isConstant } from './block.ts';
 import type { BlockStore } from './block-store.ts';
-import { type BlockView, isDigest, isPeriod, type Mask } from './block-view.ts';
+import type { BlockView } from './block-view.ts';
+import { isDigest, isPeriod, type Mask } from './rows.ts';
 
 interface Selector {
   /** False if no stored block in the partition has a matching entry. */
