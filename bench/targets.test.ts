@@ -67,6 +67,8 @@ const APART = [
   'index_vs_parse',
   'index_share_of_signing',
   'query_first_page_vs_1m',
+  'rollups_3m_vs_scan',
+  'rollups_3m_vs_300k',
   'audit_append_vs_plain',
   'audit_rss_10m_vs_2m',
   'start_s_10m_clean',

@@ -64,6 +64,8 @@ export const TARGETS: readonly Target[] = [
   { measure: 'index_vs_parse', relation: 'at least', bound: 0.5 },
   { measure: 'index_share_of_signing', relation: 'at most', bound: 0.05 },
   { measure: 'query_first_page_vs_1m', relation: 'at most', bound: 2 },
+  { measure: 'rollups_3m_vs_scan', relation: 'at most', bound: 0.2 },
+  { measure: 'rollups_3m_vs_300k', relation: 'at most', bound: 2 },
   { measure: 'audit_append_vs_plain', relation: 'at least', bound: 0.7 },
   { measure: 'audit_rss_10m_vs_2m', relation: 'at most', bound: 1.1 },
   { measure: 'start_s_10m_clean', relation: 'at most', bound: 2 },

@@ -8,6 +8,7 @@ import { generatedLog } from './generated-log.ts';
 import { impactRows } from './impact.ts';
 import { monitorRows } from './monitor.ts';
 import { indexRows, queryRows } from './queries.ts';
+import { rollupRows } from './rollups.ts';
 import { LARGEST, type Sized } from './size.ts';
 import { startRows } from './start.ts';
 
@@ -21,6 +22,7 @@ export const AUDIT_PARTS: Readonly<
   'audit-bundle': bundleRows,
   'audit-impact': impactRows,
   'audit-console': consoleRows,
+  'audit-rollups': rollupRows,
   'audit-append': appendRows,
   'audit-start': startRows,
 };
