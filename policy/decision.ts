@@ -4,7 +4,6 @@ import type { IdentityFacts } from './names/identity-facts.ts';
 import type { RequestContext } from './names/request-context.ts';
 import type { Content, FactsType, Operation } from './operations.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
-import type { Pattern } from './rule/pattern.ts';
 import type { Ownership, Tenant } from './tenant.ts';
 
 /** `now` sets `nbf` to the signing time; `none` omits it. */
@@ -219,7 +218,11 @@ export interface RotationPolicy {
   readonly afterLimit: 'stop' | 'activate' | undefined;
   /** What each new version needs before an operator, or a workload in `confirmedBy`, confirms it. */
   readonly needs?: 'certificate' | 'distribution';
-  readonly confirmedBy?: readonly Pattern[];
+  readonly confirmedBy?: readonly {
+    readonly text: string;
+    readonly segments: readonly string[];
+    readonly exact: boolean;
+  }[];
 }
 
 /** A compiled policy. It is immutable; a reload creates a new one. */
