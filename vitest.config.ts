@@ -20,6 +20,9 @@ const SMOKE = [
 /** The history checker needs PostgreSQL, and minutes. */
 const CLUSTER_FAULTS = 'test/fault/cluster/**/*.test.ts';
 
+/** Runs after the other journeys, because it reads back all that its load wrote, which grows with elapsed time. */
+const ROTATION_JOURNEY = 'test/journeys/rotation.test.ts';
+
 /** Integration tests of the sandbox around the sources, which need child processes that run from them. */
 const FROM_SOURCES = ['test/integration/isolation/**/*.test.ts', 'test/integration/courier/intruder.test.ts'];
 
@@ -97,6 +100,13 @@ export default defineConfig({
       project('all', { include: ['test/with-tools/**/*.test.ts', CLUSTER_FAULTS] }, [CHILDREN]),
       project('journeys', {
         include: ['test/journeys/**/*.test.ts'],
+        exclude: [ROTATION_JOURNEY],
+        testTimeout: 1_200_000,
+        hookTimeout: 1_200_000,
+      }),
+      project('journeys-alone', {
+        include: [ROTATION_JOURNEY],
+        sequence: { groupOrder: 1 },
         testTimeout: 1_200_000,
         hookTimeout: 1_200_000,
       }),
