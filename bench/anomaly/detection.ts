@@ -16,6 +16,7 @@ const ACKNOWLEDGED_AFTER_MINUTES = 240;
 /** The count of an incident's last denials is logged after it ends. */
 const GRACE_MINUTES = 2;
 const HARD: readonly Signal[] = ['first-use', 'new-issuer', 'new-network', 'new-measurement', 'canary'];
+const VOLUME: readonly Signal[] = ['unusual-rate', 'decryption-spike', 'denial-burst'];
 /** Reported again with `acknowledge_pinned`. */
 const PINNED_MEASURES = /^anomaly_(?:new_measurement_)?(?:found|false_alarms|recorded_only)$/;
 const MANY_WORKLOADS = 50_000;
@@ -25,6 +26,8 @@ interface Outcome {
   readonly delays: Map<Incident, number>;
   /** Every finding that no planted incident caused, even if it reports a real change. */
   readonly falseAlarms: Finding[];
+  /** The incidents that raised an alert while they lasted. */
+  readonly alerted: Set<Incident>;
   /** The number of findings that the detector acknowledged itself. */
   readonly recorded: number;
   readonly entries: number;
@@ -39,32 +42,39 @@ function runMonth(seed: number, isPinned: boolean): Outcome {
   });
   const delays = new Map(month.incidents.map((incident) => [incident, Number.POSITIVE_INFINITY]));
   const falseAlarms: Finding[] = [];
+  const alerted = new Set<Incident>();
+  const causes = new Map<Finding, Incident | undefined>();
   const due = new Map<number, { id: string; isExpected: boolean }[]>();
   let [entries, recorded, detectorMs] = [0, 0, 0];
   for (let minute = 0; minute < DAYS * DAY; minute++) {
     const batch = month.entries(minute);
     const began = performance.now();
     for (const entry of batch) detector.observe(entry);
-    const { raised } = detector.takeChanges();
+    const { raised, repeated } = detector.takeChanges();
     detectorMs += performance.now() - began;
     entries += batch.length;
     // A finding that is only recorded alerts no one, so it is neither a detection nor a false alarm.
-    const alerts = raised.filter(({ expected }) => expected === undefined);
-    recorded += raised.length - alerts.length;
-    const verdicts = alerts.map((finding) => {
+    const open = raised.filter(({ expected }) => expected === undefined);
+    recorded += raised.length - open.length;
+    const verdicts = open.map((finding) => {
       const incident = month.incidents.find(
         ({ workload, from, until }) =>
           workload === finding.workload && from <= minute && minute < until + GRACE_MINUTES,
       );
       const { time } = batch.find(({ leaf }) => finding.id === `${finding.signal}-${leaf}`)!;
+      causes.set(finding, incident);
       if (incident === undefined) falseAlarms.push(finding);
       else delays.set(incident, Math.min(delays.get(incident)!, (time - incident.startedAt!) / 1000));
       return { id: finding.id, isExpected: incident === undefined };
     });
+    for (const finding of [...raised, ...repeated]) {
+      const incident = causes.get(finding);
+      if (finding.alert && incident && minute < incident.until + GRACE_MINUTES) alerted.add(incident);
+    }
     if (verdicts.length > 0) due.set(minute + ACKNOWLEDGED_AFTER_MINUTES, verdicts);
     for (const { id, isExpected } of due.get(minute) ?? []) detector.acknowledge(id, isExpected);
   }
-  return { delays, falseAlarms, recorded, entries, detectorMs };
+  return { delays, falseAlarms, alerted, recorded, entries, detectorMs };
 }
 
 export async function anomalyRows(interrupted: AbortSignal): Promise<readonly Row[]> {
@@ -92,17 +102,27 @@ function qualityRows(outcomes: readonly Outcome[]): Row[] {
     const alarms = outcomes.flatMap(({ falseAlarms }) =>
       falseAlarms.filter(({ signal }) => signals.includes(signal)),
     );
+    const alerted = outcomes.flatMap((one) =>
+      [...one.alerted].filter(({ signal }) => signals.includes(signal)),
+    );
     return [
       { measure: `${name}_found`, value: found.length / delays.length, unit: 'ratio' },
       { measure: `${name}_delay_s_p50`, value: median(found), unit: 's' },
       { measure: `${name}_delay_s_max`, value: Math.max(...found), unit: 's' },
       { measure: `${name}_false_alarms`, value: alarms.length / hundredWorkloadDays, unit: '1/day' },
+      { measure: `${name}_alerted`, value: alerted.length / delays.length, unit: 'ratio' },
+      {
+        measure: `${name}_false_alerts`,
+        value: alarms.filter(({ alert }) => alert).length / hundredWorkloadDays,
+        unit: '1/day',
+      },
     ];
   };
   const perEntry = outcomes.map(({ detectorMs, entries }) => (1000 * detectorMs) / entries);
   return [
     ...rows('anomaly', SIGNALS),
     ...rows('anomaly_hard', HARD),
+    ...rows('anomaly_volume', VOLUME),
     ...SIGNALS.flatMap((signal) => rows(`anomaly_${signal.replaceAll('-', '_')}`, [signal])),
     {
       measure: 'anomaly_entries_per_month',

@@ -118,6 +118,7 @@ const ADMIN = {
   RebuildAuditIndex: { effect: 'none' },
   AcknowledgeFindings: { effect: 'local' },
   AcknowledgeAnomalies: { effect: 'local' },
+  ExpectFindings: { effect: 'local' },
   UpgradeBroker: { effect: 'none' },
   RollBackBroker: { effect: 'none' },
   GetUpgrade: { effect: 'none' },

@@ -14,6 +14,7 @@ export const NOTIFICATION_TYPES = [
   'rotation.late',
   'reconciliation.finding',
   'anomaly.finding',
+  'anomaly.alert',
 ] as const;
 export type NotificationType = (typeof NOTIFICATION_TYPES)[number];
 

@@ -7,6 +7,7 @@ import type { Filter } from '../../audit/query/filter.ts';
 import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { allEntries } from '../../audit/query/queries.ts';
 import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
+import { severityOf } from '../../incident/anomaly/severity.ts';
 import type { Citation } from '../../incident/impact/report.ts';
 import { METHODS } from '../../proto/methods.ts';
 import { isDenial } from '../shared/denied-request.ts';
@@ -110,6 +111,11 @@ export async function findingsOf(logs: Logs, changes: readonly Change[], filter:
   const closing = changes.filter(
     (one) => one.outcome === 'done' && /^Admin\.Acknowledge/.test(one.operation),
   );
+  const escalated = new Set(
+    changes
+      .filter(({ detail }) => detail['alertReason'])
+      .map(({ origin, detail }) => `${origin} ${detail.finding}`),
+  );
   return (await entriesOf(logs, selected)).map(({ kind, key, detail, ...entry }) => {
     const { finding, count = 0, name = '', expected } = detail;
     const isAnomaly = kind === 'log';
@@ -126,6 +132,9 @@ export async function findingsOf(logs: Logs, changes: readonly Change[], filter:
       ...citationOf(entry),
       id,
       signal: isAnomaly ? textOf(detail['signal']) : 'reconciliation',
+      severity: escalated.has(`${entry.origin} ${id}`)
+        ? ('alert' as const)
+        : severityOf({ signal: textOf(detail['signal']), severity: detail['severity'] }),
       workload: textOf(detail['workload']),
       key: key ?? textOf(detail['key']),
       text: isAnomaly

@@ -18,7 +18,7 @@ const TOTALS = [
 ] as const;
 
 export function periodicDocument(report: PeriodicReport, timeline?: Timeline): Document {
-  const { totals, previous, detector, overdueRotations: overdue } = report;
+  const { headline, totals, previous, detector, overdueRotations: overdue } = report;
   const none = part.noneIn(report);
   const table: typeof part.table = (rows, columns) => part.table(rows, columns, none, ROWS);
   const span = ({ since, until }: typeof previous | PeriodicReport) =>
@@ -31,13 +31,16 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
     const bars = rows.slice(0, 5).map(({ name, count }) => ({ label: code(name), value: count }));
     return [{ type: 'bars' as const, bars, empty: none }];
   };
-  const findings = report.findings.toReversed().sort((a, b) => +!!a.acknowledged - +!!b.acknowledged);
+  const findings = report.findings
+    .toReversed()
+    .sort((a, b) => +!!a.acknowledged - +!!b.acknowledged || a.severity.localeCompare(b.severity));
   const uncompared = `No comparison with the period before (${span(previous)}), which the log does not cover: ${previous.gaps.join('; ')}.`;
   const routine = [...Map.groupBy(report.routine, ({ reason }) => reason)]
     .map(([reason, rows]) => `${reason} ${formatCount(rows.reduce((all, { count }) => all + count, 0))}`)
     .join(', ');
   const sections = part.sectionsOf({
     '': [
+      notice(headline.tone === 'good' && report.gaps.length > 0 ? 'warning' : headline.tone, headline.text),
       { type: 'stats', stats },
       previous.totals ? paragraph(`Compared with ${span(previous)}.`) : notice('warning', uncompared),
       report.notes.map((note) => notice('warning', note)),
@@ -59,10 +62,13 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
       part.detectorNotice(detector),
       table(findings, {
         When: when,
+        Severity: ({ severity }) => severity,
         Signal: ({ signal }) => signal,
         Finding: (one) => [one.workload && [code(one.workload), ': '], part.findingText(one)],
-        State: ({ acknowledged: by, misuse }) =>
-          by ? `acknowledged${misuse ? ' as misuse' : ''}: ${by.reason}` : { text: 'open', tone: 'bad' },
+        State: ({ acknowledged: by, misuse, severity }) =>
+          by
+            ? `acknowledged${misuse ? ' as misuse' : ''}: ${by.reason}`
+            : { text: 'open', tone: severity === 'alert' ? 'bad' : 'warning' },
       }),
     ],
     'Overdue rotations, as of now': table([...(overdue.keys ?? []), ...(overdue.stalled ?? [])], {

@@ -9,6 +9,7 @@ import type { Timeline } from '../document/document.ts';
 import { formatTime } from '../document/format.ts';
 import { type Change, changesOf, countsOf, entriesOf, findingsOf, gapsOf, type Logs } from './log-records.ts';
 import type { overdueRotations } from './overdue-rotations.ts';
+import { headlineOf } from './periodic-headline.ts';
 
 /** Refusals that a legitimate caller meets, or that are the broker's fault. Every other reason counts as misuse. */
 const ROUTINE: readonly string[] = [
@@ -59,11 +60,12 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod) {
     notes.push(
       `Refused requests include ${own} for ${OWN_CALLS.join(', ')}, which reports and the console also call.`,
     );
+  const headline = await headlineOf(logs, period, current.findings, changes);
   const gaps = await gapsOf(logs, period);
   // A gap of both periods, such as a scope, still allows a comparison of the visible parts.
   const missing = [...startsAfter(since), ...(await gapsOf(logs, earlier, false))];
   const previous = { ...earlier, totals: missing.length > 0 ? null : before.totals, gaps: missing };
-  return { ...current, generatedAt: new Date().toISOString(), gaps, notes, previous };
+  return { headline, ...current, generatedAt: new Date().toISOString(), gaps, notes, previous };
 }
 
 async function summarize(logs: Logs, period: ClosedPeriod, changes: readonly Change[]) {
@@ -93,7 +95,9 @@ async function summarize(logs: Logs, period: ClosedPeriod, changes: readonly Cha
 /** The broker also logs an activation when it starts with the same policy. */
 function isAccessChange({ kind, operation, detail }: Change): boolean {
   if (kind === 'policy') return operation === 'activate' && detail['before'] !== detail['after'];
-  return kind.endsWith('freeze') || /^Admin\.(SetTenantPolicy|ReloadConfiguration)$/.test(operation);
+  return (
+    kind.endsWith('freeze') || /^Admin\.(SetTenantPolicy|ReloadConfiguration|ExpectFindings)$/.test(operation)
+  );
 }
 
 /** Includes merged repeats. Each row cites its latest entry. */

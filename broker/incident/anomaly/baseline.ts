@@ -39,6 +39,7 @@ export const DENIALS: Meter = meter(3, 'denial-burst', 'denials', SHORT_MS, 3, 1
 /** The last meter, because it has one slot for each UTC hour of the day. */
 export const HOURLY_USES: Meter = meter(4, 'unusual-rate', 'key uses', HOUR_MS, 3, 30);
 const FIRST_HOUR_SLOT = HOURLY_USES.index;
+export const SLOTS: number = FIRST_HOUR_SLOT + 24;
 
 /** Tolerates daylight saving time and late jobs. */
 const NEARBY_HOURS = 1;
@@ -57,10 +58,14 @@ export interface Baseline {
   readonly today: number[];
   day: number;
   activeHours: number;
+  /** By origin, the other brokers' peaks. They add to this broker's, because a failover can bring it all the traffic. */
+  elsewhere?: Record<string, { at: number; peaks: number[] }>;
+  /** By meter, the latest count that an operator acknowledged as expected. Unlike a peak, it does not decay. */
+  accepted?: Record<string, { count: number; at: number }>;
 }
 
 export function emptyBaseline(): Baseline {
-  const slots = () => new Array<number>(FIRST_HOUR_SLOT + 24).fill(0);
+  const slots = () => new Array<number>(SLOTS).fill(0);
   return { windows: [], peaks: slots(), today: slots(), day: 0, activeHours: 0 };
 }
 
@@ -89,11 +94,14 @@ export function record(baseline: Baseline, meter: Meter, seen: Observation): Bas
 function startDay(baseline: Baseline, day: number): void {
   if (day === baseline.day) return;
   const { peaks, today } = baseline;
-  for (const [slot, peak] of peaks.entries())
+  for (const [slot, peak] of peaks.entries()) {
+    const total = totalAt(baseline, slot);
     peaks[slot] = Math.max(
       peak > 1 ? Math.floor(peak * DAILY_DECAY) : peak,
-      Math.min(today[slot]!, Math.ceil(peak * DAILY_GROWTH)),
+      Math.min(today[slot]!, peak),
+      Math.min(today[slot]!, Math.ceil(total * DAILY_GROWTH)) - (total - peak),
     );
+  }
   today.fill(0);
   baseline.day = day;
 }
@@ -102,20 +110,35 @@ export function raisePeak({ peaks }: Baseline, slot: number, count: number): voi
   if (count > peaks[slot]!) peaks[slot] = count;
 }
 
+/** A smaller count does not replace a larger one within a quarter. */
+export function accept(baseline: Baseline, slot: number, count: number, at: number): void {
+  const index = Math.min(slot, FIRST_HOUR_SLOT);
+  const known = baseline.accepted?.[index];
+  if (known === undefined || count >= known.count || at - known.at > 92 * DAY_MS)
+    baseline.accepted = { ...baseline.accepted, [index]: { count, at } };
+}
+
+function totalAt({ peaks, elsewhere }: Baseline, slot: number): number {
+  let total = peaks[slot]!;
+  for (const origin in elsewhere) total += elsewhere[origin]!.peaks[slot]!;
+  return total;
+}
+
 /** Returns the slot's peak. For an hour of the day, returns the highest peak of the nearby hours. */
-export function peakAt({ peaks }: Baseline, slot: number): number {
-  if (slot < FIRST_HOUR_SLOT) return peaks[slot]!;
+export function peakAt(baseline: Baseline, slot: number): number {
+  if (slot < FIRST_HOUR_SLOT) return totalAt(baseline, slot);
   let peak = 0;
   for (
     let hour = slot - FIRST_HOUR_SLOT - NEARBY_HOURS;
     hour <= slot - FIRST_HOUR_SLOT + NEARBY_HOURS;
     hour++
   )
-    peak = Math.max(peak, peaks[FIRST_HOUR_SLOT + ((hour + 24) % 24)]!);
+    peak = Math.max(peak, totalAt(baseline, FIRST_HOUR_SLOT + ((hour + 24) % 24)));
   return peak;
 }
 
 /** False for a workload that runs too rarely for any hour to be unusual. */
-export function hasRegularHours({ peaks, activeHours }: Baseline): boolean {
-  return activeHours > REGULAR_DAYS * peaks.slice(FIRST_HOUR_SLOT).filter((peak) => peak > 0).length;
+export function hasRegularHours(baseline: Baseline): boolean {
+  const used = baseline.peaks.filter((_, slot) => slot >= FIRST_HOUR_SLOT && totalAt(baseline, slot) > 0);
+  return baseline.activeHours > REGULAR_DAYS * used.length;
 }

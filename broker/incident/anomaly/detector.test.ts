@@ -1,5 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { AnomalyDetector } from './detector.ts';
+import { ExpectedPatterns } from './expected.ts';
 import { networkOf } from './network.ts';
 import type { Observation } from './signals.ts';
 
@@ -273,5 +274,90 @@ describe('bounds', () => {
     for (let i = 0; i < 40; i++) send(at(0), { peer: `203.0.${i}.1` });
     expect(detector.status().saturatedSignals).toBe(1);
     expect(send(at(8), { peer: '198.51.100.1', issuer: 'github' })).toMatchObject([{ signal: 'new-issuer' }]);
+  });
+});
+
+describe('severity', () => {
+  const alerts = (findings) => findings.map(({ alert }) => alert);
+  const NOVEL = [{ key: 'other' }, { issuer: 'other' }, { peer: '203.0.113.9' }, { measurement: 'bb' }];
+
+  test.each(NOVEL.flatMap((one) => NOVEL.filter((two) => two !== one).map((two) => [one, two])))(
+    '%j is a notice until %j joins it',
+    (one, two) => {
+      const { detector, send } = trained();
+      expect(alerts(send(at(8), one))).toEqual([undefined]);
+      send(at(8, 10.5), two);
+      expect(alerts(detector.findings())).toEqual(Array(2).fill('several signals on one workload'));
+    },
+  );
+
+  test('novelties of one signal, or a day apart, stay notices', () => {
+    const { detector, send } = trained();
+    send(at(8), { key: 'a' });
+    send(at(8), { key: 'b' });
+    send(at(9), { issuer: 'other' });
+    expect(alerts(detector.findings())).toEqual([undefined, undefined, undefined]);
+  });
+
+  test('an acknowledged monthly batch does not alert again, but a much larger one does', () => {
+    const { detector, send } = trained();
+    const alerted = [];
+    for (let day = 8; day <= 390; day++) {
+      const raised = send(at(day), {
+        operation: 'decrypt',
+        count: day === 390 ? 50_000 : day % 30 ? 10 : 4000 + (day % 90) * 30,
+      });
+      if (raised.some(({ alert }) => alert)) alerted.push(day);
+      for (const { id } of raised) detector.acknowledge(id);
+    }
+    expect(alerted).toEqual([30, 390]);
+  });
+});
+
+describe('an expected pattern', () => {
+  function expecting(signal, max, workload = 'spiffe://example.org/**') {
+    const patterns = new ExpectedPatterns();
+    const [since, until] = [at(8), at(10)].map((time) => new Date(time).toISOString());
+    patterns.put({
+      id: 'p',
+      signals: [signal],
+      workloads: [workload],
+      max,
+      since,
+      until,
+      by: '',
+      reason: '',
+    });
+    return trained({ patterns });
+  }
+  const covered = (findings) => findings.map(({ pattern }) => pattern === 'p');
+
+  test.each([
+    ['new-network', (i) => ({ peer: `203.0.${i}.1` })],
+    ['first-use', (i) => ({ workload: `spiffe://example.org/run/${i}` })],
+  ])('covers %s up to its daily bound and until its expiry', (signal, run) => {
+    const { detector, send } = expecting(signal, 20);
+    for (let i = 0; i <= 20; i++) expect(covered(send(at(8), run(i)))).toEqual([i < 20]);
+    expect(covered(send(at(9), run(21)))).toEqual([true]);
+    expect(covered(send(at(10), run(22)))).toEqual([false]);
+    expect(detector.status().droppedFindings).toBe(0);
+  });
+
+  test('teaches the baseline nothing', () => {
+    const { send } = expecting('first-use', 5);
+    expect([8, 9, 10].map((day) => covered(send(at(day), { key: 'other' })))).toEqual([[true], [], [false]]);
+  });
+
+  test('alerts on the first request beyond its volume', () => {
+    const { send } = expecting('unusual-rate', 500);
+    expect(covered(send(at(8), {}, 500))).toEqual([true]);
+    expect(send(at(8))).toMatchObject([{ alert: 'more than the expected volume' }]);
+  });
+
+  test('covers no canary, other signal or other workload', () => {
+    expect(covered(expecting('canary', 5).send(at(8), { key: 'bait' }))).toEqual([false, false]);
+    expect(covered(expecting('first-use', 5, 'spiffe://example.org/ci').send(at(8), { key: 'a' }))).toEqual([
+      false,
+    ]);
   });
 });

@@ -1,7 +1,7 @@
 /** Detects anomalous key use in a stream of audit entries. It does no I/O and reads no clock. */
 
 import {
-  type Baseline,
+  accept,
   DAY_MS,
   DECRYPTIONS,
   DENIALS,
@@ -17,9 +17,20 @@ import {
   slotOf,
   USES,
 } from './baseline.ts';
+import type { ExpectedPatterns } from './expected.ts';
 import { type Changes, FindingSet } from './finding-set.ts';
 import { networkOf } from './network.ts';
+import { coinciding, isLarge } from './severity.ts';
 import type { Finding, Observation, Signal } from './signals.ts';
+import {
+  type Learned,
+  learnedOf,
+  mergeLearned,
+  NOVELTIES,
+  type Novelty,
+  valueCount,
+  type Workload,
+} from './workload.ts';
 
 interface DetectorOptions {
   /** How long the broker, and then each new workload, is observed before it is judged. Default: 7 days. */
@@ -29,16 +40,12 @@ interface DetectorOptions {
   readonly isCanary?: (key: string) => boolean;
   /** Returns the measurements that a rule or the configuration lists. Called only when a measurement is new. */
   readonly pinsOf?: ((rule: string) => readonly string[]) | undefined;
+  readonly patterns?: ExpectedPatterns;
+  /** A signal that is off does not make another one an alert. */
+  readonly isOff?: (signal: Signal) => boolean;
+  /** Called when a workload's baseline changes. */
+  readonly onLearned?: (workload: string) => void;
 }
-
-/** The signals that compare a value with those that the workload has used, and how many values they keep. */
-const NOVELTIES = {
-  'first-use': { noun: 'key', max: 256 },
-  'new-issuer': { noun: 'issuer', max: 32 },
-  'new-network': { noun: 'network', max: 32 },
-  'new-measurement': { noun: 'measurement', max: 32 },
-} as const;
-type Novelty = keyof typeof NOVELTIES;
 
 /** Over all workloads. */
 const MAX_VALUES = 1_000_000;
@@ -46,15 +53,6 @@ const MAX_CACHED_PEERS = 65_536;
 /** Longer than the period of a monthly job. */
 const IDLE_MS = 35 * DAY_MS;
 const DECRYPTING = new Set(['decrypt', 're-encrypt']);
-
-interface Workload extends Baseline {
-  readonly id: string;
-  /** The time of the first allowed request. */
-  since: number | null;
-  lastAt: number;
-  /** Null if the workload had too many values to learn, which turns the signal off for it. */
-  readonly known: Record<Novelty, string[] | null>;
-}
 
 /** Survives JSON. It shares objects with the detector, so serialize it before the next `observe`. */
 export interface DetectorState {
@@ -85,7 +83,7 @@ export class AnomalyDetector {
   readonly #learningMs: number;
   readonly #maxWorkloads: number;
   readonly #isCanary: (key: string) => boolean;
-  readonly #pinsOf: DetectorOptions['pinsOf'];
+  readonly #options: DetectorOptions;
   readonly #workloads = new Map<string, Workload>();
   readonly #findings = new FindingSet();
   readonly #networks = new Map<string, string>();
@@ -93,13 +91,15 @@ export class AnomalyDetector {
   #startedAt: number | null = null;
   #sweptAt = 0;
   #values = 0;
+  /** The ID of the finding that follows one which has outgrown its expected pattern. */
+  #overBound = '';
 
   /** @param state an earlier result of `exportState` */
   constructor(options: DetectorOptions = {}, state?: DetectorState) {
     this.#learningMs = options.learningMs ?? 7 * DAY_MS;
     this.#maxWorkloads = options.maxWorkloads ?? 50_000;
     this.#isCanary = options.isCanary ?? (() => false);
-    this.#pinsOf = options.pinsOf;
+    this.#options = options;
     if (state === undefined) return;
     const { droppedFindings, ...losses } = state.losses;
     this.#startedAt = state.startedAt;
@@ -109,6 +109,7 @@ export class AnomalyDetector {
     for (const workload of state.workloads) {
       this.#workloads.set(workload.id, workload);
       this.#values += valueCount(workload);
+      options.onLearned?.(workload.id);
     }
   }
 
@@ -121,7 +122,7 @@ export class AnomalyDetector {
     if (key !== '' && this.#isCanary(key) && !this.#merge('canary', key, seen)) {
       const outcome = seen.isDenied ? 'denied' : 'allowed';
       const text = `Requested ${seen.operation} with the canary key ${key}, which no workload should use. The request was ${outcome}.`;
-      this.#raise('canary', key, seen, text);
+      this.#raise('canary', key, seen, text).alert = 'a canary key';
     }
     const workload = this.#workloads.get(seen.workload) ?? this.#admit(seen);
     if (workload === undefined) return;
@@ -137,17 +138,18 @@ export class AnomalyDetector {
       this.#checkValue(workload, 'new-network', this.#networkOf(seen.peer), seen, isLearning);
       this.#checkValue(workload, 'new-measurement', seen.measurement, seen, isLearning);
     }
+    const counted = seen.isRoutine ? { ...seen, isUnverified: true } : seen;
     if (seen.isDenied) {
       // A new workload gets no time in which to probe the policy.
-      this.#checkCount(workload, DENIALS, seen, isBrokerLearning);
+      this.#checkCount(workload, DENIALS, counted, isBrokerLearning);
       return;
     }
     this.#checkValue(workload, 'first-use', key, seen, isLearning);
-    this.#checkCount(workload, USES, seen, isLearning);
-    this.#checkCount(workload, HOURLY_USES, seen, isLearning || age < DAY_MS);
+    this.#checkCount(workload, USES, counted, isLearning);
+    this.#checkCount(workload, HOURLY_USES, counted, isLearning || age < DAY_MS);
     if (!DECRYPTING.has(seen.operation)) return;
-    this.#checkCount(workload, DECRYPTIONS, seen, isLearning);
-    this.#checkCount(workload, HOURLY_DECRYPTIONS, seen, isLearning);
+    this.#checkCount(workload, DECRYPTIONS, counted, isLearning);
+    this.#checkCount(workload, HOURLY_DECRYPTIONS, counted, isLearning);
   }
 
   /** Returns the findings raised or repeated since the last call. Later repeats update the same objects. */
@@ -168,7 +170,11 @@ export class AnomalyDetector {
     const finding = this.#findings.acknowledge(id);
     const workload = finding && this.#workloads.get(finding.workload);
     if (finding === undefined || workload === undefined || !isExpected) return finding;
-    for (const [slot, count] of Object.entries(finding.peaks)) raisePeak(workload, Number(slot), count);
+    for (const [slot, count] of Object.entries(finding.peaks)) {
+      raisePeak(workload, Number(slot), count);
+      accept(workload, Number(slot), count, finding.lastAt);
+    }
+    this.#options.onLearned?.(workload.id);
     const signal = finding.signal as Novelty;
     const known = workload.known[signal];
     if (known && finding.value !== '' && !known.includes(finding.value)) {
@@ -176,6 +182,29 @@ export class AnomalyDetector {
       else this.#values++;
     }
     return finding;
+  }
+
+  get startedAt(): number | null {
+    return this.#startedAt;
+  }
+
+  /** @param self this broker's origin */
+  learned(id: string, self: string): Learned | undefined {
+    const workload = this.#workloads.get(id);
+    return workload && learnedOf(workload, self);
+  }
+
+  /** Adds what another broker has learned. The cluster has one learning period. Returns true if the baseline grew. */
+  adopt(learned: Learned, startedAt: number | null, sender: string, self: string): boolean {
+    if (startedAt !== null) this.#startedAt = Math.min(this.#startedAt ?? startedAt, startedAt);
+    const { id, since } = learned;
+    const workload = this.#workloads.get(id) ?? this.#admit({ workload: id, time: since ?? 0 });
+    if (workload === undefined) return false;
+    this.#values -= valueCount(workload);
+    const hasGrown = mergeLearned(workload, learned, sender, self);
+    this.#values += valueCount(workload);
+    if (hasGrown) this.#options.onLearned?.(id);
+    return hasGrown;
   }
 
   status(): DetectorStatus {
@@ -193,7 +222,7 @@ export class AnomalyDetector {
   }
 
   /** Never evicts an active workload, so a flood of new IDs cannot erase a baseline. */
-  #admit({ workload: id, time }: Observation): Workload | undefined {
+  #admit({ workload: id, time }: Pick<Observation, 'workload' | 'time'>): Workload | undefined {
     if (this.#workloads.size >= this.#maxWorkloads) this.#evictIdle(time);
     if (this.#workloads.size >= this.#maxWorkloads) {
       this.#losses.untrackedEntries++;
@@ -209,7 +238,8 @@ export class AnomalyDetector {
     if (Math.abs(time - this.#sweptAt) < 60_000) return;
     this.#sweptAt = time;
     for (const workload of this.#workloads.values()) {
-      const { id, since, lastAt } = workload;
+      const { id, since, elsewhere = {} } = workload;
+      const lastAt = Math.max(workload.lastAt, ...Object.values(elsewhere).map(({ at }) => at));
       const isShortLived = lastAt - (since ?? lastAt) < HOUR_MS;
       if (time - lastAt <= (isShortLived ? HOUR_MS : IDLE_MS)) continue;
       this.#workloads.delete(id);
@@ -221,6 +251,7 @@ export class AnomalyDetector {
   /** Reports a new workload once, because its learning period would otherwise hide an attacker's fresh identity. */
   #start(workload: Workload, seen: Observation, isBrokerLearning: boolean): void {
     workload.since = seen.time;
+    this.#options.onLearned?.(workload.id);
     if (isBrokerLearning || this.#learningMs === 0) return;
     const until = new Date(seen.time + this.#learningMs).toISOString();
     const text = `A new workload made its first request: ${seen.operation}${seen.key && ` with the key ${seen.key}`}. Its behaviour until ${until} becomes its baseline.`;
@@ -252,9 +283,11 @@ export class AnomalyDetector {
       if (this.#merge(signal, value, seen)) return;
       const others = `${known.length} other ${noun}${known.length === 1 ? '' : 's'}`;
       const text = `Used the ${noun} ${value} for the first time. In ${ageOf(workload, seen)} it has used ${others}.`;
-      const finding = this.#raise(signal, value, seen, text);
-      if (signal === 'new-measurement') this.#acknowledgeIfPinned(finding, known, seen);
-    } else if (known.length < max && this.#values < MAX_VALUES) {
+      this.#raise(signal, value, seen, text);
+      return;
+    }
+    this.#options.onLearned?.(workload.id);
+    if (known.length < max && this.#values < MAX_VALUES) {
       // Unlike `push`, `concat` reserves no spare capacity.
       workload.known[signal] = known.concat(value);
       this.#values++;
@@ -266,17 +299,20 @@ export class AnomalyDetector {
   }
 
   /** The pin must itself be new to the workload: an old pin on one register does not explain a change in another. */
-  #acknowledgeIfPinned(finding: Finding, known: readonly string[], { rule, isDenied }: Observation): void {
+  #acknowledgeIfPinned(finding: Finding, { rule, isDenied }: Observation): void {
     if (isDenied || !rule) return;
+    const known = this.#workloads.get(finding.workload)?.known['new-measurement'] ?? [];
     const earlier = new Set(known.flatMap((measurement) => measurement.split(' ')));
-    const pins = this.#pinsOf?.(rule) ?? [];
+    const pins = this.#options.pinsOf?.(rule) ?? [];
     const pin = finding.value.split(' ').find((claim) => !earlier.has(claim) && pins.includes(claim));
     if (pin !== undefined && this.acknowledge(finding.id))
       finding.expected = `the rule ${rule} or lastmile.yaml pins ${pin}`;
   }
 
   #checkCount(workload: Workload, meter: Meter, seen: Observation, isLearning: boolean): void {
+    const { day } = workload;
     const window = record(workload, meter, seen);
+    if (workload.day !== day) this.#options.onLearned?.(workload.id);
     const { count } = window;
     const slot = slotOf(meter, seen.time);
     if (count <= workload.peaks[slot]!) return;
@@ -284,6 +320,7 @@ export class AnomalyDetector {
     const isNewHour = meter === HOURLY_USES && peak === 0;
     if (isLearning || (isNewHour && !hasRegularHours(workload))) {
       raisePeak(workload, slot, count);
+      this.#options.onLearned?.(workload.id);
       return;
     }
     const threshold = meter.factor * peak + meter.margin;
@@ -295,6 +332,8 @@ export class AnomalyDetector {
     const finding = this.#merge(signal, '', cause) ?? this.#raise(signal, '', cause, '', window);
     if (count <= (finding.peaks[slot] ?? 0)) return;
     finding.peaks[slot] = count;
+    if (!finding.alert && isLarge(workload, meter, count, seen.time))
+      this.#findings.escalate(finding, 'a large volume');
     // The console links the count to this window.
     const start = new Date(window.number * meter.windowMs).toISOString().slice(11, 16);
     const period = `the ${meter.windowMs === HOUR_MS ? 'hour' : `${meter.windowMs / 60_000} minutes`} from ${start} UTC`;
@@ -305,6 +344,16 @@ export class AnomalyDetector {
 
   #merge(signal: Signal, value: string, seen: Observation): Finding | undefined {
     const finding = this.#findings.match(signal, value, seen);
+    if (
+      finding?.pattern !== undefined &&
+      finding.leaves.at(-1) !== seen.leaf &&
+      !this.#options.patterns?.stillCovers(finding, seen.count, seen.time)
+    ) {
+      this.#findings.acknowledge(finding.id);
+      const until = this.#options.patterns?.get(finding.pattern)?.until ?? '';
+      if (seen.time < Date.parse(until)) this.#overBound = `${signal}-${seen.leaf}`;
+      return undefined;
+    }
     if (finding !== undefined) this.#findings.repeat(finding, seen);
     return finding;
   }
@@ -333,12 +382,26 @@ export class AnomalyDetector {
       isAcknowledged: false,
     };
     this.#findings.raise(finding);
+    if (signal === 'new-measurement') this.#acknowledgeIfPinned(finding, seen);
+    if (finding.expected === undefined) this.#classify(finding);
     return finding;
   }
-}
 
-function valueCount({ known }: Workload): number {
-  return Object.values(known).reduce((sum, values) => sum + (values?.length ?? 0), 0);
+  #classify(finding: Finding): void {
+    const { patterns, isOff } = this.#options;
+    if (finding.id === this.#overBound) this.#findings.escalate(finding, 'more than the expected volume');
+    const pattern = finding.alert ? undefined : patterns?.cover(finding);
+    if (pattern !== undefined) {
+      finding.pattern = pattern.id;
+      finding.expected = `matches ${pattern.id}: ${pattern.reason}`;
+      return;
+    }
+    const others = coinciding(finding, this.#findings.openOf(finding.workload)).filter(
+      ({ signal }) => !isOff?.(signal),
+    );
+    if (others.length === 0 || isOff?.(finding.signal)) return;
+    for (const one of [...others, finding]) this.#findings.escalate(one, 'several signals on one workload');
+  }
 }
 
 function ageOf({ since }: Workload, { time }: Observation): string {

@@ -23,6 +23,15 @@ function isQuiet({ lastAt }: Finding, time: number): boolean {
   return time - lastAt > HOUR_MS;
 }
 
+/** A match of an expected pattern is already recorded, so it makes room without a loss. */
+function isEvictable(finding: Finding, time: number): boolean {
+  return finding.pattern !== undefined || isQuiet(finding, time);
+}
+
+function lossOf(evicted: readonly Finding[]): number {
+  return evicted.filter(({ pattern }) => pattern === undefined).length;
+}
+
 export class FindingSet {
   /** Open findings that were discarded, and anomalous entries that raised none, for lack of room. */
   dropped = 0;
@@ -37,6 +46,16 @@ export class FindingSet {
     return [...this.#acknowledged, ...open];
   }
 
+  openOf(workload: string): Finding[] {
+    return [...this.#open.values()].flatMap((group) => group.get(workload) ?? []);
+  }
+
+  escalate(finding: Finding, why: string): void {
+    if (finding.alert !== undefined || finding.expected !== undefined) return;
+    finding.alert = why;
+    if (!this.#raised.has(finding)) this.#repeated.add(finding);
+  }
+
   /** Returns the open finding that a repeat belongs to. A burst or a canary request after a quiet hour is no repeat. */
   match(signal: Signal, value: string, { workload, time }: Observation): Finding | undefined {
     const own = this.#open.get(groupOf(signal, value))?.get(workload);
@@ -44,7 +63,9 @@ export class FindingSet {
     const same = own.findLast((finding) => finding.value === value);
     const isEpisode = value === '' || signal === 'canary';
     if (same !== undefined && !(isEpisode && isQuiet(same, time))) return same;
-    return own.length >= MAX_PER_WORKLOAD && !own.some((one) => isQuiet(one, time)) ? own.at(-1) : undefined;
+    return own.length >= MAX_PER_WORKLOAD && !own.some((one) => isEvictable(one, time))
+      ? own.at(-1)
+      : undefined;
   }
 
   repeat(finding: Finding, { leaf, time, count, isUnverified }: Observation): void {
@@ -62,21 +83,18 @@ export class FindingSet {
     const group = this.#group(finding);
     const own = group.get(finding.workload);
     if (own !== undefined && own.length >= MAX_PER_WORKLOAD) {
-      own.splice(
-        own.findIndex((one) => isQuiet(one, finding.lastAt)),
-        1,
-      );
-      this.dropped++;
+      const index = own.findIndex((one) => isEvictable(one, finding.lastAt));
+      this.dropped += lossOf(own.splice(index, 1));
     } else if (own === undefined && group.size >= MAX_WORKLOADS_PER_GROUP) {
       const [workload, oldest] = group.entries().next().value!;
       group.delete(workload);
       // An evicted active finding would be raised again by its next entry. Only a canary is worth that.
-      if (finding.signal !== 'canary' && !oldest.every((one) => isQuiet(one, finding.lastAt))) {
+      if (finding.signal !== 'canary' && !oldest.every((one) => isEvictable(one, finding.lastAt))) {
         group.set(workload, oldest);
         this.dropped++;
         return;
       }
-      this.dropped += oldest.length;
+      this.dropped += lossOf(oldest);
     }
     this.add(finding);
     this.#raised.add(finding);

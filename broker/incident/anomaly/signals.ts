@@ -38,6 +38,8 @@ export interface Observation {
   rule?: string;
   /** The sender may hold only a frozen, revoked or expired credential of the workload. */
   isUnverified?: boolean;
+  /** An operator's procedure causes such requests in bulk, so their volume is reported but freezes nothing. */
+  isRoutine?: boolean;
 }
 
 export interface Finding {
@@ -64,4 +66,8 @@ export interface Finding {
   isAcknowledged: boolean;
   /** Why the detector acknowledged the finding as it raised it. Such a finding is only recorded. */
   expected?: string;
+  /** The ID of the expected pattern that covers it. It stays open in the detector, so that repeats count against the bound. */
+  pattern?: string;
+  /** Why it is an alert. A notice has none, and may get one later. */
+  alert?: string;
 }

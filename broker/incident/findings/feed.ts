@@ -12,6 +12,8 @@ export interface FeedTarget {
   acknowledge(entry: Entry): void;
 }
 
+/** A workload meets this when an operator freezes, suspends or retires a key that it may use. */
+const KEY_WITHDRAWN = 'KEY_UNUSABLE';
 const MAX_DENIED_WORKLOADS = 50_000;
 /** Longer than the hour for which a subject over its quota has all its denials in one count. */
 const MIXED_COUNT_MS = 2 * 3_600_000;
@@ -82,6 +84,7 @@ export class IndexFeed {
         rule: at(rules, row),
         // The broker rejects a malformed request before it revalidates the caller, and a mixed count has no reasons.
         isUnverified: isDenied && (reason === 'REQUEST_INVALID' || operation === '*'),
+        isRoutine: isDenied ? reason === KEY_WITHDRAWN : operation === 're-encrypt',
       });
     }
   }

@@ -59,7 +59,6 @@ async function start(more = {}) {
     settings: () => settings,
     isCanary: (key) => policy.isCanary(key),
     measurements: () => ['claim:fleet:pcr7'],
-    isClustered: false,
     freeze: (finding) => freezeWorkload(finding, policy, freezes, audit),
     onFinding: (record) => notified.push(record.id),
     now: () => fixture.clock.now(),
@@ -85,9 +84,7 @@ async function learnt(more = {}) {
 async function acknowledge(monitor, more = {}) {
   const detail = { ids: monitor.findings().map((one) => one.id), why: 'planned', ...more };
   const operation = 'Admin.AcknowledgeAnomalies';
-  await monitor.acknowledged(
-    await use({ kind: 'method', operation, performed: 'yes', detail }, 'human/alice'),
-  );
+  await monitor.apply(await use({ kind: 'method', operation, performed: 'yes', detail }, 'human/alice'));
 }
 
 test('an empty log is learning and complete', async () => {
@@ -313,7 +310,7 @@ test("a restored log is reported, and its predecessor's snapshot is discarded", 
 });
 
 test('a failing index or log stalls detection, which resumes without losing or repeating a finding', async () => {
-  const monitor = await start({ isClustered: true });
+  const monitor = await start();
   await use(CANARY);
   vi.spyOn(audit.reader, 'indexBlock').mockRejectedValueOnce(new Error('disk I/O error'));
   await monitor.check();
@@ -326,7 +323,65 @@ test('a failing index or log stalls detection, which resumes without losing or r
   expect(monitor.status().state).toBe('stalled');
   await monitor.check();
   expect(monitor.status().problems).toEqual([]);
-  expect(await logged()).toMatchObject([
-    { entry: { subject: 'lastmile', detail: { count: 1, text: expect.stringContaining('per broker') } } },
+  expect(await logged()).toMatchObject([{ entry: { subject: 'lastmile', detail: { count: 1 } } }]);
+});
+
+test('a notice that becomes an alert is reported once more, and stays one without the snapshot', async () => {
+  const onAlert = vi.fn();
+  const monitor = await start({ onAlert });
+  await use();
+  fixture.clock.jump(3_700_000);
+  await use({ key: 'second' });
+  await monitor.check();
+  expect(monitor.findings()).toMatchObject([{ severity: 'notice' }]);
+  await use({ peer: '192.0.2.1:3' });
+  await monitor.check();
+  await start({ onAlert });
+  rmSync(join(directory, 'snapshot'));
+  expect((await start({ onAlert })).findings()).toMatchObject([{ severity: 'alert' }, { severity: 'alert' }]);
+  expect([notified.length, onAlert.mock.calls.length]).toEqual([2, 2]);
+});
+
+test('a finding of version 0.2.0 gets a severity', async () => {
+  for (const signal of ['canary', 'new-network'])
+    await use({
+      kind: 'log',
+      operation: 'anomaly.finding',
+      subject: 'lastmile',
+      detail: { id: signal, signal },
+    });
+  expect((await start()).findings()).toMatchObject([{ severity: 'alert' }, { severity: 'notice' }]);
+});
+
+test.each([
+  ['denial-burst', { decision: 'deny', reason: 'KEY_UNUSABLE' }],
+  ['decryption-spike', { operation: 're-encrypt' }],
+])('a key procedure raises %s without a freeze', async (signal, more) => {
+  configure({ [signal]: 'freeze' });
+  const monitor = await learnt();
+  await Promise.all(Array.from({ length: 21 }, () => use(more)));
+  await monitor.check();
+  expect([signalsOf(monitor), freezes.list()]).toEqual([[signal], []]);
+});
+
+test('only a canary freezes while a peer shares no baselines', async () => {
+  configure({ 'first-use': 'freeze', canary: 'freeze' });
+  const peers = () => [{ origin: 'old', silentMs: 0, isLive: true, reports: {} }];
+  const monitor = await start({
+    cluster: { origin: 'new', peers, report: vi.fn(), announce: vi.fn(), watch: vi.fn() },
+  });
+  await use();
+  fixture.clock.jump(3_700_000);
+  await use({ key: 'second' });
+  await use(CANARY);
+  await monitor.check();
+  expect(
+    monitor
+      .findings()
+      .map(({ signal, frozen }) => [signal, frozen])
+      .sort(),
+  ).toEqual([
+    ['canary', true],
+    ['first-use', false],
   ]);
 });

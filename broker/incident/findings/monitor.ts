@@ -3,27 +3,33 @@
  * replays the entries after the snapshot, and the detector's deterministic ids keep findings from being logged twice.
  */
 
-import { setImmediate as nextTurn } from 'node:timers/promises';
+import { hash } from 'node:crypto';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
 import { isDeepStrictEqual } from 'node:util';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { parseEntry } from '../../audit/entry/entry-format.ts';
+import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
 import { logStartOf } from '../../audit/query/completeness.ts';
 import { allEntries } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
+import { DAY_MS } from '../anomaly/baseline.ts';
 import { AnomalyDetector, type DetectorState } from '../anomaly/detector.ts';
+import { ExpectedPatterns, patternSchema } from '../anomaly/expected.ts';
 import type { Finding } from '../anomaly/signals.ts';
 import type { AnomalyDetectionConfig } from './config.ts';
 import { type FeedTarget, IndexFeed } from './feed.ts';
 import {
   acknowledgedIn,
+  EXPECT,
   type FindingDetail,
   type FindingRecord,
   FindingRecords,
   findingEntry,
   RECORD_ENTRIES,
+  updateEntry,
 } from './records.ts';
+import { BaselineSharing, type SharingCluster, type Summary } from './sharing.ts';
 import { loadSnapshot, type Snapshot, saveSnapshot } from './snapshot.ts';
 
 interface MonitorOptions {
@@ -33,16 +39,23 @@ interface MonitorOptions {
   readonly isCanary: (key: string) => boolean;
   readonly pinsOf?: (rule: string) => readonly string[];
   readonly measurements: () => readonly string[];
-  readonly isClustered: boolean;
+  readonly cluster?: SharingCluster | undefined;
   /** Resolves to true if the workload is now frozen for this finding. */
   readonly freeze: (finding: FindingDetail) => Promise<boolean>;
   readonly onFinding: (record: FindingRecord) => void;
+  /** Called once for each finding that is raised as an alert or becomes one. */
+  readonly onAlert?: (record: FindingRecord) => void;
   readonly now: () => number;
   readonly log: Log;
 }
 
 const CHECK_INTERVAL_MS = 1000;
 const SAVE_INTERVAL_MS = 600_000;
+/** A replay cannot recover what peers have sent, so that is saved as soon as the snapshot's size allows. */
+const SAVE_MS_PER_WORKLOAD = 12;
+/** How long a start waits for the peers' baselines, and an operator's change for the peers to read it. */
+const PEER_WAIT_MS = { receiving: 20_000, sending: 3000 };
+const MAX_SHARED_FREEZES = 200;
 const STALLED_AFTER_MS = 60_000;
 const GAP_SHOWN_MS = 7 * 86_400_000;
 /** Limits how long a first start reads history before it detects anything. */
@@ -51,6 +64,8 @@ const MAX_HISTORY_ENTRIES = 10_000_000;
 const MAX_FREEZE_AGE_MS = { live: 3_600_000, replayed: 60_000 };
 
 export class AnomalyMonitor implements AsyncDisposable {
+  readonly patterns: ExpectedPatterns = new ExpectedPatterns();
+  readonly sharing: BaselineSharing | undefined;
   readonly #options: MonitorOptions;
   readonly #reader: LogReader;
   readonly #feed: IndexFeed;
@@ -64,6 +79,8 @@ export class AnomalyMonitor implements AsyncDisposable {
   #detecting: Snapshot['detecting'];
   #gaps: Record<string, number> = {};
   #losses = 0;
+  #hasAdopted = false;
+  #watch: Disposable | undefined;
   #failure: string | undefined;
   #progressAt = performance.now();
   #saved = { next: -1, at: Number.NEGATIVE_INFINITY };
@@ -76,6 +93,27 @@ export class AnomalyMonitor implements AsyncDisposable {
     this.#reader = options.audit.reader;
     this.#feed = new IndexFeed(this.#reader);
     this.#sizeAtStart = this.#reader.size;
+    const { cluster } = options;
+    if (cluster === undefined) return;
+    const sharing = new BaselineSharing(cluster, {
+      summary: () => this.#summary(),
+      item: (id) => this.patterns.get(id) ?? this.#detector.learned(id, cluster.origin),
+      merge: (sender, startedAt, items) => {
+        for (const item of items)
+          if (
+            'until' in item
+              ? this.patterns.put(item)
+              : this.#detector.adopt(item, startedAt, sender, cluster.origin)
+          )
+            this.#hasAdopted = true;
+      },
+    });
+    this.sharing = sharing;
+    this.patterns.onChange = (id) => sharing.changed(id);
+    this.patterns.usedElsewhere = (id) =>
+      sharing
+        .summaries()
+        .reduce((sum, { matches, silentMs }) => sum + (silentMs < DAY_MS ? (matches[id] ?? 0) : 0), 0);
   }
 
   start(): void {
@@ -97,6 +135,7 @@ export class AnomalyMonitor implements AsyncDisposable {
     clearInterval(this.#timer);
     this.#ended.abort();
     await this.#checking;
+    this.#watch?.[Symbol.dispose]();
   }
 
   /** Oldest first. */
@@ -104,9 +143,24 @@ export class AnomalyMonitor implements AsyncDisposable {
     return this.#records.all();
   }
 
-  /** Closes the findings that this entry acknowledges, even while the detector is off or behind. */
-  async acknowledged(leafIndex: number): Promise<void> {
-    this.#records.apply(parseEntry((await this.#reader.getEntry(leafIndex))!));
+  /** Applies an entry that matches `RECORD_ENTRIES`, even while the detector is off or behind. */
+  async apply(leafIndex: number): Promise<void> {
+    this.#applyEntry(parseEntry((await this.#reader.getEntry(leafIndex))!), this.#records);
+  }
+
+  /** Waits briefly for the live peers to read this broker's changes. */
+  async share(): Promise<void> {
+    const { sharing } = this;
+    if (sharing === undefined) return;
+    let isChecked = false;
+    void this.check().then(() => {
+      isChecked = true;
+    });
+    await this.#waitWhile(() => !isChecked || sharing.isSending, PEER_WAIT_MS.sending);
+  }
+
+  async delivered(finding: FindingDetail, destination: string): Promise<void> {
+    await this.apply((await this.#options.audit.append(updateEntry(finding, { destination }))).leafIndex);
   }
 
   /** Returns the detector's part of `ListFindingsResponse`. */
@@ -155,6 +209,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       if (this.#settings === undefined) await this.#load(settings);
       else if (!isDeepStrictEqual(settings, this.#settings)) this.#reconfigure(settings);
       await this.#recordPending(settings);
+      await this.#exchange();
       await this.#saveIfDue();
       for (const size = this.#reader.size; this.#detecting !== undefined && this.#feed.next < size; ) {
         this.#ended.signal.throwIfAborted();
@@ -162,7 +217,9 @@ export class AnomalyMonitor implements AsyncDisposable {
         await this.#recordPending(settings);
         this.#progressAt = performance.now();
         await nextTurn();
+        if (this.#watch === undefined) await this.#exchange();
       }
+      await this.#exchange();
       this.#failure = undefined;
     } catch (error) {
       if (this.#ended.signal.aborted) return;
@@ -170,6 +227,58 @@ export class AnomalyMonitor implements AsyncDisposable {
         this.#options.log('error', 'anomaly detection is stalled', { error: messageOf(error) });
       this.#failure = messageOf(error);
     }
+  }
+
+  get #isReady(): boolean {
+    return this.#settings !== undefined && this.#feed.next >= (this.#detecting?.leaf ?? 0);
+  }
+
+  /** The first exchange waits for the peers' baselines, so that no request is judged without them. */
+  async #exchange(): Promise<void> {
+    const { sharing } = this;
+    if (sharing === undefined || !this.#isReady) return;
+    sharing.exchange();
+    if (this.#watch !== undefined) return;
+    this.#watch = this.#options.cluster?.watch(() => sharing.exchange());
+    await this.#waitWhile(() => sharing.isReceiving, PEER_WAIT_MS.receiving);
+  }
+
+  async #waitWhile(condition: () => boolean, maxMs: number): Promise<void> {
+    const end = performance.now() + maxMs;
+    while (condition() && performance.now() < end && !this.#ended.signal.aborted) await sleep(20);
+  }
+
+  #summary(): Summary {
+    const now = this.#options.now();
+    const open = this.findings().filter(({ acknowledged }) => !acknowledged);
+    const frozen = new Set(open.filter((one) => one.frozen && one.signal !== 'canary').map(({ id }) => id));
+    const froze = this.#detector.findings().filter(({ id, value }) => value !== '' && frozen.has(id));
+    return {
+      isReady: this.#isReady,
+      startedAt: this.#detector.startedAt,
+      open: open.length,
+      alerts: open.filter(({ severity }) => severity === 'alert').length,
+      froze: froze.slice(-MAX_SHARED_FREEZES).map(digestOf),
+      matches: Object.fromEntries(
+        this.patterns.active(now).map(({ id }) => [id, this.patterns.matchesOf(id, now).length]),
+      ),
+    };
+  }
+
+  /** False if a peer may know the behaviour, or has already frozen the workload for it. */
+  #isNewToCluster(finding: Finding): boolean {
+    if (this.sharing === undefined || finding.signal === 'canary') return true;
+    const digest = digestOf(finding);
+    return (
+      this.sharing.unread().length === 0 &&
+      !this.sharing.summaries().some(({ froze }) => froze.includes(digest))
+    );
+  }
+
+  #applyEntry(entry: Entry, records: FindingRecords): void {
+    records.apply(entry);
+    if (entry.operation === EXPECT && entry.performed === 'yes')
+      this.patterns.put(patternSchema.parse(entry.detail?.['pattern']));
   }
 
   async #load(settings: AnomalyDetectionConfig): Promise<void> {
@@ -183,12 +292,13 @@ export class AnomalyMonitor implements AsyncDisposable {
     const records = new FindingRecords(snapshot?.records ?? [], () =>
       this.#noteGap('too many findings are open: the oldest are only in the audit log'),
     );
+    if (snapshot?.expected) this.patterns.importState(snapshot.expected);
     const log = reader.questions({ signal: this.#ended.signal });
     for await (const { entry } of allEntries(log, RECORD_ENTRIES, {
       from: snapshot?.next,
       oldestFirst: true,
     })) {
-      records.apply(entry);
+      this.#applyEntry(entry, records);
       this.#progressAt = performance.now();
     }
     if (snapshot === undefined) {
@@ -219,7 +329,17 @@ export class AnomalyMonitor implements AsyncDisposable {
   #configure(settings: AnomalyDetectionConfig, state: DetectorState | undefined, firstLeaf: number): void {
     const { isCanary, now } = this.#options;
     const pinsOf = settings.acknowledge_pinned ? this.#options.pinsOf : undefined;
-    this.#detector = new AnomalyDetector({ learningMs: settings.learning_period, isCanary, pinsOf }, state);
+    this.#detector = new AnomalyDetector(
+      {
+        learningMs: settings.learning_period,
+        isCanary,
+        pinsOf,
+        patterns: this.patterns,
+        isOff: (signal) => settings.signals[signal] === 'off',
+        onLearned: (id) => this.sharing?.changed(id),
+      },
+      state,
+    );
     this.#settings = settings;
     this.#detecting ??= { leaf: firstLeaf, since: new Date(now()).toISOString() };
     if (!settings.enabled) this.#detecting = undefined;
@@ -264,42 +384,57 @@ export class AnomalyMonitor implements AsyncDisposable {
   }
 
   async #record(finding: Finding, isFreezing: boolean): Promise<void> {
-    const { audit, freeze, onFinding, isClustered, now } = this.#options;
-    const { id, signal, workload, key, count, firstAt, lastAt, verifiedAt, leaves, expected } = finding;
-    const perBroker = ` Detection is per broker: this covers only the requests to ${this.#reader.origin}.`;
+    const { audit, freeze, onFinding, onAlert, cluster, now } = this.#options;
+    const { id, signal, workload, key, count, firstAt, lastAt, verifiedAt, leaves, alert } = finding;
+    const perBroker = ` This covers only the requests to ${this.#reader.origin}.`;
     const known = this.#records.get(id);
+    // A replay may judge differently, but the recorded verdict stands.
+    const { expected } = known ?? finding;
+    const alertReason = known?.acknowledged || known?.severity === 'alert' ? undefined : alert;
     const detail = {
       ...{ id, signal, workload, key, count, leaves: [...leaves] },
-      text: `${finding.text}${isClustered ? perBroker : ''}`,
+      text: `${finding.text}${cluster ? perBroker : ''}`,
       firstAt: new Date(firstAt).toISOString(),
       lastAt: new Date(lastAt).toISOString(),
       frozen: known?.frozen ?? false,
+      severity: alertReason ? ('alert' as const) : (known?.severity ?? 'notice'),
+      ...(alertReason && { alertReason }),
       ...(expected !== undefined && { expected }),
     };
     const isReplayed = leaves.at(-1)! < this.#sizeAtStart;
     // A finding freezes at most once, and never in a replay of itself, so that a lifted freeze stays lifted.
-    const isDecided = known !== undefined && (known.frozen || known.acknowledged || isReplayed);
+    // Nor does it freeze for becoming an alert without a new request.
+    const isDecided =
+      known !== undefined && (known.frozen || known.acknowledged || isReplayed || known.count === count);
     if (
       isFreezing &&
       !expected &&
       !isDecided &&
+      this.#isNewToCluster(finding) &&
       verifiedAt !== undefined &&
       now() - verifiedAt < MAX_FREEZE_AGE_MS[isReplayed ? 'replayed' : 'live']
     )
       detail.frozen = await freeze(detail);
+    if (known && alertReason) await audit.append(updateEntry(detail, { alertReason }));
     if (known === undefined)
       this.#records.add({ ...detail, leafIndex: (await audit.append(findingEntry(detail))).leafIndex });
     else this.#records.update(id, detail);
     this.#pending.delete(finding);
-    if (!expected && known?.frozen !== detail.frozen)
-      onFinding(this.#records.get(id) ?? { ...detail, leafIndex: 0 });
+    const record = this.#records.get(id) ?? { ...detail, leafIndex: 0 };
+    if (!expected && known?.frozen !== detail.frozen) onFinding(record);
+    if (alertReason) onAlert?.(record);
   }
 
   /** A failure only makes the next start slower. */
   async #saveIfDue(): Promise<void> {
     const { snapshotFile, now, log } = this.#options;
     const { next } = this.#feed;
-    if (next === this.#saved.next || performance.now() - this.#saved.at < SAVE_INTERVAL_MS) return;
+    const interval = this.#hasAdopted
+      ? SAVE_MS_PER_WORKLOAD * this.#detector.status().workloads
+      : SAVE_INTERVAL_MS;
+    if ((next === this.#saved.next && !this.#hasAdopted) || performance.now() - this.#saved.at < interval)
+      return;
+    this.#hasAdopted = false;
     this.#saved = { next, at: performance.now() };
     await saveSnapshot(snapshotFile, this.#reader, {
       next,
@@ -307,6 +442,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       gaps: Object.fromEntries(Object.entries(this.#gaps).filter(([, until]) => until > now())),
       records: this.#records.all(),
       detector: this.#detector.exportState(),
+      expected: this.patterns.exportState(now()),
     }).catch((error: unknown) =>
       log('warn', 'cannot save the anomaly snapshot', { error: messageOf(error) }),
     );
@@ -320,4 +456,8 @@ export class AnomalyMonitor implements AsyncDisposable {
   #noteGap(text: string): void {
     this.#gaps[text] = this.#options.now() + GAP_SHOWN_MS;
   }
+}
+
+function digestOf({ workload, signal, value }: Finding): string {
+  return hash('sha256', `${workload} ${signal} ${value}`, 'base64url').slice(0, 22);
 }

@@ -3,12 +3,15 @@
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
+import { type Severity, severityOf } from '../anomaly/severity.ts';
 
 const FINDING = { kind: 'log', operation: 'anomaly.finding' } as const;
 export const FREEZE = { kind: 'freeze', operation: 'anomaly.freeze' } as const;
+export const UPDATE = { kind: 'log', operation: 'anomaly.update' } as const;
+export const EXPECT = 'Admin.ExpectFindings';
 export const ACKNOWLEDGE = 'Admin.AcknowledgeAnomalies';
 export const RECORD_ENTRIES: Filter = {
-  anyOf: [FINDING, FREEZE, { kind: 'method', operation: ACKNOWLEDGE }],
+  anyOf: [FINDING, FREEZE, UPDATE, { kind: 'method', operation: [ACKNOWLEDGE, EXPECT] }],
 };
 
 const MAX_RECORDS = 10_000;
@@ -25,6 +28,9 @@ export type FindingDetail = {
   readonly lastAt: string;
   readonly leaves: readonly number[];
   readonly frozen: boolean;
+  readonly severity: Severity;
+  /** Why it is an alert. */
+  readonly alertReason?: string;
   /** Why the broker acknowledged the finding itself. */
   readonly expected?: string;
 };
@@ -37,6 +43,8 @@ export interface FindingRecord extends FindingDetail {
   readonly acknowledgedAt?: string;
   readonly acknowledgedReason?: string;
   readonly misuse?: boolean;
+  /** The destinations that have accepted a notification of it. */
+  readonly notified?: readonly string[];
 }
 
 /** The key by which a role's scope applies. The other signals' figures cover all of the workload's keys. */
@@ -47,6 +55,14 @@ export function scopedKeyOf({ signal, key }: FindingDetail): string | undefined 
 /** The subject is the broker, so the workload's own trail never reveals a finding or a canary. */
 export function findingEntry(detail: FindingDetail): EntryDraft {
   return { ...FINDING, subject: 'lastmile', decision: 'allow', key: scopedKeyOf(detail), detail };
+}
+
+/** Records that a notice has become an alert, or that a destination has accepted the finding. */
+export function updateEntry(
+  finding: FindingDetail,
+  change: { alertReason: string } | { destination: string },
+): EntryDraft {
+  return { ...findingEntry(finding), ...UPDATE, detail: { finding: finding.id, ...change } };
 }
 
 /** Returns the findings that the entry closed. */
@@ -62,7 +78,7 @@ export class FindingRecords {
 
   /** @param onDropped called when an open finding is dropped for lack of room */
   constructor(records: readonly FindingRecord[], onDropped: () => void) {
-    this.#byId = new Map(records.map((record) => [record.id, record]));
+    this.#byId = new Map(records.map((record) => [record.id, { ...record, severity: severityOf(record) }]));
     this.#onDropped = onDropped;
   }
 
@@ -77,7 +93,7 @@ export class FindingRecords {
   add(record: FindingRecord): void {
     if (this.#byId.has(record.id)) return;
     const { id, expected, firstAt } = record;
-    this.#byId.set(id, record);
+    this.#byId.set(id, { ...record, severity: severityOf(record) });
     if (expected !== undefined)
       this.update(id, {
         acknowledged: true,
@@ -103,6 +119,12 @@ export class FindingRecords {
     const { operation, detail = {}, subject, time } = entry;
     if (operation === FINDING.operation) this.add({ ...(detail as FindingDetail), leafIndex: entry.leaf });
     if (operation === FREEZE.operation) this.update(String(detail['finding']), { frozen: true });
+    if (operation === UPDATE.operation) {
+      const { finding, destination, alertReason } = detail as Record<string, string> & { finding: string };
+      if (alertReason) this.update(finding, { severity: 'alert', alertReason });
+      if (destination)
+        this.update(finding, { notified: [...new Set(this.get(finding)?.notified).add(destination)] });
+    }
     for (const id of acknowledgedIn(entry).filter((one) => !this.get(one)?.acknowledged))
       this.update(id, {
         acknowledged: true,

@@ -6,9 +6,10 @@ import { crc32 } from 'node:zlib';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
 import type { DetectorState } from '../anomaly/detector.ts';
+import type { PatternState } from '../anomaly/expected.ts';
 import type { FindingRecord } from './records.ts';
 
-/** Increment this when `Snapshot` or `DetectorState` changes. A snapshot in another format is rebuilt. */
+/** Increment this when `Snapshot` or `DetectorState` changes incompatibly. A snapshot in another format is rebuilt. */
 const FORMAT = 1;
 /** Each line is encoded or parsed in its own event loop turn. */
 const WORKLOADS_PER_LINE = 250;
@@ -22,6 +23,8 @@ export interface Snapshot {
   readonly gaps: Readonly<Record<string, number>>;
   readonly records: readonly FindingRecord[];
   readonly detector: DetectorState;
+  /** Absent in a snapshot of version 0.2.0. */
+  readonly expected?: PatternState;
 }
 
 type Log = Pick<LogReader, 'origin' | 'size' | 'rootAt'>;

@@ -50,6 +50,8 @@ import type { DrainBrokerResponse as _lastmile_v1_DrainBrokerResponse, DrainBrok
 import type { DrainTokenRequest as _lastmile_v1_DrainTokenRequest, DrainTokenRequest__Output as _lastmile_v1_DrainTokenRequest__Output } from './lastmile/v1/DrainTokenRequest.ts';
 import type { DrainTokenResponse as _lastmile_v1_DrainTokenResponse, DrainTokenResponse__Output as _lastmile_v1_DrainTokenResponse__Output } from './lastmile/v1/DrainTokenResponse.ts';
 import type { ExistingObject as _lastmile_v1_ExistingObject, ExistingObject__Output as _lastmile_v1_ExistingObject__Output } from './lastmile/v1/ExistingObject.ts';
+import type { ExpectFindingsRequest as _lastmile_v1_ExpectFindingsRequest, ExpectFindingsRequest__Output as _lastmile_v1_ExpectFindingsRequest__Output } from './lastmile/v1/ExpectFindingsRequest.ts';
+import type { ExpectFindingsResponse as _lastmile_v1_ExpectFindingsResponse, ExpectFindingsResponse__Output as _lastmile_v1_ExpectFindingsResponse__Output } from './lastmile/v1/ExpectFindingsResponse.ts';
 import type { ExplainPolicyRequest as _lastmile_v1_ExplainPolicyRequest, ExplainPolicyRequest__Output as _lastmile_v1_ExplainPolicyRequest__Output } from './lastmile/v1/ExplainPolicyRequest.ts';
 import type { ExplainPolicyResponse as _lastmile_v1_ExplainPolicyResponse, ExplainPolicyResponse__Output as _lastmile_v1_ExplainPolicyResponse__Output } from './lastmile/v1/ExplainPolicyResponse.ts';
 import type { ExplainedRefusal as _lastmile_v1_ExplainedRefusal, ExplainedRefusal__Output as _lastmile_v1_ExplainedRefusal__Output } from './lastmile/v1/ExplainedRefusal.ts';
@@ -257,6 +259,8 @@ export interface ProtoGrpcType {
       DrainTokenRequest: MessageTypeDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenRequest__Output>
       DrainTokenResponse: MessageTypeDefinition<_lastmile_v1_DrainTokenResponse, _lastmile_v1_DrainTokenResponse__Output>
       ExistingObject: MessageTypeDefinition<_lastmile_v1_ExistingObject, _lastmile_v1_ExistingObject__Output>
+      ExpectFindingsRequest: MessageTypeDefinition<_lastmile_v1_ExpectFindingsRequest, _lastmile_v1_ExpectFindingsRequest__Output>
+      ExpectFindingsResponse: MessageTypeDefinition<_lastmile_v1_ExpectFindingsResponse, _lastmile_v1_ExpectFindingsResponse__Output>
       ExplainPolicyRequest: MessageTypeDefinition<_lastmile_v1_ExplainPolicyRequest, _lastmile_v1_ExplainPolicyRequest__Output>
       ExplainPolicyResponse: MessageTypeDefinition<_lastmile_v1_ExplainPolicyResponse, _lastmile_v1_ExplainPolicyResponse__Output>
       ExplainedRefusal: MessageTypeDefinition<_lastmile_v1_ExplainedRefusal, _lastmile_v1_ExplainedRefusal__Output>

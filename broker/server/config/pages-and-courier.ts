@@ -31,8 +31,10 @@ export const destinationSchema = z.strictObject({
     .min(1)
     .max(NOTIFICATION_TYPES.length)
     // Receivers that predate `anomaly.finding` may reject it, and their retries would fill the queue.
-    .default(NOTIFICATION_TYPES.filter((type) => type !== 'anomaly.finding'))
-    .describe('The event types to deliver. `anomaly.finding` is delivered only if it is listed.'),
+    .default(NOTIFICATION_TYPES.filter((type) => !type.startsWith('anomaly.')))
+    .describe(
+      'The event types to deliver. `anomaly.finding` (every finding) and `anomaly.alert` (alerts only) are delivered only if they are listed.',
+    ),
   webhook: z
     .strictObject({
       url: z

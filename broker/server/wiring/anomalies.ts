@@ -5,7 +5,7 @@ import { claimDimension } from '../../audit/query/dimensions.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { freezeWorkload } from '../../incident/findings/freeze.ts';
 import { AnomalyMonitor } from '../../incident/findings/monitor.ts';
-import { scopedKeyOf } from '../../incident/findings/records.ts';
+import { type FindingRecord, scopedKeyOf } from '../../incident/findings/records.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import type { BrokerComponents } from './parts.ts';
@@ -18,14 +18,38 @@ const NOTIFICATIONS_PER_MINUTE = 30;
 export function openAnomalyMonitor(
   parts: Pick<
     BrokerComponents,
-    'configuration' | 'signedLog' | 'policy' | 'freezes' | 'pagesAndCourier' | 'log'
+    'configuration' | 'signedLog' | 'policy' | 'freezes' | 'pagesAndCourier' | 'cluster' | 'log'
   >,
 ): AnomalyMonitor {
   const { configuration, policy, freezes, pagesAndCourier, log } = parts;
   const { audit } = parts.signedLog;
-  let sent = { minute: 0, urgent: 0, other: 0 };
+  let sent = { minute: 0, counts: {} as Record<string, number> };
+
+  function notify(type: 'anomaly.finding' | 'anomaly.alert', record: FindingRecord): void {
+    const { id, signal, workload, frozen, leafIndex, text, alertReason = '' } = record;
+    const minute = Math.floor(performance.now() / 60_000);
+    if (minute !== sent.minute) sent = { minute, counts: {} };
+    const quota = `${type} ${frozen || signal === 'canary'}`;
+    sent.counts[quota] = (sent.counts[quota] ?? 0) + 1;
+    if (sent.counts[quota] > NOTIFICATIONS_PER_MINUTE) return;
+    const data = { finding: id, signal, workload, key: scopedKeyOf(record) ?? '', frozen, leafIndex };
+    const isAlert = type === 'anomaly.alert';
+    if (!isAlert) log('warn', 'an anomaly was detected', { ...data, frozen: String(frozen) });
+    pagesAndCourier.tell(
+      type,
+      { origin: audit.origin, text, ...data, ...(isAlert && { alertReason }) },
+      (destination) => {
+        monitor
+          .delivered(record, destination)
+          .catch((error: unknown) =>
+            log('warn', 'cannot record a delivery', { finding: id, error: String(error) }),
+          );
+      },
+    );
+  }
+
   audit.isCanary = (key) => policy.current.isCanary(key);
-  return new AnomalyMonitor({
+  const monitor = new AnomalyMonitor({
     audit,
     snapshotFile: join(configuration.current.state, 'anomalies.snapshot'),
     settings: () => configuration.current.anomalyDetection,
@@ -45,28 +69,42 @@ export function openAnomalyMonitor(
           [...claims].filter((name) => MEASUREMENT.test(name)).map((name) => claimDimension(issuer, name)),
         )
         .sort(),
-    isClustered: configuration.current.cluster !== undefined,
+    cluster: parts.cluster,
     freeze: (finding) => freezeWorkload(finding, policy.current, freezes, audit),
-    onFinding: (record) => {
-      const { id, signal, workload, frozen, leafIndex } = record;
-      const minute = Math.floor(performance.now() / 60_000);
-      if (minute !== sent.minute) sent = { minute, urgent: 0, other: 0 };
-      if (sent[frozen || signal === 'canary' ? 'urgent' : 'other']++ >= NOTIFICATIONS_PER_MINUTE) return;
-      const data = { finding: id, signal, workload, key: scopedKeyOf(record) ?? '', frozen, leafIndex };
-      log('warn', 'an anomaly was detected', { ...data, frozen: String(frozen) });
-      pagesAndCourier.tell('anomaly.finding', { origin: audit.origin, text: record.text, ...data });
-    },
+    onFinding: (record) => notify('anomaly.finding', record),
+    onAlert: (record) => notify('anomaly.alert', record),
     now: Date.now,
     log,
   });
+  return monitor;
 }
 
 /** Findings are warnings only: they change neither the broker's health nor the exit code of `status`. */
-export function anomalyWarnings(monitor: AnomalyMonitor): string[] {
-  const open = monitor.findings().filter(({ acknowledged }) => !acknowledged).length;
-  const { state, problems } = monitor.status();
+export function anomalyWarnings({
+  anomalies,
+  configuration,
+}: Pick<BrokerComponents, 'anomalies' | 'configuration'>): string[] {
+  const own = anomalies.findings().filter(({ acknowledged }) => !acknowledged);
+  const alerts = own.filter(({ severity }) => severity === 'alert').length;
+  const brokers = [
+    { origin: 'this broker', open: own.length, alerts },
+    ...(anomalies.sharing?.summaries() ?? []),
+  ];
+  const { state, problems } = anomalies.status();
+  const { canary: _, ...actions } = configuration.current.anomalyDetection.signals;
+  const unread =
+    state !== 'off' && Object.values(actions).includes('freeze') ? anomalies.sharing?.unread() : undefined;
   return [
-    ...(open > 0 ? [`open anomaly findings on this broker: ${open}; see ${lastmile`findings list`}`] : []),
+    ...brokers
+      .filter(({ open }) => open > 0)
+      .map(
+        ({ origin, open, alerts }) =>
+          `open anomaly findings on ${origin}: ${open} (alerts: ${alerts}); see ${lastmile`findings list`}`,
+      ),
+    ...(unread ?? []).map(
+      ({ origin }) =>
+        `only canaries freeze workloads until ${origin} has shared its anomaly baselines: start or upgrade it, or remove it from cluster.members`,
+    ),
     ...(state === 'stalled' ? problems.slice(0, 1) : []),
   ];
 }

@@ -327,7 +327,7 @@ export async function openCore(
     plans,
     reconciling,
     anomalies: opened.use(
-      openAnomalyMonitor({ configuration, signedLog, policy, freezes, pagesAndCourier, log }),
+      openAnomalyMonitor({ configuration, signedLog, policy, freezes, pagesAndCourier, cluster, log }),
     ),
     destructions,
     sharedUses,

@@ -8,6 +8,7 @@ import { ApproverPages } from '../../api/console/server/webauthn-pages.ts';
 import { SignIns } from '../../api/console/server/webauthn-sign-in.ts';
 import type { Notification, NotificationType } from '../../api/egress/notification.ts';
 import type { EgressProcess, EgressProcessStatus } from '../../api/egress/parent/egress-supervisor.ts';
+import { DEFAULT_RETRIES } from '../../api/egress/protocol.ts';
 import type { GatewayEvents } from '../../api/gateway/parent/gateway-supervisor.ts';
 import { httpsOrigin } from '../../api/gateway/protocol.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
@@ -37,7 +38,11 @@ export interface PagesAndEgress {
   /** Undefined while no notification destination is configured. */
   readonly notify: ((notice: ApprovalNotice) => Promise<void>) | undefined;
   /** Sends a notification on a best-effort basis. It never throws, since `status` reports the same condition. */
-  tell(type: Notification['type'], data: Notification['data']): void;
+  tell(
+    type: Notification['type'],
+    data: Notification['data'],
+    onDelivered?: (destination: string) => void,
+  ): void;
   readonly courier: EgressProcess | undefined;
   readonly inForce: EgressReloader;
   pages(needs: PagesDependencies): PagesWiring | undefined;
@@ -57,10 +62,14 @@ export function openPagesAndEgress(
   const known = pages?.publicPort ?? pages?.address.port ?? 0;
   if (pages !== undefined && known !== 0) origins.push(httpsOrigin(pages.name, known));
   const party = pages && { id: pages.name, origins };
+  const listeners = new Map<string, (destination: string) => void>();
   const inForce = new EgressReloader(config, {
     queueDirectory: join(config.state, 'courier'),
     user: users.courier,
     root: treeRoot(),
+    onOutcome: ({ what, notice, destination }) => {
+      if (what === 'delivered') listeners.get(notice)?.(destination);
+    },
     log,
   });
   return {
@@ -74,11 +83,14 @@ export function openPagesAndEgress(
       const courier = inForce.notices;
       return courier && ((notice: ApprovalNotice) => courier.tell(toNotice(notice, origins[0])));
     },
-    tell: (type, data) => {
+    tell: (type, data, onDelivered) => {
+      // The ID is stable across restarts, so that receivers can deduplicate.
+      const id = sha256Text(Buffer.from(JSON.stringify([type, data])));
+      if (onDelivered) listeners.set(id, onDelivered);
+      if (listeners.size > DEFAULT_RETRIES.maxQueued) listeners.delete(listeners.keys().next().value!);
       inForce.notices
         ?.tell({
-          // The ID is stable across restarts, so that receivers can deduplicate.
-          id: sha256Text(Buffer.from(JSON.stringify([type, data]))),
+          id,
           type,
           timestamp: new Date().toISOString(),
           data,

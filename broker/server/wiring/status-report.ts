@@ -70,7 +70,7 @@ export class StatusReport {
     }
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
     found.push(...residencyWarnings(catalog, keys), ...this.#parts.administration.warnings());
-    found.push(...this.#parts.reconciling.warnings(), ...anomalyWarnings(this.#parts.anomalies));
+    found.push(...this.#parts.reconciling.warnings(), ...anomalyWarnings(this.#parts));
     const held = (custody: Custody): string =>
       tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
     const [software, unknown] = [held('software'), held('unknown')];

@@ -8,6 +8,13 @@ import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { BILLING, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 
+const PATTERN = {
+  signals: ['first-use'],
+  workloads: [BILLING],
+  max: 1,
+  until: new Date(Date.now() + 86_400_000).toISOString(),
+  reason: 'CHG-1',
+};
 const received = [];
 const receiver = createServer(async (request, response) => {
   received.push({ path: request.url, ...(await json(request)) });
@@ -28,6 +35,7 @@ beforeAll(async () => {
       const destinations = [
         { name: 'old', webhook: webhook('old') },
         { name: 'security', events: ['anomaly.finding'], webhook: webhook('security') },
+        { name: 'pager', events: ['anomaly.alert'], webhook: webhook('pager') },
       ];
       await editYaml({ directory }, (yaml) => {
         yaml.set('courier', { destinations });
@@ -82,17 +90,27 @@ test('the guide runs as written, and the finding reaches status, metrics and web
     printed: expect.stringContaining('warning: open anomaly findings on this broker: 1'),
   });
   await vi.waitFor(() => {
-    expect(received).toMatchObject([{ path: '/security', data: { finding: finding.id, frozen: true } }]);
+    expect(received.toSorted((a, b) => a.path.localeCompare(b.path))).toMatchObject([
+      { path: '/pager', type: 'anomaly.alert', data: { alertReason: 'a canary key' } },
+      { path: '/security', data: { finding: finding.id, frozen: true } },
+    ]);
     expect(readFileSync(join(instance.directory, 'metrics.prom'), 'utf8')).toMatch(
       /anomaly_findings\{signal="canary".*\} 1/,
     );
   }, 30_000);
 
+  expect(printed).toMatch(/from 127\.0\.0\.1\S* with credential\s+\w{64}/);
   const acknowledge = (words) => guide.run(`lastmile findings acknowledge ${finding.id} ${words}`);
   expect((await acknowledge('--reason " " --as operator')).printed).toContain('a reason is required');
   expect((await acknowledge('--reason x --as auditor')).printed).toContain('POLICY_DENIED');
   expect((await acknowledge('canary-1 --reason x --as operator')).printed).toContain('none was acknowledged');
   expect(await guide.follow('Acknowledge it', fill)).toContain('is still frozen');
+  const [pattern] = /expected-\w+/.exec(await guide.follow('Expect a pattern'));
+  expect((await guide.run('lastmile findings list --as auditor')).printed).toContain(
+    `${pattern}: new-network`,
+  );
+  await guide.follow('End a pattern', { 'expected-ID': pattern });
+  expect((await findings()).expected).toEqual([]);
   expect(guide.left()).toEqual([]);
   await payments.sign({ ...message, key: 'payments/jwt' });
   expect((await guide.run('lastmile audit mine --from 1h --out trail.txt --as payments')).code).toBe(0);
@@ -105,8 +123,15 @@ test('findings survive a crash and an upgrade, and a scoped auditor sees only it
   for (let i = 0; i < 70; i++)
     await refusal(billing.sign({ key: `guess/${i}`, algorithm: 'ES256', message: 'm' }));
   await refusal(billing.sign({ key: 'payments/master', algorithm: 'ES256', message: 'm' }));
+  await expect
+    .poll(findings, { timeout: 30_000 })
+    .toMatchObject({ findings: [{ notified: expect.arrayContaining(['security', 'pager']) }] });
   const before = await findingsSoon(2, { includeAcknowledged: true });
   expect(before.findings.map(({ acknowledged }) => acknowledged)).toEqual([false, true]);
+  {
+    await using client = await operator(instance, 'operator');
+    await client.admin('ExpectFindings', PATTERN);
+  }
   await instance.end('SIGKILL');
   expect((await guide.run('lastmile findings list --as auditor')).code).toBe(3);
   await editYaml(
@@ -120,10 +145,12 @@ test('findings survive a crash and an upgrade, and a scoped auditor sees only it
     expect(await findings({ includeAcknowledged: true })).toMatchObject({
       findings: before.findings,
       problems: [],
+      expected: [PATTERN],
     });
   }, 30_000);
   expect(await findings({ includeAcknowledged: true }, 'auditor')).toMatchObject({
     scoped: true,
+    expected: [],
     findings: [{ workload: BILLING }],
   });
   const hidden = await guide.run(`lastmile findings show ${before.findings[1].id} --as auditor`);
@@ -143,4 +170,18 @@ test('the holder of a frozen credential cannot freeze its workload with a malfor
     { signal: 'canary', frozen: false },
   ]);
   expect((await guide.run('lastmile freezes --as operator')).printed).not.toContain(PAYMENTS);
+});
+
+test.each([
+  ['operator', { signals: ['canary'] }, 'never expected'],
+  ['operator', { signals: ['rate'] }, 'must be one of'],
+  ['operator', { workloads: ['ci'] }, 'spiffe://'],
+  ['operator', { max: 0 }, 'positive'],
+  ['operator', { until: '2020-01-01T00:00:00Z' }, '400 days'],
+  ['operator', { end: 'expected-0' }, 'no active pattern'],
+  ['auditor', {}, 'POLICY_DENIED'],
+])('the %s cannot expect %j', async (name, change, text) => {
+  await using client = await operator(instance, name);
+  const { reason, message } = await refusal(client.admin('ExpectFindings', { ...PATTERN, ...change }));
+  expect(`${reason} ${message}`).toContain(text);
 });

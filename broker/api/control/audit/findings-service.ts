@@ -1,12 +1,19 @@
-/** Implements the RPCs that list and acknowledge anomaly findings, within the scope of the caller's role. */
+/** Implements the RPCs that list, acknowledge and expect anomaly findings, within the scope of the caller's role. */
 
+import { randomBytes } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { parseInstant } from '../../../../policy/names/instant.ts';
+import { parseSpiffeIdPattern } from '../../../../policy/rule/pattern.ts';
 import { compileScope, spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
+import { messageOf } from '../../../common/unknown.ts';
+import { type ExpectedPattern, MAX_PATTERN_MS } from '../../../incident/anomaly/expected.ts';
+import { SIGNALS } from '../../../incident/anomaly/signals.ts';
 import type { AnomalyMonitor } from '../../../incident/findings/monitor.ts';
 import { type FindingRecord, scopedKeyOf } from '../../../incident/findings/records.ts';
 import type { AcknowledgeAnomaliesRequest__Output } from '../../../proto/gen/lastmile/v1/AcknowledgeAnomaliesRequest.ts';
+import type { ExpectFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/ExpectFindingsRequest.ts';
 import type { ListFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/ListFindingsRequest.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import { startOfLog } from '../log-start.ts';
@@ -25,6 +32,9 @@ interface FindingServices {
 }
 
 const MAX_IDS = 100;
+const MAX_PATTERNS = 100;
+const MAX_WORKLOADS_BYTES = 2048;
+const EXPECTABLE: readonly string[] = SIGNALS.filter((signal) => signal !== 'canary');
 /** Half of a gateway frame. */
 const MAX_RESPONSE_BYTES = 1024 * 1024;
 const CATCH_UP_MS = 2000;
@@ -65,6 +75,7 @@ export function serveFindings(
     return {
       ...status,
       findings,
+      expected: permission.decision.scope === undefined ? monitor.patterns.active(Date.now()) : [],
       scoped: permission.decision.scope !== undefined,
       origin: audit.origin,
       otherOrigins: otherOrigins?.() ?? [],
@@ -89,9 +100,67 @@ export function serveFindings(
     const detail = { ids, why: truncateForAudit(request.reason), misuse: request.misuse || undefined };
     // The outcome entry is the change itself.
     const { leafIndex } = await change(permission, detail, () => undefined);
-    await monitor.acknowledged(leafIndex);
+    await monitor.apply(leafIndex);
+    await monitor.share();
     const workloads = [...new Set(named.map(({ workload }) => workload))];
     const frozenWorkloads = workloads.filter((workload) => freezes.isFrozen('workload', workload));
     return { ids, frozenWorkloads, log: position(leafIndex) };
   });
+
+  serve<ExpectFindingsRequest__Output>('Admin', 'ExpectFindings', async (request, permission) => {
+    requireReason(request.reason);
+    if (permission.decision.scope !== undefined)
+      throw invalid('expected patterns need a role without a scope');
+    const active = monitor.patterns.active(Date.now());
+    const ended = active.find(({ id }) => id === request.end);
+    if (request.end !== '' && !ended)
+      throw invalid(`there is no active pattern ${truncateForAudit(request.end)}`);
+    if (!ended && active.length >= MAX_PATTERNS)
+      throw invalid(`${MAX_PATTERNS} patterns are active: end one first`);
+    const pattern = ended
+      ? { ...ended, until: new Date().toISOString() }
+      : newPattern(request, permission.caller.identity.spiffeId.id);
+    const { leafIndex } = await change(
+      permission,
+      { pattern, why: truncateForAudit(request.reason) },
+      () => undefined,
+    );
+    await monitor.apply(leafIndex);
+    await monitor.share();
+    const { id, until } = pattern;
+    return { id, until, log: position(leafIndex), pendingOrigins: monitor.sharing?.lacking(id) ?? [] };
+  });
+}
+
+const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
+
+function newPattern(
+  { signals, workloads, max, until, reason }: ExpectFindingsRequest__Output,
+  by: string,
+): ExpectedPattern {
+  if (signals.includes('canary')) throw invalid('a request for a canary key is never expected');
+  if (signals.length === 0 || !signals.every((signal) => EXPECTABLE.includes(signal)))
+    throw invalid(`each signal must be one of ${EXPECTABLE.join(', ')}`);
+  if (workloads.length === 0 || workloads.join().length > MAX_WORKLOADS_BYTES)
+    throw invalid(`name at least one workload, in at most ${MAX_WORKLOADS_BYTES} characters`);
+  for (const workload of workloads) {
+    try {
+      parseSpiffeIdPattern(workload);
+    } catch (error) {
+      throw invalid(`the workload ${truncateForAudit(workload)} ${messageOf(error)}`);
+    }
+  }
+  if (!Number.isSafeInteger(max) || max < 1) throw invalid('max must be a positive integer');
+  const [now, end = 0] = [Date.now(), parseInstant(until)];
+  if (end <= now || end > now + MAX_PATTERN_MS) throw invalid('the expiry must be in the next 400 days');
+  return {
+    id: `expected-${randomBytes(6).toString('hex')}`,
+    signals: [...new Set(signals)],
+    workloads,
+    max,
+    since: new Date(now).toISOString(),
+    until: new Date(end).toISOString(),
+    by,
+    reason: truncateForAudit(reason),
+  };
 }

@@ -93,6 +93,9 @@ async function listFindings(
   return Object.assign(answers[0]!, {
     findings: findings.sort((a, b) => b.firstAt.localeCompare(a.firstAt)),
     state: DETECTOR_STATES.find((name) => active.some(({ state }) => state === name)) ?? answers[0]!.state,
+    expected: [
+      ...new Map(answers.flatMap(({ expected = [] }) => expected).map((one) => [one.id, one])).values(),
+    ],
     learningUntil: latest('learningUntil'),
     detectingSince: latest('detectingSince'),
     behind: answers.reduce((sum, { behind }) => sum + behind, 0),

@@ -4,10 +4,13 @@ import { valuesOf } from '../../../audit/query/dimensions.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
+import { parseFindingId } from '../../audit/query/cluster-client.ts';
 import { activity } from '../../document/activity.ts';
 import { code, command, fields, joined, notice, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Inline, Link, Timeline } from '../../document/document.ts';
+import { patternText, responseText, severityText } from '../../document/finding-text.ts';
 import { formatTime } from '../../document/format.ts';
 import { keyLink, viewLink, workloadLink } from '../../document/links.ts';
 import { findingRepeats, findingText } from './finding-links.ts';
@@ -25,7 +28,7 @@ export async function findings({ client, log, period }: ViewRequest): Promise<Do
     client.audit('ListFindings', { includeAcknowledged: true }),
     activity(log, {}, period),
   ]);
-  const { state, learningUntil, origin, problems } = answer;
+  const { state, learningUntil, origin, problems, expected = [] } = answer;
   const open = answer.findings.filter(({ acknowledged }) => !acknowledged);
   const closed = answer.findings.filter(
     ({ acknowledged, firstAt, lastAt }) => acknowledged && lastAt >= period.since && firstAt < period.until,
@@ -42,7 +45,10 @@ export async function findings({ client, log, period }: ViewRequest): Promise<Do
     sections: [
       { title: 'Open, from any period', blocks: await findingTable(log, open) },
       { title: 'Findings on the timeline', blocks: [{ ...timeline, markers }] },
-      { title: 'Acknowledged, from this period', blocks: await findingTable(log, closed) },
+      { title: 'Acknowledged or expected, from this period', blocks: await findingTable(log, closed) },
+      ...(expected.length > 0
+        ? [{ title: 'Expected patterns', blocks: expected.map((one) => paragraph(patternText(one))) }]
+        : []),
     ],
   };
 }
@@ -52,10 +58,11 @@ export async function finding(request: ViewRequest): Promise<Document> {
   const answer = id === '' ? undefined : await request.client.audit('ListFindings', { id });
   const found = answer?.findings[0];
   if (found === undefined)
-    throw new CliError(EXIT.usage, `this broker has no finding \`${id}\` that your role can see`, {
+    throw new CliError(EXIT.usage, `there is no finding \`${id}\` that your role can see`, {
       advice: 'choose one under Findings',
     });
   const { workload, key, firstAt, lastAt, leaves } = found;
+  const { origin } = parseFindingId(found.id);
   const last = Date.parse(lastAt);
   // Show the day before the finding, because the finding is a departure from it.
   const period = {
@@ -64,7 +71,7 @@ export async function finding(request: ViewRequest): Promise<Document> {
   };
   const [{ timeline, gaps }, ...pages] = await Promise.all([
     activity(request.log, { workload }, period),
-    ...leaves.map((leaf) => part.entryAt(request.log, leaf)),
+    ...leaves.map((leaf) => part.entryAt(request.log, leaf, origin)),
   ]);
   const cited = pages.flatMap(({ entries }) => entries.map(({ entry }) => entry));
   if (cited.length < leaves.length) gaps.push("some cited entries are pruned or outside your role's scope");
@@ -84,11 +91,13 @@ export async function finding(request: ViewRequest): Promise<Document> {
         ? joined(credentials.map((one) => code(one, impact({ credential: one }))))
         : 'not recorded',
     ],
+    ['Address', peer.join(', ') || 'not recorded'],
     ['Key', keyLink(key) || 'no single key'],
     ['First seen', formatTime(firstAt, 'second')],
     ['Last seen', [formatTime(lastAt, 'second'), repeats]],
-    ['Response', found.frozen ? 'froze the workload' : 'notified'],
-    ['Recorded in', { leaf: found.leafIndex }],
+    ['Severity', severityText(found)],
+    ['Response', responseText(found)],
+    ['Recorded in', { leaf: found.leafIndex, log: origin }],
   ];
   const actions = [
     paragraph({ text: 'What would a compromise of this workload reach?', href: impact({ workload }) }),
@@ -118,7 +127,14 @@ export async function finding(request: ViewRequest): Promise<Document> {
       { title: 'Actions', half: true, blocks: actions },
       { title: 'Details', half: true, blocks: [fields(details)] },
       { title: "The workload's uses and denials", blocks: [{ ...timeline, markers: markersOf([found]) }] },
-      { title: 'Cited entries', blocks: part.entryTable(cited, 'No cited entry is readable.') },
+      {
+        title: 'Cited entries',
+        blocks: part.entryTable(cited, 'No cited entry is readable.', {
+          Address: ({ peer }) => peer ?? '',
+          Credential: ({ credential }) =>
+            credential ? code(`${credential.slice(0, 12)}…`, impact({ credential })) : '',
+        }),
+      },
     ],
   };
 }
@@ -129,10 +145,13 @@ export async function findingTable(
   empty = 'No findings.',
 ): Promise<Block[]> {
   const shown: (Finding & { linked: Inline })[] = [];
-  for (const row of rows.slice(0, part.MAX_ROWS)) shown.push({ ...row, linked: await findingText(log, row) });
+  const alertsFirst = rows.toSorted((a, b) => severityOf(a).localeCompare(severityOf(b)));
+  for (const row of alertsFirst.slice(0, part.MAX_ROWS))
+    shown.push({ ...row, linked: await findingText(log, row) });
   const blocks = part.table(shown, empty, {
     Finding: ({ id }) => ({ text: id, href: viewLink('/finding', { id }) }),
     Signal: signalBadge,
+    Severity: (one) => (one.expected ? 'expected' : severityOf(one)),
     Workload: ({ workload }) => workloadLink(workload),
     'What happened': ({ linked }) => linked,
     'Last seen': ({ lastAt }) => formatTime(lastAt),
@@ -149,7 +168,10 @@ export function markersOf(rows: readonly Finding[]): NonNullable<Timeline['marke
   }));
 }
 
-function signalBadge({ signal, frozen, acknowledged, misuse }: Finding): Link {
+function signalBadge({ signal, severity, frozen, acknowledged, misuse }: Finding): Link {
   if (misuse) return { text: `${signal} (misuse)`, tone: 'bad' };
-  return { text: signal, tone: acknowledged ? 'good' : frozen || signal === 'canary' ? 'bad' : 'warning' };
+  return {
+    text: signal,
+    tone: acknowledged ? 'good' : frozen || severityOf({ signal, severity }) === 'alert' ? 'bad' : 'warning',
+  };
 }

@@ -47,8 +47,12 @@ export function citation(entry: Entry): Inline {
   return { leaf: entry.leaf, log: originOf(entry) };
 }
 
-export function entryTable(entries: readonly Entry[], empty: string): Block[] {
-  return table(entries, empty, ENTRY_COLUMNS);
+export function entryTable(
+  entries: readonly Entry[],
+  empty: string,
+  more: typeof ENTRY_COLUMNS = {},
+): Block[] {
+  return table(entries, empty, { ...ENTRY_COLUMNS, ...more });
 }
 
 export function outcomeBadge(entry: Entry): Link {

@@ -42,6 +42,8 @@ import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBroker
 import type { DrainBrokerResponse as _lastmile_v1_DrainBrokerResponse, DrainBrokerResponse__Output as _lastmile_v1_DrainBrokerResponse__Output } from '../../lastmile/v1/DrainBrokerResponse.ts';
 import type { DrainTokenRequest as _lastmile_v1_DrainTokenRequest, DrainTokenRequest__Output as _lastmile_v1_DrainTokenRequest__Output } from '../../lastmile/v1/DrainTokenRequest.ts';
 import type { DrainTokenResponse as _lastmile_v1_DrainTokenResponse, DrainTokenResponse__Output as _lastmile_v1_DrainTokenResponse__Output } from '../../lastmile/v1/DrainTokenResponse.ts';
+import type { ExpectFindingsRequest as _lastmile_v1_ExpectFindingsRequest, ExpectFindingsRequest__Output as _lastmile_v1_ExpectFindingsRequest__Output } from '../../lastmile/v1/ExpectFindingsRequest.ts';
+import type { ExpectFindingsResponse as _lastmile_v1_ExpectFindingsResponse, ExpectFindingsResponse__Output as _lastmile_v1_ExpectFindingsResponse__Output } from '../../lastmile/v1/ExpectFindingsResponse.ts';
 import type { ExplainPolicyRequest as _lastmile_v1_ExplainPolicyRequest, ExplainPolicyRequest__Output as _lastmile_v1_ExplainPolicyRequest__Output } from '../../lastmile/v1/ExplainPolicyRequest.ts';
 import type { ExplainPolicyResponse as _lastmile_v1_ExplainPolicyResponse, ExplainPolicyResponse__Output as _lastmile_v1_ExplainPolicyResponse__Output } from '../../lastmile/v1/ExplainPolicyResponse.ts';
 import type { FreezeRequest as _lastmile_v1_FreezeRequest, FreezeRequest__Output as _lastmile_v1_FreezeRequest__Output } from '../../lastmile/v1/FreezeRequest.ts';
@@ -335,6 +337,15 @@ export interface AdminClient extends grpc.Client {
   drainToken(argument: _lastmile_v1_DrainTokenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_DrainTokenResponse__Output>): grpc.ClientUnaryCall;
   drainToken(argument: _lastmile_v1_DrainTokenRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_DrainTokenResponse__Output>): grpc.ClientUnaryCall;
   drainToken(argument: _lastmile_v1_DrainTokenRequest, callback: grpc.requestCallback<_lastmile_v1_DrainTokenResponse__Output>): grpc.ClientUnaryCall;
+  
+  ExpectFindings(argument: _lastmile_v1_ExpectFindingsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExpectFindingsResponse__Output>): grpc.ClientUnaryCall;
+  ExpectFindings(argument: _lastmile_v1_ExpectFindingsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ExpectFindingsResponse__Output>): grpc.ClientUnaryCall;
+  ExpectFindings(argument: _lastmile_v1_ExpectFindingsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExpectFindingsResponse__Output>): grpc.ClientUnaryCall;
+  ExpectFindings(argument: _lastmile_v1_ExpectFindingsRequest, callback: grpc.requestCallback<_lastmile_v1_ExpectFindingsResponse__Output>): grpc.ClientUnaryCall;
+  expectFindings(argument: _lastmile_v1_ExpectFindingsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExpectFindingsResponse__Output>): grpc.ClientUnaryCall;
+  expectFindings(argument: _lastmile_v1_ExpectFindingsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ExpectFindingsResponse__Output>): grpc.ClientUnaryCall;
+  expectFindings(argument: _lastmile_v1_ExpectFindingsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExpectFindingsResponse__Output>): grpc.ClientUnaryCall;
+  expectFindings(argument: _lastmile_v1_ExpectFindingsRequest, callback: grpc.requestCallback<_lastmile_v1_ExpectFindingsResponse__Output>): grpc.ClientUnaryCall;
   
   ExplainPolicy(argument: _lastmile_v1_ExplainPolicyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ExplainPolicyResponse__Output>): grpc.ClientUnaryCall;
   ExplainPolicy(argument: _lastmile_v1_ExplainPolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ExplainPolicyResponse__Output>): grpc.ClientUnaryCall;
@@ -883,6 +894,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   DrainToken: grpc.handleUnaryCall<_lastmile_v1_DrainTokenRequest__Output, _lastmile_v1_DrainTokenResponse>;
   
+  ExpectFindings: grpc.handleUnaryCall<_lastmile_v1_ExpectFindingsRequest__Output, _lastmile_v1_ExpectFindingsResponse>;
+  
   ExplainPolicy: grpc.handleUnaryCall<_lastmile_v1_ExplainPolicyRequest__Output, _lastmile_v1_ExplainPolicyResponse>;
   
   Freeze: grpc.handleUnaryCall<_lastmile_v1_FreezeRequest__Output, _lastmile_v1_FreezeResponse>;
@@ -1018,6 +1031,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   DiffConfiguration: MethodDefinition<_lastmile_v1_DiffConfigurationRequest, _lastmile_v1_DiffConfigurationResponse, _lastmile_v1_DiffConfigurationRequest__Output, _lastmile_v1_DiffConfigurationResponse__Output>
   DrainBroker: MethodDefinition<_lastmile_v1_DrainBrokerRequest, _lastmile_v1_DrainBrokerResponse, _lastmile_v1_DrainBrokerRequest__Output, _lastmile_v1_DrainBrokerResponse__Output>
   DrainToken: MethodDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenResponse, _lastmile_v1_DrainTokenRequest__Output, _lastmile_v1_DrainTokenResponse__Output>
+  ExpectFindings: MethodDefinition<_lastmile_v1_ExpectFindingsRequest, _lastmile_v1_ExpectFindingsResponse, _lastmile_v1_ExpectFindingsRequest__Output, _lastmile_v1_ExpectFindingsResponse__Output>
   ExplainPolicy: MethodDefinition<_lastmile_v1_ExplainPolicyRequest, _lastmile_v1_ExplainPolicyResponse, _lastmile_v1_ExplainPolicyRequest__Output, _lastmile_v1_ExplainPolicyResponse__Output>
   Freeze: MethodDefinition<_lastmile_v1_FreezeRequest, _lastmile_v1_FreezeResponse, _lastmile_v1_FreezeRequest__Output, _lastmile_v1_FreezeResponse__Output>
   GetKey: MethodDefinition<_lastmile_v1_GetKeyRequest, _lastmile_v1_GetKeyResponse, _lastmile_v1_GetKeyRequest__Output, _lastmile_v1_GetKeyResponse__Output>

@@ -19,6 +19,10 @@ export interface AnomalyFinding {
   'acknowledgedAt'?: (string);
   'acknowledgedReason'?: (string);
   'misuse'?: (boolean);
+  'severity'?: (string);
+  'alertReason'?: (string);
+  'notified'?: (string)[];
+  'expected'?: (string);
 }
 
 export interface AnomalyFinding__Output {
@@ -38,4 +42,8 @@ export interface AnomalyFinding__Output {
   'acknowledgedAt': (string);
   'acknowledgedReason': (string);
   'misuse': (boolean);
+  'severity': (string);
+  'alertReason': (string);
+  'notified': (string)[];
+  'expected': (string);
 }

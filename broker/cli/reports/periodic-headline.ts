@@ -1,0 +1,79 @@
+/** States the worst news of the periodic report's period, and whether it is contained. */
+
+import { firstEntries } from '../../audit/query/queries.ts';
+import type { ClosedPeriod } from '../document/activity.ts';
+import type { Change, Finding, Logs } from './log-records.ts';
+
+export interface Headline {
+  readonly tone: 'bad' | 'warning' | 'good';
+  readonly text: string;
+}
+
+/** @param changes reaches to the present, so that a later freeze or unfreeze counts */
+export async function headlineOf(
+  logs: Logs,
+  period: ClosedPeriod,
+  findings: readonly Finding[],
+  changes: readonly Change[],
+): Promise<Headline> {
+  const subjectOf = ({ detail }: Change) => `${detail.what} ${detail.whom}`;
+  const latest = new Map(
+    changes.filter(({ kind }) => kind.endsWith('freeze')).map((one) => [subjectOf(one), one.kind]),
+  );
+  const isFrozen = (subject: string) => latest.get(subject) === 'freeze';
+  const own = changes.filter(({ time }) => time >= period.since && time < period.until);
+  const misuse = findings.filter((one) => one.misuse);
+  const { alert: alerts = [], notice: notices = [] } = Object.groupBy(
+    findings.filter((one) => !one.acknowledged),
+    (one) => one.severity,
+  );
+  const serious = [...misuse, ...alerts];
+  const loose = new Set<string>();
+  for (const finding of serious) {
+    const name = finding.workload || finding.id;
+    if (loose.has(name) || isFrozen(`workload ${name}`)) continue;
+    const credentials = latest.size > 0 ? await credentialsOf(logs, finding) : [];
+    if (credentials.length === 0 || !credentials.every((one) => isFrozen(`credential ${one}`)))
+      loose.add(name);
+  }
+  const described = (rows: readonly Finding[]) =>
+    rows.map(({ signal, workload, id }) => `${signal} of ${workload || id}`);
+  const compromised = own
+    .filter((one) => one.state === 'compromised')
+    .map(({ key, version }) => `${key}@${version}`);
+  const frozen = own.filter(({ kind }) => kind === 'freeze').map(subjectOf);
+  const news = [
+    sentence('Marked compromised', compromised),
+    sentence('Confirmed misuse', described(misuse)),
+    sentence(`Open alerts (${alerts.length})`, described(alerts)),
+    sentence('Not contained by a freeze', [...loose]),
+    serious.length > 0 && loose.size === 0 && 'Contained: each workload or its cited credentials are frozen.',
+    sentence('Still frozen', frozen.filter(isFrozen)),
+    sentence(
+      'Frozen, and unfrozen since',
+      frozen.filter((one) => !isFrozen(one)),
+    ),
+    notices.length > 0 && `Open notices to review: ${notices.length}.`,
+  ].filter(Boolean);
+  if (news.length === 0)
+    return {
+      tone: 'good',
+      text: 'The entries that were read show no open finding, misuse or freeze in this period.',
+    };
+  return { tone: serious.length + compromised.length > 0 ? 'bad' : 'warning', text: news.join(' ') };
+}
+
+async function credentialsOf(logs: Logs, { origin, leaves }: Finding): Promise<(string | undefined)[]> {
+  const { log } = logs.find((one) => one.origin === origin) ?? logs[0]!;
+  const pages = await Promise.all(
+    leaves.map((leaf) => firstEntries(log, {}, { from: leaf, before: leaf + 1 })),
+  );
+  return pages.map(({ entries }) => entries[0]?.entry.credential);
+}
+
+function sentence(label: string, items: readonly string[]): string {
+  const all = [...new Set(items)];
+  return all.length === 0
+    ? ''
+    : `${label}: ${all.slice(0, 3).join(', ')}${all.length > 3 ? ` and ${all.length - 3} more` : ''}.`;
+}

@@ -1,0 +1,40 @@
+/** Baselines, expected patterns and warnings at two real brokers. */
+
+import { expect, test } from 'vitest';
+import { startCluster } from '../../fakes/cluster.ts';
+import { PAYMENTS } from '../../fakes/instance-clients.ts';
+
+test('a failover freezes nothing, and a use that is new to the cluster does', async () => {
+  await using cluster = await startCluster({
+    brokers: 2,
+    configure: (yaml) =>
+      yaml.set('anomaly_detection', {
+        learning_period: '0s',
+        signals: { 'first-use': 'freeze', 'new-issuer': 'off', 'new-network': 'off' },
+      }),
+  });
+  const [a, b] = cluster.brokers;
+  const soon = (ask) => expect.poll(ask, { timeout: 60_000, interval: 200 });
+  const sign = async (at) => (await at.type('sign payments/jwt --algorithm ES256', 'payments', 'text')).code;
+  const listed = async (at) => JSON.parse((await at.type('findings list --all --json')).out);
+  const status = async (at) => JSON.stringify(await at.type('status --json'));
+  for (const at of [a, b]) await soon(() => status(at)).not.toContain('only canaries');
+
+  expect(await sign(a)).toBe(0);
+  await soon(() => listed(a)).toMatchObject({ findings: [{ severity: 'notice', frozen: true }] });
+  await soon(() => status(b)).toContain(`open anomaly findings on ${a.origin}: 1`);
+  const [{ id }] = (await listed(a)).findings;
+  expect((await a.type(`findings show ${id}`)).out).toContain('no delivery');
+  expect((await a.type('audit report --since 1h')).out).toContain(`Still frozen: workload ${PAYMENTS}`);
+  await a.type(`findings acknowledge ${id} --reason planned`);
+  await b.type(`unfreeze workload ${PAYMENTS} --reason planned`);
+  // Changes arrive in order, so the key has arrived once the pattern has.
+  await soon(() => listed(a)).toMatchObject({ problems: [] });
+  await a.type(`findings expect unusual-rate --workload ${PAYMENTS} --max 100 --until 1d --reason batch`);
+  await soon(() => listed(b)).toMatchObject({ expected: [{ max: 100 }] });
+
+  await a.instance.end('SIGKILL');
+  expect(await sign(b)).toBe(0);
+  await soon(() => listed(b)).toMatchObject({ findings: [], problems: [] });
+  expect(await sign(b)).toBe(0);
+}, 300_000);
