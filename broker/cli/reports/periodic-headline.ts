@@ -39,8 +39,8 @@ export async function headlineOf(
   const described = (rows: readonly Finding[]) =>
     rows.map(({ signal, workload, id }) => `${signal} of ${workload || id}`);
   const compromised = own
-    .filter((one) => one.state === 'compromised')
-    .map(({ key, version }) => `${key}@${version}`);
+    .filter((one) => one.operation === 'Admin.CompromiseKeyVersion')
+    .map(({ key, version }) => (version ? `${key}@${version}` : `${key}`));
   const frozen = own.filter(({ kind }) => kind === 'freeze').map(subjectOf);
   const news = [
     sentence('Marked compromised', compromised),

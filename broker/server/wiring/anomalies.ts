@@ -98,8 +98,8 @@ export function anomalyWarnings({
     ...brokers
       .filter(({ open }) => open > 0)
       .map(
-        ({ origin, open, alerts }) =>
-          `open anomaly findings on ${origin}: ${open} (alerts: ${alerts}); see ${lastmile`findings list`}`,
+        (one) =>
+          `${one === brokers[0] ? '' : 'cluster: '}open anomaly findings on ${one.origin}: ${one.open} (alerts: ${one.alerts}); see ${lastmile`findings list`}`,
       ),
     ...(unread ?? []).map(
       ({ origin }) =>
