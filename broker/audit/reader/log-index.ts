@@ -43,16 +43,12 @@ export class LogIndex {
   readonly #putState: StatementSync;
 
   /** A `:memory:` index is rebuilt at each start. @throws Error if another process has the index open */
-  constructor(
-    path: string,
-    onWarning: (message: string, error: unknown) => void = () => undefined,
-    hasRollups = true,
-  ) {
+  constructor(path: string, onWarning: (message: string, error: unknown) => void = () => undefined) {
     this.#db = openDatabase(path);
     const state = this.#db.prepare('SELECT size, last_hash FROM state').get();
     this.#size = Number(state?.size);
     this.#lastHash = String(state?.last_hash);
-    this.search = new SearchIndex(new BlockStore(this.#db, this.#size), onWarning, hasRollups);
+    this.search = new SearchIndex(new BlockStore(this.#db, this.#size), onWarning);
     this.#putUse = this.#db.prepare(
       `INSERT INTO uses VALUES (:key, :version, :operation, :generation, :token, :uses, :unexpiring, :expiresAt, :pinnedAt)
        ON CONFLICT DO UPDATE SET uses = uses + :uses, unexpiring = unexpiring + :unexpiring,
