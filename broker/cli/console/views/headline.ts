@@ -1,6 +1,7 @@
 /** Opens the Overview with the worst news, and whether it is contained. */
 
 import { countAll } from '../../../audit/query/queries.ts';
+import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
 import { code, joined, notice } from '../../document/builders.ts';
 import type { Block, Inline } from '../../document/document.ts';
@@ -53,7 +54,7 @@ export async function headline(request: ViewRequest, findings: readonly Finding[
     ),
     ...about(
       'Suspected misuse',
-      findings.filter(({ acknowledged }) => !acknowledged),
+      findings.filter((one) => !one.acknowledged && severityOf(one) === 'alert'),
     ),
     ...line('Frozen now', freezes?.map(({ kind, subject }) => [`${kind} `, code(subject)]) ?? []),
     ...(freezes === undefined ? [notice('warning', 'Your role cannot read the active freezes.')] : []),

@@ -130,6 +130,8 @@ it('leads with compromised keys, misuse and freezes, and says what is contained'
     firstAt: at,
     lastAt: at,
   };
+  answers.ListFindings.findings = [{ ...finding, signal: 'first-use', severity: 'notice' }];
+  expect(await lead()).not.toContain('misuse');
   answers.ListFindings.findings = [finding];
   expect(await lead()).toContain('cannot tell whether a freeze');
   answers.ListFreezes = { freezes: [] };
