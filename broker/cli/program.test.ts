@@ -151,6 +151,8 @@ describe('help', async () => {
       'findings list',
       'findings show',
       'findings acknowledge',
+      'findings expect',
+      'findings unexpect',
       'policy check',
       'policy test',
       'policy diff',

@@ -65,7 +65,7 @@ export function addFindings(program: Command, context: CliContext): void {
       await write(
         context.stdout,
         flags.json === true
-          ? json(Object.assign(finding, { entries }))
+          ? json({ ...JSON.parse(json(finding)), entries })
           : details(finding, answer.origin, entries, address),
       );
     });

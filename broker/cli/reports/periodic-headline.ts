@@ -4,7 +4,7 @@ import { firstEntries } from '../../audit/query/queries.ts';
 import type { ClosedPeriod } from '../document/activity.ts';
 import type { Change, Finding, Logs } from './log-records.ts';
 
-export interface Headline {
+interface Headline {
   readonly tone: 'bad' | 'warning' | 'good';
   readonly text: string;
 }

@@ -440,3 +440,18 @@ describe('audit report', () => {
       expect(text.replaceAll(/`[^`\n]+`/g, '')).not.toMatch(/(?<!\\)(<script|\[x)|^# y/m);
   });
 });
+
+it('the periodic report leads with a notice that became an alert, and says whether it is contained', async () => {
+  const period = { since: '2000-01-01T00:00:00.000Z', until: '2100-01-01T00:00:00.000Z' };
+  const headline = async () => (await gatherPeriod(logs(), period)).headline;
+  const append = (kind, operation, detail) =>
+    log.append({ kind, operation, detail, subject: 'lastmile', decision: 'allow' });
+  const id = await finding();
+  expect(await headline()).toEqual({ tone: 'warning', text: 'Open notices to review: 1.' });
+  await append('log', 'anomaly.update', { finding: id, alertReason: 'several signals' });
+  expect((await headline()).text).toMatch(/^Open alerts \(1\): first-use.*Not contained/);
+  await append('freeze', 'Admin.Freeze', { what: 'workload', whom: THIEF });
+  expect((await headline()).text).toContain('Contained:');
+  await append('unfreeze', 'Admin.Unfreeze', { what: 'workload', whom: THIEF });
+  expect((await headline()).text).toMatch(/Not contained.*unfrozen since/);
+});

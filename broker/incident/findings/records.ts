@@ -7,7 +7,7 @@ import { type Severity, severityOf } from '../anomaly/severity.ts';
 
 const FINDING = { kind: 'log', operation: 'anomaly.finding' } as const;
 export const FREEZE = { kind: 'freeze', operation: 'anomaly.freeze' } as const;
-export const UPDATE = { kind: 'log', operation: 'anomaly.update' } as const;
+const UPDATE = { kind: 'log', operation: 'anomaly.update' } as const;
 export const EXPECT = 'Admin.ExpectFindings';
 export const ACKNOWLEDGE = 'Admin.AcknowledgeAnomalies';
 export const RECORD_ENTRIES: Filter = {

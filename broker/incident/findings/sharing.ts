@@ -32,7 +32,7 @@ const reportSchema = summarySchema.extend({
   read: z.record(z.string(), z.number()),
   page: z.object({ after: z.number(), last: z.number(), items: z.array(itemSchema) }),
 });
-export type SharedItem = z.infer<typeof itemSchema>;
+type SharedItem = z.infer<typeof itemSchema>;
 export type Summary = z.infer<typeof summarySchema>;
 type Report = z.infer<typeof reportSchema>;
 export type SharingCluster = Pick<Cluster, 'origin' | 'peers' | 'report' | 'announce' | 'watch'>;

@@ -31,7 +31,7 @@ test('a failover freezes nothing, and a use that is new to the cluster does', as
   // Changes arrive in order, so the key has arrived once the pattern has.
   await soon(() => listed(a)).toMatchObject({ problems: [] });
   await a.type(`findings expect unusual-rate --workload ${PAYMENTS} --max 100 --until 1d --reason batch`);
-  await soon(() => listed(b)).toMatchObject({ expected: [{ max: 100 }] });
+  await soon(() => listed(b)).toMatchObject({ expected: [{ reason: 'batch' }] });
 
   await a.instance.end('SIGKILL');
   expect(await sign(b)).toBe(0);
