@@ -26,7 +26,7 @@ function reportAfter(change, baseline?) {
     tokens: [{ name: 'a', knownSerial: '1', software: false }],
     checkpoint: `${origin}\n1\nhash\n\n— ${origin} one\n— witness.example two\n`,
     reconciled: { tokens: [{ name: 'a', source: 'counter', until: daysFromNow(0) }] },
-    detector: { state: 'running', findings: [{ id: 'canary-1', firstAt: daysFromNow(-6) }] },
+    detector: { state: 'running', problems: [], findings: [{ id: 'canary-1', firstAt: daysFromNow(-6) }] },
   };
   const history = { usedRules: new Set([rule.id]), isYoung: false, bypasses: [], gaps: [] };
   const facts = {

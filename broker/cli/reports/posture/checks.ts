@@ -148,7 +148,8 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     ],
   ]),
   'open-finding': eachBroker(({ origin, detector }, { history, now }) => {
-    if (detector === undefined || detector.state === 'starting' || history === undefined) return undefined;
+    if (detector === undefined || history === undefined) return undefined;
+    if (detector.state !== 'off' && detector.problems.length > 0) return undefined;
     const bypasses = history.bypasses
       .filter((one) => (one.origin ?? origin) === origin)
       .map((one) => ({ ...one, id: `reconciliation-${one.leaf}` }));

@@ -15,6 +15,7 @@ export function postureReport(facts: PostureFacts, baseline: Baseline | undefine
     ...facts.gaps,
     ...((unknown.has('unused-rule') && facts.history?.gaps) || []),
     ...((unknown.has('rotation-overdue') && facts.overdue?.gaps) || []),
+    ...(unknown.has('open-finding') ? facts.brokers.flatMap(({ detector }) => detector?.problems ?? []) : []),
     ...(unknown.size > 0 ? [`these checks have unknown results: ${[...unknown].join(', ')}`] : []),
   ]);
   return {
