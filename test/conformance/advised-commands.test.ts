@@ -21,6 +21,8 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
   'broker/cli/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
   'broker/cli/init/systemd.ts': /^--now$/,
+  // pkcs11-tool.
+  'broker/keys/existing-object.ts': /^--set-id$/,
   'broker/client/agent/main.ts': /^--semi-space-growth-factor$/,
   'broker/client/identity/tpm.ts': /^--policy-session$/,
   'broker/client/identity/tpm2-tools.ts': /^--transient-object$/,

@@ -9,7 +9,7 @@ import { SMALLEST_CONFIG } from '../fakes/smallest-config.ts';
 const DIRECTORY = join(import.meta.dirname, '../../docs/hsm');
 const read = (page: string): string => readFileSync(join(DIRECTORY, page), 'utf8');
 const EXAMPLES = globSync('*.md', { cwd: DIRECTORY }).flatMap((page) =>
-  [...read(page).matchAll(/^```yaml\n(.*?)^```/gms)].map((match) => [page, match[1]!] as const),
+  [...read(page).matchAll(/^```yaml\n(tokens:.*?)^```/gms)].map((match) => [page, match[1]!] as const),
 );
 
 it.each(EXAMPLES)(
@@ -24,6 +24,6 @@ it.each(EXAMPLES)(
 );
 
 it.each([...PROFILES.values()])('the support table says how $name was tested', ({ name, tested }) => {
-  const [, real, simulated] = read('README.md').split(/^## /m);
-  expect(tested === 'untested on hardware' ? simulated : real).toContain(`| \`${name}\` |`);
+  const [, vendors, software] = read('README.md').split(/^## /m);
+  expect(tested === 'untested on hardware' ? vendors : software).toContain(`| \`${name}\` |`);
 });

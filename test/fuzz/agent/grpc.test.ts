@@ -23,11 +23,19 @@ const messages = fc.array(
 );
 const result = async () => ({ ciphertext: Buffer.from('c'), plaintext: Buffer.from('p'), version: 1 });
 
+async function* watchKeys() {
+  yield { keys: [{ key: 'k', versions: [{ version: 1, state: 'active' }] }] };
+}
+
 test.each([
   ['/lastmile.v1.KeyUse/Sign', GRPC, []],
   ['/v2.KeyManagementService/Encrypt', KUBERNETES, ['--kms-key', 'k']],
 ])('%s serves or refuses any message', async (path, service, args) => {
-  using agent = await serveHere(service, { encrypt: result, transport: { unary: result } } as never, args);
+  using agent = await serveHere(
+    service,
+    { encrypt: result, watchKeys, transport: { unary: result } } as never,
+    args,
+  );
   using client = socketClient(agent.socket);
   const outcomes = new Set<string>();
   for (const message of fc.sample(messages, { numRuns: 150 }))

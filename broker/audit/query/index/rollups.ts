@@ -16,7 +16,7 @@ const MIN_ENTRIES_PER_ROW = 4;
 
 type TimeTest = (times: Pick<Block, 'minTime' | 'maxTime'>) => boolean;
 
-export interface Rollup {
+interface Rollup {
   readonly first: number;
   readonly span: number;
   readonly parts: readonly RollupPart[];
