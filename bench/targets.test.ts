@@ -75,6 +75,8 @@ const APART = [
   'audit_rss_10m_vs_2m',
   'start_s_10m_clean',
   'start_s_10m_killed',
+  'audit_bytes_per_signature',
+  'audit_storage_cost',
   'pss_total_mib_after_1m_ops',
   'pss_growth_mib_per_100k_ops',
   'impact_s_10m',

@@ -72,6 +72,8 @@ export const TARGETS: readonly Target[] = [
   { measure: 'audit_rss_10m_vs_2m', relation: 'at most', bound: 1.1 },
   { measure: 'start_s_10m_clean', relation: 'at most', bound: 2 },
   { measure: 'start_s_10m_killed', relation: 'at most', bound: 10 },
+  { measure: 'audit_bytes_per_signature', relation: 'at most', bound: 300 },
+  { measure: 'audit_storage_cost', relation: 'at most', bound: 1.05 },
   { measure: 'pss_total_mib_after_1m_ops', relation: 'at most', bound: 330 },
   { measure: 'pss_growth_mib_per_100k_ops', relation: 'at most', bound: 2 },
   { measure: 'impact_s_10m', relation: 'at most', bound: 5 },

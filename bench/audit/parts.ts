@@ -11,6 +11,7 @@ import { indexRows, queryRows } from './queries.ts';
 import { rollupRows } from './rollups.ts';
 import { LARGEST, type Sized } from './size.ts';
 import { startRows } from './start.ts';
+import { storageCostRows } from './storage-cost.ts';
 
 export const AUDIT_PARTS: Readonly<
   Record<string, (signal: AbortSignal, sized: Sized, program: string | undefined) => Promise<readonly Row[]>>
@@ -25,6 +26,7 @@ export const AUDIT_PARTS: Readonly<
   'audit-rollups': rollupRows,
   'audit-append': appendRows,
   'audit-start': startRows,
+  'audit-storage': storageCostRows,
 };
 
 /** Runs first, so it is the benchmark that generates the shared log. */
