@@ -31,7 +31,10 @@ function gathered<Report extends { findings: Finding[]; gaps: string[] }>(
     const live = await client
       ?.audit('ListFindings', { includeAcknowledged: true })
       .catch(unlessDenied(report.gaps, 'Audit.ListFindings', "the detector's state and latest figures"));
-    if (live?.state === 'stalled') report.gaps.push(...live.problems.slice(0, 1));
+    // In a cluster, `otherOrigins` also has the brokers whose log was read but whose findings were not.
+    if (live && logs[0]!.address && (live.state === 'stalled' || live.otherOrigins.length > 0))
+      report.gaps.push(...live.problems.filter((problem) => !report.gaps.includes(problem)));
+    else if (live?.state === 'stalled') report.gaps.push(...live.problems.slice(0, 1));
     const at = (leaf: number, origin = logs[0]!.origin): string => `${origin} ${leaf}`;
     const latest = new Map(
       live?.findings.map((one) => [at(one.leafIndex, parseFindingId(one.id).origin), one]),

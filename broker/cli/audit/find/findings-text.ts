@@ -117,7 +117,7 @@ function entryText(entry: Entry, generations: Generations): string {
         : `${build ?? 'not in the part of the log that you can read'} (entry ${entry.generation})`,
     ],
     ['log', originOf(entry)],
-    ['entry', `${entry.leaf}; ${proofHint(entry)}`],
+    ['entry', `${entry.leaf}; ${originOf(entry) ? "with that broker's --control, " : ''}${proofHint(entry)}`],
   ]);
 }
 

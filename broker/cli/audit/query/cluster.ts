@@ -53,7 +53,10 @@ export function withCluster<T>(
     for (const [i, result] of results.entries()) {
       const address = addresses[i]!;
       if (result.status === 'rejected') {
-        missing.push(`the broker at ${address} was not read: ${(result.reason as Error).message}`);
+        const { message } = result.reason as Error;
+        missing.push(
+          message.includes(address) ? message : `the broker at ${address} was not read: ${message}`,
+        );
         continue;
       }
       const { client, page } = result.value;

@@ -149,7 +149,7 @@ export async function findingTable(
   for (const row of alertsFirst.slice(0, part.MAX_ROWS))
     shown.push({ ...row, linked: await findingText(log, row) });
   const blocks = part.table(shown, empty, {
-    Finding: ({ id }) => ({ text: id, href: viewLink('/finding', { id }) }),
+    Finding: ({ id }) => ({ text: parseFindingId(id).id, href: viewLink('/finding', { id }) }),
     Signal: signalBadge,
     Severity: (one) => (one.expected ? 'expected' : severityOf(one)),
     Workload: ({ workload }) => workloadLink(workload),
