@@ -10,13 +10,17 @@ import type { At } from '../../fakes/instance-clients.ts';
 import { openBrowser } from './browser.ts';
 
 /** `args` are further options, such as `--as auditor`. The caller must call `close`. */
-export async function openConsole({ directory }: At, args: readonly string[] = []) {
-  const child = spawn(process.execPath, [MAIN, 'console', '--json', '--instance', directory, ...args]);
+export async function openConsole(
+  { directory }: At,
+  args: readonly string[] = [],
+  { program = MAIN, bundle = 'pki/ca.crt' } = {},
+) {
+  const child = spawn(process.execPath, [program, 'console', '--json', '--instance', directory, ...args]);
   const [errors, closed] = [text(child.stderr), once(child, 'close')];
   const [output] = await Promise.race([once(child.stdout, 'data'), closed]);
   if (child.exitCode !== null) throw new Error(`lastmile console failed: ${await errors}`);
   const { address } = JSON.parse(String(output)) as { address: string };
-  const browser = await openBrowser(readFileSync(join(directory, 'pki', 'ca.crt'), 'utf8'));
+  const browser = await openBrowser(readFileSync(join(directory, bundle), 'utf8'));
   const { page, context, complaints } = await browser.visit();
   page.setDefaultTimeout(120_000);
   await page.goto(address);

@@ -1,0 +1,220 @@
+/** A security team investigates a stolen identity in a cluster of three production brokers, through one client profile. */
+
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { parse } from 'yaml';
+import { PASSWORD, Postgres } from '../fakes/postgres.ts';
+import { openConsole } from '../with-tools/console/console-fixture.ts';
+import { eventually, Site, spiffeId } from './harness/site.ts';
+import { softHsmToken } from './harness/tokens.ts';
+
+const WEB = spiffeId('web');
+const ORIGINS = [1, 2, 3].map((n) => `prod.example/lastmile/${n}`);
+const READS = [
+  'findings list',
+  'audit query --kind key-use --limit 1',
+  'audit find --file loot-1',
+  'audit report --since 1h',
+  'audit access-review',
+  `audit impact --workload ${WEB}`,
+  `audit bundle --workload ${WEB} --from 1h`,
+  'incident report INC-7',
+  'keys dossier web/jwt',
+  'keys uses web/jwt@1',
+  'inventory',
+];
+const opened = new AsyncDisposableStack();
+const sites: Site[] = [];
+let home: Site;
+let operator: ReturnType<Site['as']>;
+let browser: Awaited<ReturnType<typeof openConsole>>;
+let stolenAt: string;
+
+const profileOf = (site, name = 'operator') => JSON.parse(site.read(`.lastmile/client/${name}.json`));
+const addProfile = (name, from, more) =>
+  home.write(`.lastmile/client/${name}.json`, JSON.stringify({ ...profileOf(home, from), ...more }));
+const pageText = () => browser.page.locator('body').textContent();
+
+function sign(as, key, content, at?) {
+  home.write(content, content);
+  return home
+    .as(as)
+    .attempt(`sign ${key} --algorithm ES256 < ${content} ${at ? `--target ${profileOf(at).target}` : ''}`);
+}
+
+beforeAll(async () => {
+  const postgres = opened.use(await Postgres.start());
+  while (sites.length < ORIGINS.length)
+    sites.push(opened.adopt(await Site.create(sites[0]), (site) => site.remove()));
+  home = sites[0];
+  const token = softHsmToken(home, 'hsm', 0);
+  const members = [];
+  for (const [i, site] of sites.entries()) {
+    await site.init(token);
+    members.push(
+      ...parse(await site.run(`lastmile cluster key .lastmile/cluster.key --origin ${ORIGINS[i]}`)),
+    );
+  }
+  await home.addWorkload('web', ['sign']);
+  home.editPolicy((policy) => {
+    policy.keys = [{ id: 'decoys', keys: ['root/master'], canary: true }];
+  });
+  for (const [i, site] of sites.entries()) {
+    site.write('.lastmile/policy.yaml', home.read('.lastmile/policy.yaml'));
+    site.editConfig((config) => {
+      const password = { file: site.write('database.password', PASSWORD) };
+      const database = {
+        hosts: [`127.0.0.1:${postgres.primary.port}`],
+        password,
+        tls: 'none',
+        timeout: '10s',
+      };
+      config.audit.origin = ORIGINS[i];
+      config.cluster = { name: 'production', key: 'cluster.key', members, database };
+      config.anomaly_detection = { signals: { 'first-use': 'freeze' } };
+    });
+  }
+  operator = home.as('operator');
+  await home.start();
+  await operator.run(home.printedStep('keys create lastmile/log').replace('lastmile ', ''));
+  for (const key of ['web/jwt', 'web/release'])
+    await operator.run(`keys create ${key} --purpose sign --algorithm ES256`);
+  for (const site of sites.slice(1)) await site.start();
+  addProfile('operator', 'operator', { controls: sites.map((site) => profileOf(site).control) });
+  addProfile('web', 'web', { target: sites.map((site) => profileOf(site).target).join() });
+  await eventually(() => operator.run('status --all'));
+});
+afterAll(() => opened.disposeAsync());
+
+it('freezes nobody when a workload fails over to brokers that have never seen it', async () => {
+  expect(await sign('web', 'web/jwt', 'honest', home)).toMatchObject({ code: 0 });
+  await eventually(async () =>
+    expect(await operator.json('findings list')).toMatchObject({ state: 'learning' }),
+  );
+  for (const site of sites) {
+    site.editConfig((config) => {
+      config.anomaly_detection.learning_period = '1s';
+    });
+    await site.as('operator').run('config reload');
+  }
+  await eventually(async () =>
+    expect(await operator.json('findings list')).toMatchObject({ state: 'running' }),
+  );
+  await home.stop();
+  expect(await sign('web', 'web/jwt', 'honest')).toMatchObject({ code: 0 });
+  await home.start();
+  await eventually(() => operator.run('status --all'));
+  expect((await eventually(() => operator.json('findings list'))).findings).toEqual([]);
+  expect(await operator.run('freezes')).not.toContain(WEB);
+});
+
+it('notices the stolen identity at two brokers, and warns at the third', async () => {
+  addProfile('thief', 'web', {});
+  stolenAt = new Date().toISOString();
+  for (const [i, at] of [1, 1, 2].entries())
+    expect(await sign('thief', 'web/jwt', `loot-${i}`, sites[at])).toMatchObject({ code: 0 });
+  expect((await sign('thief', 'root/master', 'loot', sites[1])).err).toContain('POLICY_DENIED');
+  expect(await sign('thief', 'web/release', 'malware', sites[2])).toMatchObject({ code: 0 });
+  await eventually(async () =>
+    expect((await operator.json('findings list')).findings).toMatchObject([
+      { id: expect.stringContaining(`@${ORIGINS[2]}`), signal: 'first-use', frozen: true },
+      { id: expect.stringContaining(`@${ORIGINS[1]}`), signal: 'canary' },
+    ]),
+  );
+  await eventually(async () => {
+    const { warnings, freezes } = await operator.json('status');
+    expect(freezes).toMatchObject([{ subject: WEB }]);
+    for (const origin of ORIGINS.slice(1))
+      expect(warnings.filter((text) => text.includes('finding')).join()).toContain(origin);
+  });
+});
+
+it('shows the whole incident in one console', async () => {
+  const packaged = {
+    program: (await home.run('command -v lastmile')).trim(),
+    bundle: 'svid/svid_bundle.pem',
+  };
+  browser = opened.adopt(
+    await openConsole({ directory: home.path('.lastmile') }, ['--timeout', '100'], packaged),
+    (one) => one.close(),
+  );
+  const { page, go, follow, checkLayouts } = browser;
+  const expectPage = async (name, text) => {
+    await checkLayouts(`cluster-${name}`);
+    expect(await pageText()).toMatch(text);
+    expect(await pageText()).not.toContain('incomplete');
+  };
+  await expectPage('overview', /3 brokers.*Contained by a freeze.*Key uses\s*6\D/is);
+  await follow(() =>
+    page
+      .getByRole('table')
+      .getByRole('link', { name: /^first-use-/ })
+      .click(),
+  );
+  await expectPage('finding', 'web/release');
+  await follow(() => page.getByRole('table').getByRole('link', { name: /#\d+$/ }).first().click());
+  await expectPage('entry', new RegExp(`of ${ORIGINS[2]}.*web/release.*--control`, 's'));
+  await go(`/impact?workload=${WEB}&since=${stolenAt}`);
+  await expectPage('impact', '4 key uses are affected');
+  await go('/search');
+  await expectPage('search', '7 matching entries');
+  for (const path of [`/workload?id=${WEB}`, '/key?name=web/jwt', '/findings'])
+    expect((await go(path)).status()).toBe(200);
+  expect(browser.complaints).toEqual([]);
+});
+
+it('acknowledges each finding at its broker, and reports exactly what the thief obtained', async () => {
+  const ids = (await eventually(() => operator.json('findings list'))).findings.map(({ id }) => id);
+  expect(await operator.run(`findings show ${ids[0]}`)).toContain('web/release');
+  expect(await operator.json(`findings acknowledge ${ids.join(' ')} --misuse --reason INC-7`)).toMatchObject({
+    ids,
+  });
+  const { impact, findings } = await operator.json(`incident report INC-7 --since ${stolenAt}`);
+  expect(impact.map(({ uses }) => uses)).toEqual([0, 2, 2]);
+  expect(findings).toMatchObject(
+    ORIGINS.slice(1).map((origin) => ({ origin, misuse: true, asRaised: false })),
+  );
+  await operator.run(`incident report INC-7 --since ${stolenAt} --out report.html`);
+  await browser.page.goto(`file://${home.path('report.html')}`);
+  await browser.checkLayouts('cluster-report');
+});
+
+it('answers every read completely, with a dossier that verifies offline', async () => {
+  // The list of findings is incomplete while a detector is catching up.
+  await eventually(() => operator.run(READS[0]));
+  for (const line of READS.slice(1)) await operator.run(line);
+  expect(await operator.run('audit find --file malware')).toContain(ORIGINS[2]);
+  const { objects } = await operator.json('inventory');
+  expect(objects.filter(({ key, kind }) => key === 'web/release' && kind === 'private-key')).toMatchObject([
+    { users: [WEB] },
+  ]);
+  await operator.run('keys dossier web/jwt --out dossier.json');
+  expect(JSON.parse(home.read('dossier.json')).users.map(({ origin }) => origin)).toEqual(ORIGINS);
+  for (const site of sites) await site.as('operator').run('audit verifier-key --out log.vkey');
+  await home.run(
+    `lastmile audit verify --dossier dossier.json ${sites.map((site) => `--verifier-key @${site.path('log.vkey')}`).join(' ')}`,
+  );
+});
+
+it('names a broker that the profile omits', async () => {
+  addProfile('partial', 'operator', { controls: profileOf(home).controls.slice(0, 2) });
+  expect(await home.as('partial').attempt('audit find --file malware')).toMatchObject({
+    code: 5,
+    err: expect.stringContaining(`${ORIGINS[2]} is missing`),
+  });
+});
+
+it('names a stopped broker in every read, even the first of the list', async () => {
+  await home.stop();
+  await Promise.all(
+    READS.map(async (line) => {
+      const { code, out, err } = await operator.attempt(line);
+      expect([code, `${out}${err}`.replace(/\s+/g, ' ')], line).toEqual([
+        5,
+        expect.stringContaining(`${ORIGINS[0]} is missing`),
+      ]);
+    }),
+  );
+  await browser.go('/');
+  expect(await pageText()).toMatch(new RegExp(`incomplete.*${ORIGINS[0]} is missing`, 's'));
+  await browser.checkLayouts('cluster-stopped');
+});
