@@ -29,6 +29,7 @@ const SELDOM = [
   'broker/state/cluster/member/sync-loop.ts',
   'broker/api/egress/child/dispatcher.ts',
   'broker/proto/codec.ts',
+  'broker/incident/findings/monitor.ts',
   'broker/keys/tokens/cluster/share.ts',
   'broker/keys/tokens/token-audit.ts',
   'broker/keys/tokens/workers/swapping-token.ts',
