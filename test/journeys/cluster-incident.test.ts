@@ -196,6 +196,7 @@ it('answers every read completely, with a dossier that verifies offline', async 
 });
 
 it('names a broker that the profile omits', async () => {
+  expect(await sites[1].as('operator').run('keys uses web/jwt@1')).toContain(ORIGINS[2]);
   addProfile('partial', 'operator', { controls: profileOf(home).controls.slice(0, 2) });
   expect(await home.as('partial').attempt('audit find --file malware')).toMatchObject({
     code: 5,

@@ -46,6 +46,7 @@ export interface AuditServices {
   readonly catalog: KeyCatalog;
   /** Returns the C2SP vkeys of the current signing keys. */
   readonly verifierKeys: () => readonly string[];
+  readonly otherOrigins?: () => readonly string[];
 }
 
 /** Entries are limited to the scope of the caller's role, and each read of entries is audited first. */
@@ -76,7 +77,8 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
       isFromCreation,
     } = await withCallSignal(call, (signal) => useTotals(services.reader, question, halfTime, signal));
     const start = continueBefore > 0 || isFromCreation ? undefined : await startOfLog(services.reader);
-    return { totals, continueBefore, scoped: scope !== undefined, start };
+    const otherOrigins = services.otherOrigins?.() ?? [];
+    return { totals, continueBefore, scoped: scope !== undefined, start, otherOrigins };
   });
   serve<GetEntryRequest__Output>('Audit', 'GetEntry', async ({ leafIndex }, permission) => {
     await auditRead(permission, { leaf: leafIndex });

@@ -7,6 +7,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { UseTotal__Output } from '../../proto/gen/lastmile/v1/UseTotal.ts';
 import type { Cluster } from '../audit/query/cluster.ts';
+import { omittedLogsText } from '../audit/query/open-log.ts';
 import { timeOrAgo } from '../input/time.ts';
 import { printable, table } from '../shared/output.ts';
 
@@ -20,6 +21,8 @@ interface Uses {
   /** True if the caller's role can read only part of the audit log. */
   readonly scoped: boolean;
   readonly gaps: readonly Gap[];
+  /** The cluster's other brokers, if the client profile has no `controls`. */
+  readonly otherOrigins?: readonly string[];
 }
 
 /** Parses `--since` (`typedSince`) only here, so that a typo cannot stop `keys compromise` from disabling the key. */
@@ -31,9 +34,10 @@ export async function fetchKeyUses(
   const since = typedSince === undefined ? '' : parseSince(typedSince);
   const sums = new Map<string, UseTotal__Output>();
   let scoped = false;
+  let otherOrigins: readonly string[] = [];
   const query = lastmile`audit query --users --key ${of.key} --key-version ${of.version} --also DIR`;
   const gaps = unreadGaps(missing);
-  for (const { client } of brokers) {
+  for (const { client, origin } of brokers) {
     let before = 0;
     let start: LogStart = {};
     do {
@@ -48,6 +52,7 @@ export async function fetchKeyUses(
         if (lastAt > sum.lastAt) sum.lastAt = lastAt;
       }
       scoped ||= page.scoped;
+      if (origin === '') ({ otherOrigins } = page);
       start = page.start ?? {};
       before = page.continueBefore;
     } while (before !== 0);
@@ -58,6 +63,7 @@ export async function fetchKeyUses(
     since,
     scoped,
     gaps,
+    ...(otherOrigins.length > 0 && { otherOrigins }),
     totals: [...sums.values()].sort((one, other) => other.released - one.released),
   };
 }
@@ -71,11 +77,12 @@ function parseSince(text: string): string {
   }
 }
 
-export function usesText({ key, version, since, totals, scoped, gaps }: Uses): string {
+export function usesText({ key, version, since, totals, scoped, gaps, otherOrigins = [] }: Uses): string {
   const count = totals.reduce((sum, { released, failed }) => sum + released + failed, 0);
   const part = scoped ? ', in the part of the audit log that your role can read' : '';
   const incomplete = gaps.map(({ message }) => `\nINCOMPLETE: ${printable(message)}`).join('');
-  const head = `${key}@${version}: ${count} ${count === 1 ? 'use' : 'uses'} since ${since || 'its activation'}${part}${incomplete}`;
+  const head =
+    `${key}@${version}: ${count} ${count === 1 ? 'use' : 'uses'} since ${since || 'its activation'}${part}${incomplete}\n${omittedLogsText(otherOrigins)}`.trimEnd();
   if (count === 0) return head;
   const rows = totals.map((one) => [
     one.workload,

@@ -9,6 +9,7 @@ export interface CountUsesResponse {
   'continueBefore'?: (number | string | Long);
   'scoped'?: (boolean);
   'start'?: (_lastmile_v1_LogStart | null);
+  'otherOrigins'?: (string)[];
 }
 
 export interface CountUsesResponse__Output {
@@ -16,4 +17,5 @@ export interface CountUsesResponse__Output {
   'continueBefore': (number);
   'scoped': (boolean);
   'start': (_lastmile_v1_LogStart__Output | null);
+  'otherOrigins': (string)[];
 }
