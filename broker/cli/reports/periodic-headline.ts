@@ -47,7 +47,9 @@ export async function headlineOf(
     sentence('Confirmed misuse', described(misuse)),
     sentence(`Open alerts (${alerts.length})`, described(alerts)),
     sentence('Not contained by a freeze', [...loose]),
-    serious.length > 0 && loose.size === 0 && 'Contained: each workload or its cited credentials are frozen.',
+    serious.length > 0 &&
+      loose.size === 0 &&
+      'Further use is contained: each workload or its cited credentials are frozen.',
     sentence('Still frozen', frozen.filter(isFrozen)),
     sentence(
       'Frozen, and unfrozen since',

@@ -451,7 +451,7 @@ it('the periodic report leads with a notice that became an alert, and says wheth
   await append('log', 'anomaly.update', { finding: id, alertReason: 'several signals' });
   expect((await headline()).text).toMatch(/^Open alerts \(1\): first-use.*Not contained/);
   await append('freeze', 'Admin.Freeze', { what: 'workload', whom: THIEF });
-  expect((await headline()).text).toContain('Contained:');
+  expect((await headline()).text).toContain('Further use is contained:');
   await append('unfreeze', 'Admin.Unfreeze', { what: 'workload', whom: THIEF });
   expect((await headline()).text).toMatch(/Not contained.*unfrozen since/);
 });

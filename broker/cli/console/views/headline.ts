@@ -24,7 +24,7 @@ export async function headline(request: ViewRequest, findings: readonly Finding[
   ]);
   const containment = (workload: string): string => {
     if (freezes?.some(({ kind, subject }) => kind === 'workload' && subject === workload))
-      return 'Contained by a freeze.';
+      return 'Further use is contained by a freeze. Earlier results may still be trusted.';
     if (freezes === undefined || scoped) return 'Your role cannot tell whether a freeze contains this.';
     return freezes.length > 0
       ? 'Not contained, unless a freeze below covers it.'

@@ -141,7 +141,7 @@ it('leads with compromised keys, misuse and freezes, and says what is contained'
   for (const operation of ['Admin.CompromiseKeyVersion', 'Admin.Unfreeze'])
     await log.append(draftOf('operator', { kind: 'method', operation, performed: 'yes' }));
   expect(await lead()).toMatch(
-    /compromised.*payments.jwt.*Confirmed misuse.*Contained by.*Frozen now.*thief.*lifted in this period: 1/s,
+    /compromised.*payments.jwt.*Confirmed misuse.*is contained by.*Frozen now.*thief.*lifted in this period: 1/s,
   );
   expect(renderMarkdown(await show())).toContain('No open findings');
 });
