@@ -35,7 +35,7 @@ audit:
   directory: "/var/lib/lastmile/audit"
   # The log's permanent name, and the first line of every checkpoint. It must be unique to this broker.
   origin: "example.org/lastmile/1"
-  # Stores entries in about a seventh of the space. Hashes and proofs do not change.
+  # Stores entries in about a fifth of the space. Hashes and proofs do not change.
   compression: zstd
 
 tokens:
