@@ -1,8 +1,19 @@
 // Turns compression on at a broker with an existing log, and runs the commands that read its files. The cases go in order.
 
-import { existsSync, readFileSync, truncateSync } from 'node:fs';
+import {
+  chmodSync,
+  copyFileSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  truncateSync,
+} from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterAll, beforeAll, expect, it } from 'vitest';
+import { afterAll, beforeAll, expect, it, onTestFinished } from 'vitest';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { backdate } from '../../fakes/instance-log.ts';
@@ -44,6 +55,8 @@ it('compresses the existing bundles after a reload, and marks the format for old
 it.each([
   ...READERS,
   'audit reindex --instance .',
+  'audit bundle --workload spiffe://example.org/old --from 60d --out old.bundle --instance .',
+  'audit verify old.bundle --verifier-key @log.vkey',
   'audit monitor --once --state monitor.db --directory audit --verifier-key @log.vkey',
 ])('reads compressed bundles: %s', async (line) => {
   expect(await run(line.replace('NAME', 'plain'))).not.toContain('.zst');
@@ -56,6 +69,24 @@ it('writes a plain copy that verifies, and never overwrites one', async () => {
   expect(existsSync(at('plain/checkpoint'))).toBe(true);
 });
 
+it('sends compressed entries to a new sink', async () => {
+  const directory = mkdtempSync(join(tmpdir(), 'sink-'));
+  onTestFinished(() => rmSync(directory, { recursive: true }));
+  chmodSync(directory, 0o1777);
+  const file = join(directory, 'audit.jsonl');
+  await editYaml(instance, (yaml) =>
+    yaml.setIn(['audit', 'sinks'], [{ name: 'file', format: 'jsonl', file }]),
+  );
+  await run('config reload --instance .');
+  const signatures = () =>
+    readFileSync(file, 'utf8')
+      .split('\n')
+      .filter((line) => line.includes('example.org/old') && line.includes('key-use'));
+  await expect.poll(() => signatures().length, { timeout: 60_000 }).toBe(600);
+  await editYaml(instance, (yaml) => yaml.deleteIn(['audit', 'sinks']));
+  await run('config reload --instance .');
+});
+
 it('keeps bundles compressed in a backup', async () => {
   await run('backup create saved --config lastmile.yaml --instance .');
   expect(existsSync(at('saved/log', `${BUNDLE}.zst`))).toBe(true);
@@ -65,4 +96,32 @@ it.each(READERS)('names a damaged file and exits 5: %s', async (line) => {
   truncateSync(at('audit', `${BUNDLE}.zst`), 1000);
   expect(await run(line.replace('NAME', 'partial'), 5)).toContain(`${BUNDLE}.zst is unreadable`);
   expect(existsSync(at('partial'))).toBe(false);
+});
+
+it('archives compressed bundles, which a dossier and `audit restore` read', async () => {
+  copyFileSync(at('saved/log', `${BUNDLE}.zst`), at('audit', `${BUNDLE}.zst`));
+  mkdirSync(at('archive'));
+  await editYaml(instance, (yaml) => yaml.setIn(['audit', 'retention'], { keep: '7d', archive: 'archive' }));
+  await run('config reload --instance .');
+  await expect.poll(() => existsSync(at('audit', `${BUNDLE}.zst`)), { timeout: 60_000 }).toBe(false);
+  expect(existsSync(at('archive', '0'.repeat(16), `${BUNDLE}.zst`))).toBe(true);
+  await run('keys dossier payments/jwt --instance .', 5);
+  await run('keys dossier payments/jwt --archive archive --instance .');
+  await instance.end();
+  expect(await run('audit restore --directory audit --archive archive')).toContain('restored 512 entries');
+  expect(await run(READERS[1])).not.toContain('pruned');
+});
+
+it('restores a broker from the compressed backup', async () => {
+  for (const name of ['state', 'audit']) renameSync(at(name), at(`old-${name}`));
+  await editYaml(instance, (yaml) => yaml.deleteIn(['audit', 'retention']));
+  const { origin } = JSON.parse(
+    await run('restore saved --log old-audit --reason test --config lastmile.yaml --json'),
+  );
+  await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], origin));
+  instance = await instance.serveAgain();
+  await run('audit verify --instance .');
+  expect(await run('audit query --count-by workload --since 60d --also ./old-audit --instance .')).toContain(
+    'example.org/old',
+  );
 });
