@@ -15,6 +15,7 @@ const READS = [
   'audit find --file loot-1',
   'audit report --since 1h',
   'audit access-review',
+  'audit posture',
   `audit impact --workload ${WEB}`,
   `audit bundle --workload ${WEB} --from 1h`,
   'incident report INC-7',

@@ -74,7 +74,8 @@ const PLAYS: Record<Operation, (client: LastmileClient) => Promise<Received>> = 
 
 let instance: RunningInstance;
 let credential: string;
-const played: (Received & { operation: Operation; isThief: boolean; isEarly: boolean })[] = [];
+const played: (Received & { operation: Operation; caller: string; isThief: boolean; isEarly: boolean })[] =
+  [];
 let detectedAt: string;
 
 async function run(line: string) {
@@ -139,7 +140,13 @@ beforeAll(async () => {
       [...callers, pick(callers), pick(callers)].map((client) => ({ operation, client, order: random() })),
     );
     for (const { operation, client } of turns.sort((a, b) => a.order - b.order))
-      played.push({ ...(await PLAYS[operation](client)), operation, isThief: client === thief, isEarly });
+      played.push({
+        ...(await PLAYS[operation](client)),
+        operation,
+        caller: client === neighbour ? BILLING : PAYMENTS,
+        isThief: client === thief,
+        isEarly,
+      });
   }
   await play(true);
   const boundary = Date.now() + 1;
@@ -216,6 +223,23 @@ it('audit query counts each operation, and has the verdict of each MAC check', a
   expect(entries.map(({ entry }) => entry.detail.valid)).toEqual(
     played.filter(({ operation }) => operation === 'verify-mac').map(({ valid }) => valid),
   );
+});
+
+it('the periodic report, the dossier and keys uses count the thief under the stolen identity', async () => {
+  const { workloads } = await data('audit report --since 1h');
+  const { users } = await data(`keys dossier ${SIGN.key}`);
+  const uses = await run(`keys uses ${SIGN.key}@1`);
+  // The owner made a data key and a MAC before the first round.
+  for (const [name, earlier] of [
+    [PAYMENTS, 2],
+    [BILLING, 0],
+  ]) {
+    const own = played.filter(({ caller, log }) => caller === name && log);
+    const count = own.filter(({ operation }) => operation === 'sign').length;
+    expect(workloads).toContainEqual({ name, count: own.length + earlier });
+    expect(users.filter((row) => row.workload === name)).toMatchObject([{ operation: 'sign', count }]);
+    expect(uses).toMatch(new RegExp(`${name} +sign +${count} `));
+  }
 });
 
 it("audit find attributes only the thief's signatures to the stolen SVID", async () => {
