@@ -90,7 +90,7 @@ A fleet of this size would meet these limits first:
 1. **Bearer token replay.** Independent brokers bind a bearer token separately, so a thief can exchange it at another broker with the same
    audience. Use one audience per broker, or key-bound JWTs. A shared store would need ${whole(exchanges)} durable writes a second.
 2. **Connections.** At the default \`limits.max_connections\` of 4,096, one-minute connections need ${whole((connectionsEach * brokers) / 4096)} gateways. Their memory use is not measured.
-3. **Audit storage.** Each broker writes ${whole((logTbPerDay * 1000) / brokers)} GB a day.
+3. **Audit storage.** Each broker writes ${whole((logTbPerDay * 1000) / brokers)} GB a day without compression.
 4. **Distinct SPIFFE IDs.** The broker keeps one chain head per ID in memory for the life of the log, in a \`Map\` limited to 16,777,216 entries.
    One ID per start would add ${whole(STARTS_PER_DAY / brokers)} a day. Derive \`spiffe_id\` from a repository or a service account, as the defaults do, never from a run or a pod.
 5. **Renewals.** Workloads that live for an hour need ${(estimate(rows, STARTS_PER_DAY, 60).brokers / brokers).toFixed(1)} times as many brokers, unless you raise \`credential_lifetime\`.
