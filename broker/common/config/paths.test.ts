@@ -60,6 +60,8 @@ const NO_PATHS = [
   'egress.proxy',
   'egress.no_proxy[]',
   'tokens[].name',
+  'tokens[].overrides.templates[].attribute',
+  'tokens[].overrides.templates[].value',
   'tokens[].serial',
   'tokens[].label',
   'tokens[].identity',

@@ -134,6 +134,8 @@ export function* stringSettingsOf(
     }
   } else if (schema instanceof z.ZodArray) yield* stringSettingsOf(schema.element as z.ZodType, `${path}[]`);
   else if (schema instanceof z.ZodRecord) yield* stringSettingsOf(schema.valueType as z.ZodType, `${path}{}`);
+  else if (schema instanceof z.ZodUnion)
+    for (const option of schema.options) yield* stringSettingsOf(option as z.ZodType, path);
   else if (innerSchema(schema) !== undefined) yield* stringSettingsOf(innerSchema(schema) as z.ZodType, path);
   else if (!isPlain(schema)) throw new Error(`${path}: unsupported schema type`);
 }
