@@ -11,7 +11,10 @@ it('lists every audit command under a heading', async () => {
   expect(code).toBe(0);
   expect(sections).toEqual([
     ['Read entries', ['query', 'find', 'tail', 'show', 'evidence', 'mine']],
-    ['Investigate and review', ['impact', 'report', 'access-review', 'relint', 'reconcile', 'acknowledge']],
+    [
+      'Investigate and review',
+      ['impact', 'report', 'posture', 'access-review', 'relint', 'reconcile', 'acknowledge'],
+    ],
     ['Export and verify', ['bundle', 'verify', 'checkpoint', 'monitor', 'origins', 'verifier-key']],
     ['Maintain the log', ['reindex', 'rotate-key', 'fsck', 'copy', 'restore', 'accept']],
     ['Help', ['help']],

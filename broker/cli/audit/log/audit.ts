@@ -65,7 +65,15 @@ interface CheckpointFlags extends ConnectionFlags {
 /** The headings of `lastmile audit --help`. Commander orders headings and commands by registration, not by this table. */
 const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
   'Read entries:': ['query', 'find', 'tail', 'show', 'evidence', 'mine'],
-  'Investigate and review:': ['impact', 'report', 'access-review', 'relint', 'reconcile', 'acknowledge'],
+  'Investigate and review:': [
+    'impact',
+    'report',
+    'posture',
+    'access-review',
+    'relint',
+    'reconcile',
+    'acknowledge',
+  ],
   'Export and verify:': ['bundle', 'verify', 'checkpoint', 'monitor', 'origins', 'verifier-key'],
   'Maintain the log:': ['reindex', 'rotate-key', 'fsck', 'copy', 'restore', 'accept'],
 };
