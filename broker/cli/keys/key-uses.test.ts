@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
 import { refusal } from '../../../test/fakes/fake-broker.ts';
+import { fetchKeyUses } from './key-uses.ts';
 
 let shell: CommandLine;
 let calls: string[];
@@ -63,4 +64,20 @@ it('a mistyped --since keeps no key in use, and is a usage error of keys uses', 
   });
   expect(calls).toEqual(['compromise app/a']);
   expect((await shell.run(['keys', 'uses', 'app/a@1', '--since', 'monday'])).code).toBe(2);
+});
+
+/** A role that may not query the log knows a broker only by its address. */
+function brokerAt(address, otherOrigins) {
+  const totals = [{ workload: 'w', operation: 'sign', released: 1, failed: 0 }];
+  return { origin: address, client: { audit: async () => ({ totals, otherOrigins, continueBefore: 0 }) } };
+}
+
+it.each([
+  ['two brokers', ['a'], 2, 0],
+  ['one of two brokers', ['b'], 1, 1],
+])('counts each use once if two addresses lead to %s', async (_, others, released, length) => {
+  const brokers = [brokerAt('first:1', ['b']), brokerAt('second:1', others)];
+  const { totals, gaps } = await fetchKeyUses({ brokers, missing: [] }, { key: 'k', version: 1 });
+  expect(totals).toMatchObject([{ released }]);
+  expect(gaps).toHaveLength(length);
 });

@@ -37,11 +37,16 @@ export async function fetchKeyUses(
   let otherOrigins: readonly string[] = [];
   const query = lastmile`audit query --users --key ${of.key} --key-version ${of.version} --also DIR`;
   const gaps = unreadGaps(missing);
+  // Without permission to query the log, only the list of its peers identifies a broker.
+  const counted = new Set<string>();
   for (const { client, origin } of brokers) {
     let before = 0;
     let start: LogStart = {};
     do {
       const page = await client.audit('CountUses', { ...of, since, before });
+      const broker = page.otherOrigins.toSorted().join() || origin;
+      if (before === 0 && counted.has(broker)) break;
+      counted.add(broker);
       for (const { workload, operation, released, failed, firstAt, lastAt } of page.totals) {
         const id = `${workload} ${operation}`;
         const sum = sums.get(id) ?? { workload, operation, released: 0, failed: 0, firstAt, lastAt };
@@ -52,18 +57,25 @@ export async function fetchKeyUses(
         if (lastAt > sum.lastAt) sum.lastAt = lastAt;
       }
       scoped ||= page.scoped;
-      if (origin === '') ({ otherOrigins } = page);
+      if (page.otherOrigins.length > 0) ({ otherOrigins } = page);
       start = page.start ?? {};
       before = page.continueBefore;
     } while (before !== 0);
     gaps.push(...gapsIn(start, { since }, `run ${query}`));
   }
+  const isAlone = brokers[0]!.origin === '';
+  if (!isAlone && missing.length === 0 && counted.size <= otherOrigins.length)
+    gaps.push(
+      ...unreadGaps([
+        `the client profile's \`controls\` reach only ${counted.size} of ${otherOrigins.length + 1} brokers`,
+      ]),
+    );
   return {
     ...of,
     since,
     scoped,
     gaps,
-    ...(otherOrigins.length > 0 && { otherOrigins }),
+    ...(isAlone && otherOrigins.length > 0 && { otherOrigins }),
     totals: [...sums.values()].sort((one, other) => other.released - one.released),
   };
 }

@@ -43,6 +43,7 @@ it('names an older broker, and one whose detector is off', async () => {
   old.client.audit = () => Promise.reject(Object.defineProperty(error, 'code', { value: 'UNIMPLEMENTED' }));
   const client = clusterClient([old, broker('a', [], 'off'), broker('b', ['canary-1'])], []);
   expect(await client.audit('ListFindings', {})).toMatchObject({
+    state: 'off',
     findings: [{ id: 'canary-1@b' }],
     problems: ['a: anomaly detection is off', 'the findings of old were not read: it runs an older version'],
   });

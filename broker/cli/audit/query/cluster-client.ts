@@ -14,7 +14,7 @@ export interface Broker extends NamedLog {
 }
 
 /** The cluster reports the first of these that any detector is in. */
-const DETECTOR_STATES = ['stalled', 'starting', 'learning', 'running'];
+const DETECTOR_STATES = ['stalled', 'off', 'starting', 'learning', 'running'];
 
 export function clusterClient(brokers: readonly Broker[], missing: readonly string[]): ClusterClient {
   const { client } = brokers[0]!;
@@ -87,12 +87,12 @@ async function listFindings(
     findings.map((one) => Object.assign(one, { id: `${one.id}@${origin}` })),
   );
   const problems = answers.flatMap(({ origin, problems }) => problems.map((text) => `${origin}: ${text}`));
-  const active = answers.filter(({ state }) => state !== 'off');
-  for (const { origin, state } of answers)
-    if (state === 'off' && active.length > 0) problems.push(`${origin}: anomaly detection is off`);
+  if (answers.some(({ state }) => state !== 'off'))
+    for (const { origin, state } of answers)
+      if (state === 'off') problems.push(`${origin}: anomaly detection is off`);
   return Object.assign(answers[0]!, {
     findings: findings.sort((a, b) => b.firstAt.localeCompare(a.firstAt)),
-    state: DETECTOR_STATES.find((name) => active.some(({ state }) => state === name)) ?? answers[0]!.state,
+    state: DETECTOR_STATES.find((name) => answers.some(({ state }) => state === name)) ?? answers[0]!.state,
     expected: [
       ...new Map(answers.flatMap(({ expected = [] }) => expected).map((one) => [one.id, one])).values(),
     ],
