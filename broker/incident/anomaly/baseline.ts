@@ -58,8 +58,11 @@ export interface Baseline {
   readonly today: number[];
   day: number;
   activeHours: number;
-  /** By origin, the other brokers' peaks. They add to this broker's, because a failover can bring it all the traffic. */
-  elsewhere?: Record<string, { at: number; peaks: number[] }>;
+  /**
+   * By origin, the other brokers' peaks. They add to this broker's, because a failover can bring it all the traffic.
+   * A broker without requests does not lower its peaks, so their `weight` falls here instead.
+   */
+  elsewhere?: Record<string, { at: number; peaks: number[]; weight?: number }>;
   /** By meter, the latest count that an operator acknowledged as expected. Unlike a peak, it does not decay. */
   accepted?: Record<string, { count: number; at: number }>;
 }
@@ -93,7 +96,9 @@ export function record(baseline: Baseline, meter: Meter, seen: Observation): Bas
 /** Moves each peak towards the finished day's. A peak of zero stays zero, so an unused hour is never learned gradually. */
 function startDay(baseline: Baseline, day: number): void {
   if (day === baseline.day) return;
-  const { peaks, today } = baseline;
+  const { peaks, today, elsewhere = {} } = baseline;
+  for (const share of Object.values(elsewhere))
+    if (share.at < baseline.day * DAY_MS) share.weight = (share.weight ?? 1) * DAILY_DECAY;
   for (const [slot, peak] of peaks.entries()) {
     const total = totalAt(baseline, slot);
     peaks[slot] = Math.max(
@@ -120,7 +125,10 @@ export function accept(baseline: Baseline, slot: number, count: number, at: numb
 
 function totalAt({ peaks, elsewhere }: Baseline, slot: number): number {
   let total = peaks[slot]!;
-  for (const origin in elsewhere) total += elsewhere[origin]!.peaks[slot]!;
+  for (const origin in elsewhere) {
+    const share = elsewhere[origin]!;
+    total += Math.ceil(share.peaks[slot]! * (share.weight ?? 1));
+  }
   return total;
 }
 

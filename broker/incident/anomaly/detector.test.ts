@@ -315,9 +315,9 @@ describe('severity', () => {
 });
 
 describe('an expected pattern', () => {
-  function expecting(signal, max, workload = 'spiffe://example.org/**') {
+  function expecting(signal, max, workload = 'spiffe://example.org/**', lastDay = 9) {
     const patterns = new ExpectedPatterns();
-    const [since, until] = [at(8), at(10)].map((time) => new Date(time).toISOString());
+    const [since, until] = [at(8), at(lastDay + 1)].map((time) => new Date(time).toISOString());
     patterns.put({
       id: 'p',
       signals: [signal],
@@ -346,6 +346,17 @@ describe('an expected pattern', () => {
   test('teaches the baseline nothing', () => {
     const { send } = expecting('first-use', 5);
     expect([8, 9, 10].map((day) => covered(send(at(day), { key: 'other' })))).toEqual([[true], [], [false]]);
+  });
+
+  test('does not raise the peak, however often it matches', () => {
+    const { send } = expecting('unusual-rate', 1000, USUAL.workload, 49);
+    for (let day = 8; day <= 50; day++) expect(covered(send(at(day), { count: 900 }))).toEqual([day < 50]);
+  });
+
+  test('reports a new workload once more if it outlives the pattern', () => {
+    const { send } = expecting('first-use', 5);
+    const run = (day) => covered(send(at(day), { workload: 'spiffe://example.org/run' }));
+    expect([8, 9, 10, 11].map(run)).toEqual([[true], [], [false], []]);
   });
 
   test('alerts on the first request beyond its volume', () => {

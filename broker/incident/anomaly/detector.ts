@@ -17,12 +17,13 @@ import {
   slotOf,
   USES,
 } from './baseline.ts';
-import type { ExpectedPatterns } from './expected.ts';
+import { type ExpectedPatterns, matchText } from './expected.ts';
 import { type Changes, FindingSet } from './finding-set.ts';
 import { networkOf } from './network.ts';
 import { coinciding, isLarge } from './severity.ts';
 import type { Finding, Observation, Signal } from './signals.ts';
 import {
+  capacityOf,
   type Learned,
   learnedOf,
   mergeLearned,
@@ -144,7 +145,13 @@ export class AnomalyDetector {
       this.#checkCount(workload, DENIALS, counted, isBrokerLearning);
       return;
     }
-    this.#checkValue(workload, 'first-use', key, seen, isLearning);
+    // An entry can raise only one finding per signal.
+    if (workload.pattern === undefined || this.#options.patterns?.isActive(workload.pattern, time))
+      this.#checkValue(workload, 'first-use', key, seen, isLearning);
+    else {
+      const text = `Is still active after the end of ${workload.pattern}, which covered its first request. Its baseline was not reviewed.`;
+      workload.pattern = this.#raise('first-use', '', seen, text).pattern;
+    }
     this.#checkCount(workload, USES, counted, isLearning);
     this.#checkCount(workload, HOURLY_USES, counted, isLearning || age < DAY_MS);
     if (!DECRYPTING.has(seen.operation)) return;
@@ -178,7 +185,7 @@ export class AnomalyDetector {
     const signal = finding.signal as Novelty;
     const known = workload.known[signal];
     if (known && finding.value !== '' && !known.includes(finding.value)) {
-      if (known.push(finding.value) > NOVELTIES[signal].max) known.shift();
+      if (known.push(finding.value) > capacityOf(workload, signal)) known.shift();
       else this.#values++;
     }
     return finding;
@@ -255,7 +262,7 @@ export class AnomalyDetector {
     if (isBrokerLearning || this.#learningMs === 0) return;
     const until = new Date(seen.time + this.#learningMs).toISOString();
     const text = `A new workload made its first request: ${seen.operation}${seen.key && ` with the key ${seen.key}`}. Its behaviour until ${until} becomes its baseline.`;
-    this.#raise('first-use', '', seen, text);
+    workload.pattern = this.#raise('first-use', '', seen, text).pattern;
   }
 
   #networkOf(peer: string): string {
@@ -278,7 +285,7 @@ export class AnomalyDetector {
     if (value === '') return;
     const known = workload.known[signal];
     if (known === null || known.includes(value)) return;
-    const { noun, max } = NOVELTIES[signal];
+    const { noun } = NOVELTIES[signal];
     if (!isLearning) {
       if (this.#merge(signal, value, seen)) return;
       const others = `${known.length} other ${noun}${known.length === 1 ? '' : 's'}`;
@@ -287,7 +294,7 @@ export class AnomalyDetector {
       return;
     }
     this.#options.onLearned?.(workload.id);
-    if (known.length < max && this.#values < MAX_VALUES) {
+    if (known.length < capacityOf(workload, signal) && this.#values < MAX_VALUES) {
       // Unlike `push`, `concat` reserves no spare capacity.
       workload.known[signal] = known.concat(value);
       this.#values++;
@@ -330,6 +337,8 @@ export class AnomalyDetector {
     const cause =
       count - (window.unverified ?? 0) > threshold || isNewHour ? seen : { ...seen, isUnverified: true };
     const finding = this.#merge(signal, '', cause) ?? this.#raise(signal, '', cause, '', window);
+    // Otherwise daily matches would raise the peak until they are normal.
+    if (finding.pattern !== undefined) workload.today[slot] = workload.peaks[slot]!;
     if (count <= (finding.peaks[slot] ?? 0)) return;
     finding.peaks[slot] = count;
     if (!finding.alert && isLarge(workload, meter, count, seen.time))
@@ -350,8 +359,8 @@ export class AnomalyDetector {
       !this.#options.patterns?.stillCovers(finding, seen.count, seen.time)
     ) {
       this.#findings.acknowledge(finding.id);
-      const until = this.#options.patterns?.get(finding.pattern)?.until ?? '';
-      if (seen.time < Date.parse(until)) this.#overBound = `${signal}-${seen.leaf}`;
+      if (this.#options.patterns?.isActive(finding.pattern, seen.time))
+        this.#overBound = `${signal}-${seen.leaf}`;
       return undefined;
     }
     if (finding !== undefined) this.#findings.repeat(finding, seen);
@@ -393,7 +402,7 @@ export class AnomalyDetector {
     const pattern = finding.alert ? undefined : patterns?.cover(finding);
     if (pattern !== undefined) {
       finding.pattern = pattern.id;
-      finding.expected = `matches ${pattern.id}: ${pattern.reason}`;
+      finding.expected = matchText(pattern);
       return;
     }
     const others = coinciding(finding, this.#findings.openOf(finding.workload)).filter(

@@ -27,6 +27,15 @@ export interface PatternState {
   readonly matches: Record<string, number[]>;
 }
 
+export function matchText({ id, reason }: ExpectedPattern): string {
+  return `matches ${id}: ${reason}`;
+}
+
+/** Returns the pattern's id from a result of `matchText`. */
+export function matchedPattern(text = ''): string | undefined {
+  return /^matches (\S+): /.exec(text)?.[1];
+}
+
 export class ExpectedPatterns {
   /** Returns the number of novelties that a pattern has covered on other brokers in the last 24 hours. */
   usedElsewhere: (id: string) => number = () => 0;
@@ -40,6 +49,10 @@ export class ExpectedPatterns {
 
   active(time: number): ExpectedPattern[] {
     return [...this.#byId.values()].filter(({ until }) => time < Date.parse(until));
+  }
+
+  isActive(id: string, time: number): boolean {
+    return time < Date.parse(this.get(id)?.until ?? '');
   }
 
   /** The earliest expiry wins, so a stale copy cannot revive an ended pattern. Returns true if anything changed. */
@@ -68,9 +81,8 @@ export class ExpectedPatterns {
 
   /** False if `more` requests at `time` would take a covered finding beyond its pattern's bound or expiry. */
   stillCovers({ pattern: id = '', signal, count, peaks }: Finding, more: number, time: number): boolean {
-    const pattern = this.get(id);
-    if (pattern === undefined || time >= Date.parse(pattern.until)) return false;
-    return !isVolume(signal) || Math.max(count, ...Object.values(peaks)) + more <= pattern.max;
+    if (!this.isActive(id, time)) return false;
+    return !isVolume(signal) || Math.max(count, ...Object.values(peaks)) + more <= this.get(id)!.max;
   }
 
   matchesOf(id: string, time: number): number[] {

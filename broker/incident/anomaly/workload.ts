@@ -12,11 +12,20 @@ export const NOVELTIES = {
 } as const;
 export type Novelty = keyof typeof NOVELTIES;
 
+/** Each broker of a cluster may have learned other values. */
+const CLUSTER_FACTOR = 4;
+
+export function capacityOf({ elsewhere }: Workload, signal: Novelty): number {
+  return NOVELTIES[signal].max * (elsewhere ? CLUSTER_FACTOR : 1);
+}
+
 export interface Workload extends Baseline {
   readonly id: string;
   /** The time of the first allowed request, at any broker. */
   since: number | null;
   lastAt: number;
+  /** The expected pattern that covered its first request, so that nobody has reviewed it. */
+  pattern?: string | undefined;
   /** Null if the workload had too many values to learn, which turns the signal off for it. */
   readonly known: Record<Novelty, string[] | null>;
 }
@@ -46,16 +55,21 @@ export function mergeLearned(workload: Workload, learned: Learned, sender: strin
   workload.activeHours = Math.max(workload.activeHours, learned.activeHours);
   for (const signal of Object.keys(NOVELTIES) as Novelty[]) {
     const [own, other = []] = [workload.known[signal], learned.known[signal]];
-    workload.known[signal] = own && other && [...new Set([...own, ...other])].slice(-NOVELTIES[signal].max);
+    workload.known[signal] =
+      own && other && [...new Set([...own, ...other])].slice(-NOVELTIES[signal].max * CLUSTER_FACTOR);
   }
   for (const [slot, { count, at }] of Object.entries(learned.accepted))
     accept(workload, Number(slot), count, at);
   for (const [origin, share] of Object.entries(learned.brokers)) {
+    const known = workload.elsewhere?.[origin];
     if (origin === self) {
       // This broker has lost its snapshot.
       if (!workload.peaks.some(Boolean)) workload.peaks.splice(0, SLOTS, ...share.peaks);
-    } else if (share.at + Number(origin === sender) > (workload.elsewhere?.[origin]?.at ?? -1))
-      workload.elsewhere = { ...workload.elsewhere, [origin]: share };
+    } else if (share.at + Number(origin === sender) > (known?.at ?? -1))
+      workload.elsewhere = {
+        ...workload.elsewhere,
+        [origin]: { ...(known?.at === share.at && known), ...share },
+      };
   }
   return summary() !== before;
 }

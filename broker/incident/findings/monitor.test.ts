@@ -385,3 +385,58 @@ test('only a canary freezes while a peer shares no baselines', async () => {
     ['first-use', false],
   ]);
 });
+
+/** Returns a peer that has learned the usual requests of `api`, and the options of a monitor beside it. */
+async function besideTrainedPeer() {
+  const report = vi.fn();
+  const peer = { origin: 'peer', silentMs: 0, isLive: false, reports: {} };
+  const cluster = { origin: 'self', peers: () => [peer], report, announce: vi.fn(), watch: vi.fn() };
+  await use();
+  await start({ cluster: { ...cluster, origin: 'peer' }, snapshotFile: join(directory, 'peer') });
+  Object.assign(peer, { isLive: true, reports: { anomalies: report.mock.calls[0][1]() } });
+  await fixture.close();
+  fixture = new AuditLogFixture();
+  audit = await fixture.open();
+  fixture.clock.jump(3_700_000);
+  return { peer, options: { cluster } };
+}
+
+test("a broker that has lost its snapshot does not learn a thief's key from its own log", async () => {
+  const { options } = await besideTrainedPeer();
+  const monitor = await start(options);
+  await use({ key: 'stolen' });
+  await monitor.check();
+  await acknowledge(monitor, { misuse: true });
+  rmSync(join(directory, 'snapshot'));
+  const rebuilt = await start(options);
+  await use({ key: 'stolen' });
+  await rebuilt.check();
+  expect(signalsOf(rebuilt)).toEqual(['first-use', 'first-use']);
+});
+
+test('a broker that restarts beside a dead peer still freezes', async () => {
+  configure({ 'first-use': 'freeze' });
+  const { peer, options } = await besideTrainedPeer();
+  await start(options);
+  const { head } = peer.reports.anomalies;
+  peer.reports.anomalies.page = { after: head, last: head, items: [] };
+  peer.isLive = false;
+  const restarted = await start(options);
+  await use({ key: 'stolen' });
+  await restarted.check();
+  expect(restarted.findings()).toMatchObject([{ signal: 'first-use', frozen: true }]);
+});
+
+test("a match is reported again if its pattern, which was in a peer's log, is lost", async () => {
+  const monitor = await learnt();
+  const [since, until] = [0, DAY_MS].map((ms) => new Date(fixture.clock.now() + ms).toISOString());
+  monitor.patterns.put({ id: 'p', signals: ['first-use'], workloads: [id('api')], max: 1, since, until });
+  await use({ key: 'second' });
+  await monitor.check();
+  expect(notified).toEqual([]);
+  rmSync(join(directory, 'snapshot'));
+  const rebuilt = await start();
+  const leaf = await use({ key: 'second' });
+  await rebuilt.check();
+  expect(notified).toEqual([`first-use-${leaf}`]);
+});

@@ -15,7 +15,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { DAY_MS } from '../anomaly/baseline.ts';
 import { AnomalyDetector, type DetectorState } from '../anomaly/detector.ts';
-import { ExpectedPatterns, patternSchema } from '../anomaly/expected.ts';
+import { ExpectedPatterns, matchedPattern, patternSchema } from '../anomaly/expected.ts';
 import type { Finding } from '../anomaly/signals.ts';
 import type { AnomalyDetectionConfig } from './config.ts';
 import { type FeedTarget, IndexFeed } from './feed.ts';
@@ -80,6 +80,9 @@ export class AnomalyMonitor implements AsyncDisposable {
   #gaps: Record<string, number> = {};
   #losses = 0;
   #hasAdopted = false;
+  #savedPeers = 0;
+  /** The value of `#isReady` at the latest wait for the peers. */
+  #waitedAs: boolean | undefined;
   #watch: Disposable | undefined;
   #failure: string | undefined;
   #progressAt = performance.now();
@@ -217,7 +220,7 @@ export class AnomalyMonitor implements AsyncDisposable {
         await this.#recordPending(settings);
         this.#progressAt = performance.now();
         await nextTurn();
-        if (this.#watch === undefined) await this.#exchange();
+        if (!this.#waitedAs) await this.#exchange();
       }
       await this.#exchange();
       this.#failure = undefined;
@@ -233,14 +236,22 @@ export class AnomalyMonitor implements AsyncDisposable {
     return this.#settings !== undefined && this.#feed.next >= (this.#detecting?.leaf ?? 0);
   }
 
-  /** The first exchange waits for the peers' baselines, so that no request is judged without them. */
+  /**
+   * Waits for the peers' baselines before history is replayed, so that a thief's first request here starts no learning
+   * period. Waits again before requests are judged, then also for the peers that are replaying their own history.
+   */
   async #exchange(): Promise<void> {
     const { sharing } = this;
-    if (sharing === undefined || !this.#isReady) return;
-    sharing.exchange();
-    if (this.#watch !== undefined) return;
-    this.#watch = this.#options.cluster?.watch(() => sharing.exchange());
-    await this.#waitWhile(() => sharing.isReceiving, PEER_WAIT_MS.receiving);
+    if (sharing === undefined) return;
+    sharing.exchange(this.#isReady);
+    const isReady = this.#isReady;
+    if (this.#waitedAs === isReady) return;
+    this.#waitedAs = isReady;
+    this.#watch ??= this.#options.cluster?.watch(() => sharing.exchange(this.#isReady));
+    await this.#waitWhile(
+      () => sharing.senders().some((peer) => isReady || peer.isReady),
+      PEER_WAIT_MS.receiving,
+    );
   }
 
   async #waitWhile(condition: () => boolean, maxMs: number): Promise<void> {
@@ -293,6 +304,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       this.#noteGap('too many findings are open: the oldest are only in the audit log'),
     );
     if (snapshot?.expected) this.patterns.importState(snapshot.expected);
+    for (const origin of snapshot?.peers ?? []) this.sharing?.known.add(origin);
     const log = reader.questions({ signal: this.#ended.signal });
     for await (const { entry } of allEntries(log, RECORD_ENTRIES, {
       from: snapshot?.next,
@@ -366,8 +378,12 @@ export class AnomalyMonitor implements AsyncDisposable {
       const { raised, repeated } = detector.takeChanges();
       for (const finding of [...raised, ...repeated]) {
         const isSilent = isHistory || this.#settings?.signals[finding.signal] === 'off';
+        const known = this.#records.get(finding.id);
+        // A replay may lack the pattern, and the recorded match must not outlast it.
+        const pattern = matchedPattern(known?.expected);
+        if (pattern !== undefined) finding.pattern = pattern;
         if (!isSilent) this.#pending.add(finding);
-        else if (this.#records.get(finding.id) === undefined) detector.acknowledge(finding.id);
+        else if (known === undefined) detector.acknowledge(finding.id);
       }
       const losses = this.#countLosses();
       if (losses > this.#losses && !isHistory)
@@ -429,12 +445,15 @@ export class AnomalyMonitor implements AsyncDisposable {
   async #saveIfDue(): Promise<void> {
     const { snapshotFile, now, log } = this.#options;
     const { next } = this.#feed;
+    const peers = [...(this.sharing?.known ?? [])];
+    this.#hasAdopted ||= peers.length > this.#savedPeers;
     const interval = this.#hasAdopted
       ? SAVE_MS_PER_WORKLOAD * this.#detector.status().workloads
       : SAVE_INTERVAL_MS;
     if ((next === this.#saved.next && !this.#hasAdopted) || performance.now() - this.#saved.at < interval)
       return;
     this.#hasAdopted = false;
+    this.#savedPeers = peers.length;
     this.#saved = { next, at: performance.now() };
     await saveSnapshot(snapshotFile, this.#reader, {
       next,
@@ -443,6 +462,7 @@ export class AnomalyMonitor implements AsyncDisposable {
       records: this.#records.all(),
       detector: this.#detector.exportState(),
       expected: this.patterns.exportState(now()),
+      peers,
     }).catch((error: unknown) =>
       log('warn', 'cannot save the anomaly snapshot', { error: messageOf(error) }),
     );

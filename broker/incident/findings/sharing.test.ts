@@ -103,3 +103,26 @@ test("a broker learns from its only peer's last heartbeat", () => {
   settle();
   expect([b.sharing.unread(), b.use(9), b.use(9, { key: 'new' })]).toEqual([[], [], ['first-use']]);
 });
+
+test('brokers that knew different networks know them all', () => {
+  const { start, settle } = cluster('a', 'b', 'c');
+  const brokers = ['a', 'b', 'c'].map(start);
+  const peers = Array.from({ length: 60 }, (_, i) => `203.0.${i}.1`);
+  for (const [i, peer] of peers.entries()) brokers[i % 3].use(1, { peer });
+  settle();
+  for (const { use } of brokers) expect(peers.flatMap((peer) => use(9, { peer }))).toEqual([]);
+});
+
+test.each([
+  [10, ['unusual-rate']],
+  [1000, []],
+])("an idle broker's peak fades while another serves %i requests a day", (count, signals) => {
+  const { start, settle } = cluster('a', 'b');
+  const [a, b] = ['a', 'b'].map(start);
+  a.use(1, { operation: 'sign', count: 1000 });
+  for (let day = 9; day < 100; day++) {
+    settle();
+    expect(b.use(day, { operation: 'sign', count })).toEqual([]);
+  }
+  expect(b.use(100, { operation: 'sign', count: 2500 })).toEqual(signals);
+});

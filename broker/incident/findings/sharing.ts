@@ -28,6 +28,8 @@ const summarySchema = z.object({
 const reportSchema = summarySchema.extend({
   run: z.string(),
   head: z.number(),
+  /** False until the broker has loaded its snapshot and can merge pages. */
+  isReading: z.boolean(),
   /** By a peer's run, the number of its last change that was merged. */
   read: z.record(z.string(), z.number()),
   page: z.object({ after: z.number(), last: z.number(), items: z.array(itemSchema) }),
@@ -44,6 +46,8 @@ interface Source {
 }
 
 export class BaselineSharing {
+  /** The peers whose baselines this broker has, also from before its restart. */
+  readonly known: Set<string> = new Set();
   readonly #cluster: SharingCluster;
   readonly #source: Source;
   readonly #run = randomUUID();
@@ -69,11 +73,12 @@ export class BaselineSharing {
   }
 
   /** Merges the peers' pages, and sends a heartbeat early if a peer has something new to read. */
-  exchange(): void {
+  exchange(isReady: boolean): void {
     for (const peer of this.#cluster.peers()) this.#read(peer);
-    const state = JSON.stringify([this.#head, this.#slowest(), this.#positions()]);
-    if (state !== this.#announced) this.#cluster.announce();
+    const state = JSON.stringify([isReady, this.#head, this.#slowest(), this.#positions()]);
+    if (state === this.#announced) return;
     this.#announced = state;
+    this.#cluster.announce();
   }
 
   summaries(): (Summary & Peer)[] {
@@ -88,12 +93,13 @@ export class BaselineSharing {
     return this.#cluster
       .peers()
       .filter(({ origin, silentMs }) => Number.isFinite(silentMs) && !this.#synced.has(origin))
+      .filter(({ origin, isLive }) => isLive || !this.known.has(origin))
       .filter(({ origin, isLive }) => isLive || !this.#peers.has(origin) || this.#synced.size === 0);
   }
 
-  /** True while a live peer is sending its baselines for the first time. */
-  get isReceiving(): boolean {
-    return this.unread().some(({ origin, isLive }) => isLive && this.#peers.has(origin));
+  /** Returns the summaries of the live peers that are sending their baselines for the first time. */
+  senders(): Summary[] {
+    return this.unread().flatMap(({ origin, isLive }) => (isLive && this.#peers.get(origin)?.report) || []);
   }
 
   /** True while a live peer has changes left to read. */
@@ -119,7 +125,7 @@ export class BaselineSharing {
     if (page.last > read && merged !== before?.merged) this.#source.merge(origin, startedAt, page.items);
     if (page.after <= read) read = Math.max(read, page.last);
     this.#peers.set(origin, { raw, report, read, merged });
-    if (isReady && read >= head) this.#synced.add(origin);
+    if (isReady && read >= head) for (const set of [this.#synced, this.known]) set.add(origin);
   }
 
   #positions(): Report['read'] {
@@ -135,7 +141,7 @@ export class BaselineSharing {
       );
     return Math.min(
       this.#head,
-      ...reports.filter(({ isReady }) => isReady).map(({ read }) => read[this.#run] ?? 0),
+      ...reports.filter(({ isReading }) => isReading).map(({ read }) => read[this.#run] ?? 0),
     );
   }
 
@@ -144,6 +150,7 @@ export class BaselineSharing {
       ...this.#source.summary(),
       run: this.#run,
       head: this.#head,
+      isReading: this.#announced !== '',
       read: this.#positions(),
       page: this.#page(),
     };

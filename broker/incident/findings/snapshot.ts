@@ -25,6 +25,8 @@ export interface Snapshot {
   readonly detector: DetectorState;
   /** Absent in a snapshot of version 0.2.0. */
   readonly expected?: PatternState;
+  /** The peers whose baselines are included. */
+  readonly peers?: readonly string[];
 }
 
 type Log = Pick<LogReader, 'origin' | 'size' | 'rootAt'>;
