@@ -25,6 +25,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'tokens accept': 'needs another token under a known label',
   'findings show': 'needs a finding',
   'findings acknowledge': 'needs a finding',
+  'findings unexpect': 'needs the id of a pattern',
   'policy propose': 'needs governance',
   'policy stage': 'needs a cluster',
   'policy abort': 'needs a cluster',
