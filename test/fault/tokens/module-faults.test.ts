@@ -91,6 +91,8 @@ describe.each(CODES)('%s', (code) => {
       expect(failed(outcomes)).toEqual([]);
       module.heal();
       await all.recovered();
+      // Two failures can open the circuit breaker, whose probe would then take the next case's fault.
+      await serves(0);
     });
   });
 
