@@ -112,6 +112,7 @@ export class Retention {
         storage,
         publisher,
         () => !this.#isStopped && compression === publisher.files.compression,
+        onWarning,
       );
       this.#backfilled = compression;
     } catch (error) {

@@ -124,9 +124,10 @@ async function copyLogAndFiles(
   for (const tile of tilesOf(parseTreeHead(Buffer.from(head).toString()).treeSize, prunedBefore)) {
     const path = tilePath(tile);
     const bytes = await requireTile(filesIn(log), tile);
-    if (isFullBundle(path) && (await log.identify(path)) === undefined)
-      await copy.ifPresent('log', log, path + ZSTD_SUFFIX);
-    else await copy.put(`log/${path}`, bytes);
+    const isCompressed = isFullBundle(path) && (await log.identify(path)) === undefined;
+    // Pruning may have removed the file since it was read.
+    if (!(isCompressed && (await copy.ifPresent('log', log, path + ZSTD_SUFFIX))))
+      await copy.put(`log/${path}`, bytes);
   }
   const evidence = (await pathsIn(log, EVIDENCE)).filter((path) => EVIDENCE_FILE.test(path));
   for (const path of ['format', snapshotPath(prunedBefore), ...evidence, ...more])

@@ -141,3 +141,13 @@ it('reports a changed entry in an intact frame as tampering', async () => {
   aged.storage.tamper(`${SECOND}.zst`, () => zstdCompressSync(changed));
   expect((await check()).verdict).toBe('changed');
 });
+
+it('leaves a damaged bundle as it is', async () => {
+  restart(original);
+  const log = await aged.reopen();
+  await log.publish();
+  aged.storage.tamper(SECOND, (bytes) => bytes.fill(bytes[100]! ^ 1, 100, 101));
+  log.retention.setCompression({ claimFormat: () => Promise.resolve() });
+  await log.retention.run();
+  expect(bundles()).toEqual(expect.arrayContaining([SECOND, 'tile/entries/002.zst']));
+});
