@@ -147,7 +147,15 @@ function subjectOf(id: string, freezes: readonly Change[]) {
   const [kind = '', name = ''] = id.split(/ (.*)/s);
   const [frozen, last] = [freezes.find((one) => one.kind === 'freeze'), freezes.at(-1)];
   const unfrozen = last?.kind === 'unfreeze' ? citationOf(last) : undefined;
-  return { kind, name, frozen: frozen && citationOf(frozen), unfrozen, changedAt: last?.time };
+  const again = freezes.findLast((one, i) => one.kind === 'freeze' && freezes[i - 1]?.kind === 'unfreeze');
+  return {
+    kind,
+    name,
+    frozen: frozen && citationOf(frozen),
+    frozenAgain: again && citationOf(again),
+    unfrozen,
+    changedAt: last?.time,
+  };
 }
 
 function unknownReference(reference: string, gaps: readonly string[]): CliError {
@@ -265,7 +273,7 @@ async function assessSubjects(
     used.includes(key) || known.some(({ name }) => name.startsWith(`${key}@`));
   const held = known.filter(({ kind, name }) => kind === 'token' || (kind === 'key' && !isCovered(name)));
   // Versions that were created after the freeze are replacements.
-  const frozen = held.map((one) => one.frozen);
+  const frozen = held.map((one) => one.frozenAgain ?? one.frozen);
   await assess(suspectsOf(held), frozen);
   return { impact: reports, usesBefore };
 }

@@ -1,21 +1,34 @@
 /** States the worst news of the periodic report's period, and whether it is contained. */
 
 import { firstEntries } from '../../audit/query/queries.ts';
+import { METHODS } from '../../proto/methods.ts';
 import type { ClosedPeriod } from '../document/activity.ts';
-import type { Change, Finding, Logs } from './log-records.ts';
+import { type Change, changesOf, type Finding, findingsOf, type Logs } from './log-records.ts';
 
 interface Headline {
   readonly tone: 'bad' | 'warning' | 'good';
   readonly text: string;
 }
 
-/** @param changes reaches to the present, so that a later freeze or unfreeze counts */
-export async function headlineOf(
-  logs: Logs,
-  period: ClosedPeriod,
-  findings: readonly Finding[],
-  changes: readonly Change[],
-): Promise<Headline> {
+const NEWS = {
+  anyOf: [
+    { kind: ['freeze', 'unfreeze'] },
+    {
+      operation: [
+        'anomaly.update',
+        'Admin.CompromiseKeyVersion',
+        ...METHODS.flatMap(({ name }) => (name.startsWith('Acknowledge') ? `Admin.${name}` : [])),
+      ],
+    },
+  ],
+};
+
+/** Reads beyond the period: an earlier finding can still be open, and a later freeze can contain it. */
+export async function headlineOf(logs: Logs, period: ClosedPeriod): Promise<Headline> {
+  const changes = (await changesOf(logs, NEWS)).filter(({ outcome }) => outcome === 'done');
+  const findings = (await findingsOf(logs, changes, { until: period.until })).filter(
+    ({ acknowledged }) => !acknowledged || acknowledged.time >= period.since,
+  );
   const subjectOf = ({ detail }: Change) => `${detail.what} ${detail.whom}`;
   const latest = new Map(
     changes.filter(({ kind }) => kind.endsWith('freeze')).map((one) => [subjectOf(one), one.kind]),
@@ -41,7 +54,13 @@ export async function headlineOf(
   const compromised = own
     .filter((one) => one.operation === 'Admin.CompromiseKeyVersion')
     .map(({ key, version }) => (version ? `${key}@${version}` : `${key}`));
-  const frozen = own.filter(({ kind }) => kind === 'freeze').map(subjectOf);
+  const frozen = changes
+    .filter(({ kind, time }) => kind.endsWith('freeze') && time < period.until)
+    // A stolen credential stays frozen, so that is news only once.
+    .filter(
+      (one) => one.time >= period.since || (one.detail.what !== 'credential' && isFrozen(subjectOf(one))),
+    )
+    .map(subjectOf);
   const news = [
     sentence('Marked compromised', compromised),
     sentence('Confirmed misuse', described(misuse)),

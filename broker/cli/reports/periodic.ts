@@ -60,7 +60,7 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod) {
     notes.push(
       `Refused requests include ${own} for ${OWN_CALLS.join(', ')}, which reports and the console also call.`,
     );
-  const headline = await headlineOf(logs, period, current.findings, changes);
+  const headline = await headlineOf(logs, period);
   const gaps = await gapsOf(logs, period);
   // A gap of both periods, such as a scope, still allows a comparison of the visible parts.
   const missing = [...startsAfter(since), ...(await gapsOf(logs, earlier, false))];

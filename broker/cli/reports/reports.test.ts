@@ -455,3 +455,31 @@ it('the periodic report leads with a notice that became an alert, and says wheth
   await append('unfreeze', 'Admin.Unfreeze', { what: 'workload', whom: THIEF });
   expect((await headline()).text).toMatch(/Not contained.*unfrozen since/);
 });
+
+it('the periodic report leads with an alert, a freeze or misuse that began before its period', async () => {
+  const id = await finding(THIEF, 'decoy', now(), 'canary');
+  await freeze('INC-12');
+  async function nextWeek(during?) {
+    fixture.clock.jump(7 * DAY);
+    const since = now();
+    await during?.();
+    pass(MINUTE);
+    return (await gatherPeriod(logs(), { since, until: now() })).headline;
+  }
+  expect((await nextWeek()).text).toMatch(/^Open alerts \(1\).*Still frozen/);
+  const confirm = () => admin('AcknowledgeAnomalies', { ids: [id], misuse: true });
+  expect((await nextWeek(confirm)).text).toMatch(/^Confirmed misuse/);
+  await unfreeze('redeployed');
+  expect((await nextWeek()).tone).toBe('good');
+});
+
+it("the incident report counts a key's uses between two freezes", async () => {
+  const key = { what: 'key', whom: 'payments/jwt' };
+  const lift = () => admin('Unfreeze', { ...key, why: 'INC-12' }, { kind: 'unfreeze' });
+  const hold = () => freeze('INC-12', {}, key);
+  for (const step of [use, hold, lift, use, hold]) {
+    await step();
+    pass(MINUTE);
+  }
+  expect((await incident()).impact).toMatchObject([{ uses: 2 }]);
+});

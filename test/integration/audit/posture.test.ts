@@ -87,3 +87,11 @@ it('exits with code 5 if the role cannot read the keys', async () => {
     { result: 'unknown' },
   ]);
 });
+
+it('exits with code 1 for a new failure in an incomplete report', async () => {
+  const { err } = await run(
+    'audit posture --baseline posture.json --certificate pki/reader.crt --private-key pki/reader.key',
+    1,
+  );
+  expect(err).toMatch(/new failures.*rule-limit of open.*incomplete/s);
+});

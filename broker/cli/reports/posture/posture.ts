@@ -18,7 +18,7 @@ export function addAuditPosture(audit: Command, context: CliContext): void {
     .command('posture')
     .summary('check whether the deployment has become less safe')
     .description(
-      'Check the controls of the policy, the keys and the audit log. With --baseline, exit code 1 for a failure that the baseline lacks. Exit code 5 if the report is incomplete.',
+      'Check the controls of the policy, the keys and the audit log. With --baseline, exit code 1 for a failure that the baseline lacks. Otherwise exit code 5 if the report is incomplete.',
     )
     .option('--baseline <file>', 'an earlier report in JSON, whose failures are accepted')
     .addOption(alsoOption())
@@ -39,12 +39,20 @@ export function addAuditPosture(audit: Command, context: CliContext): void {
               : parseBaseline(await readTextFile(context, file, MAX_BASELINE_BYTES), file, origins);
           return postureReport(await collectPosture(context, logs, Date.now()), baseline);
         });
-        await writeReport(context, flags, report, postureDocument(report));
         const names = report.changes?.newFailures.map(({ check, subject }) => `${check} of ${subject}`) ?? [];
+        // A gap can last for months, and must not hide a new failure.
+        const gaps = await writeReport(context, flags, report, postureDocument(report)).then(
+          () => '',
+          (error: unknown) => {
+            if (names.length === 0 || !(error instanceof CliError) || error.exitCode !== EXIT.incomplete)
+              throw error;
+            return `; ${error.message}`;
+          },
+        );
         if (names.length > 0)
           throw new CliError(
             EXIT.failed,
-            printable(`new failures (${names.length}): ${names.slice(0, MAX_NAMED).join(', ')}`),
+            printable(`new failures (${names.length}): ${names.slice(0, MAX_NAMED).join(', ')}${gaps}`),
             {
               advice: `fix them, or accept the risk with a new baseline: ${lastmile`audit posture --out posture.json`}`,
             },
