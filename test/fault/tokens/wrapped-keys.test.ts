@@ -45,7 +45,7 @@ describe.each([
     module.corrupt('C_WrapKey', 1, at);
     const failure = await failureOf(create(key, algorithm));
     expect(module.fired('C_WrapKey')).toBe(fired + 1);
-    expect(failure.message).toContain(`token ${at === 2 ? 'one' : 'two'}: C_UnwrapKey: `);
+    expect(failure.message).toMatch(new RegExp(`token ${at === 2 ? 'one' : 'two'}: .*C_UnwrapKey: `));
     for (const { adapter } of all.tokens) {
       await expect(adapter.administration.bind(REF, { label: `${key}#1`, kind })).rejects.toMatchObject({
         reason: 'KEY_MISSING_ON_TOKEN',

@@ -43,7 +43,11 @@ export async function sharedRelease(): Promise<string> {
   try {
     cloneInto(clone);
     // Not through bootstrap.sh: after a change to the lockfile, its `npm ci` would empty the linked node_modules.
-    await done(['sh', '-c', 'umask 022; node deploy/release/main.ts package'], process.env, clone);
+    await done(
+      ['sh', '-c', 'umask 022; node deploy/release/main.ts package'],
+      { ...process.env, INIT_CWD: clone },
+      clone,
+    );
     // Another file's tests may have made one meanwhile.
     if (!existsSync(shared)) renameSync(join(clone, 'release'), shared);
   } catch (error) {
