@@ -201,7 +201,8 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
     const tool =
       'lastmile-agent exec --as shipping --certificates certs -- pkcs11-tool --module "$PKCS11_MODULE_PATH"';
     const listed = await setup.run(`${tool} --list-objects`);
-    expect(listed).toMatchObject({ code: 0, printed: expect.stringMatching(/^Using slot 0 .*\n$/) });
+    expect(listed).toMatchObject({ code: 0, printed: expect.stringContaining('matches no key version') });
+    expect(listed.printed.replace(/^.*matches no key version.*\n/gm, '')).toMatch(/^Using slot 0 .*\n$/);
     const signed = await setup.run(
       `${tool} --sign --mechanism ECDSA --id ${idOf('billing/release-ec')} --input-file release-ec.csr`,
     );
