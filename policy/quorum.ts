@@ -25,6 +25,14 @@ export interface Approver {
   /** The ID with which the approver calls Approvals. `alsoRequestsAs` matches the same person's other identities. */
   readonly spiffeId: string | undefined;
   readonly alsoRequestsAs: readonly string[];
+  readonly alsoActsAs?: readonly ActorLink[];
+}
+
+/** Identifies an approver in an issuer's tokens, such as by GitHub's `actor_id`. */
+export interface ActorLink {
+  readonly issuer: string;
+  readonly claim: string;
+  readonly value: string;
 }
 
 export interface Quorum {
@@ -42,6 +50,8 @@ export interface Quorum {
   readonly withoutPresence: boolean;
   /** `act` approves exactly this request. `rule` is a standing grant for any request that the rule allows. */
   readonly covers: 'act' | 'rule';
+  /** The claims whose values approvers sign and every use must have, sorted. */
+  readonly bind?: readonly string[];
   /** Marks a break-glass rule, whose use is flagged in the audit log, metrics and webhooks. */
   readonly emergency: boolean;
 }

@@ -44,6 +44,7 @@ type QuorumFields = GovernanceDocument & {
   readonly blind?: boolean;
   readonly presence?: 'required' | 'none';
   readonly covers?: 'act' | 'rule';
+  readonly bind?: readonly string[] | undefined;
   readonly emergency?: boolean;
 };
 
@@ -82,6 +83,7 @@ export class ApproverDirectory {
       keys: one.keys.map((key, i) => loadKey(key, [...path, 'keys', i], report)),
       spiffeId: one.spiffeId,
       alsoRequestsAs: one.alsoRequestsAs ?? [],
+      ...(one.alsoActsAs && { alsoActsAs: one.alsoActsAs }),
     };
   }
 
@@ -102,6 +104,7 @@ export class ApproverDirectory {
       blind: fields.blind ?? false,
       withoutPresence: fields.presence === 'none',
       covers: fields.covers ?? 'act',
+      ...(fields.bind && { bind: [...new Set(fields.bind)].sort() }),
       emergency: fields.emergency ?? false,
     };
   }

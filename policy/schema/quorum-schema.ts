@@ -32,6 +32,14 @@ const approverKey = z
   })
   .describe("An approver's public key. Never include a private key.");
 
+const claimName = z.string().min(1).max(128);
+
+const actorLink = z.strictObject({
+  issuer: z.string().min(1).max(128).describe('The name of an issuer in the broker configuration.'),
+  claim: claimName.describe('A recorded claim that identifies a person, such as `actor_id`.'),
+  value: z.string().min(1).max(256).describe("The approver's value of the claim. Quote a number."),
+});
+
 export const approver = z.strictObject({
   id: id.describe(
     'Identifies the approver in the audit log and in approval requests. Choose a name that reveals no personal data.',
@@ -53,6 +61,14 @@ export const approver = z.strictObject({
     .optional()
     .describe(
       'Patterns for other SPIFFE IDs of the same person. The approver cannot approve requests from them.',
+    ),
+  alsoActsAs: z
+    .array(actorLink)
+    .min(1)
+    .max(16)
+    .optional()
+    .describe(
+      "The same person's accounts at token issuers. The approver's vote does not count for a run that such an account started.",
     ),
   description: z.string().max(1024).optional().describe('A free-text description.'),
 });
@@ -113,6 +129,14 @@ export const quorum = z
       .default('act')
       .describe(
         '`act` approves exactly this request. `rule` is a standing grant for any request of this workload under the rule, limited by `uses` and `within`.',
+      ),
+    bind: z
+      .array(claimName)
+      .min(1)
+      .max(16)
+      .optional()
+      .describe(
+        'Recorded claims of the requester, such as `[repository, ref, sha, run_id]`. Approvers sign their values, and only requests with the same values can use the approval.',
       ),
     emergency: z
       .boolean()

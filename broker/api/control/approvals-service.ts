@@ -181,6 +181,8 @@ function wireApproval(view: ApprovalView): object {
     why: view.why,
     reason: view.reason,
     closedBy: view.closedBy,
+    claims: view.claims,
+    digest: view.digest,
     emergency: quorum.emergency,
     leafIndex: view.openedLeaf,
   };

@@ -23,6 +23,8 @@ export interface ApprovalRequest {
   readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
   /** The requester's own, unverified description of the use. Absent if it gave none. */
   readonly context?: RequestContext;
+  /** The verified claims that every use must have, by name. Present only if the rule sets `bind`. */
+  readonly bound?: Readonly<Record<string, string>>;
   /** For example `sign`, `Admin.CreateKey` or `policy.activate`. */
   readonly operation: string;
   /** The key name, or empty if the operation has no key. */
@@ -176,10 +178,11 @@ export function asApprovalRequest(value: unknown): ApprovalRequest {
 
 function isAct(value: unknown): value is ApprovalRequest {
   if (!isRecord(value)) return false;
-  const { onBehalfOf, context, ...always } = value;
+  const { onBehalfOf, context, bound, ...always } = value;
   if (Object.keys(always).sort().join() !== MEMBERS.join()) return false;
   if (onBehalfOf !== undefined && !isDelegation(onBehalfOf)) return false;
   if (context !== undefined && !isContext(context)) return false;
+  if (bound !== undefined && !isBound(bound)) return false;
   const texts = ['origin', 'requester', 'operation', 'key', 'algorithm', 'rule', 'authority', 'nonce'];
   return (
     value['v'] === 1 &&
@@ -197,6 +200,11 @@ function isAct(value: unknown): value is ApprovalRequest {
 function isContext(value: unknown): boolean {
   const fields = contextEntries(contextOf(value)).length;
   return fields > 0 && fields === Object.keys(value as object).length;
+}
+
+function isBound(value: unknown): boolean {
+  const values = isRecord(value) ? Object.values(value) : [];
+  return values.length > 0 && values.every((one) => typeof one === 'string');
 }
 
 function isDelegation(value: unknown): boolean {

@@ -25,6 +25,8 @@ export interface UseReport {
   readonly onBehalfOf?: { readonly subject?: unknown; readonly priorActors?: unknown } | undefined;
   /** Undefined means that the request had no context. */
   readonly context?: RequestContext | undefined;
+  /** The requester's values of the claims that the rule binds. */
+  readonly bound?: ApprovalRequest['bound'] | undefined;
   readonly operation: string | undefined;
   /** Empty if the operation has no key. */
   readonly key: string | undefined;
@@ -98,6 +100,7 @@ const PARTS: {
   requester: ({ requester }, use) => same(requester, use.requester),
   onBehalfOf: (act, use) => same(chainOf(act), chainOf(use)),
   context: (act, use) => (isSameContext(act.context, use.context) ? undefined : 'other'),
+  bound: ({ bound }, use) => bound && same(canonicalize(bound), use.bound && canonicalize(use.bound)),
   // For a standing grant, the rule restricts the operation, version and algorithm.
   operation: (act, use) => (isGrant(act) ? undefined : same(act.operation, use.operation)),
   key: ({ key }, use) => same(key, use.key),

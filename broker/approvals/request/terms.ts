@@ -24,6 +24,7 @@ export type ApprovalTerms = Pick<
   | 'requester'
   | 'onBehalfOf'
   | 'context'
+  | 'bound'
   | 'operation'
   | 'key'
   | 'version'

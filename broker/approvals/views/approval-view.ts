@@ -38,6 +38,10 @@ export interface ApprovalView {
   readonly used: number;
   /** The requester's justification, or empty. It is not signed. */
   readonly why: string;
+  /** The opening request's recorded claims and measurements. Only those in `act.bound` are signed. */
+  readonly claims?: Readonly<Record<string, string>> | undefined;
+  /** A bare digest, in hex. Viewers check it against the signed hash. */
+  readonly digest?: string | undefined;
   /** RFC 3339. */
   readonly openedAt: string;
   /** Why the approval was closed, and by whom: an approver's id, the requester's SPIFFE ID or `lastmile`. */

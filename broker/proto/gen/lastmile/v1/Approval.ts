@@ -19,6 +19,8 @@ export interface Approval {
   'emergency'?: (boolean);
   'leafIndex'?: (number | string | Long);
   'why'?: (string);
+  'claims'?: ({[key: string]: string});
+  'digest'?: (string);
 }
 
 export interface Approval__Output {
@@ -37,4 +39,6 @@ export interface Approval__Output {
   'emergency': (boolean);
   'leafIndex': (number);
   'why': (string);
+  'claims': ({[key: string]: string});
+  'digest': (string);
 }
