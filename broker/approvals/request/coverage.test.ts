@@ -70,6 +70,7 @@ const OTHER: { readonly [Part in keyof ApprovalRequest]-?: Required<ApprovalRequ
   requester: 'spiffe://example.org/ns/treasury/sa/settle2',
   onBehalfOf: { subject: 'spiffe://example.org/people/anna', priorActors: [] },
   context: { ticket: 'REL-1' },
+  bound: { sha: 'abc' },
   operation: 'sign-jwt',
   key: 'treasury/other',
   version: 3,
@@ -86,7 +87,10 @@ const parts = Object.keys(OTHER) as (keyof ApprovalRequest)[];
 
 /** What a use can fail to tell; of the act itself nothing has to be told. */
 const UNTOLD: {
-  readonly [Part in Exclude<keyof ApprovalRequest, 'v' | 'onBehalfOf' | 'context'>]-?: Partial<UseReport>;
+  readonly [Part in Exclude<
+    keyof ApprovalRequest,
+    'v' | 'onBehalfOf' | 'context' | 'bound'
+  >]-?: Partial<UseReport>;
 } = {
   origin: { origin: undefined },
   requester: { requester: undefined },

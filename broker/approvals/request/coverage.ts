@@ -100,7 +100,7 @@ const PARTS: {
   requester: ({ requester }, use) => same(requester, use.requester),
   onBehalfOf: (act, use) => same(chainOf(act), chainOf(use)),
   context: (act, use) => (isSameContext(act.context, use.context) ? undefined : 'other'),
-  bound: ({ bound }, use) => bound && same(canonicalize(bound), use.bound && canonicalize(use.bound)),
+  bound: ({ bound }, use) => bound && same(canonicalize(bound), canonicalize(use.bound ?? {})),
   // For a standing grant, the rule restricts the operation, version and algorithm.
   operation: (act, use) => (isGrant(act) ? undefined : same(act.operation, use.operation)),
   key: ({ key }, use) => same(key, use.key),
