@@ -21,7 +21,9 @@ import {
 } from './refusals.ts';
 import { approvalDocument, approvalId, approvalTimestamp } from './request/approval-request.ts';
 import type { ApprovalRequirement } from './request/approval-requirement.ts';
+import { encodeQuorumColumn, openingFactsOf } from './request/opening-facts.ts';
 import { type ApprovalTerms, buildApprovalRequest, requestKeyOf } from './request/terms.ts';
+import { checkOwnRun } from './request/verified-claims.ts';
 import { meetsQuorum } from './signatures/tally.ts';
 import { VOIDED_OUTCOME } from './validity.ts';
 import type { VoteCheck } from './vote-check.ts';
@@ -50,7 +52,7 @@ export class ApprovalRequests {
     await endings.followPolicy();
     const terms = validity.terms(petition);
     validity.now();
-    const requestKey = requestKeyOf(terms);
+    const requestKey = this.#requestKey(terms, petition);
     // An identical request may open an approval while the old one closes, so check again in the turn that opens.
     for (let open = approvals.findByRequest(requestKey); open !== undefined; ) {
       const ending = validity.due(open);
@@ -59,6 +61,28 @@ export class ApprovalRequests {
       open = approvals.findByRequest(requestKey);
     }
     return this.#opening.get(requestKey) ?? this.#open(requestKey, terms, petition);
+  }
+
+  /**
+   * Runs of different actors can share an approval. If its quorum depends on the vote of this run's actor, the run gets a
+   * separate one: nobody would be asked to vote on the shared approval again.
+   */
+  #requestKey(terms: ApprovalTerms, { claimSets }: ApprovalRequirement): string {
+    const { approvals, votes, policy } = this.#options;
+    const sharedKey = requestKeyOf(terms);
+    if (!claimSets?.length) return sharedKey;
+    const actors = [...policy().approvers.values()].filter((one) => checkOwnRun(one, claimSets));
+    if (actors.length === 0) return sharedKey;
+    const ownKey = requestKeyOf(
+      terms,
+      actors.map(({ id, alsoActsAs }) => [id, alsoActsAs]),
+    );
+    const shared = approvals.findByRequest(sharedKey);
+    const dependsOnActor =
+      shared !== undefined &&
+      meetsQuorum(votes.counting(shared, shared.quorum), shared.quorum) &&
+      !meetsQuorum(votes.counting(shared, shared.quorum, claimSets), shared.quorum);
+    return dependsOnActor || approvals.findByRequest(ownKey) !== undefined ? ownKey : sharedKey;
   }
 
   #open(requestKey: string, terms: ApprovalTerms, petition: ApprovalRequirement): Promise<string> {
@@ -91,12 +115,13 @@ export class ApprovalRequests {
     });
     const document = approvalDocument(act);
     const id = approvalId(document);
+    const facts = openingFactsOf(petition, act.content);
     const row = {
       id,
       requestKey,
       act: document,
       catalogEntry: petition.catalogEntry,
-      quorum: JSON.stringify(quorum),
+      quorum: encodeQuorumColumn(quorum, facts),
       why: petition.why ?? '',
       openedAt: now,
       notAfter: Date.parse(act.notAfter),
@@ -104,7 +129,7 @@ export class ApprovalRequests {
     const attachment = terms.content.kind === 'attached' ? petition.attachment : undefined;
     if (others !== undefined) {
       // In a cluster the audit entry comes first: peers could not tell a write in progress from a crashed one.
-      const leaf = await appendApprovalEntry(audit, openDraft(id, act, quorum));
+      const leaf = await appendApprovalEntry(audit, openDraft(id, act, quorum, facts));
       const first = await others.publish(row, attachment, leaf, notices.row(id, 'opened', now));
       if (first !== id) quota.uncountRequest(terms, now);
       return first;
@@ -116,7 +141,7 @@ export class ApprovalRequests {
       quota.uncountRequest(terms, now);
       throw failure;
     }
-    const openedLeaf = await appendApprovalEntry(audit, openDraft(id, act, quorum));
+    const openedLeaf = await appendApprovalEntry(audit, openDraft(id, act, quorum, facts));
     // The audit entry is durable, so the approval is open even if this write fails. The write is retried until it
     // succeeds, and the saved log position waits for it: otherwise the next startup would discard the row as
     // unfinished.
@@ -138,7 +163,7 @@ export class ApprovalRequests {
     if (open === undefined) return { id, isApproved: false };
     await votes.verify(open);
     const quorum = petition.allowance.quorum!;
-    return { id, isApproved: meetsQuorum(votes.counting(open, quorum), quorum) };
+    return { id, isApproved: meetsQuorum(votes.counting(open, quorum, petition.claimSets), quorum) };
   }
 
   async isApproved(petition: ApprovalRequirement): Promise<boolean> {
@@ -154,12 +179,12 @@ export class ApprovalRequests {
       if (error instanceof Failure) return false;
       throw error;
     }
-    const open = approvals.findByRequest(requestKeyOf(terms));
+    const open = approvals.findByRequest(this.#requestKey(terms, petition));
     return (
       open !== undefined &&
       approvals.stands(open) &&
       validity.due(open) === undefined &&
-      meetsQuorum(votes.counting(open, quorum), quorum)
+      meetsQuorum(votes.counting(open, quorum, petition.claimSets), quorum)
     );
   }
 

@@ -58,7 +58,7 @@ export class Entitlement {
     const withinMs = Date.parse(act.notAfter) - Date.parse(act.notBefore);
     if (approvalDocument(act) !== open.row.act || withinMs > quorum.withinMs + 1000)
       throw approvalRequiredFailure(id, 'the request differs from the approved one');
-    const counting = votes.counting(open, quorum);
+    const counting = votes.counting(open, quorum, petition.claimSets);
     if (!meetsQuorum(counting, quorum))
       throw approvalRequiredFailure(id, describeQuorumProgress(open, counting));
     const { requester, operation, key, version, algorithm, content, allowance } = petition;
@@ -68,6 +68,7 @@ export class Entitlement {
       requester,
       onBehalfOf: petition.onBehalfOf,
       context: petition.context,
+      bound: terms.bound,
       operation,
       key,
       version,

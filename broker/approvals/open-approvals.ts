@@ -24,6 +24,7 @@ import {
   parseApprovalRequest,
   type VoteSignature,
 } from './request/approval-request.ts';
+import { decodeQuorumColumn, type OpeningFacts } from './request/opening-facts.ts';
 import { type ApprovalQuota, describeOutcome } from './request-quota.ts';
 import type { CastVote } from './signatures/tally.ts';
 
@@ -31,6 +32,7 @@ export interface OpenApproval {
   readonly row: NewApproval & Pick<ApprovalRow, 'openedLeaf'>;
   readonly act: ApprovalRequest;
   readonly quorum: Quorum;
+  readonly facts: OpeningFacts | undefined;
   /** True if the approval was announced as approved. Decisions never rely on this flag: they recount the votes. */
   isApproved: boolean;
   votes: readonly CastVote[];
@@ -207,7 +209,7 @@ export function approvalOf(
   return {
     row,
     act: parseApprovalRequest(row.act),
-    quorum: JSON.parse(row.quorum) as Quorum,
+    ...decodeQuorumColumn(row.quorum),
     isApproved: state === 'approved',
     votes: votes.flatMap(({ approver, key, signature, leaf, origin }) =>
       leaf === null

@@ -11,6 +11,7 @@ import { BOUNDS } from '../audit/entry/entry-format.ts';
 import type { ApprovalRow, ApprovalVoteRow } from '../state/tables/approval-rows.ts';
 import { numbersIn } from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
+import { decodeQuorumColumn, factsDigest } from './request/opening-facts.ts';
 
 const SNAPSHOT = { kind: 'log', operation: 'approvals.snapshot' } as const;
 /** Keeps one approval within one entry. Free use numbers beyond this limit count as spent after a restart. */
@@ -106,12 +107,13 @@ export async function readSnapshot(
 
 /** Hashes everything that startup would otherwise compare with the first `size` entries, except for the uses. */
 function digestOf(
-  { id, act, openedLeaf }: OpenApproval['row'],
+  { id, act, openedLeaf, quorum }: OpenApproval['row'],
   votes: readonly Pick<ApprovalVoteRow, 'leaf' | 'signature'>[],
   size: number,
 ): string {
   const cast = votes.flatMap(({ leaf, signature }) =>
     leaf !== null && leaf < size ? `${leaf} ${signature}` : [],
   );
-  return hash('sha256', JSON.stringify([id, act, openedLeaf, cast.sort()]), 'base64url');
+  const facts = factsDigest(decodeQuorumColumn(quorum).facts) ?? '';
+  return hash('sha256', JSON.stringify([id, act, openedLeaf, cast.sort()]) + facts, 'base64url');
 }

@@ -9,6 +9,7 @@ import type { ApprovalPolicy, ApproverKey, Quorum } from '../../policy/quorum.ts
 import { Failure } from '../common/errors/failure.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import type { VoteSignature } from './request/approval-request.ts';
+import type { ClaimSet } from './request/verified-claims.ts';
 import type { RelyingParty } from './signatures/passkey.ts';
 import {
   type CastVote,
@@ -16,6 +17,7 @@ import {
   checkApproverKey,
   countingVotes,
   type IsFrozen,
+  requestersOf,
   type TallyContext,
   voteKeyOf,
 } from './signatures/tally.ts';
@@ -62,18 +64,20 @@ export class VoteCheck {
     this.#verified.set(vote, verification);
   }
 
-  /** Returns the votes that currently count towards `quorum`, one per approver. */
-  counting({ votes, act }: Pick<OpenApproval, 'votes' | 'act'>, quorum: Quorum): readonly CastVote[] {
-    return countingVotes(votes, quorum, act, this.context(), (vote) => this.#verified.get(vote));
+  /** Returns the votes that currently count towards `quorum`, one per approver, for a use with the claims `user`. */
+  counting(open: OpenApproval, quorum: Quorum, user?: readonly ClaimSet[]): readonly CastVote[] {
+    return countingVotes(open.votes, quorum, requestersOf(open, user), this.context(), (vote) =>
+      this.#verified.get(vote),
+    );
   }
 
   /** Maps each vote's `voteKeyOf` key to the reason why it does not count, phrased with the approver as its subject. */
-  objections({ votes, act, quorum }: OpenApproval): ReadonlyMap<string, string | undefined> {
+  objections({ votes, act, quorum, facts }: OpenApproval): ReadonlyMap<string, string | undefined> {
     const context = this.context();
     return new Map(
       votes.map(({ approver, key, ...vote }) => [
         voteKeyOf(vote),
-        checkApproverEligibility(approver, quorum, act, context) ??
+        checkApproverEligibility(approver, quorum, requestersOf({ act, facts }), context) ??
           checkApproverKey(approver, key, quorum, context),
       ]),
     );

@@ -27,6 +27,7 @@ import {
   checkUserPresence,
   isSameKey,
   meetsQuorum,
+  requestersOf,
 } from './signatures/tally.ts';
 import { storedSignature } from './signatures/vote-signature.ts';
 import { VOIDED_OUTCOME } from './validity.ts';
@@ -72,7 +73,7 @@ export class VoteHandler {
       if (open.act.content.kind === 'attached')
         requireContent(id, await awaitStore(store.attachment(id)), proof);
       const context = votes.context();
-      const objection = checkApproverEligibility(person, open.quorum, open.act, context);
+      const objection = checkApproverEligibility(person, open.quorum, requestersOf(open), context);
       if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${objection}`);
       const { key, verification } = await votes.keyOf(person, signature, open);
       const kept = storedSignature(signature);

@@ -7,7 +7,7 @@ import { canonicalize } from '../audit/entry/canonical.ts';
 import { sha256Text } from '../keys/algorithms.ts';
 import type { Content } from './request-validation.ts';
 
-export type ContentForApprovers = Pick<ApprovalRequirement, 'content' | 'attachment'>;
+export type ContentForApprovers = Pick<ApprovalRequirement, 'content' | 'digest' | 'attachment'>;
 
 export const nothingToShow = (): ContentForApprovers => NO_CONTENT;
 const NO_CONTENT: ContentForApprovers = { content: { kind: 'not-shown', sha256: '', bytes: 0 } };
@@ -15,10 +15,14 @@ const NO_CONTENT: ContentForApprovers = { content: { kind: 'not-shown', sha256: 
 /** The size limit as JSON. Larger content is attached to the approval request instead of embedded. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 
-/** Shows a small, readable message as text, and attaches any other. A digest has nothing to show. */
+/** Shows a small, readable message as text, and attaches any other. A digest is shown in hex. */
 export function contentForApprovers({ kind, bytes }: Content): ContentForApprovers {
   const sha256 = sha256Text(bytes);
-  if (kind === 'digest') return { content: { kind: 'not-shown', sha256, bytes: bytes.length } };
+  if (kind === 'digest')
+    return {
+      content: { kind: 'not-shown', sha256, bytes: bytes.length },
+      digest: Buffer.from(bytes).toString('hex'),
+    };
   const text = asDisplayableText(bytes);
   const content: ApprovalContent | undefined =
     text === undefined ? undefined : { kind: 'message', text, sha256, bytes: bytes.length };

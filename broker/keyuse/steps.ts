@@ -45,6 +45,7 @@ import { MIN_FRESHNESS_MS } from '../../policy/load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
 import { hostOfPeer } from '../../policy/names/peer-address.ts';
 import { describeRuleDenial } from '../../policy/replay/explain.ts';
+import { claimSetsOf } from '../approvals/request/verified-claims.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import type { Attempt, AuditLog, DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
 import { isRetryableAdapterError, toFailure } from '../common/errors/adapter-failure.ts';
@@ -420,6 +421,7 @@ export class KeyUseSteps {
       petition: () => ({
         requester: caller.identity.spiffeId.id,
         onBehalfOf: circumstances.attested?.onBehalfOf,
+        claimSets: claimSetsOf(circumstances.attested),
         context: circumstances.context,
         operation,
         key,

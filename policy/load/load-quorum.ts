@@ -226,8 +226,9 @@ function checkDistinct(
   const keys = new Map<string, string>();
   const callers = new Map<string, string>();
   const credentials = new Map<string, string>();
+  const accounts = new Map<string, string>();
   const tenantOf = (id: string): string => document.tenants.find((tenant) => isIdOf(tenant, id))?.id ?? '';
-  for (const [i, { id, spiffeId }] of approvers.entries()) {
+  for (const [i, { id, spiffeId, alsoActsAs = [] }] of approvers.entries()) {
     const path = ['approvers', i];
     const duplicate = ids.get(id.toLowerCase());
     if (duplicate === id) report.refuse([...path, 'id'], `the id ${quoteSource(id)} is already used`);
@@ -239,6 +240,14 @@ function checkDistinct(
       if (other !== undefined)
         report.refuse([...path, 'spiffeId'], samePersonMessage(id, other, 'this SPIFFE ID'));
       else callers.set(spiffeId, id);
+    }
+    for (const [k, { issuer, claim, value }] of alsoActsAs.entries()) {
+      const holder = accounts.getOrInsert(
+        JSON.stringify([tenantOf(id), issuer, claim, value.toLowerCase()]),
+        id,
+      );
+      if (holder !== id)
+        report.refuse([...path, 'alsoActsAs', k], samePersonMessage(id, holder, 'this account'));
     }
     // Use the keys as written. `loadKey` has already reported any that do not parse.
     for (const [k, key] of (document.approvers[i]?.keys ?? []).entries()) {

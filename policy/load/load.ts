@@ -18,6 +18,7 @@ import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
 import { isIdOf, type Tenant } from '../tenant.ts';
 import { type ComposedPolicy, composePolicy, type PolicyFileNames } from '../tenants/compose.ts';
 import { checkIdentities } from '../tenants/load-tenants.ts';
+import { checkRunClaims } from './check-run-claims.ts';
 import { RuleCompactor } from './compact-rules.ts';
 import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
 import { type KnownNames, lintRules, rulesOverlap } from './lint-rules.ts';
@@ -163,6 +164,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     checkScopes(operators, report);
     checkSeparation(roles, rules, report);
     checkDryRunOverlap(rules, report);
+    checkRunClaims(rules, people.approvers, options.evidenceSources, report);
   }
   if (report.issues.length > 0) return refused(report.issues);
   warnOfUnguardedMethods(lifecycle, report);

@@ -20,6 +20,8 @@ export interface EvidenceSource extends Pick<AppraisedEvidence, 'kind' | 'issuer
   readonly claims: readonly string[];
   /** True if its JWTs identify delegating subjects. */
   readonly isForSubjects: boolean;
+  /** An OIDC issuer's `spiffe_id`. */
+  readonly idTemplate?: string;
 }
 
 /** A SPIFFE implementation inspects a workload before it issues an SVID to it. */

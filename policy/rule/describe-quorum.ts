@@ -3,7 +3,15 @@
 import { formatDuration } from '../names/duration.ts';
 import type { Quorum } from '../quorum.ts';
 
-export function describeQuorum({ approvals, groups, withinMs, uses, covers, emergency }: Quorum): string {
+export function describeQuorum({
+  approvals,
+  groups,
+  withinMs,
+  uses,
+  covers,
+  bind,
+  emergency,
+}: Quorum): string {
   const parts = [
     `${approvals} ${approvals === 1 ? 'approval' : 'approvals'} of ${groups.join(', ')}`,
     `within ${formatDuration(withinMs)}`,
@@ -12,6 +20,7 @@ export function describeQuorum({ approvals, groups, withinMs, uses, covers, emer
       : uses === 1
         ? []
         : [`for ${uses} uses of one request`]),
+    ...(bind === undefined ? [] : [`bound to ${bind.join(' + ')}`]),
     ...(emergency ? ['in an emergency'] : []),
   ];
   return parts.join(', ');

@@ -32,7 +32,7 @@ const approverKey = z
   })
   .describe("An approver's public key. Never include a private key.");
 
-const claimName = z.string().min(1).max(128);
+const claimName = z.string().regex(/^[!-z~]{1,192}$/, 'must be the name of a claim');
 
 const actorLink = z.strictObject({
   issuer: z.string().min(1).max(128).describe('The name of an issuer in the broker configuration.'),

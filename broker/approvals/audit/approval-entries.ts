@@ -2,8 +2,10 @@
 
 import type { ApproverKey } from '../../../policy/quorum.ts';
 import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
+import { BOUNDS } from '../../audit/entry/entry-format.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import type { ApprovalRequest, VoteSignature } from '../request/approval-request.ts';
+import { factsDigest, type OpeningFacts } from '../request/opening-facts.ts';
 import type { CastVote } from '../signatures/tally.ts';
 
 /** The caller, as authenticated by its connection. */
@@ -31,6 +33,7 @@ export const OPERATIONS = {
 export interface ApprovalDetail {
   readonly approval: string;
   readonly act?: unknown;
+  readonly facts?: OpeningFacts | string;
   readonly number?: number;
   readonly approver?: string;
   /** SPIFFE ID of the caller that submitted the vote or rejection. */
@@ -40,11 +43,16 @@ export interface ApprovalDetail {
   readonly why?: string;
 }
 
+/** Bytes reserved in a request's `detail` for the id, the member names and the source of a copy. */
+const FRAME_BYTES = 1024;
+
 export function openDraft(
   id: string,
   act: ApprovalRequest,
   quorum: { approvals: number; groups: readonly string[]; methods: readonly string[]; emergency: boolean },
+  facts?: OpeningFacts,
 ): EntryDraft {
+  const fits = Buffer.byteLength(JSON.stringify([act, quorum, facts])) + FRAME_BYTES <= BOUNDS.detail;
   return {
     ...common(act, act.requester, OPERATIONS.open),
     detail: {
@@ -54,6 +62,7 @@ export function openDraft(
       groups: quorum.groups,
       methods: quorum.methods,
       emergency: quorum.emergency,
+      ...(facts && { facts: fits ? facts : factsDigest(facts) }),
     },
   };
 }
@@ -92,8 +101,9 @@ export function requestCopyDraft(
   act: ApprovalRequest,
   quorum: Parameters<typeof openDraft>[2],
   leaf: number,
+  facts?: OpeningFacts,
 ): EntryDraft {
-  const first = openDraft(id, act, quorum);
+  const first = openDraft(id, act, quorum, facts);
   const detail = { ...first.detail, from: { origin: act.origin, leaf } };
   return { ...first, operation: OPERATIONS.copyRequest, detail };
 }

@@ -22,6 +22,7 @@ import {
 } from '../request/approval-request.ts';
 import { findCoverageGap, isWithin, type UseReport } from '../request/coverage.ts';
 import { factsWithoutTimestamps } from '../request/facts-for-approvers.ts';
+import { bindClaims, boundNames, claimSetsOf } from '../request/verified-claims.ts';
 import {
   type CastVote,
   checkApproverEligibility,
@@ -91,6 +92,8 @@ export interface CheckedUse {
   readonly unrecorded?: readonly string[];
   /** Set if another broker opened the request. The evidence does not prove that both are in one cluster. */
   readonly askedAt?: string | undefined;
+  /** The claims that the approvers signed. */
+  readonly bound?: ApprovalRequest['bound'];
 }
 
 /** From reservation to audit entry: the longest deadline (10 minutes) plus a margin for a hung token. */
@@ -146,7 +149,14 @@ export async function verifyApprovalUse(evidence: UseEvidence): Promise<CheckedU
     else tally(act, cast, evidence, cited, problems, untold);
   }
   const askedAt = copiedFrom(evidence.opened?.entry, OPERATIONS.copyRequest)?.origin;
-  return { votes, problems, untold, askedAt, ...(isLegacy && { unrecorded }) };
+  return {
+    votes,
+    problems,
+    untold,
+    askedAt,
+    ...(act?.bound && { bound: act.bound }),
+    ...(isLegacy && { unrecorded }),
+  };
 }
 
 /** Fills a legacy record's missing fields from the request, and lists them in `unrecorded`. */
@@ -238,6 +248,7 @@ function reportOf(
     requester: asString(entry['subject']),
     onBehalfOf: asObject(asObject(entry['attested'])['onBehalfOf']),
     context: contextOf(entry['callerContext']),
+    bound: act.bound && bindClaims(boundNames(act.bound), claimSetsOf(entry['attested'])).bound,
     operation: asString(entry['operation']),
     key: asString(entry['key']) ?? '',
     version: 0,
@@ -380,9 +391,10 @@ function tally(
     isFrozen: () => false,
     isBrokerHeldKey: () => false,
   };
+  const who = { ...act, claimSets: claimSetsOf(use.entry['attested']) };
   for (const { vote, verification } of cast) {
     const objection =
-      checkApproverEligibility(vote.approver, quorum, act, context) ??
+      checkApproverEligibility(vote.approver, quorum, who, context) ??
       checkApproverKey(vote.approver, vote.key, quorum, context) ??
       checkUserPresence(vote, verification, quorum);
     if (objection !== undefined)
@@ -398,7 +410,7 @@ function tally(
 }
 
 function quorumProblems(
-  { uses, notBefore, notAfter, content }: ApprovalRequest,
+  { uses, notBefore, notAfter, content, bound }: ApprovalRequest,
   quorum: Quorum,
   cited: CitedApproval,
 ): string[] {
@@ -411,6 +423,8 @@ function quorumProblems(
     problems.push('the rule at the time did not accept this kind of approval request');
   if (content.kind === 'not-shown' && !quorum.blind)
     problems.push('the rule at the time did not allow blind approval');
+  if (boundNames(bound).join(' ') !== (quorum.bind ?? []).join(' '))
+    problems.push('the rule at the time bound different claims');
   if (quorum.emergency !== cited.emergency)
     problems.push('the rule at the time had a different emergency setting');
   return problems;

@@ -33,7 +33,10 @@ export class EntryCopies {
   }
 
   /** Resolves once any copies are durable. @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT */
-  async cite({ row, act, quorum }: OpenApproval, counting: readonly CastVote[]): Promise<CitedEntries> {
+  async cite(
+    { row, act, quorum, facts }: OpenApproval,
+    counting: readonly CastVote[],
+  ): Promise<CitedEntries> {
     const { origin } = this.#options.audit;
     const { id } = row;
     const isOurs = act.origin === origin;
@@ -41,7 +44,7 @@ export class EntryCopies {
     // Verifiers require the request to precede its votes, so a copied request needs copies of local votes too.
     const opened = isOurs
       ? row.openedLeaf!
-      : await this.#copy(copies, 'request', () => requestCopyDraft(id, act, quorum, row.openedLeaf!));
+      : await this.#copy(copies, 'request', () => requestCopyDraft(id, act, quorum, row.openedLeaf!, facts));
     const leaves = await Promise.all(
       counting.map((vote) =>
         isOurs && vote.origin === undefined

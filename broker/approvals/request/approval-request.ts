@@ -269,9 +269,38 @@ export function contentProblem(
 
 const NAME_COLUMNS = 12;
 
-/** Renders every field, using only the document. Lines end in `\n`, and control characters are escaped. */
-export function renderApprovalRequest(act: ApprovalRequest): string {
-  const { content, onBehalfOf } = act;
+const hex = (base64url: string): string => Buffer.from(base64url, 'base64url').toString('hex');
+
+function claimRows(label: string, heading: string, claims: readonly [string, string][]): [string, string][] {
+  if (claims.length === 0) return [];
+  return [
+    [label, heading],
+    ...claims.map(([name, value]): [string, string] => ['  claim', `${name} = ${value}`]),
+  ];
+}
+
+/** The document holds only the SHA-256 of a bare digest, which matches no file. @throws ActError */
+function bareDigestRow(signed: string, digest: string): [string, string] {
+  if (digest === '') return ['digest', 'unknown: the broker that opened this request did not record it'];
+  const bytes = Buffer.from(digest, 'hex');
+  if (bytes.toString('hex') !== digest || hash('sha256', bytes, 'base64url') !== signed)
+    throw new ActError('does not match the digest that the broker sent with it');
+  return [`sha-${bytes.length * 8}`, digest];
+}
+
+/**
+ * Renders every field of the document, and the unsigned facts that the broker reports with it. Lines end in `\n`, and
+ * control characters are escaped. @throws ActError if `digest` does not match the document
+ */
+export function renderApprovalRequest(
+  act: ApprovalRequest,
+  {
+    claims = {},
+    digest = '',
+  }: { readonly claims?: ApprovalRequest['bound'] | undefined; readonly digest?: string | undefined } = {},
+): string {
+  const { content, onBehalfOf, bound = {} } = act;
+  const unbound = Object.entries(claims).filter(([name]) => !Object.hasOwn(bound, name));
   const rows: (readonly [string, string])[] = [
     ['approval', approvalId(approvalDocument(act))],
     ['who asks', act.requester],
@@ -292,6 +321,12 @@ export function renderApprovalRequest(act: ApprovalRequest): string {
     ['from', act.notBefore],
     ['until', act.notAfter],
     ['at broker', act.origin],
+    ...claimRows(
+      'bound to',
+      'verified claims that you sign; every use must have them',
+      Object.entries(bound),
+    ),
+    ...claimRows('verified', 'claims of the opening request; NOT BINDING on later uses', unbound.sort()),
   ];
   if (act.context !== undefined)
     rows.push(['context', "the requester's own claim, NOT VERIFIED by the broker"]);
@@ -303,28 +338,29 @@ export function renderApprovalRequest(act: ApprovalRequest): string {
       break;
     case 'not-shown':
       rows.push(['content', `CONTENT NOT SHOWN: a bare digest of ${content.bytes} bytes`]);
-      rows.push(['sha-256', content.sha256]);
+      rows.push(bareDigestRow(content.sha256, digest));
       break;
     case 'attached':
       rows.push(['content', `attached, ${content.bytes} bytes: fetch and read it before you sign`]);
-      rows.push(['sha-256', content.sha256]);
+      rows.push(['sha-256', hex(content.sha256)]);
       break;
     case 'message':
-      rows.push(['content', `text of ${content.bytes} bytes`], ['sha-256', content.sha256]);
+      rows.push(['content', `text of ${content.bytes} bytes`], ['sha-256', hex(content.sha256)]);
       lines.push(...quoteLines(content.text));
       break;
     case 'shown':
-      rows.push(['content', content.type], ['sha-256', content.sha256]);
+      rows.push(['content', content.type], ['sha-256', hex(content.sha256)]);
       lines.push(...quoteLines(indented(content.text)));
       break;
     default:
       content satisfies never;
   }
-  rows.push(['authority', act.authority], ['nonce', act.nonce]);
+  rows.push(['authority', hex(act.authority)], ['nonce', act.nonce]);
   const at = rows.findIndex(([name]) => name === 'sha-256') + 1;
+  // Digests stay on one line, so that they can be searched for.
   const text = rows.map(
     ([name, value]) =>
-      `${`${name}:`.padEnd(NAME_COLUMNS)}${wrapForTerminal(value, NAME_COLUMNS).join(`\n${' '.repeat(NAME_COLUMNS)}`)}`,
+      `${`${name}:`.padEnd(NAME_COLUMNS)}${name.startsWith('sha-') ? value : wrapForTerminal(value, NAME_COLUMNS).join(`\n${' '.repeat(NAME_COLUMNS)}`)}`,
   );
   if (lines.length > 0) text.splice(at, 0, ...lines);
   return `${text.join('\n')}\n`;

@@ -5,12 +5,16 @@ import type { EntryValue } from '../../audit/entry/entry.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import type { Write } from '../../state/tables/writes.ts';
 import type { ApprovalContent, ApprovalRequest } from './approval-request.ts';
+import type { ClaimSet } from './verified-claims.ts';
 
 /** A request that the policy allows only with approval. */
 export interface ApprovalRequirement {
   readonly requester: string;
   readonly onBehalfOf?: ApprovalRequest['onBehalfOf'] | undefined;
   readonly context?: ApprovalRequest['context'] | undefined;
+  readonly claimSets?: readonly ClaimSet[] | undefined;
+  /** For `not-shown` content, the digest to sign, in hex. */
+  readonly digest?: string | undefined;
   readonly operation: string;
   readonly key: string;
   readonly version: number;

@@ -14,6 +14,7 @@ import {
   type RequesterChain,
 } from './approval-request.ts';
 import type { ApprovalRequirement } from './approval-requirement.ts';
+import { bindClaims } from './verified-claims.ts';
 
 /** Space in the document for all members except the requester, the context and the content. */
 const OTHER_MEMBERS_BYTES = 1536;
@@ -46,10 +47,13 @@ export function termsOf(
   if (quorum === undefined || !Number.isSafeInteger(quorum.approvals) || quorum.approvals < 1)
     throw new Failure('POLICY_DENIED', 'the policy does not allow this');
   // Use only the names: the subject's token may be renewed while approvers decide.
-  const who =
+  const chain =
     onBehalfOf === undefined
       ? { requester }
       : { requester, onBehalfOf: { subject: onBehalfOf.subject, priorActors: onBehalfOf.priorActors } };
+  const binding = quorum.bind && bindClaims(quorum.bind, petition.claimSets ?? []);
+  if (binding?.problem !== undefined) throw new Failure('POLICY_DENIED', binding.problem);
+  const who = { ...chain, ...(binding?.bound && { bound: binding.bound }) };
   // A standing grant is bound to the context too, so its uses cannot move to another artefact or ticket.
   const context = petition.context && { context: petition.context };
   const meaning = authority(rule, who, key, petition.catalogEntry);
@@ -72,12 +76,12 @@ export function termsOf(
   if (content.kind === 'not-shown' && !quorum.blind)
     throw new Failure('POLICY_DENIED', 'approvers cannot review a bare digest: send the message instead');
   if (
-    context &&
+    (context || binding) &&
     Buffer.byteLength(canonicalize({ who, context, content })) > MAX_DOCUMENT_BYTES - OTHER_MEMBERS_BYTES
   )
     throw new Failure(
       'REQUEST_INVALID',
-      'cannot request approval: the request is too long; shorten its context',
+      'cannot request approval: the request is too long; shorten its context or content',
     );
   return {
     ...who,
@@ -101,9 +105,9 @@ export function buildApprovalRequest(
   return { v: 1, origin, ...terms, notBefore, notAfter, nonce };
 }
 
-/** Returns a key that is equal for identical requests. */
-export function requestKeyOf(terms: ApprovalTerms): string {
-  return hash('sha256', canonicalize(terms), 'base64url');
+/** Returns a key that is equal for identical requests. `excluded` separates runs that some approvers may not approve. */
+export function requestKeyOf(terms: ApprovalTerms, excluded?: readonly unknown[]): string {
+  return hash('sha256', canonicalize(excluded ? [terms, excluded] : terms), 'base64url');
 }
 
 export function authorityDigest(meaning: string, catalogEntry: string): string {

@@ -3,6 +3,8 @@
 import type { ApprovalPolicy, Approver, ApproverKey, Quorum } from '../../../policy/quorum.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import type { RequesterChain, VoteSignature } from '../request/approval-request.ts';
+import type { OpeningFacts } from '../request/opening-facts.ts';
+import { type ClaimSet, checkOwnRun } from '../request/verified-claims.ts';
 import type { VerifiedVote } from './vote-signature.ts';
 
 export interface CastVote {
@@ -20,6 +22,9 @@ export function voteKeyOf({ origin = '', leafIndex }: Pick<CastVote, 'origin' | 
   return `${origin} ${leafIndex}`;
 }
 
+/** `claimSets` has the claims of the request that opened the approval and, at a use, of the request that uses it. */
+type Requesters = RequesterChain & { readonly claimSets?: readonly ClaimSet[] };
+
 export type IsFrozen = (approver: Pick<Approver, 'id' | 'spiffeId'>) => boolean;
 
 export interface TallyContext {
@@ -30,11 +35,18 @@ export interface TallyContext {
   readonly isBrokerHeldKey: (key: ApproverKey) => boolean;
 }
 
+export function requestersOf(
+  { act, facts }: { readonly act: RequesterChain; readonly facts: OpeningFacts | undefined },
+  user: readonly ClaimSet[] = [],
+): Requesters {
+  return { ...act, claimSets: [...(facts?.claimSets ?? []), ...user] };
+}
+
 /** Returns the reason why this approver may not vote on the request, or undefined if they may. */
 export function checkApproverEligibility(
   id: string,
   quorum: Pick<Quorum, 'groups'>,
-  { requester, onBehalfOf }: RequesterChain,
+  { requester, onBehalfOf, claimSets }: Requesters,
   { policy, isFrozen }: TallyContext,
 ): string | undefined {
   const approver = policy.approvers.get(id);
@@ -43,6 +55,8 @@ export function checkApproverEligibility(
     return "is not in any of the rule's groups";
   if (isFrozen(approver)) return 'is frozen';
   if (policy.isOwnRequest(id, requester)) return 'is the requester';
+  const ownRun = checkOwnRun(approver, claimSets);
+  if (ownRun !== undefined) return ownRun;
   if (onBehalfOf === undefined) return undefined;
   if (policy.isOwnRequest(id, onBehalfOf.subject)) return 'is the subject of the request';
   // A prior actor's name need not be a SPIFFE ID. Other names cannot match an approver.
@@ -82,7 +96,7 @@ export function checkUserPresence(
 export function countingVotes(
   votes: readonly CastVote[],
   quorum: Quorum,
-  who: RequesterChain,
+  who: Requesters,
   context: TallyContext,
   verified: (vote: CastVote) => VerifiedVote | undefined,
 ): readonly CastVote[] {

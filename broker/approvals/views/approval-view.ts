@@ -13,6 +13,8 @@ import {
   parseApprovalRequest,
   type VoteSignature,
 } from '../request/approval-request.ts';
+import { decodeQuorumColumn } from '../request/opening-facts.ts';
+import { claimsForApprovers } from '../request/verified-claims.ts';
 import { type CastVote, voteKeyOf } from '../signatures/tally.ts';
 
 export interface ApprovalView {
@@ -59,6 +61,7 @@ export function viewOf(
   counting: readonly CastVote[],
   objections?: ReadonlyMap<string, string | undefined>,
 ): ApprovalView {
+  const { facts } = decodeQuorumColumn(row.quorum);
   const places = new Set(counting.map(voteKeyOf));
   return {
     id: row.id,
@@ -83,6 +86,7 @@ export function viewOf(
     approvals: counting.length,
     used: row.used,
     why: row.why,
+    ...(facts && { claims: claimsForApprovers(facts.claimSets), digest: facts.digest }),
     openedAt: new Date(row.openedAt).toISOString(),
     reason: row.reason,
     closedBy: row.closedBy,

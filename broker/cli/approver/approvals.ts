@@ -159,7 +159,19 @@ function approvalText(approval: Approval__Output): string {
     ['methods', approval.methods.join(', ')],
     ['emergency', approval.emergency ? 'yes' : ''],
   ]);
-  return `${renderApprovalRequest(parseDocument(approval))}\n${rest}`;
+  return `${requestText(approval)}\n${rest}`;
+}
+
+/** @throws CliError if the reported digest is not the one that the approver would sign for */
+function requestText(approval: Approval__Output): string {
+  try {
+    return renderApprovalRequest(parseDocument(approval), approval);
+  } catch (cause) {
+    if (!(cause instanceof ActError)) throw cause;
+    throw new CliError(EXIT.unverified, `the approval request ${cause.message}: do not approve it`, {
+      cause,
+    });
+  }
 }
 
 function addApprove(approvals: Command, context: CliContext): void {
@@ -199,7 +211,7 @@ Example:
         rejectUnusedOptions(asGiven, ['attachment'], 'the request has no attachment');
       const proof = await requireAttachment(context, id, act, flags.attachment);
       if (flags.signature === undefined) {
-        await write(context.stderr, renderApprovalRequest(act));
+        await write(context.stderr, requestText(approval));
         await confirm(context, {
           isAgreed: flags.yes === true,
           question: 'Approve exactly this?',

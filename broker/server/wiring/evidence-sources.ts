@@ -19,12 +19,13 @@ export function evidenceSources({ attestation, trustDomains }: LastmileConfig): 
       ),
     ),
     ...attestation.issuers.map(
-      ({ name, strength, record, vouchesFor }): EvidenceSource => ({
+      ({ name, strength, record, vouchesFor, spiffeId }): EvidenceSource => ({
         kind: 'oidc',
         issuer: name,
         strength,
         claims: record,
         isForSubjects: vouchesFor === 'subjects',
+        idTemplate: spiffeId,
       }),
     ),
     ...attestation.hardware.map(

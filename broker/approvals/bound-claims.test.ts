@@ -1,0 +1,159 @@
+import { hash } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { Quorum } from '../../policy/quorum.ts';
+import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
+import { ApprovalFixture, failureOf, petition } from '../../test/fakes/approval-fixture.ts';
+import { contentForApprovers } from '../keyuse/content-for-approvers.ts';
+import { renderApprovalRequest } from './request/approval-request.ts';
+import { claimSetsOf } from './request/verified-claims.ts';
+
+const GRANT = { covers: 'rule', uses: 5 } as const;
+const BOUND = { ...GRANT, bind: ['run_id', 'sha'] };
+const CLAIMS = { run_id: '1', sha: 'abc', actor_id: '9', run_attempt: '1' };
+const ALICE = { actor_id: '12' };
+const token = (claims = {}, issuer = 'github') => ({
+  kind: 'oidc',
+  issuer,
+  claims: { ...CLAIMS, ...claims },
+});
+const run = (quorum: Partial<Quorum>, ...evidence: object[]) =>
+  petition('release', { claimSets: claimSetsOf({ evidence }) }, quorum);
+
+function linkAlice(at: ApprovalFixture) {
+  const alsoActsAs = [{ issuer: 'github', claim: 'actor_id', value: '12' }];
+  at.approvers.set('alice', { ...at.people[0].approver, alsoActsAs });
+  at.reload();
+}
+
+let fixture: ApprovalFixture;
+beforeEach(async () => {
+  fixture = await ApprovalFixture.start();
+});
+afterEach(() => fixture.close());
+
+describe('verified facts', () => {
+  it('survive a restart, and change neither the document nor the matching', async () => {
+    const id = await fixture.ask(run(GRANT, token()));
+    await fixture.restart();
+    const { claims, document } = await fixture.seen(id);
+    expect(claims).toEqual({ ...CLAIMS, 'issued by': 'github' });
+    expect(document).not.toMatch(/"bound"|run_id/);
+    expect(await fixture.ask(run(GRANT))).toBe(id);
+  });
+
+  it.each([0, 300])('stop approvals if the row differs from the log after %i entries', async (entries) => {
+    await fixture.ask(run(GRANT, token()));
+    for (let i = 0; i < entries; i++) await fixture.record(undefined);
+    fixture.db.sql(`UPDATE approval SET quorum = replace(quorum, 'abc', 'def')`).run();
+    await fixture.restart();
+    expect(fixture.service.stopped).toContain('a different approval request');
+  });
+
+  it('are logged by digest if they do not fit beside the request', async () => {
+    const { claimSets } = run({}, token({ long: 'x'.repeat(9000) }));
+    const id = await fixture.ask(petition('m'.repeat(16_000), { claimSets }));
+    expect(fixture.log.entries[0]?.detail?.['facts']).toMatch(/^[0-9a-f]{64}$/);
+    await fixture.restart();
+    expect(fixture.service.stopped).toBeUndefined();
+    expect((await fixture.seen(id)).claims).toMatchObject(CLAIMS);
+  });
+
+  it.each([256, 384, 512])('include a SHA-%i digest, which must match the signed hash', async (bits) => {
+    const bytes = hash(`sha${bits}`, 'file', 'buffer');
+    const shown = contentForApprovers({ kind: 'digest', bytes });
+    const view = await fixture.seen(await fixture.ask(petition('', shown, { blind: true })));
+    expect(renderApprovalRequest(view.act, view)).toContain(`sha-${bits}:    ${bytes.toString('hex')}\n`);
+    expect(renderApprovalRequest(view.act)).toContain('did not record');
+    for (const digest of ['00'.repeat(bits / 8), `${view.digest}zz`])
+      expect(() => renderApprovalRequest(view.act, { digest })).toThrow('does not match');
+  });
+});
+
+describe('bind', () => {
+  it('serves a retried job after a restart, but no other run, commit or issuer', async () => {
+    const id = await fixture.ask(run(BOUND, token()));
+    expect((await fixture.seen(id)).act.bound).toEqual({ run_id: '1', sha: 'abc', 'issued by': 'github' });
+    await fixture.approve(id, 0, 1);
+    await fixture.restart();
+    for (const other of [token({ run_id: '2' }), token({ sha: 'def' }), token({}, 'enterprise')])
+      expect(await fixture.ask(run(BOUND, other))).not.toBe(id);
+    expect((await fixture.service.take(run(BOUND, token({ run_attempt: '2' })))).id).toBe(id);
+  });
+
+  it.each([
+    ['no token', [], 'run_id'],
+    ['an empty claim', [token({ sha: '' })], 'sha'],
+    ["a statement's claims", [{ ...token(), kind: 'statement' }], 'run_id'],
+    ['tokens of two runs', [token(), token({ run_id: '2' })], 'run_id'],
+    ['two issuers', [token(), token({}, 'enterprise')], 'run_id'],
+  ])('refuses %s, and names the claim', async (_, evidence, claim) => {
+    expect(await failureOf(fixture.service.take(run(BOUND, ...evidence)))).toMatchObject({
+      reason: 'POLICY_DENIED',
+      message: expect.stringContaining(`\`${claim}\``),
+    });
+  });
+
+  it('selects one of two issuers by ISSUER:CLAIM', async () => {
+    const id = await fixture.ask(run({ bind: ['b:sha'] }, token(), token({ sha: 'def' }, 'b')));
+    const { act, claims } = await fixture.seen(id);
+    expect(act.bound).toEqual({ 'b:sha': 'def', 'issued by': 'b' });
+    expect(claims).toMatchObject({ 'github:sha': 'abc', 'b:sha': 'def' });
+  });
+});
+
+describe('an approver who is linked to a claim', () => {
+  it.each([
+    ['their own run', { evidence: [token(ALICE)] }, 'started this run'],
+    ['a run on their behalf', { evidence: [], onBehalfOf: { evidence: token(ALICE) } }, 'started this run'],
+    ['a run without the claim', { evidence: [{ ...token(), claims: {} }] }, 'lacks the claim `actor_id`'],
+  ])('cannot vote for %s', async (_, attested, message) => {
+    linkAlice(fixture);
+    const id = await fixture.ask(petition('release', { claimSets: claimSetsOf(attested) }));
+    await fixture.restart();
+    expect((await failureOf(fixture.approve(id, 0))).message).toContain(message);
+  });
+
+  it("can vote for another issuer's account with the same value", async () => {
+    linkAlice(fixture);
+    const request = run(GRANT, token(ALICE, 'enterprise'));
+    await fixture.approve(await fixture.ask(request), 0, 1);
+    expect((await fixture.service.take(request)).use).toBe(1);
+  });
+
+  it('loses an earlier vote when the link is added', async () => {
+    const request = run(GRANT, token(ALICE));
+    const id = await fixture.ask(request);
+    await fixture.approve(id, 0, 1);
+    const use = await fixture.service.take(request);
+    linkAlice(fixture);
+    expect(await fixture.ask(request)).toBe(id);
+    expect((await fixture.seen(id)).votes[0]?.lost).toContain('started this run');
+    expect((await failureOf(fixture.service.revalidateUse(request, use))).reason).toBe('APPROVAL_REQUIRED');
+  });
+
+  it("uses another actor's grant on the votes of others only", async () => {
+    linkAlice(fixture);
+    const id = await fixture.ask(run(GRANT, token()));
+    await fixture.approve(id, 0, 1);
+    expect(await fixture.service.isApproved(run(GRANT, token(ALICE)))).toBe(false);
+    await fixture.approve(id, 2);
+    const others = (await fixture.seen(id)).votes.slice(1).map(({ leafIndex }) => leafIndex);
+    expect(await fixture.service.take(run(GRANT, token(ALICE)))).toMatchObject({ id, votes: others });
+  });
+
+  it('needs a separate approval, at every broker, if the grant depends on their vote', async () => {
+    await using cluster = await startApprovalCluster();
+    const [a, b, c] = cluster.brokers;
+    linkAlice(cluster.fixture);
+    const [theirs, hers] = [run(GRANT, token()), run(GRANT, token(ALICE))];
+    const shared = await a.ask(theirs);
+    for (const who of [0, 1]) await b.approve(shared, who);
+    const own = await c.ask(hers);
+    expect(own).not.toBe(shared);
+    expect((await a.seen(own)).claims).toMatchObject(ALICE);
+    expect((await failureOf(b.approve(own, 0))).message).toContain('started this run');
+    for (const who of [1, 2]) await a.approve(own, who);
+    expect((await b.service.take(hers)).id).toBe(own);
+    expect((await b.service.take(theirs)).id).toBe(shared);
+  });
+});

@@ -1,0 +1,65 @@
+import { expect, it } from 'vitest';
+import {
+  ANNA,
+  BEN,
+  PEOPLE,
+  person,
+  policyOf,
+  QUORUM,
+  refusals,
+  warnings,
+} from '../../test/fakes/quorum-policy.ts';
+import type { EvidenceSource } from '../names/identity-facts.ts';
+
+const GRANT = { ...QUORUM, covers: 'rule', uses: 5 };
+const LINK = { issuer: 'ci', claim: 'user_id', value: '12' };
+const evidenceSources: EvidenceSource[] = [
+  {
+    kind: 'oidc',
+    issuer: 'ci',
+    strength: 'said',
+    claims: ['pipeline_id', 'job_id', 'sha', 'user_id'],
+    isForSubjects: false,
+    idTemplate: 'spiffe://example.org/jobs/{project_id}',
+  },
+];
+const under = (path: string) => ({ workloads: [`spiffe://example.org/${path}`] });
+const linked = (anna: object, ben = { ...LINK, value: '13' }) =>
+  policyOf(
+    QUORUM,
+    {},
+    {
+      approvers: [
+        person('anna', ANNA, { alsoActsAs: [anna] }),
+        person('ben', BEN, { alsoActsAs: [ben] }),
+        PEOPLE[2],
+      ],
+    },
+  );
+
+it('warns of a standing grant to a CI identity that is not bound to a run or commit', () => {
+  expect(warnings(policyOf(GRANT, under('github/65/74'))).join()).toContain('bind: [run_id, sha]');
+  expect(warnings(policyOf({ ...GRANT, bind: ['repository'] }, under('github/65/74')))).toHaveLength(1);
+  expect(warnings(policyOf(GRANT, under('jobs/7')), { evidenceSources }).join()).toContain(
+    'bind: [pipeline_id, sha]',
+  );
+  expect(warnings(policyOf({ ...GRANT, bind: ['run_id'] }, under('github/65/74')))).toEqual([]);
+  expect(warnings(policyOf(QUORUM, under('github/65/74')))).toEqual([]);
+  expect(warnings(policyOf(GRANT), { evidenceSources })).toEqual([]);
+});
+
+it('warns of a bound claim that changes on a retry', () => {
+  expect(warnings(policyOf({ ...QUORUM, bind: ['job_id'] })).join()).toContain('retried job');
+});
+
+it('refuses to bind a claim that is never recorded', () => {
+  expect(refusals(policyOf({ ...GRANT, bind: ['sha', 'ci:user_id'] }), { evidenceSources })).toBe('');
+  expect(refusals(policyOf({ ...GRANT, bind: ['run_id'] }), { evidenceSources })).toContain('`run_id`');
+});
+
+it('refuses a link that can never match, or that two approvers share', () => {
+  expect(refusals(linked(LINK), { evidenceSources })).toBe('');
+  expect(refusals(linked({ ...LINK, claim: 'actor_id' }), { evidenceSources })).toContain('`actor_id`');
+  expect(refusals(linked({ ...LINK, issuer: 'gh' }), { evidenceSources })).toContain('no issuer `gh`');
+  expect(refusals(linked(LINK, LINK))).toContain('the same person twice');
+});

@@ -1,0 +1,95 @@
+/** Checks `bind` and `alsoActsAs` against the recorded claims, and warns of grants that any CI run can use. */
+
+import { isHardware } from '../../broker/proto/hardware-kinds.ts';
+import type { EvidenceSource } from '../names/identity-facts.ts';
+import type { Approver } from '../quorum.ts';
+import { parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
+import type { Report } from '../source/report.ts';
+import { quoteSource } from '../source/source-issue.ts';
+import type { LoadedRule } from './load-rule.ts';
+
+/** The claim that identifies a run, by the usual name of its issuer. */
+const RUN_CLAIMS = { github: 'run_id', gitlab: 'pipeline_id' };
+const PER_ATTEMPT = ['run_attempt', 'job_id'];
+const RECORD_HINT = "correct the name, or add it to the issuer's `record` in lastmile.yaml";
+
+/** @param configured undefined if the broker's configuration is unknown */
+export function checkRunClaims(
+  rules: readonly LoadedRule[],
+  approvers: readonly Approver[],
+  configured: readonly EvidenceSource[] | undefined,
+  report: Report,
+): void {
+  const sources = configured?.filter(({ kind }) => kind === 'oidc' || isHardware(kind));
+  if (sources !== undefined) checkLinks(approvers, sources, report);
+  const recorded = sources?.flatMap(({ issuer, claims }) =>
+    claims.flatMap((name) => [name, `${issuer}:${name}`]),
+  );
+  for (const rule of rules) {
+    if (rule.dynamic?.quorum === undefined) continue;
+    const { bind = [], covers } = rule.dynamic.quorum;
+    const at = ['rules', rule.index, 'quorum'];
+    const binds = (claim: string): boolean => bind.some((name) => name.split(':').at(-1) === claim);
+    for (const name of bind.filter((one) => recorded?.includes(one) === false))
+      report.refuseUnlessActive(
+        [...at, 'bind'],
+        0,
+        `no token issuer or hardware source records the claim ${quoteSource(name)}: ${RECORD_HINT}`,
+      );
+    for (const name of PER_ATTEMPT.filter(binds))
+      report.warn(
+        [...at, 'bind'],
+        `\`${name}\` changes with each attempt, so a retried job needs a new approval`,
+      );
+    const run = covers === 'rule' ? runClaimOf(rule, sources) : undefined;
+    if (run !== undefined && ![run, 'sha', 'job_id'].some(binds))
+      report.warn(
+        [...at, 'covers'],
+        `another CI run, of any commit, can use a standing grant of \`${rule.id}\`: set \`bind: [${run}, sha]\``,
+      );
+  }
+}
+
+function checkLinks(
+  approvers: readonly Approver[],
+  sources: readonly EvidenceSource[],
+  report: Report,
+): void {
+  for (const [i, { alsoActsAs = [] }] of approvers.entries()) {
+    for (const [k, { issuer, claim }] of alsoActsAs.entries()) {
+      const at = ['approvers', i, 'alsoActsAs', k];
+      const source = sources.find((one) => one.issuer === issuer);
+      if (source === undefined)
+        report.refuseUnlessActive(
+          [...at, 'issuer'],
+          0,
+          `lastmile.yaml has no issuer ${quoteSource(issuer)}, so this link would never match`,
+        );
+      else if (!source.claims.includes(claim))
+        report.refuseUnlessActive(
+          [...at, 'claim'],
+          0,
+          `${issuer} does not record the claim ${quoteSource(claim)}: ${RECORD_HINT}`,
+        );
+    }
+  }
+}
+
+/** Returns the claim that identifies a run if the rule serves CI jobs. Without `sources`, relies on the usual names. */
+function runClaimOf(
+  { workloads, dynamic }: LoadedRule,
+  sources: readonly EvidenceSource[] | undefined,
+): string | undefined {
+  const patterns = [...workloads, ...(dynamic?.identity?.subjects ?? [])];
+  const isNamed = (issuer: string): boolean =>
+    patterns.some(({ segments }) => segments[1] === issuer) ||
+    dynamic?.when?.includes(`claims.${issuer}.`) === true;
+  const serves = ({ issuer, idTemplate }: EvidenceSource): boolean => {
+    if (idTemplate === undefined) return isNamed(issuer);
+    const ids = parseSpiffeIdPattern(idTemplate.replace(/\{[^}]*\}/g, '*'));
+    return patterns.some((one) => patternsOverlap(one, ids));
+  };
+  return Object.entries(RUN_CLAIMS).find(
+    ([name, claim]) => sources?.some((one) => one.claims.includes(claim) && serves(one)) ?? isNamed(name),
+  )?.[1];
+}
