@@ -48,8 +48,8 @@ export interface Quorum {
   readonly blind: boolean;
   /** Waives the FIDO user presence (UP) and user verification (UV) checks. */
   readonly withoutPresence: boolean;
-  /** `act` approves exactly this request. `rule` is a standing grant for any request that the rule allows. */
-  readonly covers: 'act' | 'rule';
+  /** `act` approves exactly this request, and `manifest` a list of files. `rule` is a standing grant for any request that the rule allows. */
+  readonly covers: 'act' | 'rule' | 'manifest';
   /** The claims whose values approvers sign and every use must have, sorted. */
   readonly bind?: readonly string[];
   /** Marks a break-glass rule, whose use is flagged in the audit log, metrics and webhooks. */

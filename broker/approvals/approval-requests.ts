@@ -7,7 +7,9 @@
 
 import { randomBytes } from 'node:crypto';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { auditFailure } from '../audit/entry/audit-failure.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
+import type { EvidenceStore } from '../audit/write/evidence-store.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalCloser, ApprovalCloserOptions } from './approval-closer.ts';
 import { openDraft } from './audit/approval-entries.ts';
@@ -22,7 +24,7 @@ import {
 import { approvalDocument, approvalId, approvalTimestamp } from './request/approval-request.ts';
 import type { ApprovalRequirement } from './request/approval-requirement.ts';
 import { encodeQuorumColumn, openingFactsOf } from './request/opening-facts.ts';
-import { type ApprovalTerms, buildApprovalRequest, requestKeyOf } from './request/terms.ts';
+import { type ApprovalTerms, buildApprovalRequest, listingOf, requestKeyOf } from './request/terms.ts';
 import { checkOwnRun } from './request/verified-claims.ts';
 import { meetsQuorum } from './signatures/tally.ts';
 import { VOIDED_OUTCOME } from './validity.ts';
@@ -30,6 +32,7 @@ import type { VoteCheck } from './vote-check.ts';
 
 export interface ApprovalRequestsOptions extends ApprovalCloserOptions {
   readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin'>;
+  readonly evidence: Pick<EvidenceStore, 'keep'>;
   readonly endings: ApprovalCloser;
   readonly votes: VoteCheck;
   /** @throws Failure BUSY while approvals are stopped or not yet started */
@@ -126,7 +129,8 @@ export class ApprovalRequests {
       openedAt: now,
       notAfter: Date.parse(act.notAfter),
     };
-    const attachment = terms.content.kind === 'attached' ? petition.attachment : undefined;
+    const attachment = terms.content.kind === 'attached' ? petition.attachment : listingOf(petition)?.list;
+    await this.keepList(petition);
     if (others !== undefined) {
       // In a cluster the audit entry comes first: peers could not tell a write in progress from a crashed one.
       const leaf = await appendApprovalEntry(audit, openDraft(id, act, quorum, facts));
@@ -154,6 +158,18 @@ export class ApprovalRequests {
       notices.changed();
     }
     return id;
+  }
+
+  /**
+   * Stores the request's checksum list with the audit evidence, unless it is there. Each use calls it too, because its
+   * entry may be in another broker's log or on a later day. @throws Failure AUDIT_UNAVAILABLE
+   */
+  async keepList(petition: ApprovalRequirement): Promise<void> {
+    const list = listingOf(petition)?.list;
+    if (list === undefined) return;
+    await this.#options.evidence.keep(petition.requester, 'manifest', list).catch((error: unknown) => {
+      throw auditFailure(error, 'no');
+    });
   }
 
   async ask(petition: ApprovalRequirement): Promise<{ readonly id: string; readonly isApproved: boolean }> {

@@ -48,6 +48,7 @@ export const DEFAULT_LIMITS: ApprovalLimits = {
 
 export interface ApprovalServiceOptions extends ValidityOptions, VoteCheckOptions, ApprovalNotifierOptions {
   readonly writer: StateWriter;
+  readonly evidence: ApprovalUsesOptions['evidence'];
   readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin' | 'size' | 'failure'>;
   readonly policy: ValidityOptions['policy'];
   readonly limits?: Partial<ApprovalLimits> | undefined;
@@ -173,10 +174,11 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     return this.#using.take(petition);
   }
 
-  revalidateUse(
+  async revalidateUse(
     petition: ApprovalRequirement,
     taken: { readonly id: string; readonly use: number; readonly record: EntryValue },
   ): Promise<PriorApprovalUse> {
+    await this.#asking.keepList(petition);
     return this.#using.revalidateUse(petition, taken);
   }
 

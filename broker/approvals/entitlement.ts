@@ -11,7 +11,7 @@ import { approvalRequiredFailure, describeQuorumProgress, JUST_CLOSED } from './
 import { type ApprovalRequest, approvalDocument } from './request/approval-request.ts';
 import type { ApprovalRequirement } from './request/approval-requirement.ts';
 import { findCoverageGap, type UseReport } from './request/coverage.ts';
-import { buildApprovalRequest } from './request/terms.ts';
+import { buildApprovalRequest, listingOf } from './request/terms.ts';
 import { type CastVote, meetsQuorum } from './signatures/tally.ts';
 import type { Validity, ValidityOptions } from './validity.ts';
 import type { VoteCheck } from './vote-check.ts';
@@ -61,7 +61,9 @@ export class Entitlement {
     const counting = votes.counting(open, quorum, petition.claimSets);
     if (!meetsQuorum(counting, quorum))
       throw approvalRequiredFailure(id, describeQuorumProgress(open, counting));
-    const { requester, operation, key, version, algorithm, content, allowance } = petition;
+    const { requester, operation, key, version, algorithm, allowance } = petition;
+    const listing = listingOf(petition);
+    const { content } = listing ?? petition;
     const use = {
       approval: id,
       origin,
@@ -77,7 +79,7 @@ export class Entitlement {
       authority: terms.authority,
       at: clock.now(),
       doubtMs,
-      content: { shownSha256: 'sha256' in content ? content.sha256 : undefined },
+      content: { shownSha256: 'sha256' in content ? content.sha256 : undefined, lines: listing?.lines },
     };
     // Cite only the required number of votes: an audit entry may not have space for all of them.
     return { act, quorum, counting: counting.slice(0, quorum.approvals), use };
@@ -105,6 +107,9 @@ export class Entitlement {
         rule: act.rule,
         authority: authority!,
         content: act.content.kind === 'any' ? undefined : content.shownSha256,
+        ...(act.content.kind === 'manifest' && {
+          manifest: Buffer.from(act.content.sha256, 'base64url').toString('hex'),
+        }),
       },
       counting,
     );

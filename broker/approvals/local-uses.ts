@@ -16,6 +16,7 @@ import { citedApproval } from './audit/used-approval.ts';
 import { type Entitled, Entitlement } from './entitlement.ts';
 import { approvalOf, type OpenApproval } from './open-approvals.ts';
 import {
+  alreadySignedFailure,
   approvalEndedFailure,
   approvalRequiredFailure,
   asFailure,
@@ -88,6 +89,7 @@ export class LocalUses implements ApprovalUses {
   async take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     const { asking, approvals, votes } = this.#options;
     const id = await asking.find(petition);
+    await asking.keepList(petition);
     const open = approvals.get(id);
     if (open !== undefined) await votes.verify(open);
     // A pre-reserved use is already durable. It needs no write unless the caller has records to commit with it.
@@ -143,14 +145,17 @@ export class LocalUses implements ApprovalUses {
     const entitled = this.#entitlement.now(open, petition);
     const step = steps.get(open) ?? { open, draw: new UseAllocation(open), handed: [], late: [] };
     steps.set(open, step);
-    const number = step.draw.next();
+    const { lines } = entitled.use.content;
+    const number = lines ? step.draw.firstFree(lines) : step.draw.next();
     if (number === undefined) {
+      if (lines && open.count.used < open.act.uses) throw alreadySignedFailure(id);
       step.late.push(taking);
       return;
     }
     const record = this.#entitlement.record(open, entitled, number);
     const writes = petition.alongside?.(id, number, record) ?? [];
-    step.draw.hand();
+    if (lines) step.draw.handLine(number);
+    else step.draw.hand();
     open.out.add(number);
     step.handed.push({ taking, entitled, number, record, writes });
   }
@@ -162,6 +167,7 @@ export class LocalUses implements ApprovalUses {
       approval: row.id,
       numbers: draw.numbers,
       uses: act.uses,
+      canSkip: act.content.kind === 'manifest',
       isLast: draw.isLast,
       at,
       writes: handed.flatMap(({ writes }) => writes),

@@ -115,3 +115,10 @@ export async function appendApprovalEntry(
     throw new Failure(cause.reason, 'the audit log cannot be written, so nothing is approved', { cause });
   }
 }
+
+/** The metadata lets `sign-files` ask for a new approval of such files. */
+export function alreadySignedFailure(id: string): Failure {
+  return new Failure('POLICY_DENIED', `approval ${id} has already been used for this file`, {
+    metadata: { signed_under: id },
+  });
+}

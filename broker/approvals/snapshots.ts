@@ -11,11 +11,12 @@ import { BOUNDS } from '../audit/entry/entry-format.ts';
 import type { ApprovalRow, ApprovalVoteRow } from '../state/tables/approval-rows.ts';
 import { numbersIn } from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
+import { MAX_MANIFEST_FILES } from './request/manifest.ts';
 import { decodeQuorumColumn, factsDigest } from './request/opening-facts.ts';
 
 const SNAPSHOT = { kind: 'log', operation: 'approvals.snapshot' } as const;
 /** Keeps one approval within one entry. Free use numbers beyond this limit count as spent after a restart. */
-const MAX_FREE = 512;
+const MAX_FREE = MAX_MANIFEST_FILES;
 /** Bytes reserved for the members of `detail` other than `approvals`. */
 const FRAME_BYTES = 128;
 

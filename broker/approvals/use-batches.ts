@@ -4,7 +4,13 @@
  * until the store responds. Unassigned numbers then return to `OpenApproval.drawn`.
  */
 
-import { freeNumbers, numbersIn, type UseCount, withReserved } from '../state/tables/approval-uses.ts';
+import {
+  firstFree,
+  freeNumbers,
+  numbersIn,
+  type UseCount,
+  withReserved,
+} from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
 
 /** Minimum interval between two store writes, so that each write serves many requests under load. */
@@ -88,6 +94,21 @@ export class UseAllocation {
     this.#assigned++;
   }
 
+  /** Replaces `next` for a checksum list, where a request can have only the number of one of its own lines. */
+  firstFree(lines: readonly number[]): number | undefined {
+    return firstFree(this.#count, lines);
+  }
+
+  /** Assigns the number from `firstFree` to a request. */
+  handLine(number: number): void {
+    // From here on the row may list the skipped numbers as free.
+    for (let skipped = this.#count.taken + 1; skipped < number; skipped++) this.#open.returned.add(skipped);
+    this.#count = withReserved(this.#count, [number], true)!;
+    this.#isDrawnOut = this.#count.used >= this.#open.act.uses;
+    this.#fresh.push(number);
+    this.#assigned++;
+  }
+
   /** True if the last use is assigned, according to the last known counts. */
   get isLast(): boolean {
     return this.#assigned > 0 && this.#isDrawnOut && this.#numbers.length === 0;
@@ -102,7 +123,7 @@ export class UseAllocation {
   taken(before: UseCount): void {
     const open = this.#open;
     for (const number of this.#fresh) open.returned.delete(number);
-    open.count = withReserved(before, this.#fresh) ?? before;
+    open.count = withReserved(before, this.#fresh, true) ?? before;
     open.drawn.unshift(...this.#numbers);
     // Uses may have been released since the numbers were chosen.
     this.#isDrawnOut = open.count.used >= open.act.uses;

@@ -19,7 +19,7 @@ import {
   requireFitsInEntry,
   requireReason,
 } from './refusals.ts';
-import type { VoteSignature } from './request/approval-request.ts';
+import { hasAttachment, type VoteSignature } from './request/approval-request.ts';
 import {
   type CastVote,
   checkApproverEligibility,
@@ -70,8 +70,7 @@ export class VoteHandler {
       requireState();
       if (others !== undefined) await others.catchUp();
       const open = await this.#requireVotable(this.#options.approvals.get(id), id, by);
-      if (open.act.content.kind === 'attached')
-        requireContent(id, await awaitStore(store.attachment(id)), proof);
+      if (hasAttachment(open.act.content)) requireContent(id, await awaitStore(store.attachment(id)), proof);
       const context = votes.context();
       const objection = checkApproverEligibility(person, open.quorum, requestersOf(open), context);
       if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${objection}`);

@@ -23,6 +23,10 @@ const broker = inGroup('Broker:');
 /** In the order of `lastmile --help`. */
 export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
   workloads({ sign: 'sign a file' }, async () => (await import('./workload/sign.ts')).addSign),
+  workloads(
+    { 'sign-files': 'sign several files with one approval' },
+    async () => (await import('./workload/sign-files.ts')).addSignFiles,
+  ),
   workloads({ 'sign-jwt': 'sign a JWT' }, async () => (await import('./workload/sign-jwt.ts')).addSignJwt),
   workloads(
     { 'sign-certificate': 'issue an X.509 certificate' },

@@ -80,6 +80,8 @@ type SignParameters = KeyRef &
     readonly algorithm?: string;
     /** For ECDSA only: `raw` (default) is r‖s (RFC 7518, section 3.4), and `der` follows RFC 3279, section 2.2.3. */
     readonly signatureFormat?: 'raw' | 'der';
+    /** For a rule with `covers: manifest`: the output of `sha256sum` for all the files that one approval covers. */
+    readonly manifest?: Uint8Array | string;
   };
 
 /** A signing request with an explicit algorithm, as `SigningStream.sign` requires. */
@@ -594,7 +596,10 @@ export class LastmileClient implements AsyncDisposable {
 }
 
 function signRequest(input: SignParameters): SignRequest {
-  const { key, version, algorithm, message, digest, signatureFormat } = checkedObject(input, 'input');
+  const { key, version, algorithm, message, digest, signatureFormat, manifest } = checkedObject(
+    input,
+    'input',
+  );
   if (!['raw', 'der'].includes(signatureFormat ?? 'raw'))
     throw invalidRequest("`signatureFormat` must be 'raw' or 'der'");
   // The protobuf oneof would silently drop one of the two.
@@ -605,6 +610,7 @@ function signRequest(input: SignParameters): SignRequest {
     algorithm,
     ...(version === undefined ? {} : { version }),
     ...(message === undefined ? { digest } : { message }),
+    ...(manifest === undefined ? {} : { manifest }),
     signatureFormat: signatureFormat === 'der' ? 1 : 0,
   } as SignRequest;
 }

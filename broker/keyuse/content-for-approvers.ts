@@ -7,7 +7,7 @@ import { canonicalize } from '../audit/entry/canonical.ts';
 import { sha256Text } from '../keys/algorithms.ts';
 import type { Content } from './request-validation.ts';
 
-export type ContentForApprovers = Pick<ApprovalRequirement, 'content' | 'digest' | 'attachment'>;
+export type ContentForApprovers = Pick<ApprovalRequirement, 'content' | 'digest' | 'attachment' | 'manifest'>;
 
 export const nothingToShow = (): ContentForApprovers => NO_CONTENT;
 const NO_CONTENT: ContentForApprovers = { content: { kind: 'not-shown', sha256: '', bytes: 0 } };

@@ -231,12 +231,13 @@ export class DynamicTermsEvaluator {
     return describeClosed(this.#schedule, now, clockDoubtMs, view.maxDoubtMs);
   }
 
-  /** Approvers must be able to see the content, unless the quorum is `blind`. */
+  /** Approvers must be able to see the content, unless the quorum is `blind` or they approve a list of digests. */
   #quorumGaps({ circumstances }: EvaluationContext): readonly string[] {
     if (this.quorum === undefined) return [];
     if (circumstances === undefined)
       return [`the request's content is not known, and it needs ${describeQuorum(this.quorum)}`];
-    if (circumstances.content !== 'digest' || this.quorum.blind) return [];
+    if (circumstances.content !== 'digest' || this.quorum.blind || this.quorum.covers === 'manifest')
+      return [];
     return ['approvers cannot inspect a digest: send the message, or set `blind: true` in the quorum'];
   }
 

@@ -43,8 +43,8 @@ type QuorumFields = GovernanceDocument & {
   readonly uses?: number;
   readonly blind?: boolean;
   readonly presence?: 'required' | 'none';
-  readonly covers?: 'act' | 'rule';
   readonly bind?: readonly string[] | undefined;
+  readonly covers?: Quorum['covers'];
   readonly emergency?: boolean;
 };
 

@@ -356,6 +356,12 @@ function loadQuorum(
     );
   }
   const at = [...path, 'quorum'];
+  const { covers, uses = 1, blind } = rule.quorum;
+  if (covers === 'manifest' && (uses !== 1 || blind || rule.operations.some((one) => one !== 'sign')))
+    report.refuse(
+      [...at, 'covers'],
+      '`covers: manifest` allows one `sign` for each listed file: remove `uses`, `blind` and other operations from this rule',
+    );
   const unseen = rule.operations.find((operation) => !operation.startsWith('sign'));
   if (unseen !== undefined && (rule.quorum.covers ?? 'act') === 'act') {
     report.refuse(

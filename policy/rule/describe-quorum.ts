@@ -21,6 +21,7 @@ export function describeQuorum({
         ? []
         : [`for ${uses} uses of one request`]),
     ...(bind === undefined ? [] : [`bound to ${bind.join(' + ')}`]),
+    ...(covers === 'manifest' ? ['for a list of files'] : []),
     ...(emergency ? ['in an emergency'] : []),
   ];
   return parts.join(', ');

@@ -125,10 +125,10 @@ export const quorum = z
         '`required` means that FIDO keys and passkeys must assert user presence (UP), and passkeys also user verification (UV).',
       ),
     covers: z
-      .enum(['act', 'rule'])
+      .enum(['act', 'rule', 'manifest'])
       .default('act')
       .describe(
-        '`act` approves exactly this request. `rule` is a standing grant for any request of this workload under the rule, limited by `uses` and `within`.',
+        '`act` approves exactly this request. `rule` is a standing grant for any request of this workload under the rule, limited by `uses` and `within`. `manifest` approves a checksum list, with one signature for each file (`lastmile sign-files`).',
       ),
     bind: z
       .array(claimName)

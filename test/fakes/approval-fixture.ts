@@ -85,6 +85,7 @@ export class ApprovalFixture {
   entriesRead = 0;
   /** Ids of approvers, and SPIFFE IDs. */
   readonly frozen = new Set<string>();
+  readonly lists = new Set<string>();
   readonly tokenKeys: Uint8Array[] = [];
   readonly notices: ApprovalNotification[] = [];
   approvers = new Map<string, Approver>(this.people.map((person) => [person.id, person.approver]));
@@ -175,6 +176,7 @@ export class ApprovalFixture {
       store: this.reach(asPort(new ApprovalRows(this.#store))),
       writer: new SqliteWriter(this.#store),
       audit: this.log,
+      evidence: { keep: async (_workload, _kind, bytes) => void this.lists.add(String(bytes)) },
       policy: () => this.#policy,
       clock: { now: () => this.now, doubtMs: () => this.doubtMs },
       isFrozen: ({ id, spiffeId = '' }) => this.frozen.has(id) || this.frozen.has(spiffeId),

@@ -4,6 +4,7 @@ import { createPrivateKey, hash, type KeyObject, randomUUID } from 'node:crypto'
 import { operatorHandlers } from '../../broker/api/operator-service.ts';
 import { Router } from '../../broker/api/wire/router.ts';
 import { keyUseHandlers } from '../../broker/api/workload/key-use-service.ts';
+import { EvidenceStore } from '../../broker/audit/write/evidence-store.ts';
 import { unaryProof } from '../../broker/client/proof/make-proof.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
 import type { ConnectedPeer } from '../../broker/identity/caller.ts';
@@ -88,7 +89,7 @@ export class AttestingFixture extends KeyUseFixture {
       freezes: this.freezes,
       store,
       audit: this.log,
-      storage: this.storage,
+      evidence: new EvidenceStore(this.storage, this.log),
       generation: () => 7,
       clock: { now: () => Date.now(), doubtMs: () => 0 },
     });

@@ -179,6 +179,7 @@ export class RepeatFixture {
       store: asPort(new ApprovalRows(store)),
       writer: new SqliteWriter(store),
       audit: log,
+      evidence: { keep: async () => undefined },
       policy: () => this.policy,
       clock: { now: () => Date.now(), doubtMs: () => 0 },
       isFrozen: () => false,

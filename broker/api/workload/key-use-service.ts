@@ -55,6 +55,7 @@ export function keyUseHandlers(
       algorithm: request.algorithm,
       content: contentOf(request),
       der: isDer(request.signatureFormat),
+      manifest: request.manifest,
     }),
   );
   const signed = ({ signature, version, leafIndex }: Signed): object => ({

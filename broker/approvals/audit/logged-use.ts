@@ -22,6 +22,7 @@ import {
 } from '../request/approval-request.ts';
 import { findCoverageGap, isWithin, type UseReport } from '../request/coverage.ts';
 import { factsWithoutTimestamps } from '../request/facts-for-approvers.ts';
+import type { Manifest } from '../request/manifest.ts';
 import { bindClaims, boundNames, claimSetsOf } from '../request/verified-claims.ts';
 import {
   type CastVote,
@@ -64,6 +65,8 @@ export interface UseEvidence {
   readonly opened: ProvenEntry | undefined;
   /** The policy under which the votes were counted. Undefined if it is unavailable. */
   readonly policy: HistoricalPolicy | undefined;
+  /** The checksum list that the use cites. Undefined if it cites none, or if the list is unavailable. */
+  readonly manifest?: Manifest | undefined;
 }
 
 export interface HistoricalPolicy {
@@ -90,6 +93,8 @@ export interface CheckedUse {
   readonly untold: readonly string[];
   /** For a legacy record, the facts that its release did not record. All recorded facts were checked. */
   readonly unrecorded?: readonly string[];
+  /** For a checksum list, the name that it gives the signed file. */
+  readonly file?: string | undefined;
   /** Set if another broker opened the request. The evidence does not prove that both are in one cluster. */
   readonly askedAt?: string | undefined;
   /** The claims that the approvers signed. */
@@ -236,7 +241,7 @@ function duplicateProblems(votes: readonly CheckedVote[]): string[] {
 }
 
 function reportOf(
-  { use, origin, opened }: UseEvidence,
+  { use, origin, opened, manifest }: UseEvidence,
   cited: CitedApproval,
   act: ApprovalRequest,
 ): UseReport {
@@ -260,7 +265,7 @@ function reportOf(
     at: cited.at ?? timeOf(entry),
     doubtMs: cited.doubt ?? 0,
   };
-  const shownSha256 = cited.content;
+  const shownSha256 = mergeReported(cited.content, manifest?.content.sha256);
   switch (entry['kind']) {
     case 'key-use': {
       const circumstances = decodeInputs(entry['inputs'])?.circumstances;
@@ -272,6 +277,7 @@ function reportOf(
         rule: mergeReported(asString(entry['rule']), cited.rule),
         content: {
           shownSha256,
+          lines: manifest?.linesOf(asObject(entry['input']) as unknown as DigestedContent),
           // In typed signing the input is the built object, which differs from the content that approvers saw.
           ...(act.operation === 'sign' ? { input: entry['input'] as DigestedContent | undefined } : {}),
           ...(typed === undefined
@@ -415,11 +421,12 @@ function quorumProblems(
   cited: CitedApproval,
 ): string[] {
   const problems: string[] = [];
-  if (quorum.uses !== uses) problems.push('the rule at the time allowed a different number of uses');
+  if (uses !== (content.kind === 'manifest' ? content.files : quorum.uses))
+    problems.push('the rule at the time allowed a different number of uses');
   // Both timestamps are truncated to whole seconds.
   if (Date.parse(notAfter) - Date.parse(notBefore) > quorum.withinMs + 1000)
     problems.push('the rule at the time allowed a shorter validity period');
-  if ((quorum.covers === 'rule') !== (content.kind === 'any'))
+  if (quorum.covers !== (content.kind === 'any' ? 'rule' : content.kind === 'manifest' ? 'manifest' : 'act'))
     problems.push('the rule at the time did not accept this kind of approval request');
   if (content.kind === 'not-shown' && !quorum.blind)
     problems.push('the rule at the time did not allow blind approval');

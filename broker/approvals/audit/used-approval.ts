@@ -31,6 +31,8 @@ export interface UsedApproval {
   readonly authority: string;
   /** SHA-256 (base64url) of the content shown to approvers. Absent for a standing grant, which shows no content. */
   readonly content?: string | undefined;
+  /** For a checksum list, its digest in the audit evidence (hex). `use` is then the file's line number. */
+  readonly manifest?: string | undefined;
 }
 
 /** The record as parsed from an entry of any release. Missing or mistyped members are undefined. */
@@ -101,6 +103,7 @@ export function citedApproval(entry: {
     rule: text('rule'),
     authority: text('authority'),
     content: text('content'),
+    manifest: text('manifest'),
   };
 }
 

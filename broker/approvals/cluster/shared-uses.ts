@@ -20,6 +20,7 @@ import {
 } from '../local-uses.ts';
 import { approvalOf, type OpenApproval } from '../open-approvals.ts';
 import {
+  alreadySignedFailure,
   approvalEndedFailure,
   approvalRequiredFailure,
   awaitStore,
@@ -54,6 +55,7 @@ export class SharedUses implements ApprovalUses {
   async take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     const { asking, approvals, votes, copies, validity, log } = this.#options;
     const id = await asking.find(petition);
+    await asking.keepList(petition);
     const open = approvals.get(id);
     if (open === undefined) throw approvalRequiredFailure(id, JUST_CLOSED);
     await votes.verify(open);
@@ -103,16 +105,21 @@ export class SharedUses implements ApprovalUses {
     };
     const before = this.#pending.get(open) ?? 0;
     const count = copy.find(id) ?? open.count;
-    const likely = told(freeNumbers(count, act.uses, before + 1).at(-1) ?? act.uses);
+    const { lines } = entitled.use.content;
+    const likely = told(lines?.[0] ?? freeNumbers(count, act.uses, before + 1).at(-1) ?? act.uses);
     const at = clock.now();
     const notice = quorum.emergency ? notices.row(id, 'emergency-used', at) : undefined;
     const taking = { approval: id, number: likely.number, uses: act.uses, at, writes: likely.writes, notice };
     this.#pending.set(open, before + 1);
-    const number = await awaitStore(shared.takeUse(taking)).finally(() =>
+    const number = await awaitStore(shared.takeUse({ ...taking, ...(lines && { lines }) })).finally(() =>
       this.#pending.set(open, this.#pending.get(open)! - 1),
     );
     await mirror.refresh();
-    if (number === undefined) throw approvalEndedFailure(id, copy.find(id));
+    if (number === undefined) {
+      const now = copy.find(id);
+      const isOpen = now?.state === 'open' || now?.state === 'approved';
+      throw lines && isOpen ? alreadySignedFailure(id) : approvalEndedFailure(id, now);
+    }
     if (notice !== undefined) void notices.deliver();
     const { record, writes } = number === likely.number ? likely : told(number);
     if (number !== likely.number)

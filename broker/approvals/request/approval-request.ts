@@ -7,6 +7,7 @@ import { parseInstant } from '../../../policy/names/instant.ts';
 import { contextEntries, contextOf, type RequestContext } from '../../../policy/names/request-context.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { isRecord } from '../../common/unknown.ts';
+import type { Manifest } from './manifest.ts';
 
 /**
  * An approval request, serialised as canonical JSON (RFC 8785). Every approver reviews and signs it. The broker
@@ -58,10 +59,19 @@ export type ApprovalContent =
   | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
   /** Binary content, or content above 16 KiB. Approvers fetch it separately. */
   | { readonly kind: 'attached'; readonly sha256: string; readonly bytes: number }
+  /** A checksum list, which approvers fetch like attached content. Each listed file can be signed once. */
+  | Manifest['content']
   /** A bare digest. Allowed only if the rule sets `blind: true`. */
   | { readonly kind: 'not-shown'; readonly sha256: string; readonly bytes: number }
   /** A standing grant, which covers every request that the rule allows. */
   | { readonly kind: 'any' };
+
+/** True if the document has only the content's digest, and approvers must fetch the content to vote. */
+export function hasAttachment(
+  content: ApprovalContent,
+): content is Extract<ApprovalContent, { kind: 'attached' | 'manifest' }> {
+  return content.kind === 'attached' || content.kind === 'manifest';
+}
 
 /** Domain separator for passkeys. SSHSIG and JWS sign the document under their own namespace and type. */
 export const APPROVAL_DOMAIN = 'lastmile-act-v1\0';
@@ -145,6 +155,7 @@ const CONTENT_MEMBERS: Readonly<Record<ApprovalContent['kind'], string>> = {
   shown: 'kind,sha256,text,type',
   message: 'bytes,kind,sha256,text',
   attached: 'bytes,kind,sha256',
+  manifest: 'bytes,files,kind,sha256',
   'not-shown': 'bytes,kind,sha256',
   any: 'kind',
 };
@@ -222,6 +233,7 @@ function isContent(value: unknown): value is ApprovalContent {
   const { sha256: digest, bytes, text, type } = value;
   if (typeof digest !== 'string' || !SHA256.test(digest)) return false;
   if (bytes !== undefined && !isNonNegativeInteger(bytes)) return false;
+  if (kind === 'manifest' && !isNonNegativeInteger(value['files'])) return false;
   if (type !== undefined && typeof type !== 'string') return false;
   if (text === undefined) return true;
   // The digest must match the text. Otherwise a crafted request could show one thing and authorise another.
@@ -257,6 +269,7 @@ export function contentProblem(
         ? 'its content is too long to show in the approval request'
         : undefined;
     case 'attached':
+    case 'manifest':
       if (attachment === undefined) return 'its content is not attached';
       if (attachment.length > MAX_ATTACHMENT_BYTES) return 'its content is over 1 MiB';
       return attachment.length === content.bytes && hash('sha256', attachment, 'base64url') === content.sha256
@@ -343,6 +356,10 @@ export function renderApprovalRequest(
     case 'attached':
       rows.push(['content', `attached, ${content.bytes} bytes: fetch and read it before you sign`]);
       rows.push(['sha-256', hex(content.sha256)]);
+      break;
+    case 'manifest':
+      rows.push(['content', `a list of ${content.files} files, each to be signed once`]);
+      rows.push(['sha-256', Buffer.from(content.sha256, 'base64url').toString('hex')]);
       break;
     case 'message':
       rows.push(['content', `text of ${content.bytes} bytes`], ['sha-256', hex(content.sha256)]);

@@ -1,7 +1,7 @@
 /** Defines the interface through which key use, key administration and policy activation request and use approvals. */
 
 import type { Allowance } from '../../../policy/decision.ts';
-import type { EntryValue } from '../../audit/entry/entry.ts';
+import type { DigestedContent, EntryValue } from '../../audit/entry/entry.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import type { Write } from '../../state/tables/writes.ts';
 import type { ApprovalContent, ApprovalRequest } from './approval-request.ts';
@@ -22,6 +22,8 @@ export interface ApprovalRequirement {
   readonly content: ApprovalContent;
   /** The content for approvers to fetch if the approval request has only its digest. At most 1 MiB. */
   readonly attachment?: Uint8Array | undefined;
+  /** The checksum list that the request carries, and the input that it must list. Only `covers: manifest` reads it. */
+  readonly manifest?: { readonly list: Uint8Array; readonly input: DigestedContent } | undefined;
   readonly allowance: Pick<Allowance, 'rule' | 'quorum'>;
   /** The key's catalog entry as canonical JSON, or empty if the operation has no key. */
   readonly catalogEntry: string;

@@ -48,6 +48,8 @@ interface ContentReport {
   readonly shownSha256: string | undefined;
   /** The input to the key operation. Set only if it is the content itself, and not an object built from it. */
   readonly input?: DigestedContent | undefined;
+  /** For a checksum list: the numbers of the lines that list the input. */
+  readonly lines?: readonly number[] | undefined;
   /** For typed content: either all of its facts, or a subset of its members. */
   readonly typed?:
     | { readonly type: string; readonly facts?: object | undefined; readonly members?: object | undefined }
@@ -106,7 +108,8 @@ const PARTS: {
   key: ({ key }, use) => same(key, use.key),
   version: (act, use) => (isGrant(act) ? undefined : same(act.version, use.version)),
   algorithm: (act, use) => (isGrant(act) ? undefined : same(act.algorithm, use.algorithm)),
-  content: ({ content }, use) => compareContent(content, use.content),
+  content: ({ content }, use) =>
+    compareContent(content, use.content) ?? (content.kind === 'manifest' ? compareLine(use) : undefined),
   rule: ({ rule }, use) => same(rule, use.rule),
   authority: ({ authority }, use) => same(authority, use.authority),
   notBefore: (act, { at, doubtMs }) =>
@@ -131,6 +134,7 @@ const CONTENTS: {
   any: () => undefined,
   message: ({ sha256, bytes }, use) => contentAnd(sha256, use, compareInput('message', sha256, bytes, use)),
   attached: ({ sha256, bytes }, use) => contentAnd(sha256, use, compareInput('message', sha256, bytes, use)),
+  manifest: ({ sha256 }, use) => same(sha256, use.shownSha256),
   'not-shown': ({ sha256, bytes }, use) =>
     contentAnd(sha256, use, compareInput('digest', sha256, bytes, use)),
   shown: ({ type, text, sha256 }, use) => contentAnd(sha256, use, compareTyped(type, text, use)),
@@ -140,6 +144,11 @@ function compareContent(content: ApprovalContent, use: ContentReport): Compariso
   // TypeScript cannot correlate `content.kind` with the parameter type of its comparison.
   const compare = CONTENTS[content.kind] as (content: ApprovalContent, use: ContentReport) => Comparison;
   return compare(content, use);
+}
+
+/** Use N of a list's approval covers only the file on line N. */
+function compareLine({ number, content: { lines } }: UseReport): Comparison {
+  return number === undefined ? 'untold' : same(true, lines?.includes(number));
 }
 
 function chainOf({ onBehalfOf }: Pick<UseReport, 'onBehalfOf'>): string {

@@ -14,6 +14,7 @@ import {
   type RequesterChain,
 } from './approval-request.ts';
 import type { ApprovalRequirement } from './approval-requirement.ts';
+import { type Manifest, ManifestError, parseManifest } from './manifest.ts';
 import { bindClaims } from './verified-claims.ts';
 
 /** Space in the document for all members except the requester, the context and the content. */
@@ -41,8 +42,7 @@ export function termsOf(
   petition: ApprovalRequirement,
   authority: (rule: string, who: RequesterChain, key: string, catalogEntry: string) => string,
 ): ApprovalTerms {
-  const { requester, onBehalfOf, operation, key, version, algorithm, content, attachment, allowance } =
-    petition;
+  const { requester, onBehalfOf, operation, key, version, algorithm, allowance } = petition;
   const { rule, quorum } = allowance;
   if (quorum === undefined || !Number.isSafeInteger(quorum.approvals) || quorum.approvals < 1)
     throw new Failure('POLICY_DENIED', 'the policy does not allow this');
@@ -71,7 +71,9 @@ export function termsOf(
       uses: quorum.uses,
     };
   }
-  const problem = contentProblem(content, attachment);
+  const listing = listingOf(petition);
+  const { content } = listing ?? petition;
+  const problem = listing ? undefined : contentProblem(content, petition.attachment);
   if (problem !== undefined) throw new Failure('REQUEST_INVALID', `cannot request approval: ${problem}`);
   if (content.kind === 'not-shown' && !quorum.blind)
     throw new Failure('POLICY_DENIED', 'approvers cannot review a bare digest: send the message instead');
@@ -93,8 +95,34 @@ export function termsOf(
     content,
     rule,
     authority: meaning,
-    uses: quorum.uses,
+    uses: listing?.content.files ?? quorum.uses,
   };
+}
+
+/**
+ * Under `covers: manifest`, returns the request's list and the lines that name its input. Otherwise returns undefined.
+ * @throws Failure REQUEST_INVALID, POLICY_DENIED
+ */
+export function listingOf({
+  allowance,
+  manifest,
+}: ApprovalRequirement):
+  | (Manifest & { readonly list: Uint8Array; readonly lines: readonly number[] })
+  | undefined {
+  if (allowance.quorum?.covers !== 'manifest') return undefined;
+  if (manifest === undefined)
+    throw new Failure(
+      'POLICY_DENIED',
+      'the rule approves lists of files: use `lastmile sign-files`, or send `manifest`',
+    );
+  try {
+    const parsed = parseManifest(manifest.list);
+    const lines = parsed.linesOf(manifest.input);
+    if (lines.length === 0) throw new Failure('POLICY_DENIED', 'the content to sign is not in the list');
+    return { ...parsed, list: manifest.list, lines };
+  } catch (cause) {
+    throw cause instanceof ManifestError ? new Failure('REQUEST_INVALID', cause.message, { cause }) : cause;
+  }
 }
 
 export function buildApprovalRequest(

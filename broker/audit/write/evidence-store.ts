@@ -41,12 +41,14 @@ export class EvidenceStore {
       this.#day = today();
       this.#kept.clear();
     }
-    let kept = this.#kept.get(digest);
+    // Two workloads can present the same bytes, and a scoped auditor sees only one's entries.
+    const name = `${digest} ${workload}`;
+    let kept = this.#kept.get(name);
     if (kept === undefined) {
       if (this.#kept.size >= MAX_CACHED_DIGESTS)
         for (const old of [...this.#kept.keys()].slice(0, MAX_CACHED_DIGESTS / 16)) this.#kept.delete(old);
       kept = this.#keepNew(workload, kind, bytes, digest);
-      this.#kept.set(digest, kept);
+      this.#kept.set(name, kept);
     }
     return kept;
   }
@@ -84,7 +86,7 @@ export class EvidenceStore {
         detail: { kind, file },
       });
     } catch (error) {
-      this.#kept.delete(digest);
+      this.#kept.delete(`${digest} ${subject}`);
       throw error;
     }
   }

@@ -3,13 +3,14 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { wrapForTerminal } from '../../../policy/names/display-text.ts';
+import { quoteLines, wrapForTerminal } from '../../../policy/names/display-text.ts';
 import {
   ActError,
   type ApprovalRequest,
   approvalId,
   contentProof,
   describeRequester,
+  hasAttachment,
   parseApprovalRequest,
   renderApprovalRequest,
 } from '../../approvals/request/approval-request.ts';
@@ -21,6 +22,7 @@ import { readFileBytes, writeOutput } from '../input/files.ts';
 import { confirm } from '../shared/confirm.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { failureReportOf } from '../shared/failure.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { approverSignature, type SignatureFlags } from './approver-signature.ts';
@@ -133,7 +135,13 @@ Example:
       }
       const approval = await get(context, flags, id);
       if (flags.signingInput === true) await write(context.stdout, Buffer.from(approval.act));
-      else await write(context.stdout, flags.json === true ? json(approval) : approvalText(approval));
+      else
+        await write(
+          context.stdout,
+          flags.json === true
+            ? json(approval)
+            : listText(await fetchList(context, flags, approval)) + approvalText(approval),
+        );
     });
   withConnection(command, context);
 }
@@ -207,9 +215,14 @@ Example:
         rejectUnusedOptions(asGiven, ['yes'], '--signature does not prompt for confirmation');
       const approval = await get(context, flags, id);
       const act = parseDocument(approval);
-      if (act.content.kind !== 'attached')
+      if (!hasAttachment(act.content))
         rejectUnusedOptions(asGiven, ['attachment'], 'the request has no attachment');
-      const proof = await requireAttachment(context, id, act, flags.attachment);
+      const list = await fetchList(context, flags, approval);
+      const proof =
+        list && flags.attachment === undefined
+          ? contentProof(id, list)
+          : await requireAttachment(context, id, act, flags.attachment);
+      await write(context.stderr, listText(list));
       if (flags.signature === undefined) {
         await write(context.stderr, requestText(approval));
         await confirm(context, {
@@ -242,7 +255,7 @@ async function requireAttachment(
   { content }: ApprovalRequest,
   file: string | undefined,
 ): Promise<string> {
-  if (content.kind !== 'attached') return '';
+  if (!hasAttachment(content)) return '';
   if (file === undefined) {
     throw new CliError(
       EXIT.usage,
@@ -408,9 +421,30 @@ function verifiedApproval(id: string, approval: Approval__Output | null): Approv
   return approval;
 }
 
+/** Returns undefined unless the request has a checksum list that the caller can fetch: only its approvers can, while it is open. */
+async function fetchList(
+  context: CliContext,
+  flags: ConnectionFlags,
+  approval: Approval__Output,
+): Promise<Uint8Array | undefined> {
+  if (parseDocument(approval).content.kind !== 'manifest') return undefined;
+  return await fetchAttachment(context, flags, approval.id).catch((error: unknown) => {
+    const { reason } = failureReportOf(error) ?? {};
+    if (reason === 'POLICY_DENIED' || reason === 'REQUEST_INVALID') return undefined;
+    throw error;
+  });
+}
+
+/** Precedes the request, so that a long list does not push the request off the screen. */
+function listText(list: Uint8Array | undefined): string {
+  if (list === undefined) return '';
+  const lines = quoteLines(Buffer.from(list).toString().trimEnd());
+  return `files (the names are the requester's own claim):\n${lines.join('\n')}\n`;
+}
+
 async function fetchAttachment(context: CliContext, flags: ConnectionFlags, id: string): Promise<Uint8Array> {
   const { content: expected } = parseDocument(await get(context, flags, id));
-  if (expected.kind !== 'attached')
+  if (!hasAttachment(expected))
     throw new CliError(EXIT.usage, 'the request has no attachment: its content is inline');
   const { content } = await withControlClient(context, flags, (client) =>
     client.approvals('GetAttachment', { id }),

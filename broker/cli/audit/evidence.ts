@@ -14,7 +14,7 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
     .command('evidence')
     .summary('show the evidence that a workload presented')
     .description(
-      "Show the evidence that a workload presented: a certificate, the header and claims of a JWT, or hardware evidence in base64. The broker does not store the JWT's signature, so it cannot be replayed. Exit code 4 if the evidence does not match the digest.",
+      "Show the evidence that a workload presented: a certificate, the header and claims of a JWT, a list of files to sign, or hardware evidence in base64. The broker does not store the JWT's signature, so it cannot be replayed. Exit code 4 if the evidence does not match the digest.",
     )
     .argument('<digest>', 'SHA-256 of the evidence in hex, as it appears in entries')
     .option('--out <file>', 'write the exact bytes of the evidence to this file')
@@ -27,7 +27,7 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
         throw new CliError(EXIT.unverified, 'the broker sent evidence that does not match this digest');
       if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
       const shown = decoded(kind, Buffer.from(content));
-      const text = `${kind} presented by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? `${JSON.stringify(shown, null, 2)}\n`}`;
+      const text = `${kind} presented by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? shown.list ?? `${JSON.stringify(shown, null, 2)}\n`}`;
       await write(
         context.stdout,
         flags.json === true ? json({ digest, kind, workload, leafIndex, ...shown }) : printable(text, '\n'),
@@ -39,8 +39,9 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
 function decoded(
   kind: string,
   content: Buffer,
-): { certificate?: string; header?: unknown; claims?: unknown; base64?: string } {
+): { certificate?: string; list?: string; header?: unknown; claims?: unknown; base64?: string } {
   if (isHardware(kind)) return { base64: content.toString('base64') };
+  if (kind === 'manifest') return { list: String(content) };
   if (kind === 'x509-svid') return { certificate: new X509Certificate(content).toString() };
   const [header, claims] = String(content)
     .split('.')

@@ -10,7 +10,7 @@ export const MAX_MESSAGE_BYTES = 1024 * 1024;
 const PIECE_BYTES = 1024 * 1024;
 const DIGEST_BYTES: Readonly<Record<string, number>> = { sha256: 32, sha384: 48, sha512: 64 };
 
-function hashOf(algorithm: string): string | undefined {
+export function hashOf(algorithm: string): string | undefined {
   const size = /^(?:ES|RS|PS)(256|384|512)$/.exec(algorithm)?.[1];
   return size === undefined ? undefined : `sha${size}`;
 }

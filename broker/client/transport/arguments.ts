@@ -13,7 +13,13 @@ type MessageType = ReturnType<typeof messageType>;
 type Field = MessageType['fieldsArray'][number];
 
 /** The `bytes` fields that accept a UTF-8 string. In other fields a string is ambiguous: it could be hex or base64. */
-const TEXT_FIELDS: ReadonlySet<string> = new Set(['message', 'plaintext', 'associatedData', 'requestId']);
+const TEXT_FIELDS: ReadonlySet<string> = new Set([
+  'message',
+  'manifest',
+  'plaintext',
+  'associatedData',
+  'requestId',
+]);
 
 function mustBe(name: string, expected: string): LastmileError {
   return invalidRequest(`\`${name}\` must be ${expected}`);

@@ -185,7 +185,7 @@ export class Enforcer {
     let soonest: number | undefined;
     let needed: Failure | undefined;
     let otherKind: Allowance | undefined;
-    for (const allowance of alternatives) {
+    for (const allowance of suitedToList(alternatives, costs)) {
       const { quorum } = allowance;
       // Only one rule, whose emergency flag matches the caller's, may open an approval. Others use existing ones.
       if (quorum !== undefined && (needed !== undefined || quorum.emergency !== costs.isEmergency)) {
@@ -319,6 +319,19 @@ export class Enforcer {
     request.complete(withApproval(record, approval.id, approval.use, approval.record));
     return approval;
   }
+}
+
+/**
+ * Where rules for checksum lists stand beside other approval rules, a request with a list uses only the former, and a
+ * request without one only the latter. Their order then does not matter, and an unlisted file cannot use a grant.
+ */
+function suitedToList(alternatives: readonly Allowance[], costs: ReservationRequest): readonly Allowance[] {
+  if (!alternatives.some(({ quorum }) => quorum?.covers === 'manifest')) return alternatives;
+  const hasList = costs.petition().manifest !== undefined;
+  const suited = alternatives.filter(
+    ({ quorum }) => quorum === undefined || quorum.emergency || (quorum.covers === 'manifest') === hasList,
+  );
+  return suited.length > 0 ? suited : alternatives;
 }
 
 function withApproval(

@@ -23,6 +23,8 @@ export interface SignRequest {
   readonly algorithm: string;
   readonly content: Content | undefined;
   readonly der: boolean;
+  /** A checksum list for `covers: manifest`. Absent or empty if the request has none. */
+  readonly manifest?: Uint8Array;
 }
 
 export interface Signed extends CompletedUse {
@@ -66,7 +68,10 @@ export class Signing {
           return token.sign({ object, algorithm: jose, data: handed }, context);
         },
         (signature, token) => this.#check.findFault(permitted, content, data, signature, token),
-        () => contentForApprovers(content),
+        () => ({
+          ...contentForApprovers(content),
+          manifest: request.manifest?.length ? { list: request.manifest, input } : undefined,
+        }),
       );
       const signature = performed.value;
       const leafIndex = await this.#steps.conclude(performed, describeSignature(jose, signature));

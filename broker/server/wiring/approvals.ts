@@ -21,6 +21,7 @@ interface ApprovalParts {
   readonly store: StateStore;
   readonly cluster: Cluster | undefined;
   readonly audit: Sequencer;
+  readonly evidence: Options['evidence'];
   readonly catalog: KeyCatalog;
   readonly policy: PolicyHolder;
   readonly freezes: Freezes;
@@ -37,6 +38,7 @@ export function approvalService(parts: ApprovalParts): ApprovalService {
     writer: new SqliteWriter(store),
     others: cluster && new SharedApprovals(cluster, store),
     audit,
+    evidence: parts.evidence,
     policy: () => policy.current,
     clock,
     isFrozen: (approver) => freezes.isApproverFrozen(approver),

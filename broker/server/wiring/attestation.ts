@@ -4,8 +4,7 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import type { AttestationHandlers } from '../../api/wire/handler.ts';
 import { attestationHandlers } from '../../api/workload/attestation-service.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { EvidenceStore } from '../../audit/write/evidence-store.ts';
-import type { Storage } from '../../audit/write/storage.ts';
+import type { EvidenceStore } from '../../audit/write/evidence-store.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { identityFacts } from '../../identity/caller-facts.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
@@ -34,8 +33,7 @@ interface AttestingOptions {
   readonly store: StateStore;
   readonly cluster?: Cluster | undefined;
   readonly audit: AuditLog;
-  /** The log's directory. */
-  readonly storage: Storage;
+  readonly evidence: EvidenceStore;
   readonly generation: () => number;
   readonly clock: { now(): number; doubtMs(): number };
 }
@@ -47,8 +45,7 @@ export interface AttestationComponents extends AsyncDisposable {
 }
 
 export function openAttestation(options: AttestingOptions): AttestationComponents {
-  const { settings, appraiser, tls, policy, standing, freezes, store, cluster, audit, storage, clock } =
-    options;
+  const { settings, appraiser, tls, policy, standing, freezes, store, cluster, evidence, clock } = options;
   const now = () => clock.now();
   const rulesOf = (caller: Caller) =>
     policy.current
@@ -60,7 +57,6 @@ export function openAttestation(options: AttestingOptions): AttestationComponent
       .map((rule) =>
         freezes.rules.has(rule.id) ? { ...rule, missing: ['the rule is frozen', ...rule.missing] } : rule,
       );
-  const evidence = new EvidenceStore(storage, audit);
   const credentials = new Credentials({
     now,
     allowsSelfSigned: () => settings().selfSigned,
@@ -72,7 +68,6 @@ export function openAttestation(options: AttestingOptions): AttestationComponent
   const exchange = new CredentialExchange({
     ...options,
     credentials,
-    evidence,
     bind: createBearerBinder(bearers, now, cluster !== undefined),
     hasRole: (spiffeId) => hasRole(policy.current, spiffeId),
     hasRule: (caller) => rulesOf(caller).length > 0,
@@ -82,10 +77,7 @@ export function openAttestation(options: AttestingOptions): AttestationComponent
     handlers: attestationHandlers({ exchange, standing, rulesOf, now }),
     credentials,
     evidence,
-    [Symbol.asyncDispose]: () => {
-      following?.[Symbol.dispose]();
-      return evidence.close();
-    },
+    [Symbol.asyncDispose]: async () => following?.[Symbol.dispose](),
   };
 }
 

@@ -4,6 +4,7 @@ import { mkdir } from 'node:fs/promises';
 import { KeyUse } from '../../api/workload/key-use.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import { systemClock } from '../../audit/write/clock.ts';
+import { EvidenceStore } from '../../audit/write/evidence-store.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -181,7 +182,9 @@ export async function openCore(
   opened.defer(() => consumption.close());
   const { clock } = consumption;
   const deciding = { ...base, policy, freezes, reader: audit.reader, clock };
-  approvals = approvalService({ ...deciding, pagesAndCourier });
+  const evidence = new EvidenceStore(new FileStorage(config.audit.directory), audit);
+  opened.defer(() => evidence.close());
+  approvals = approvalService({ ...deciding, evidence, pagesAndCourier });
   opened.defer(() => requireApprovals().close());
   const { unfounded } = await approvals.start(audit.reader);
   if (unfounded > 0) state.differences.add('approval', 'contradicted by the audit log', undefined, unfounded);
@@ -295,7 +298,7 @@ export async function openCore(
       hardware: issuers.hardware,
       tls,
       standing: keyUse.standing,
-      storage: new FileStorage(config.audit.directory),
+      evidence,
       generation: () => generation.current,
     }),
   );

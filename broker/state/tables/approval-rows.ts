@@ -82,6 +82,8 @@ export interface UseReservationRequest {
   readonly numbers: readonly number[];
   /** The total number of uses allowed. */
   readonly uses: number;
+  /** True if the numbers are lines of a checksum list, which can be reserved in any order. */
+  readonly canSkip?: boolean;
   /** True if the caller believes that this is the last use. If the row agrees, the approval is closed as used. */
   readonly isLast: boolean;
   readonly at: number;
@@ -299,6 +301,7 @@ export class ApprovalRows {
     approval,
     numbers,
     uses,
+    canSkip,
     isLast,
     at,
     writes,
@@ -307,7 +310,7 @@ export class ApprovalRows {
     const count = this.#uses.ofOpen(approval);
     if (count === undefined) return { outcome: 'closed', count };
     const isExhausted = numbers.length > 0 && freeNumbers(count, uses, 1).length === 0;
-    const after = isExhausted ? undefined : withReserved(count, numbers);
+    const after = isExhausted ? undefined : withReserved(count, numbers, canSkip);
     if (!isExhausted && (after === undefined || after.used > uses || after.taken > uses))
       return { outcome: 'not-free', count };
     if (after !== undefined) {

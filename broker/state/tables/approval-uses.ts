@@ -4,7 +4,7 @@ import type { StateStore } from '../sqlite/database.ts';
 
 /**
  * `used` counts the unreleased uses. `taken` is the highest number ever reserved, and never decreases. `returned` is a
- * JSON list of released numbers, which are reused first.
+ * JSON list of released or skipped numbers, which are reused first.
  */
 export interface UseCount {
   readonly used: number;
@@ -31,19 +31,28 @@ export function freeNumbers({ used, taken, returned }: UseCount, uses: number, c
   return [...again, ...Array.from({ length: Math.max(0, fresh) }, (_, i) => taken + 1 + i)];
 }
 
-/** Returns the count after reserving `numbers`, or undefined if one of them is not free. */
+export function firstFree(count: UseCount, numbers: readonly number[]): number | undefined {
+  const returned = new Set(numbersIn(count.returned));
+  return numbers.find((number) => number > count.taken || returned.has(number));
+}
+
+/**
+ * Returns the count after reserving `numbers`, or undefined if one of them is not free. New numbers must be consecutive,
+ * unless `canSkip` is set. Skipped numbers stay free.
+ */
 export function withReserved(
-  { used, taken, returned }: UseCount,
+  count: UseCount,
   numbers: readonly number[],
+  canSkip = false,
 ): UseCount | undefined {
-  const free = new Set(numbersIn(returned));
-  const fresh = numbers.filter((number) => !free.delete(number));
-  if (fresh.some((number, i) => number !== taken + 1 + i)) return undefined;
-  return {
-    used: used + numbers.length,
-    taken: taken + fresh.length,
-    returned: JSON.stringify([...free]),
-  };
+  const free = new Set(numbersIn(count.returned));
+  let { taken } = count;
+  for (const number of numbers) {
+    if (free.delete(number)) continue;
+    while (canSkip && taken + 1 < number) free.add(++taken);
+    if (number !== ++taken) return undefined;
+  }
+  return { used: count.used + numbers.length, taken, returned: JSON.stringify([...free]) };
 }
 
 /** Returns the count after releasing `numbers`. Numbers that are already free are ignored. */

@@ -2,13 +2,15 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 import { type ApprovalNotificationRow, ApprovalRows, type NewApproval } from './approval-rows.ts';
-import { freeNumbers, UseRows, withReserved } from './approval-uses.ts';
+import { firstFree, freeNumbers, UseRows, withReserved } from './approval-uses.ts';
 import { type Write, WriteRows } from './writes.ts';
 
 interface UseRequest {
   readonly approval: string;
   /** The use number that appeared free. */
   readonly number: number;
+  /** For a checksum list, the only numbers that the request can have. */
+  readonly lines?: readonly number[];
   /** The total number of uses allowed. */
   readonly uses: number;
   readonly at: number;
@@ -68,17 +70,18 @@ export class SharedApprovalRows {
    * Reserves `number`, or the next free use if a peer was first, because a retrying caller could starve. Returns the
    * number, or undefined if the approval is closed or exhausted.
    */
-  takeUse({ approval, number, uses, at, writes, notice }: UseRequest): number | undefined {
+  takeUse({ approval, number, lines, uses, at, writes, notice }: UseRequest): number | undefined {
     return this.#store.transaction(() => {
       const count = this.#uses.ofOpen(approval);
       if (count === undefined) return undefined;
       const [next] = freeNumbers(count, uses, 1);
-      const taken = next !== undefined && number <= uses && withReserved(count, [number]) ? number : next;
-      const after = taken === undefined ? count : withReserved(count, [taken])!;
+      const isFree = next !== undefined && number <= uses && withReserved(count, [number]);
+      const taken = lines ? firstFree(count, lines) : isFree ? number : next;
+      const after = taken === undefined ? count : withReserved(count, [taken], true)!;
       this.#uses.put(approval, after);
       if (taken === number) this.#writer.within(writes);
       if (taken !== undefined && notice !== undefined) this.#approvals.putNotices([notice]);
-      if (taken === undefined || after.used >= uses) {
+      if (next === undefined || after.used >= uses) {
         const ending = { state: 'used', reason: '', by: '', at };
         this.#approvals.close([{ id: approval, from: ['open', 'approved'], ending, notice: undefined }]);
       }

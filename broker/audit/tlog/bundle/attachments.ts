@@ -16,7 +16,7 @@ import {
 export class Attachments {
   readonly #recent = {
     policy: new Map<string, Uint8Array>(),
-    evidence: new Map<string, true>(),
+    evidence: new Map<string, Uint8Array>(),
     cited: new Map<string, EntryJson>(),
   };
   /** `TYPE NAME` of attachments since the last entry. The next entry must cite them all to authenticate them. */
@@ -26,8 +26,7 @@ export class Attachments {
     const bytes = checkBundlePart(type, () => decodeBase64(base64));
     if (name !== (type === 'policy' ? 'sha256:' : '') + hash('sha256', bytes))
       throw new BundleError(type, `the ${type} does not match the digest in its name`);
-    if (type === 'policy') this.#add(type, this.#recent.policy, name, bytes);
-    else this.#add(type, this.#recent.evidence, name, true);
+    this.#add(type, this.#recent[type], name, bytes);
   }
 
   /** @param entry must already have a verified inclusion proof */
@@ -37,6 +36,10 @@ export class Attachments {
 
   policy(name: string): Uint8Array | undefined {
     return this.#recent.policy.get(name);
+  }
+
+  evidence(digest: string): Uint8Array | undefined {
+    return this.#recent.evidence.get(digest);
   }
 
   cited(leafIndex: number): EntryJson | undefined {

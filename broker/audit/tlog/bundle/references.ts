@@ -49,6 +49,7 @@ export function referencesOf(entry: EntryJson): Reference[] {
   const approval = approvalOf(entry);
   if (approval !== undefined) {
     byDigest('policy', approval['policy']);
+    byDigest('evidence', approval['manifest']);
     for (const leaf of [approval['opened'], ...listOf(approval['votes'])]) byLeaf('approval', leaf);
   }
   return references;

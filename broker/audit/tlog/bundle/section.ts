@@ -28,7 +28,10 @@ export interface EntryChecks {
    * @returns false if part of it could not be compared
    * @throws BundleError if the approval does not cover the use
    */
-  checkApproval(use: BundledEntry, attachments: Pick<Attachments, 'cited' | 'policy'>): Promise<boolean>;
+  checkApproval(
+    use: BundledEntry,
+    attachments: Pick<Attachments, 'cited' | 'policy' | 'evidence'>,
+  ): Promise<boolean>;
   /** Called once an entry in the period is proven included. Completeness is known only at the section's end. */
   onEntry?(entry: BundledEntry): void;
 }

@@ -13,6 +13,7 @@ import {
   verifyApprovalUse,
 } from '../../../approvals/audit/logged-use.ts';
 import { citedApproval, countingPolicy } from '../../../approvals/audit/used-approval.ts';
+import { type Manifest, ManifestError, parseManifest } from '../../../approvals/request/manifest.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -24,6 +25,7 @@ export interface ApprovalSources {
   /** Returns an entry whose inclusion in the log has been verified. */
   entry(leafIndex: number): Promise<ProvenEntry>;
   policy(hash: string): Promise<Uint8Array | undefined>;
+  evidence(digest: string): Promise<Uint8Array | undefined>;
 }
 
 /** Returns undefined if the entry cites no approval. @throws CliError */
@@ -39,7 +41,18 @@ export async function verifyEntryApproval(
   const hash = countingPolicy(cited, use.entry);
   const bytes = hash === undefined ? undefined : await sources.policy(hash);
   const policy = bytes === undefined ? undefined : policyOf(bytes, hash!);
-  return verifyApprovalUse({ use, origin: sources.origin, votes, opened, policy });
+  const list = cited.manifest === undefined ? undefined : await sources.evidence(cited.manifest);
+  const manifest = list && manifestOf(list);
+  const checked = await verifyApprovalUse({ use, origin: sources.origin, votes, opened, policy, manifest });
+  return manifest ? { ...checked, file: manifest.names[(cited.use ?? 0) - 1] } : checked;
+}
+
+function manifestOf(list: Uint8Array): Manifest {
+  try {
+    return parseManifest(list);
+  } catch (error) {
+    throw error instanceof ManifestError ? new CliError(EXIT.unverified, error.message) : error;
+  }
 }
 
 const compiled = new WeakMap<Uint8Array, HistoricalPolicy | undefined>();
@@ -69,12 +82,18 @@ function readPolicy(bytes: Uint8Array, hash: string): HistoricalPolicy | undefin
 }
 
 /** Fetches a stored policy from the broker. Returns undefined if the broker lacks it or the caller may not read it. */
-export async function fetchStoredPolicy(
+export function fetchStoredPolicy(
   client: ControlClient,
   policyHash: string,
 ): Promise<Uint8Array | undefined> {
+  return contentIfAvailable(client.admin('GetPolicy', { policyHash }));
+}
+
+export async function contentIfAvailable(
+  response: Promise<{ readonly content: Uint8Array }>,
+): Promise<Uint8Array | undefined> {
   try {
-    return (await client.admin('GetPolicy', { policyHash })).content;
+    return (await response).content;
   } catch (error) {
     if (
       error instanceof LastmileError &&
@@ -85,9 +104,17 @@ export async function fetchStoredPolicy(
   }
 }
 
-export function formatApprovalCheck({ votes, problems, untold, unrecorded, askedAt }: CheckedUse): string {
+export function formatApprovalCheck({
+  votes,
+  problems,
+  untold,
+  unrecorded,
+  askedAt,
+  file,
+}: CheckedUse): string {
   return [
     ...votes.map(voteLine),
+    ...(file === undefined ? [] : [`the approved list names it ${printable(file)}\n`]),
     ...(askedAt === undefined
       ? []
       : [`requested at ${printable(askedAt)}: only this log attests that it belongs to the same cluster\n`]),
@@ -121,6 +148,6 @@ export function requireValidApproval({ votes, problems, untold }: CheckedUse): v
     throw new CliError(EXIT.incomplete, `the approval could not be fully checked: ${untold.join('; ')}`, {
       advice: untold.includes('who was enrolled then')
         ? `ask an operator for the policy that the entry names (${lastmile`policy show --hash HASH --out FILE`}), and pass it with --policy FILE`
-        : 'earlier versions recorded fewer details; all other checks passed',
+        : 'earlier versions recorded fewer details, and a list of files needs access to `audit evidence`; all other checks passed',
     });
 }

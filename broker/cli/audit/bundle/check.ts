@@ -47,6 +47,7 @@ const checkApproval: EntryChecks['checkApproval'] = async (use, attachments) => 
     origin: use.origin,
     entry: async (leafIndex) => ({ leafIndex, entry: attachments.cited(leafIndex) ?? {} }),
     policy: async (hash) => attachments.policy(hash),
+    evidence: async (digest) => attachments.evidence(digest),
   });
   if (checked === undefined) return false;
   const vote = checked.votes.find(({ problem }) => problem !== undefined);

@@ -23,6 +23,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../../workload/receipt.ts';
 import {
+  contentIfAvailable,
   fetchStoredPolicy,
   formatApprovalCheck,
   requireValidApproval,
@@ -177,6 +178,7 @@ function addShow(audit: Command, context: CliContext): void {
             entry: async (leaf) => ({ leafIndex: leaf, entry: (await read(leaf)).entry }),
             policy: async (hash) =>
               policy === undefined ? await fetchStoredPolicy(client, hash) : givenPolicy(policy, hash),
+            evidence: (digest) => contentIfAvailable(client.audit('GetEvidence', { digest })),
           },
         );
         return { ...proven, approval };

@@ -10,6 +10,7 @@ export interface SignRequest {
   'message'?: (Buffer | Uint8Array | string);
   'digest'?: (Buffer | Uint8Array | string);
   'signatureFormat'?: (_lastmile_v1_SignatureFormat);
+  'manifest'?: (Buffer | Uint8Array | string);
   'requestId'?: (Buffer | Uint8Array | string);
   'waitForApproval'?: (boolean);
   'emergency'?: (boolean);
@@ -24,6 +25,7 @@ export interface SignRequest__Output {
   'message'?: (Buffer);
   'digest'?: (Buffer);
   'signatureFormat': (_lastmile_v1_SignatureFormat__Output);
+  'manifest': (Buffer);
   'requestId': (Buffer);
   'waitForApproval': (boolean);
   'emergency': (boolean);

@@ -1,0 +1,78 @@
+/**
+ * Reads the checksum list that one approval covers under `covers: manifest`. Use N of the approval belongs to line N,
+ * so the count of uses also ensures that each file is signed once.
+ */
+
+import { isUtf8 } from 'node:buffer';
+import { hash } from 'node:crypto';
+import { escapeHidden } from '../../../policy/names/display-text.ts';
+import { RecentCache } from '../../../policy/names/recent-cache.ts';
+import type { DigestedContent } from '../../audit/entry/entry.ts';
+
+/** Every request carries the whole list, so the traffic grows with the square of its length. */
+export const MAX_MANIFEST_FILES = 2000;
+const MAX_MANIFEST_BYTES = 512 * 1024;
+/** Control, format and line-separator characters would let one name look like several lines. */
+const LINE = /^((?:[0-9a-f]{32}){2,4}) {2}([^\p{C}\p{Zl}\p{Zp}]+)$/u;
+
+export class ManifestError extends Error {
+  override readonly name = 'ManifestError';
+}
+
+export interface Manifest {
+  /** What approvers sign. The list itself is the request's attachment. */
+  readonly content: {
+    readonly kind: 'manifest';
+    readonly sha256: string;
+    readonly bytes: number;
+    readonly files: number;
+  };
+  /** The file names in line order. They are the requester's own claim. */
+  readonly names: readonly string[];
+  /** Returns the numbers, from 1, of the lines that list this input. A message is listed by its SHA-256. */
+  linesOf(input: DigestedContent): readonly number[];
+}
+
+const byBytes = new WeakMap<Uint8Array, Manifest>();
+const byDigest = new RecentCache<Manifest>(16);
+
+/** Accepts only lines of `HEX  NAME`, as `sha256sum`, `sha384sum` and `sha512sum` write them. @throws ManifestError */
+export function parseManifest(bytes: Uint8Array): Manifest {
+  return byBytes.getOrInsertComputed(bytes, () => {
+    const sha256 = hash('sha256', bytes, 'base64url');
+    const manifest = byDigest.get(sha256) ?? parse(bytes, sha256);
+    byDigest.set(sha256, manifest);
+    return manifest;
+  });
+}
+
+function parse(bytes: Uint8Array, sha256: string): Manifest {
+  if (bytes.length > MAX_MANIFEST_BYTES) throw new ManifestError('the list is over 512 KiB: split it');
+  const lines = Buffer.from(bytes).toString().split('\n');
+  if (lines.pop() !== '' || lines.length === 0 || !isUtf8(bytes))
+    throw new ManifestError('the list must be UTF-8 text that ends with a line feed');
+  if (lines.length > MAX_MANIFEST_FILES)
+    throw new ManifestError(
+      `the list has ${lines.length} files, and the limit is ${MAX_MANIFEST_FILES}: split it`,
+    );
+  const names = new Set<string>();
+  const numbers = new Map<string, number[]>();
+  for (const [i, line] of lines.entries()) {
+    const [, hex = '', name] = LINE.exec(line) ?? [];
+    if (name === undefined)
+      throw new ManifestError(
+        `line ${i + 1} of the list is not a lower-case hex digest, two spaces and a name without invisible characters: ${escapeHidden(line.slice(-200))}`,
+      );
+    if (names.has(name)) throw new ManifestError(`the list names \`${name.slice(-200)}\` twice`);
+    names.add(name);
+    // An audit entry records a SHA-256 digest as it is, and a longer one by its SHA-256.
+    const digest = Buffer.from(hex, 'hex');
+    const logged = digest.length === 32 ? digest.toString('base64url') : hash('sha256', digest, 'base64url');
+    numbers.getOrInsert(`${digest.length} ${logged}`, []).push(i + 1);
+  }
+  return {
+    content: { kind: 'manifest', sha256, bytes: bytes.length, files: lines.length },
+    names: [...names],
+    linesOf: (input) => numbers.get(`${input.kind === 'digest' ? input.bytes : 32} ${input.sha256}`) ?? [],
+  };
+}

@@ -1,0 +1,101 @@
+/** Finds the files of `lastmile sign-files` on disk, and checks them against their checksum list. */
+
+import { createHash } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { dirname, isAbsolute, join, relative, resolve } from 'node:path';
+import { ManifestError, parseManifest } from '../../approvals/request/manifest.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import type { CliContext } from '../shared/context.ts';
+import { type ListedFile, parseChecksumList } from './checksum-list.ts';
+import { inputName, readChunks, readTextInput } from './files.ts';
+
+export interface ReleaseFile extends ListedFile {
+  /** Relative to the working directory. */
+  readonly path: string;
+}
+
+const MAX_LIST_FILE_BYTES = 4 << 20;
+
+/** Returns the files in name order, so that a retried job makes the same list. */
+export async function hashFiles(
+  context: CliContext,
+  names: readonly string[],
+  hash: string,
+): Promise<ReleaseFile[]> {
+  const files: ReleaseFile[] = [];
+  for (const name of names.toSorted())
+    files.push({ name, path: localPath(context, name), digest: await digestOf(context, name, hash) });
+  return files;
+}
+
+export async function readList(context: CliContext, list: string): Promise<ReleaseFile[]> {
+  const listed = parseChecksumList(await readTextInput(context, list, MAX_LIST_FILE_BYTES), inputName(list));
+  if (listed.length === 0) throw new CliError(EXIT.usage, `${inputName(list)} lists no files`);
+  return listed.map((file) => ({ ...file, path: locate(context, file.name, dirname(list)) }));
+}
+
+/** Looks beside the list, then in the working directory. PowerShell lists another machine's full paths: try their ends. */
+function locate(context: CliContext, name: string, directory: string): string {
+  const parts = name.split(/[\\/]/);
+  const isFull = isAbsolute(name) || /^(?:\w:|\\)\\/.test(name);
+  const ends = parts.map((_part, i) => join(...parts.slice(i))).slice(0, isFull ? undefined : 1);
+  const found = [name, ...ends]
+    .flatMap((end) => [resolve(context.cwd, directory, end), resolve(context.cwd, end)])
+    .find((path) => existsSync(path));
+  return localPath(context, found ?? name);
+}
+
+/** @throws CliError if one of `names` is not listed */
+export function selectFiles(
+  context: CliContext,
+  listed: readonly ReleaseFile[],
+  names: readonly string[],
+): ReleaseFile[] {
+  const byPath = new Map(listed.map((file) => [file.path, file]));
+  return names.map((name) => {
+    const file = byPath.get(localPath(context, name));
+    if (file === undefined) throw new CliError(EXIT.usage, `\`${name}\` is not in the list`);
+    return file;
+  });
+}
+
+/** Returns the list in the form that approvers see. @throws CliError if the broker would refuse it */
+export function manifestOf(files: readonly ListedFile[]): Buffer {
+  // A line feed in a name must not start another line. The parser refuses a carriage return.
+  const list = Buffer.from(
+    files.map(({ digest, name }) => `${digest}  ${name.replaceAll('\n', '\r')}\n`).join(''),
+  );
+  try {
+    parseManifest(list);
+  } catch (error) {
+    throw error instanceof ManifestError ? new CliError(EXIT.usage, error.message) : error;
+  }
+  return list;
+}
+
+export function hashNameOf({ digest }: ListedFile): string {
+  return `sha${digest.length * 4}`;
+}
+
+/** @throws CliError with exit code 4 if the file no longer has its listed digest */
+export async function requireUnchanged(context: CliContext, file: ReleaseFile): Promise<void> {
+  const digest = await digestOf(context, file.path, hashNameOf(file));
+  if (digest !== file.digest)
+    throw new CliError(
+      EXIT.unverified,
+      `\`${file.path}\` has changed: its digest is ${digest}, and the list has ${file.digest}`,
+      {
+        advice: 'restore the file, or make a new list, which needs a new approval',
+      },
+    );
+}
+
+async function digestOf(context: CliContext, path: string, hash: string): Promise<string> {
+  const digest = createHash(hash);
+  for await (const chunk of readChunks(context, path)) digest.update(chunk);
+  return digest.digest('hex');
+}
+
+function localPath({ cwd }: CliContext, name: string): string {
+  return relative(cwd, resolve(cwd, name));
+}

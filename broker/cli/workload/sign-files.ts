@@ -1,0 +1,186 @@
+/** Defines `lastmile sign-files`, which signs the files of a release under one approval. */
+
+import { hash, randomUUID } from 'node:crypto';
+import { access, constants, mkdir, stat } from 'node:fs/promises';
+import { basename, dirname, join, resolve } from 'node:path';
+import type { Command } from 'commander';
+import type { LastmileClient } from '../../client/client.ts';
+import { LastmileError } from '../../client/transport/errors.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { optionalVersion, positiveInteger } from '../input/arguments.ts';
+import { hashOf, MAX_MESSAGE_BYTES, soleAlgorithm } from '../input/content.ts';
+import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
+import { readFileBytes, writeOutput } from '../input/files.ts';
+import {
+  hashFiles,
+  hashNameOf,
+  manifestOf,
+  type ReleaseFile,
+  readList,
+  requireUnchanged,
+  selectFiles,
+} from '../input/release-files.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { json, printable, write } from '../shared/output.ts';
+
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
+  readonly list?: string;
+  readonly outDir?: string;
+  readonly algorithm?: string;
+  readonly keyVersion?: number;
+  readonly der?: boolean;
+  readonly encoding?: Encoding;
+}
+
+interface Release {
+  readonly context: CliContext;
+  readonly flags: Flags;
+  readonly client: LastmileClient;
+  readonly key: string;
+  readonly algorithm: string;
+}
+
+export function addSignFiles(program: Command, context: CliContext): void {
+  const command = program
+    .command('sign-files')
+    .description(
+      'Sign up to 2,000 files, and write FILE.sig for each. Under a rule with `covers: manifest`, one approval covers them all. Exit code 4 if a file differs from the list.',
+    )
+    .argument('<key>', 'key name, such as release/files')
+    .argument('[files...]', 'files to sign (default: all in --list)')
+    .option('--list <file>', 'checksum list to approve, from sha256sum, shasum, sha256 or Get-FileHash')
+    .option('--out-dir <directory>', 'where to write the signatures (default: beside each file)')
+    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
+    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
+    .option('--der', 'encode ECDSA signatures as DER, which openssl expects (default: r‖s)')
+    .addOption(encodingOption())
+    .addHelpText(
+      'after',
+      '\nExample:\n  lastmile sign-files payments/jwt README.md --as payments --der --wait-for-approval 30m\n',
+    )
+    .action(async (key: string, names: string[], flags: Flags) => {
+      if (names.length === 0 && flags.list === undefined)
+        throw new CliError(EXIT.usage, 'name the files to sign, or give --list');
+      const given = flags.list === undefined ? undefined : await readList(context, flags.list);
+      await withWorkloadClient(context, flags, async (client) => {
+        const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
+        // `dist/*` also matches the signatures of an earlier attempt.
+        const inputs = names.filter((name) => !(name.endsWith('.sig') && names.includes(name.slice(0, -4))));
+        const listed = given ?? (await hashFiles(context, inputs, hashOf(algorithm) ?? 'sha256'));
+        const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
+        const requestId = flags.requestId ?? randomUUID();
+        const release = { context, flags: { ...flags, requestId }, client, key, algorithm };
+        const manifest = manifestOf(listed);
+        await checkFiles(release, files, listed);
+        const signed = await signAll(release, files, manifest);
+        if (flags.json === true) await write(context.stdout, json({ key, algorithm, files: signed }));
+      });
+    });
+  withConnection(withKeyUseRequestOptions(command), context);
+}
+
+/** Finds local faults before approvers are asked. @throws CliError */
+async function checkFiles(
+  { context, flags, algorithm }: Release,
+  files: readonly ReleaseFile[],
+  listed: readonly ReleaseFile[],
+): Promise<void> {
+  const taken = new Map(listed.map(({ path, name }) => [resolve(context.cwd, path), `\`${name}\``]));
+  for (const file of files) {
+    if (flags.list !== undefined) await requireUnchanged(context, file);
+    const { size } = await stat(resolve(context.cwd, file.path));
+    const own = hashOf(algorithm);
+    if (hashNameOf(file) !== own && (hashNameOf(file) !== 'sha256' || size > MAX_MESSAGE_BYTES / 2))
+      throw new CliError(
+        EXIT.usage,
+        `${algorithm} cannot sign \`${file.name}\` by its ${hashNameOf(file)} digest`,
+        {
+          advice: own
+            ? `make the list with ${own}sum, or omit --list`
+            : 'use an ECDSA or RSA key, or a SHA-256 list of files up to 512 KiB',
+        },
+      );
+    const out = resolve(context.cwd, signaturePath(file, flags));
+    if (taken.has(out))
+      throw new CliError(EXIT.usage, `the signature of \`${file.name}\` would overwrite ${taken.get(out)}`);
+    taken.set(out, `that of \`${file.name}\``);
+    await mkdir(dirname(out), { recursive: true })
+      .then(() => access(dirname(out), constants.W_OK))
+      .catch((cause: NodeJS.ErrnoException) => {
+        throw new CliError(EXIT.failed, `cannot write to \`${dirname(out)}\`: ${cause.code}`, { cause });
+      });
+  }
+}
+
+/** Files whose use an earlier attempt has spent go into a list of their own, which needs a new approval. */
+async function signAll(release: Release, files: readonly ReleaseFile[], manifest: Buffer): Promise<object[]> {
+  const { stderr } = release.context;
+  const signed: object[] = [];
+  const spent: ReleaseFile[] = [];
+  for (const file of files) {
+    try {
+      signed.push(await signOne(release, file, manifest));
+    } catch (error) {
+      if (!(error instanceof LastmileError)) throw error;
+      if (error.metadata['signed_under'] !== undefined) spent.push(file);
+      else {
+        await write(
+          stderr,
+          `stopped at ${printable(file.name)}, with ${signed.length} of ${files.length} files signed\n`,
+        );
+        throw error;
+      }
+    }
+  }
+  if (spent.length === 0) return signed;
+  await write(
+    stderr,
+    `an earlier attempt used the approval for ${spent.length} of the files: asking again for those\n`,
+  );
+  return [...signed, ...(await signAll(release, spent, manifestOf(spent)))];
+}
+
+async function signOne(
+  { context, flags, client, key, algorithm }: Release,
+  file: ReleaseFile,
+  manifest: Buffer,
+): Promise<object> {
+  await requireUnchanged(context, file);
+  const input = {
+    key,
+    ...optionalVersion(flags.keyVersion),
+    algorithm,
+    manifest,
+    signatureFormat: flags.der === true ? ('der' as const) : ('raw' as const),
+    ...(hashNameOf(file) === hashOf(algorithm)
+      ? { digest: Buffer.from(file.digest, 'hex') }
+      : { message: await readFileBytes(context, file.path, MAX_MESSAGE_BYTES) }),
+  };
+  let calls = 0;
+  const signed = await callWithApproval(context, flags, (options) => {
+    calls++;
+    // Each file needs its own idempotency key.
+    const requestId = hash('sha256', `${flags.requestId}\n${key}\n${file.name}\n${manifest}`, 'buffer');
+    return client.sign(input, { ...options, requestId });
+  });
+  // The file may have changed during the wait.
+  if (calls > 1) await requireUnchanged(context, file);
+  const out = signaturePath(file, flags);
+  await writeOutput(context, out, [encodeResult(context, signed.signature, flags.encoding, out)]);
+  if (flags.json !== true)
+    await write(
+      context.stdout,
+      `${printable(out)} (version ${signed.version}, entry ${signed.log.leafIndex})\n`,
+    );
+  return { file: file.path, digest: file.digest, out, ...signed };
+}
+
+function signaturePath({ path }: ReleaseFile, { outDir }: Flags): string {
+  return `${outDir === undefined ? path : join(outDir, basename(path))}.sig`;
+}
