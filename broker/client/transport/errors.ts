@@ -110,6 +110,7 @@ export function retryAfterMs(error: unknown): number | undefined {
 
 const statusCodec = codec<Status, Status__Output>('google.rpc.Status');
 const errorInfoCodec = codec<ErrorInfo, ErrorInfo__Output>('google.rpc.ErrorInfo');
+const requestInfoCodec = codec<object, { requestId: string }>('google.rpc.RequestInfo');
 const ERROR_INFO = 'google.rpc.ErrorInfo';
 const brokerReasons: ReadonlySet<string> = new Set(REASONS);
 
@@ -127,6 +128,8 @@ export function fromStatus(status: Status__Output, cause?: unknown): LastmileErr
     if (info.domain !== 'lastmile') continue;
     // Treat a missing or unrecognised `performed` as `unknown`, so that the call is not assumed safe to retry.
     const { performed: said, ...metadata } = info.metadata;
+    const logged = status.details.find(({ type_url }) => type_url.endsWith('/google.rpc.RequestInfo'));
+    if (logged !== undefined) metadata['entry'] = requestInfoCodec.decode(logged.value).requestId;
     const performed: Performed = said === 'no' || said === 'yes' ? said : 'unknown';
     if (!brokerReasons.has(info.reason)) {
       return new LastmileError('INTERNAL', status.message, {
