@@ -79,7 +79,8 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
   const seen = recorded?.isTruncated === false ? recorded.circumstances : rebuilt;
   const identity = identityIn(entry);
   const context = contextOf(entry.callerContext);
-  const circumstances = seen && identity && { ...seen, ...identity, ...(context && { context }) };
+  const circumstances = seen &&
+    identity && { ...seen, ...digestIn(entry), ...identity, ...(context && { context }) };
   return {
     kind: 'request',
     request: {
@@ -100,6 +101,14 @@ export function readRecordedEntry(entry: unknown): RecordedEntry {
       isRawKey: isRecord(entry.inputs) && entry.inputs.raw === true,
     },
   };
+}
+
+/** Returns `request.digest`. The broker omits it from `inputs` if it equals the entry's `input.sha256`. */
+function digestIn({ operation, inputs, input }: { readonly [name: string]: unknown }): { digest?: string } {
+  if (isRecord(inputs) && typeof inputs.digest === 'string') return { digest: inputs.digest };
+  if (operation !== 'sign' || !isRecord(input) || typeof input.sha256 !== 'string') return {};
+  if (input.kind === 'digest' && input.bytes !== 32) return {};
+  return { digest: `sha256:${Buffer.from(input.sha256, 'base64url').toString('hex')}` };
 }
 
 function identityIn({ attested, proof }: { readonly [name: string]: unknown }): RecordedRequest['identity'] {

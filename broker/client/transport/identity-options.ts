@@ -96,6 +96,10 @@ export interface IdentityOptions {
     | HardwareEvidenceSource
     | readonly (EvidenceSource | HardwareEvidenceSource)[]
     | undefined;
+  /** Files of signed in-toto statements, such as build provenance, for rules with `statements`. */
+  readonly statements?: readonly string[] | undefined;
+  /** Restricts the statements that list this subject (`sha256:HEX`) to it. By default, the broker selects the subject. */
+  readonly statementSubject?: string | undefined;
   /** The token of a subject on whose behalf every call is made. For several, see `LastmileClient.onBehalfOf`. */
   readonly onBehalfOf?: EvidenceSource | undefined;
   /**
