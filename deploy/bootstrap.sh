@@ -8,7 +8,7 @@
 #                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
 #                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
 #   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
-#                 engine, a JDK, apksigner, osslsigncode) and their verifiers; unpack nginx, Apache and sshd without
+#                 engine, a JDK, apksigner, osslsigncode, rpm) and their verifiers; unpack nginx, Apache and sshd without
 #                 installing them; as root, also create the `sshd` system account
 #   --hsm         for `npm run test:journeys`, add Yubico's and Nitrokey's PKCS#11 modules, from newer Debian suites if
 #                 necessary, without changing apt's sources; --all and --tools include it
@@ -140,6 +140,12 @@ default-jdk-headless /usr/bin/jarsigner
 apksigner /usr/bin/apksigner
 osslsigncode /usr/bin/osslsigncode
 sbsigntool /usr/bin/sbverify
+gpg /usr/bin/gpg
+gpg-agent /usr/bin/gpg-agent
+gpgv /usr/bin/gpgv
+sqv /usr/bin/sqv
+rpm /usr/bin/rpmsign
+apt-utils /usr/bin/apt-ftparchive
 END
 }
 

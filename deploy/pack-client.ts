@@ -1,6 +1,6 @@
 // `npm run pack:client` writes lastmile-client-VERSION.tgz to the given directory, by default the root of this clone.
-// The package has JavaScript for Node 20 and later, types, the .proto files and `lastmile-agent`. It has no native
-// add-on or install script.
+// The package has JavaScript for Node 20 and later, types, the .proto files, `lastmile-agent` and `lastmile-gpg`.
+// It has no native add-on or install script.
 import { execFileSync } from 'node:child_process';
 import {
   cpSync,
@@ -17,7 +17,12 @@ import { dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const ROOT = fileURLToPath(new URL('../', import.meta.url));
-const ENTRY = { code: 'client/client.js', types: 'client/client.d.ts', agent: 'client/agent/main.js' };
+const ENTRY = {
+  code: 'client/client.js',
+  types: 'client/client.d.ts',
+  agent: 'client/agent/main.js',
+  gpg: 'client/agent/gpg.js',
+};
 
 const destination = resolve(process.argv[2] ?? ROOT);
 const stage = mkdtempSync(join(tmpdir(), 'lastmile-client-'));
@@ -44,7 +49,7 @@ try {
   const manifest = JSON.parse(readFileSync(join(stage, 'package.json'), 'utf8')) as Record<string, unknown>;
   // The source manifest exports TypeScript, which Node does not run inside node_modules.
   manifest['exports'] = { '.': { types: `./${ENTRY.types}`, default: `./${ENTRY.code}` } };
-  manifest['bin'] = { 'lastmile-agent': ENTRY.agent };
+  manifest['bin'] = { 'lastmile-agent': ENTRY.agent, 'lastmile-gpg': ENTRY.gpg };
   writeFileSync(join(stage, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   mkdirSync(destination, { recursive: true });
   const packed = execFileSync('npm', ['pack', '--silent', `--pack-destination=${destination}`], {

@@ -1,6 +1,7 @@
 /** Defines the dimensions for filtering and grouping entries, and extracts their values from an entry. */
 
 import { hostOfPeer } from '../../../policy/names/peer-address.ts';
+import { claimedFile } from '../../proto/file-claim.ts';
 import type { EntryDraft } from '../entry/entry.ts';
 import { BOUNDS } from '../entry/entry-format.ts';
 
@@ -140,7 +141,8 @@ function tokensOf({ attempts, kind, subject, detail }: EntryDraft): unknown {
 }
 
 /** A DSSE signature covers the envelope's encoding, so the payload digest and subjects come from `facts`. */
-function artifactsOf({ inputs }: EntryDraft): unknown {
+function artifactsOf({ inputs, operation, request }: EntryDraft): unknown {
+  if (operation === 'sign') return claimedFile(request);
   const typed = inputs?.['typed'] as
     | { type?: unknown; facts?: { sha256?: unknown; subjects?: unknown } }
     | undefined;

@@ -7,6 +7,7 @@ import { AGENT_OPTIONS, type Agent, describeError, isLogged, log, openAgent } fr
 import type { Service } from './core/service.ts';
 import { readSettings, UsageError } from './core/settings.ts';
 import { SOCKET_OPTIONS } from './core/sockets.ts';
+import { runningAgentTarget } from './openpgp/running-agent.ts';
 import { DAEMON_OPTIONS, EXEC_OPTIONS, runCommand, runDaemon } from './run-services.ts';
 import { COMMANDS, SERVICES } from './services.ts';
 
@@ -74,7 +75,9 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
   if (command === undefined) throw new UsageError(`unknown command \`${name}\``);
   const accepted = [...AGENT_OPTIONS, ...command.options, ...('start' in command ? SERVICE_OPTIONS : [])];
   const known = ALL.flatMap(({ options }) => options);
-  const { settings, positionals } = await readSettings(args, accepted, known, process.env);
+  // The running agent has read these variables, and their relative paths may not resolve from here.
+  const env = name === 'openpgp' && runningAgentTarget() ? {} : process.env;
+  const { settings, positionals } = await readSettings(args, accepted, known, env);
   if ('start' in command) return await runDaemon(servicesNamed([name, ...positionals]), settings);
   if ('run' in command) {
     let agent: Agent | undefined;

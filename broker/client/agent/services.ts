@@ -3,6 +3,7 @@
 import type { Command, Service } from './core/service.ts';
 import { GRPC } from './grpc/service.ts';
 import { KUBERNETES } from './kubernetes/service.ts';
+import { OPENPGP } from './openpgp/command.ts';
 import { PKCS11 } from './pkcs11/service.ts';
 import { SSH } from './ssh/service.ts';
 import { TOKEN } from './token/command.ts';
@@ -10,4 +11,4 @@ import { TRANSIT } from './transit/service.ts';
 
 export const SERVICES: readonly Service[] = [PKCS11, TRANSIT, KUBERNETES, GRPC, SSH];
 
-export const COMMANDS: readonly Command[] = [TOKEN];
+export const COMMANDS: readonly Command[] = [TOKEN, OPENPGP];

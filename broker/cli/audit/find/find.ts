@@ -32,7 +32,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     )
     .option(
       '--signature <files...>',
-      'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, X.509 or SSH certificate, or CRL',
+      'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, OpenPGP, X.509 or SSH certificate, or CRL',
     )
     .option('--file <files...>', 'files that were signed or named in an in-toto statement, or ciphertexts')
     .option('--digest <digests...>', 'SHA-256 digests of such files, in hex or base64')
@@ -105,7 +105,7 @@ function requireAllFound(
   findings: readonly Finding[],
   { scoped, gaps, otherOrigins = [] }: Coverage & { readonly gaps: readonly Gap[] },
 ): void {
-  const open = findings.filter(({ verdict }) => verdict !== 'made');
+  const open = findings.filter(({ verdict }) => verdict !== 'made' && verdict !== 'claimed');
   // A missing broker may have signed the same content for another workload.
   if (open.length === 0) {
     requireComplete(gaps.filter(({ cause }) => cause === 'unread'));

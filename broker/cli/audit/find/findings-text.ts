@@ -19,6 +19,7 @@ export const generationId = (entry: Entry): string =>
 
 export const VERDICT_LABELS: Readonly<Record<Verdict, string>> = {
   made: 'made here',
+  claimed: "made here (caller's claim)",
   'other-content': 'OTHER CONTENT',
   attempted: 'ATTEMPTED',
   'not-found': 'NOT FOUND',
@@ -26,6 +27,7 @@ export const VERDICT_LABELS: Readonly<Record<Verdict, string>> = {
 
 export const EXPLANATIONS: Readonly<Record<Verdict, string>> = {
   made: '',
+  claimed: ': the broker signed a digest that the caller says it derived from this file',
   'other-content': ": this broker produced the signature, but not over the file's content",
   attempted: ': a token may have signed this content, but the broker released no signature',
   'not-found': '',

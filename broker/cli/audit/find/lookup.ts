@@ -4,10 +4,11 @@ import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { valuesOf } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { allPages, type Coverage, type LogQueries } from '../../../audit/query/queries.ts';
+import { claimedFile } from '../../../proto/file-claim.ts';
 import type { SearchItem } from './search-items.ts';
 
 /** In order of precedence: if an item's entries give different verdicts, the earliest in this list wins. */
-export const VERDICTS = ['made', 'other-content', 'attempted', 'not-found'] as const;
+export const VERDICTS = ['made', 'claimed', 'other-content', 'attempted', 'not-found'] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
 export interface Finding {
@@ -69,7 +70,11 @@ function verdictOf(sought: SearchItem, entry: Entry): Verdict {
   }
   // Only the input matches from here on. That counts for signing alone: decrypting a ciphertext does not produce it.
   if (!operation.startsWith('sign')) return 'not-found';
-  if (output?.sha256 !== undefined) return sought.isSignature ? 'not-found' : 'made';
+  if (output?.sha256 !== undefined) {
+    if (sought.isSignature) return 'not-found';
+    const isClaimed = sought.artifact.includes(claimedFile(entry.request) ?? '');
+    return isClaimed && !sought.input.includes(input?.sha256 ?? '') ? 'claimed' : 'made';
+  }
   return performed === 'yes' || performed === 'unknown' ? 'attempted' : 'not-found';
 }
 

@@ -13,6 +13,7 @@ import { derElement } from '../../../common/text/pem.ts';
 import { ecdsaFromDer, FACTS, normaliseEcdsa, sha256Text } from '../../../keys/algorithms.ts';
 import { derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
 import { jsonDocuments } from '../../input/list.ts';
+import { openPgpSignatures } from './openpgp-signatures.ts';
 
 interface FileSignature {
   /** Candidates for `output.sha256`. There are several because a file states neither its encoding nor its curve. */
@@ -32,7 +33,7 @@ const envelopeSchema = z.object({
 });
 
 /**
- * Reads bare signatures (raw or DER; binary, hex or base64), compact JWSs, DSSE envelopes, X.509 and SSH
+ * Reads bare signatures (raw or DER; binary, hex or base64), compact JWSs, DSSE envelopes, OpenPGP, X.509 and SSH
  * certificates, CRLs and CSRs. Returns none for other files, and throws for a truncated one. `onLeftOut` receives each
  * unsigned item.
  */
@@ -47,6 +48,8 @@ export function signaturesIn(
       if (signatures.length === 0) onLeftOut(`${noun} ${i + 1}`);
       return signatures;
     });
+  const openPgp = openPgpSignatures(file, name);
+  if (openPgp) return openPgp.map(({ forms, content }) => ({ digests: forms.flatMap(digestsOf), content }));
   const items = derItems(file, name);
   if (items.some(({ label, der }) => label !== undefined || signedStructure(der).length > 0))
     return ofEach(items, 'block', ({ der }) => signedStructure(der));

@@ -49,7 +49,7 @@ const OPTIONS: Readonly<Record<Field | DigestDimension, Row>> = {
   vote: ['--vote <leaf>', 'operations that used this vote'],
   artifact: [
     '--artifact <digest>',
-    "digest of a DSSE envelope's payload, or of a subject in its statement; see also --artefact",
+    "digest of a DSSE envelope's payload or subject, or of a file signed with OpenPGP; see also --artefact",
     asHex,
   ],
   contextTool: ['--tool, --context-tool <text>', 'tool that the caller named; * matches any characters'],

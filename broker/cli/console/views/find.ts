@@ -75,5 +75,5 @@ function resultOf({ verdict, count, entries }: Finding, isComplete: boolean, sco
   const repeats = count > entries.length ? ' The first entry of each workload, key and outcome follows.' : '';
   const text = `${label[0]!.toUpperCase()}${label.slice(1).toLowerCase()}${EXPLANATIONS[verdict]}.${repeats}`;
   const details = entries.length > 1 ? entryTable(entries, '') : entries.map(entryFields);
-  return [notice(verdict === 'made' ? 'good' : 'bad', text), ...details];
+  return [notice(verdict === 'made' ? 'good' : verdict === 'claimed' ? 'warning' : 'bad', text), ...details];
 }

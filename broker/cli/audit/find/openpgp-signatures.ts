@@ -1,0 +1,51 @@
+/** Extracts the signatures from OpenPGP signature files, clear-signed text and armored certificates. */
+
+import { canonicalText, dearmor } from '../../../client/agent/openpgp/armor.ts';
+import { type Packet, readPackets, readSignature, TAG } from '../../../client/agent/openpgp/packets.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { textIn } from '../../input/der-items.ts';
+
+interface OpenPgpSignature {
+  /** The signature as a token may have returned it. There are several, because OpenPGP strips leading zeros. */
+  readonly forms: readonly Buffer[];
+  readonly content: Buffer | undefined;
+}
+
+/** In hex: a packet header, version 4, a document's signature type, and the key and hash algorithms. */
+const BINARY = /^(?:88..|89....|c2..(?:..)?)040[01](?:01|11|13|16)0[289ab]/;
+const CLEAR_SIGNED =
+  /^-----BEGIN PGP SIGNED MESSAGE-----.*?\n[ \t\r]*\n(.*?)(?<=\n)(-----BEGIN PGP SIGNATURE-----.*)/s;
+
+/** Returns undefined for a file in another format. @throws CliError if it is damaged */
+export function openPgpSignatures(file: Buffer, name: string): OpenPgpSignature[] | undefined {
+  const isBinary = BINARY.test(file.toString('hex', 0, 8));
+  const text = isBinary ? '' : (textIn(file, name) ?? '');
+  if (!isBinary && !/^[ \t]*-----BEGIN PGP /m.test(text)) return undefined;
+  try {
+    if (isBinary) return signaturesOf(readPackets(file));
+    if (!text.includes('-----BEGIN PGP SIGNED MESSAGE-----')) return signaturesOf(dearmor(text));
+    // Signed text need not be UTF-8, so keep its bytes, unless the file was saved as UTF-16.
+    const exact = (file.includes(0) ? Buffer.from(text) : file).toString('latin1');
+    return exact.split(/(?<=\n|^\xef\xbb\xbf)(?=-----BEGIN PGP SIGNED MESSAGE-----)/).flatMap((message) => {
+      const [, signed, block = message] = CLEAR_SIGNED.exec(message) ?? [];
+      const content = signed === undefined ? undefined : canonicalText(signed.replace(/(?<=^|\n)- /g, ''));
+      return signaturesOf(dearmor(block), content);
+    });
+  } catch (error) {
+    throw new CliError(EXIT.usage, `${name}: ${(error as Error).message}`);
+  }
+}
+
+function signaturesOf(packets: readonly Packet[], text?: Buffer): OpenPgpSignature[] {
+  return packets
+    .filter(({ tag }) => tag === TAG.signature)
+    .map(({ body }) => {
+      const { integers, trailer } = readSignature(body);
+      const longest = integers.reduce((most, { length }) => Math.max(most, length), 0);
+      const padded = (zeros: number): Buffer =>
+        Buffer.concat(
+          integers.slice(0, 2).flatMap((one) => [Buffer.alloc(longest + zeros - one.length), one]),
+        );
+      return { forms: [0, 1, 2, 3, 4].map(padded), content: text && Buffer.concat([text, trailer]) };
+    });
+}

@@ -1,0 +1,47 @@
+/** Reads and writes OpenPGP's text forms: ASCII armor and clear-signed text (RFC 9580, sections 6 and 7). */
+
+import { pastedPemBlocks } from '../../../common/text/pem.ts';
+import { type Packet, readPackets, uint, writePackets } from './packets.ts';
+
+/** GnuPG cannot verify lines of about 20,000 bytes. */
+const MAX_LINE_BYTES = 19_000;
+
+/** Includes the optional CRC-24, without which rpm and older GnuPG reject a block. */
+export function armor(label: 'SIGNATURE' | 'PUBLIC KEY BLOCK', packets: readonly Packet[]): string {
+  const bytes = writePackets(packets);
+  let crc = 0xb704ce;
+  for (const byte of bytes) {
+    crc ^= byte << 16;
+    for (let bit = 0; bit < 8; bit++) crc = (crc << 1) ^ (crc & 0x800000 ? 0x1864cfb : 0);
+  }
+  const lines = bytes.toString('base64').replace(/.{1,64}/g, '$&\n');
+  return `-----BEGIN PGP ${label}-----\n\n${lines}=${uint(3, crc).toString('base64')}\n-----END PGP ${label}-----\n`;
+}
+
+/** Returns the packets of all blocks, which may be indented or among other text. @throws Error */
+export function dearmor(text: string): Packet[] {
+  return pastedPemBlocks(text).flatMap(({ label, body }) => {
+    if (!label.startsWith('PGP ')) return [];
+    if (body === undefined) throw new Error(`the ${label} has no END line`);
+    // Headers have a colon, and the padding and the checksum start with an equals sign.
+    return readPackets(Buffer.from(body.replace(/^.*:.*$/gm, '').split('=')[0]!, 'base64'));
+  });
+}
+
+/** Returns the bytes that a clear signature covers: CRLF between lines, and no blanks at their ends. */
+export function canonicalText(latin1: string): Buffer {
+  const lines = latin1.replace(/\n$/, '').split('\n');
+  return Buffer.from(lines.map((line) => line.replace(/(?<![ \t\r])[ \t\r]+$/, '')).join('\r\n'), 'latin1');
+}
+
+/** Returns what precedes the signature block, in Latin-1. @throws Error for text that verifiers disagree about */
+export function clearText(canonical: Buffer, hash: string): string {
+  const lines = canonical.toString('latin1').split('\r\n');
+  const at = lines.findIndex((line) => line.length > MAX_LINE_BYTES || /[\0\r]/.test(line));
+  if (at >= 0)
+    throw new Error(
+      `cannot clear-sign line ${at + 1}, which has a NUL, a lone carriage return or over ${MAX_LINE_BYTES} bytes: use a detached signature`,
+    );
+  const escaped = lines.map((line) => line.replace(/^(?=-|From )/, '- '));
+  return `-----BEGIN PGP SIGNED MESSAGE-----\nHash: ${hash}\n\n${escaped.join('\n')}\n`;
+}

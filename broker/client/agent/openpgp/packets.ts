@@ -1,0 +1,120 @@
+/** Reads and writes version 4 OpenPGP packets (RFC 9580). */
+
+export const TAG = { signature: 2, secretKey: 5, key: 6, userId: 13, subkey: 14 } as const;
+export const SUBPACKET = {
+  created: 2,
+  keyLifetime: 9,
+  issuerId: 16,
+  preferredHashes: 21,
+  keyFlags: 27,
+  revocationReason: 29,
+  issuer: 33,
+} as const;
+export const TYPE = { binary: 0, text: 1, userId: 0x13, revocation: 0x20, subkeyRevocation: 0x28 } as const;
+
+export interface Packet {
+  readonly tag: number;
+  readonly body: Buffer;
+}
+
+interface Signature {
+  readonly type: number;
+  /** Only the hashed ones, by type. */
+  readonly subpackets: ReadonlyMap<number, Buffer>;
+  /** What the digest covers after the content. */
+  readonly trailer: Buffer;
+  /** One for RSA, and r and s for ECDSA, without leading zeros. */
+  readonly integers: readonly Buffer[];
+}
+
+export function uint(bytes: number, value: number): Buffer {
+  const out = Buffer.alloc(bytes);
+  out.writeUIntBE(value, 0, bytes);
+  return out;
+}
+
+/** Encodes a positive integer. Strict verifiers reject leading zeros. */
+export function mpi(value: Uint8Array): Buffer {
+  const digits = value.subarray(value.findIndex((byte) => byte !== 0));
+  return Buffer.concat([uint(2, 8 * digits.length + 24 - Math.clz32(digits[0]!)), digits]);
+}
+
+function withLength(body: Buffer): Buffer {
+  const { length } = body;
+  if (length < 192) return Buffer.concat([uint(1, length), body]);
+  return Buffer.concat([
+    length < 8384 ? uint(2, 0xc000 + length - 192) : uint(5, 0xff00000000 + length),
+    body,
+  ]);
+}
+
+export function writePackets(packets: readonly Packet[]): Buffer {
+  return Buffer.concat(packets.flatMap(({ tag, body }) => [uint(1, 0xc0 | tag), withLength(body)]));
+}
+
+export function subpacket(type: number, value: Iterable<number>): Buffer {
+  return withLength(Buffer.of(type, ...value));
+}
+
+/** @param hashed a signature packet, up to the end of its hashed subpackets */
+export function trailerOf(hashed: Buffer): Buffer {
+  return Buffer.concat([hashed, Buffer.of(4, 0xff), uint(4, hashed.length)]);
+}
+
+class Reader {
+  #rest: Buffer;
+
+  constructor(bytes: Buffer) {
+    this.#rest = bytes;
+  }
+
+  take(count: number): Buffer {
+    if (count > this.#rest.length) throw new Error('an OpenPGP packet is truncated');
+    const taken = this.#rest.subarray(0, count);
+    this.#rest = this.#rest.subarray(count);
+    return taken;
+  }
+
+  uint(bytes: number): number {
+    return this.take(bytes).readUIntBE(0, bytes);
+  }
+
+  sized(): Buffer {
+    const first = this.uint(1);
+    if (first === 255) return this.take(this.uint(4));
+    return this.take(first < 192 ? first : (first - 192) * 256 + this.uint(1) + 192);
+  }
+
+  all<T>(read: (reader: Reader) => T): T[] {
+    const items: T[] = [];
+    while (this.#rest.length > 0) items.push(read(this));
+    return items;
+  }
+}
+
+/** Also reads the legacy headers that GnuPG writes. @throws Error */
+export function readPackets(bytes: Buffer): Packet[] {
+  return new Reader(bytes).all((reader) => {
+    const first = reader.uint(1);
+    if (first >= 0xc0) return { tag: first & 0x3f, body: reader.sized() };
+    if (first < 0x80 || (first & 3) === 3) throw new Error('an OpenPGP packet is malformed');
+    return { tag: (first >> 2) & 15, body: reader.take(reader.uint(1 << (first & 3))) };
+  });
+}
+
+/** Does not verify the signature. @throws Error */
+export function readSignature(body: Buffer): Signature {
+  const reader = new Reader(body);
+  const [version, type] = reader.take(4);
+  if (version !== 4) throw new Error(`an OpenPGP signature has version ${version}, and only 4 is supported`);
+  const hashed = reader.take(reader.uint(2));
+  // Skip the unhashed subpackets and the first two bytes of the digest.
+  reader.take(reader.uint(2) + 2);
+  const subpackets = new Reader(hashed).all((area) => area.sized());
+  return {
+    type: type!,
+    subpackets: new Map(subpackets.map((one) => [one[0]! & 0x7f, one.subarray(1)])),
+    trailer: trailerOf(body.subarray(0, 6 + hashed.length)),
+    integers: reader.all(() => reader.take(Math.ceil(reader.uint(2) / 8))),
+  };
+}
