@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Quorum } from '../../policy/quorum.ts';
 import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
 import { ApprovalFixture, failureOf, petition } from '../../test/fakes/approval-fixture.ts';
@@ -91,6 +91,17 @@ describe('bind', () => {
       reason: 'POLICY_DENIED',
       message: expect.stringContaining(`\`${claim}\``),
     });
+  });
+
+  it('opens nothing while a peer could not parse the request', async () => {
+    await using cluster = await startApprovalCluster();
+    const [a] = cluster.brokers;
+    const peer = { ...a.member.cluster.peers()[0]!, isLive: true };
+    const peers = vi.spyOn(a.member.cluster, 'peers').mockReturnValue([{ ...peer, reports: { status: {} } }]);
+    expect((await failureOf(a.service.take(run(BOUND, token())))).message).toContain('too old');
+    await a.ask(run(GRANT, token()));
+    peers.mockReturnValue([{ ...peer, reports: { status: {}, 'approval-format': 2 } }]);
+    await a.ask(run(BOUND, token()));
   });
 
   it('selects one of two issuers by ISSUER:CLAIM', async () => {

@@ -25,6 +25,8 @@ import { isRowBehindLog, type LoggedActions, readLoggedActions } from './logged-
 import { ApprovalMirror } from './mirror.ts';
 import { SharedUses } from './shared-uses.ts';
 
+/** Brokers that parse `bound` and file lists say so in their heartbeats, before they first report their status. */
+const FORMAT_REPORT = 'approval-format';
 const PRUNE_INTERVAL_RUNS = 600;
 /** Smaller skews are noise in the heartbeat measurement. */
 const MIN_SKEW_MS = 1000;
@@ -58,6 +60,7 @@ export class SharedApprovals implements ClusterApprovals {
   async start(log: ApprovalLog): Promise<void> {
     const { store, approvals, notices } = this.#parts;
     const cluster = this.#cluster;
+    this.#subscriptions.use(cluster.report(FORMAT_REPORT, () => 2));
     this.#loggedActions = await readLoggedActions(log, await store.progress());
     await this.#mirror.load();
     const refresh = () => this.refresh();
@@ -152,6 +155,20 @@ export class SharedApprovals implements ClusterApprovals {
     if (origin === audit.origin) return 0;
     const skewMs = this.#cluster.peers().find((peer) => peer.origin === origin)?.skewMs ?? 0;
     return Math.max(0, skewMs < MIN_SKEW_MS ? 0 : skewMs, Date.parse(notBefore) - clock.now());
+  }
+
+  /** A 0.2.0 broker stops following approvals at the first row that it cannot parse, even after a policy rollback. */
+  requireReadable({ bound, content }: Pick<ApprovalRequest, 'bound' | 'content'>): void {
+    if (bound === undefined && content.kind !== 'manifest') return;
+    if (
+      this.#cluster
+        .peers()
+        .some(({ isLive, reports }) => isLive && reports['status'] && !reports[FORMAT_REPORT])
+    )
+      throw new Failure(
+        'BUSY',
+        'a broker of this cluster is too old for rules with `bind` or `covers: manifest`: ask an operator to upgrade it',
+      );
   }
 
   async publish(

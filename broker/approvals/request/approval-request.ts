@@ -359,7 +359,7 @@ export function renderApprovalRequest(
       break;
     case 'manifest':
       rows.push(['content', `a list of ${content.files} files, each to be signed once`]);
-      rows.push(['sha-256', Buffer.from(content.sha256, 'base64url').toString('hex')]);
+      rows.push(['sha-256', hex(content.sha256)]);
       break;
     case 'message':
       rows.push(['content', `text of ${content.bytes} bytes`], ['sha-256', hex(content.sha256)]);

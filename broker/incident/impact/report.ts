@@ -91,6 +91,8 @@ export interface Use extends Citation {
   /** SHA-256, hex, as `sha256sum` prints it. Plaintexts and MACs have none. */
   readonly input: string | undefined;
   readonly output: string | undefined;
+  /** `SHA-384` or `SHA-512` if the caller sent such a digest. `input` is then the SHA-256 of that digest. */
+  readonly prehash?: string | undefined;
   /** Leaf index of an earlier entry about the same use. */
   readonly repeats: number | undefined;
 }

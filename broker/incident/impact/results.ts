@@ -1,6 +1,7 @@
 /** Finds the lasting results of affected uses: exposed data keys, and JWTs and certificates that may still be valid. */
 
 import { ENCRYPTING } from '../../../policy/operations.ts';
+import { prehashOf } from '../../audit/entry/digests.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
@@ -23,6 +24,7 @@ export function useOf(entry: Entry): Use {
     rule,
     input: hex(entry.input),
     output: hex(entry.output),
+    prehash: prehashOf(entry.input),
     repeats,
   };
 }

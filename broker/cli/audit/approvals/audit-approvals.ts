@@ -111,10 +111,12 @@ export function formatApprovalCheck({
   unrecorded,
   askedAt,
   file,
+  bound = {},
 }: CheckedUse): string {
   return [
     ...votes.map(voteLine),
     ...(file === undefined ? [] : [`the approved list names it ${printable(file)}\n`]),
+    ...Object.entries(bound).map(([name, value]) => `bound to ${printable(`${name} = ${value}`)}\n`),
     ...(askedAt === undefined
       ? []
       : [`requested at ${printable(askedAt)}: only this log attests that it belongs to the same cluster\n`]),

@@ -1,5 +1,6 @@
 /** Verifies an audit bundle and its approvals, and summarises its entries. */
 
+import type { CheckedUse } from '../../../approvals/audit/logged-use.ts';
 import { type Gap, gapsIn } from '../../../audit/query/completeness.ts';
 import { BundleError, type Chunks } from '../../../audit/tlog/bundle/records.ts';
 import { membersOf } from '../../../audit/tlog/bundle/references.ts';
@@ -17,9 +18,17 @@ import { outcomeOf } from '../query/entry-table.ts';
 export function checkBundle(
   chunks: Chunks,
   trust: BundleTrust,
-  onEntry?: (entry: BundledEntry) => void,
+  onEntry?: (entry: BundledEntry, approval: CheckedUse | undefined) => void,
 ): Promise<BundleReport> {
-  return verifyBundle(chunks, trust, { checkApproval, ...(onEntry && { onEntry }) });
+  const approvals = new WeakMap<BundledEntry, CheckedUse | undefined>();
+  return verifyBundle(chunks, trust, {
+    checkApproval: async (use, attachments) => {
+      const approval = await verifiedApproval(use, attachments);
+      approvals.set(use, approval);
+      return approval !== undefined;
+    },
+    onEntry: (entry) => onEntry?.(entry, approvals.get(entry)),
+  });
 }
 
 /** Matches the origin of a restored log. The origin is signed, so detecting a restore needs no broker. */
@@ -42,20 +51,24 @@ export function gapsOfBundle(
     });
 }
 
-const checkApproval: EntryChecks['checkApproval'] = async (use, attachments) => {
+/** Returns undefined unless every check could be run. @throws BundleError if one fails */
+async function verifiedApproval(
+  use: BundledEntry,
+  attachments: Parameters<EntryChecks['checkApproval']>[1],
+): Promise<CheckedUse | undefined> {
   const checked = await verifyEntryApproval(use, {
     origin: use.origin,
     entry: async (leafIndex) => ({ leafIndex, entry: attachments.cited(leafIndex) ?? {} }),
     policy: async (hash) => attachments.policy(hash),
     evidence: async (digest) => attachments.evidence(digest),
   });
-  if (checked === undefined) return false;
+  if (checked === undefined) return undefined;
   const vote = checked.votes.find(({ problem }) => problem !== undefined);
   const problem = vote === undefined ? checked.problems[0] : `the vote of ${vote.approver} ${vote.problem}`;
   if (problem !== undefined)
     throw new BundleError('approval', `entry ${use.leafIndex} is not covered by its approval: ${problem}`);
-  return checked.untold.length === 0;
-};
+  return checked.untold.length === 0 ? checked : undefined;
+}
 
 interface ActivityRow {
   readonly operation: string;

@@ -10,6 +10,7 @@ import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, table, write } from '../../shared/output.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../../shared/unused-options.ts';
+import { ApprovedUses } from '../approvals/approved-uses.ts';
 import { requireComplete } from '../query/completeness.ts';
 import { bundleBytes } from './bundle-file.ts';
 import { Activity, checkBundle, gapsOfBundle } from './check.ts';
@@ -17,6 +18,7 @@ import { type Statements, statementsOf } from './statements.ts';
 
 export interface BundleFlags extends TrustFlags {
   readonly originsKey: readonly string[];
+  readonly approvals?: boolean;
   readonly json?: boolean;
 }
 
@@ -63,11 +65,15 @@ export async function verifyAndReportBundle(
 ): Promise<void> {
   const isKeyFromBroker = !hasKeys(trust);
   const activity = new Activity();
+  const approved = new ApprovedUses(flags.approvals === true);
   const effectiveTrust = isKeyFromBroker ? { ...trust, verifierKeys: namedKeys } : trust;
   const proven = await requireValidBundle(
     context,
     flags,
-    await checkBundle(bundleBytes(readChunks(context, file), file), effectiveTrust, activity.add),
+    await checkBundle(bundleBytes(readChunks(context, file), file), effectiveTrust, (entry, approval) => {
+      activity.add(entry);
+      if (approval !== undefined) approved.add(entry, approval);
+    }),
   );
   const gaps = gapsOfBundle(proven, predecessors);
   const report: ProvenBundle = gaps.length === 0 ? proven : { ...proven, verdict: 'incomplete' };
@@ -75,8 +81,15 @@ export async function verifyAndReportBundle(
   await write(
     context.stdout,
     flags.json === true
-      ? json({ ...report, isKeyFromBroker, ...statements, activity: activity.rows })
-      : reportText(report, statements) + activityText(activity),
+      ? json({
+          ...report,
+          isKeyFromBroker,
+          ...statements,
+          activity: activity.rows,
+          approvals: approved.groups,
+          approvedUsesOmitted: approved.omitted,
+        })
+      : reportText(report, statements) + activityText(activity) + approved.text(),
   );
   requireComplete(gaps);
   if (report.verdict === 'incomplete')

@@ -1,5 +1,6 @@
 /** Builds the tables of an impact report, for its text form and for the console. */
 
+import { withDigestNote } from '../../../audit/entry/digests.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { RELEASED } from '../../../incident/impact/log-snapshot.ts';
 import type {
@@ -82,7 +83,7 @@ export function tablesOf(report: ImpactReport, limit: number): Record<Shown, Tab
   const cut = <T>(rows: readonly T[]): Listed<T> => ({ count: rows.length, listed: rows.slice(0, limit) });
   const digest = (of: string, side: 'input' | 'output'): Columns<Use> => ({
     ...USE,
-    [`SHA-256 of the ${of}`]: (use) => use[side],
+    [`SHA-256 of the ${of}`]: (use) => use[side] && withDigestNote(use[side], use.prehash),
   });
   const unlisted = split?.knownGoodUses === undefined ? '' : ' that are not on the list';
   const users = keys.flatMap(({ key, version, dependents }) =>

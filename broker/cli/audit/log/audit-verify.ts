@@ -60,6 +60,7 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
       "Verify the whole audit log: recompute the tiles from the entries, check the signed checkpoint, and check that no subject's entries are missing. With --directory no broker is needed, and the log may grow during the check. Exit code 4 if the log is invalid, 5 if it is valid but incomplete, such as a partial copy.",
     )
     .argument('[bundle]', 'verify this audit bundle offline instead, and report the limits of its proof')
+    .option('--approvals', "list each of a bundle's approved uses, with its approvers and bound claims")
     .option('--directory <dir>', "a copy of the log, or the broker's audit directory")
     .option('--dossier <file>', 'verify the receipts in this key dossier offline instead')
     .addOption(
@@ -88,13 +89,13 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
         rejectConnectionOptions(asGiven, 'a dossier is verified without a broker');
         rejectUnusedOptions(
           asGiven,
-          ['directory', 'checkpoint', 'earlierKey', 'originsKey'],
+          ['directory', 'checkpoint', 'earlierKey', 'originsKey', 'approvals'],
           'it does not apply to a dossier',
         );
         return await verifyDossier(context, flags.dossier, flags);
       }
       if (bundle !== undefined) return await verifyBundleCommand(context, bundle, flags, asGiven);
-      rejectUnusedOptions(asGiven, ['originsKey'], 'it applies only to a bundle');
+      rejectUnusedOptions(asGiven, ['originsKey', 'approvals'], 'it applies only to a bundle');
       if (flags.directory !== undefined)
         rejectConnectionOptions(asGiven, '--directory does not contact a broker');
       const verification =

@@ -3,6 +3,8 @@
 import { hash as digest } from 'node:crypto';
 import { type Command, Option } from 'commander';
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
+import { describeDigest } from '../../../audit/entry/digests.ts';
+import type { DigestedContent } from '../../../audit/entry/entry.ts';
 import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../../audit/tlog/hash.ts';
 import { parseNote } from '../../../audit/tlog/note.ts';
@@ -20,7 +22,7 @@ import { addAuditReport } from '../../reports/commands.ts';
 import { addAuditPosture } from '../../reports/posture/posture.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { json, printable, write } from '../../shared/output.ts';
+import { fields, json, printable, write } from '../../shared/output.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../../workload/receipt.ts';
 import {
   contentIfAvailable,
@@ -187,7 +189,13 @@ function addShow(audit: Command, context: CliContext): void {
       if (flags.receipt !== undefined) await writeOutput(context, flags.receipt, [Buffer.from(receipt)]);
       const trusted = given === undefined ? ', verified with the key that the broker reports' : '';
       const cosigned = witnessing === undefined ? '' : `${printable(describeQuorumResult(witnessing))}\n`;
-      const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${approval === undefined ? '' : formatApprovalCheck(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
+      const digests = fields(
+        ['input', 'output'].map((side) => [
+          `${side} SHA-256`,
+          describeDigest(entry[side] as DigestedContent | undefined),
+        ]),
+      );
+      const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${digests}${approval === undefined ? '' : formatApprovalCheck(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
       await write(
         context.stdout,
         flags.json === true ? json({ leafIndex, ...shown, approvals: approval?.votes ?? [] }) : text,

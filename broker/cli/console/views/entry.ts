@@ -1,6 +1,7 @@
 /** The Entry view: one audit entry in full. */
 
 import { claimSubject } from '../../../../policy/names/claim-name.ts';
+import { describeDigest } from '../../../audit/entry/digests.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
@@ -58,14 +59,13 @@ export async function entry({ log, params }: ViewRequest): Promise<Document> {
 }
 
 export function entryFields(entry: Entry): Block {
-  const hex = (digest = ''): string => Buffer.from(digest, 'base64url').toString('hex');
   const values: (readonly [string, string])[] = [
     ...Object.entries(LABELS).map(
       ([name, label]) => [label, valuesOf(entry, name as Field).join(', ')] as const,
     ),
     ["Caller's claim", describeContext(entry.callerContext)],
-    ['Input SHA-256', hex(entry.input?.sha256)],
-    ['Output SHA-256', hex(entry.output?.sha256)],
+    ['Input SHA-256', describeDigest(entry.input)],
+    ['Output SHA-256', describeDigest(entry.output)],
     ['Detail', entry.detail === undefined ? '' : JSON.stringify(entry.detail)],
   ];
   return fields([
