@@ -46,3 +46,28 @@ test('N16: the reason of an approver comes to who asked without what a terminal 
   expect(approvalEndedFailure('id', row).message).toBe(`the approval is rejected: ${shown}`);
   expect(alreadyClosedFailure(row).message).toBe(`the approval is already rejected: ${shown}`);
 });
+
+const run = (id) => ({ requester: 'spiffe://example.org/ci', rule: 'release', bound: { run_id: id } });
+
+test('a withdrawal pauses only its own run, and a rejection pauses every run', () => {
+  const quota = new ApprovalQuota(DEFAULT_LIMITS);
+  quota.countClosure(run('1'), 0, 'withdrawn');
+  expect(() => quota.demand(run('1'), 1)).toThrow('your last request was withdrawn');
+  expect(() => quota.demand(run('2'), 1)).not.toThrow();
+  quota.countClosure(run('2'), 1, describeOutcome('rejected', 'no'));
+  expect(() => quota.demand(run('3'), 2)).toThrow('rejected: no');
+});
+
+test('the withdrawals of one cancellation count once, and the next cancellation doubles the pause', () => {
+  const quota = new ApprovalQuota(DEFAULT_LIMITS);
+  for (let at = 0; at < 19; at++) quota.countClosure(run('1'), at, 'withdrawn');
+  expect(() => quota.demand(run('1'), 30_000)).not.toThrow();
+  quota.countClosure(run('1'), 30_000, 'withdrawn');
+  expect(() => quota.demand(run('1'), 89_999)).toThrow('withdrawn');
+});
+
+test('all runs share the hourly quota', () => {
+  const quota = new ApprovalQuota(DEFAULT_LIMITS);
+  for (let i = 0; i < DEFAULT_LIMITS.requestsPerHour; i++) quota.countRequest(run(`${i}`), 0);
+  expect(() => quota.demand(run('new'), 1)).toThrow('in the last hour');
+});

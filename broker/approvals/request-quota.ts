@@ -2,6 +2,7 @@
 
 import { escapeHidden } from '../../policy/names/display-text.ts';
 import { isIdOf } from '../../policy/tenant.ts';
+import { canonicalize } from '../audit/entry/canonical.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalRequest } from './request/approval-request.ts';
 
@@ -17,7 +18,10 @@ export interface ApprovalQuotaLimits {
   readonly maxPauseMs: number;
 }
 
-type Requester = Pick<ApprovalRequest, 'requester' | 'onBehalfOf' | 'rule'>;
+type Requester = Pick<ApprovalRequest, 'requester' | 'onBehalfOf' | 'rule' | 'bound'>;
+
+/** The closing reason of a withdrawal through a role. It is stored in rows, so its text must not change. */
+export const BY_AN_OPERATOR = 'by an operator';
 
 /** A tenant can write any number of rules, so it needs its own limit. 100 tenants fill half the default total. */
 const MAX_OPEN_PER_TENANT = 100;
@@ -81,8 +85,13 @@ export class ApprovalQuota {
 
   /** `how`, such as `rejected: not our account`, is shown only to the same requester during the cooldown. */
   countClosure(one: Requester, at: number, how: string): void {
-    recordTime(this.#closeTimes, cooldownKey(one), at, MAX_REMEMBERED);
-    this.#lastOutcome.set(cooldownKey(one), how);
+    const bound = how.startsWith('withdrawn') ? one.bound : undefined;
+    const key = cooldownKey(one, bound);
+    // A cancelled job, or an operator who cleans up after it, withdraws many requests together. That counts once.
+    const isCleanUp = bound !== undefined || how === `withdrawn ${BY_AN_OPERATOR}`;
+    if (isCleanUp && this.#cooldownMs(key, at) > 0) return;
+    recordTime(this.#closeTimes, key, at, MAX_REMEMBERED);
+    this.#lastOutcome.set(key, how);
   }
 
   /** Drops history that is older than an hour. */
@@ -111,12 +120,15 @@ export class ApprovalQuota {
     const isShared = Math.min(perRule, total) > perRequesterAndRule;
     if (ofRule >= perRule || this.#total >= total || (isShared && isHalf && own > 0))
       throw rateLimited('too many approval requests are open', RETRY_WHEN_FULL_MS);
-    const pauseMs = this.#cooldownMs(cooldownKey(one), now);
-    if (pauseMs > 0)
-      throw rateLimited(
-        `wait before requesting approval again: your last request was ${this.#lastOutcome.get(cooldownKey(one))}`,
-        pauseMs,
-      );
+    for (const key of [cooldownKey(one), cooldownKey(one, one.bound)]) {
+      const pauseMs = this.#cooldownMs(key, now);
+      // The SDK recognises the start of this message.
+      if (pauseMs > 0)
+        throw rateLimited(
+          `wait before requesting approval again: your last request was ${this.#lastOutcome.get(key)}`,
+          pauseMs,
+        );
+    }
     const recent = lastHour(this.#requestTimes.get(name), now);
     if (recent.length >= askedPerHour)
       throw rateLimited(
@@ -136,6 +148,7 @@ export class ApprovalQuota {
 
 /** Describes the outcome for the requester. Escapes the reason, because a client may print it verbatim. */
 export function describeOutcome(state: string, reason: string): string {
+  if (state === 'withdrawn' && reason === BY_AN_OPERATOR) return `${state} ${reason}`;
   return state === 'rejected' ? `rejected: ${escapeHidden(reason)}` : state;
 }
 
@@ -143,9 +156,9 @@ function requesterKey({ requester, rule }: Requester): string {
   return JSON.stringify([requester, rule]);
 }
 
-/** Cooldowns are per subject, because a rejection concerns one subject. The counters are per requester. */
-function cooldownKey({ requester, onBehalfOf, rule }: Requester): string {
-  return JSON.stringify([requester, onBehalfOf?.subject, rule]);
+/** A rejection pauses one subject, and a withdrawal only its `bound` values. The counters are per requester. */
+function cooldownKey({ requester, onBehalfOf, rule }: Requester, bound?: Requester['bound']): string {
+  return JSON.stringify([requester, onBehalfOf?.subject, rule, bound && canonicalize(bound)]);
 }
 
 function add(counts: Map<string, number>, name: string, by: 1 | -1): void {
