@@ -1,6 +1,6 @@
 /** Repeats a call while its approval request stays open. The CLI and the agent share this loop. */
 
-import { LastmileError } from './transport/errors.ts';
+import { duringWait, LastmileError } from './transport/errors.ts';
 import type { CallOptions } from './transport/transport.ts';
 
 /** The broker needs about this long to respond, so a shorter wait is pointless. */
@@ -9,7 +9,7 @@ const MIN_WAIT_MS = 500;
 const RESPONSE_MARGIN_MS = 1000;
 
 /**
- * Calls again until `waitMs` has passed, because a broker caps each wait. A rejected or expired approval is not
+ * Calls again until `waitMs` has passed, because a broker answers before the deadline. A rejected or expired approval is not
  * requested again.
  *
  * @param options must have a `requestId`, which all calls share
@@ -22,7 +22,7 @@ export async function awaitApproval<T>(
   onWaiting: (metadata: LastmileError['metadata']) => unknown,
 ): Promise<T> {
   const until = performance.now() + waitMs;
-  let open: unknown;
+  let open: LastmileError;
   try {
     return await call(options);
   } catch (error) {
@@ -37,7 +37,8 @@ export async function awaitApproval<T>(
     try {
       return await call({ ...options, waitForApproval: true, deadlineMs });
     } catch (error) {
-      if (!(error instanceof LastmileError) || error.metadata['state'] !== 'open') throw error;
+      if (!(error instanceof LastmileError) || error.metadata['state'] !== 'open')
+        throw duringWait(error, open);
       open = error;
     }
   }

@@ -95,12 +95,29 @@ export function invalidRequest(message: string): LastmileError {
 /** True if the error is transient, and the request provably did not run or is idempotent. */
 export function isRetryable(error: unknown, isIdempotent = false): error is LastmileError {
   if (!(error instanceof LastmileError)) return false;
-  // The broker shut down while the call was waiting for approval. Resume the wait at the next broker.
+  // The broker interrupted a wait for approval, to shut down or to report the request that it opened.
   if (error.reason === 'APPROVAL_REQUIRED') return error.metadata['ask_again'] === 'true';
   const isTemporary =
     error instanceof Retryable || isTransient(error.reason) || error.reason === 'BROKER_UNREACHABLE';
   if (error.performed === 'no') return isTemporary;
   return isIdempotent && (isTemporary || error.reason === 'CONNECTION_LOST');
+}
+
+/** Explains an error that ended the wait for the approval in `awaited`, if the workload's token is the cause. */
+export function duringWait(error: unknown, awaited: LastmileError | undefined): unknown {
+  const approval = awaited?.metadata['approval'];
+  if (approval === undefined || !(error instanceof LastmileError) || 'approval' in error.metadata)
+    return error;
+  const { reason, message, code, performed, metadata } = error;
+  if (reason !== 'EVIDENCE_EXPIRED' && reason !== 'EVIDENCE_UNAVAILABLE') return error;
+  const what = reason === 'EVIDENCE_EXPIRED' ? 'expired' : 'could not be renewed';
+  const text = `the job's own token ${what} while it waited for approval (${message}); the request ${approval} and its votes remain: retry the job to use it`;
+  return new LastmileError(reason, text, {
+    code,
+    performed,
+    metadata: { ...metadata, approval },
+    cause: error,
+  });
 }
 
 /** Returns the milliseconds until a rate limit refills, or undefined for other errors and exhausted budgets. */

@@ -54,3 +54,50 @@ it('reports any other error of a late retry', async () => {
   const denial = failure('POLICY_DENIED');
   await expect(failTwice(failure('BUSY'), denial)).rejects.toBe(denial);
 });
+
+const stillOpen = new LastmileError('APPROVAL_REQUIRED', 'not yet approved', {
+  performed: 'no',
+  metadata: { approval: 'a1', state: 'open' },
+});
+
+/** Waits for approval through these errors, and then succeeds. */
+function waitThrough(errors, deadlineAt = 600_000) {
+  vi.spyOn(performance, 'now').mockReturnValue(0);
+  const attempt = () => (errors.length > 0 ? Promise.reject(errors.shift()) : Promise.resolve('signed'));
+  const context = { deadlineAt, signal: undefined, waitsForApproval: true };
+  return withRetries(attempt, { maxAttempts: 2, backoff: () => 0 }, context, true);
+}
+
+it.each([
+  stillOpen,
+  failure('CONNECTION_LOST', 'unknown'),
+  failure('BROKER_UNREACHABLE'),
+  failure('STATE_UNAVAILABLE'),
+  deadlineExceeded('unknown'),
+  new Retryable(failure('CREDENTIAL_EXPIRED')),
+])('waits for approval through $reason, beyond maxAttempts', async (error) => {
+  expect(await waitThrough([error, error, error])).toBe('signed');
+});
+
+it('reports the open approval when the deadline is near', async () => {
+  await expect(waitThrough([stillOpen], 2000)).rejects.toBe(stillOpen);
+});
+
+it('does not ask again for an approval that was rejected during an outage', async () => {
+  const pause = new LastmileError('RATE_LIMITED', 'wait before requesting approval again: rejected', {
+    performed: 'no',
+    metadata: { retry_after: '0s' },
+  });
+  await expect(waitThrough([failure('BROKER_UNREACHABLE'), pause])).rejects.toBe(pause);
+  expect(await waitThrough([pause])).toBe('signed');
+});
+
+it('names the approval when the token expires during the wait', async () => {
+  const errors = [stillOpen, failure('BROKER_UNREACHABLE'), failure('EVIDENCE_EXPIRED')];
+  await expect(waitThrough(errors)).rejects.toMatchObject({
+    reason: 'EVIDENCE_EXPIRED',
+    performed: 'no',
+    message: expect.stringMatching(/own token expired.*a1.*retry the job/),
+    metadata: { approval: 'a1' },
+  });
+});

@@ -2,13 +2,16 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { deferred } from './deferred.ts';
-import { isRetryable, LastmileError, Retryable, retryAfterMs } from './errors.ts';
+import { duringWait, isRetryable, LastmileError, Retryable, retryAfterMs } from './errors.ts';
 
 export interface CallContext {
   /** The deadline, as a `performance.now()` value. */
   readonly deadlineAt: number;
   readonly signal: AbortSignal | undefined;
   readonly onRetry?: ((retry: number, error: unknown) => void) | undefined;
+  readonly waitsForApproval?: boolean | undefined;
+  /** Receives the id of a bound approval request that this call opened. */
+  readonly onOpened?: (approval: string) => void;
   /** W3C trace context of the call's span. */
   readonly traceparent?: string | undefined;
 }
@@ -24,6 +27,8 @@ const BASE_MS = 20;
 const CAP_MS = 1000;
 /** A retry is late if it has less time than this, and less than the call has already taken. */
 const LATE_RETRY_MS = 1000;
+/** A broker ends a wait at most 2 s before the deadline. With more time left, its own `max_deadline` ended it. */
+const RESUME_WAIT_MS = 2500;
 
 /** Exponential backoff with full jitter, so that clients that failed together do not retry together. */
 export function jitteredBackoff(n: number, random: () => number = Math.random): number {
@@ -50,6 +55,8 @@ export function deadlineExceeded(performed: 'no' | 'unknown', cause?: unknown): 
  *
  * Jitter can start a retry just before the deadline. If such a late retry times out, the call reports the failure that
  * it was retrying, so that an outage does not randomly appear as DEADLINE_EXCEEDED.
+ *
+ * A wait for approval spans many attempts, credentials and brokers, so only its deadline limits them.
  */
 export async function withRetries<T>(
   attempt: () => Promise<T>,
@@ -60,6 +67,8 @@ export async function withRetries<T>(
   const startedAt = performance.now();
   let mayHaveRun = false;
   let lateRetryCause: unknown;
+  let awaited: LastmileError | undefined;
+  let isWaiting = false;
   for (let n = 0; ; n++) {
     if (context.signal?.aborted) throw cancelled(context.signal, mayHaveRun ? 'unknown' : 'no');
     try {
@@ -67,10 +76,17 @@ export async function withRetries<T>(
     } catch (error) {
       if (lateRetryCause && error instanceof LastmileError && error.reason === 'DEADLINE_EXCEEDED')
         throw error.performed === 'no' ? lateRetryCause : afterUnknown(lateRetryCause);
-      const worst = mayHaveRun ? afterUnknown(error) : error;
+      if (error instanceof LastmileError && error.reason === 'APPROVAL_REQUIRED') {
+        if (error.metadata['opened'] === 'true') context.onOpened?.(error.metadata['approval']!);
+        if (error.metadata['state'] === 'open') [awaited, n] = [error, 0];
+      }
+      const worst = duringWait(mayHaveRun ? afterUnknown(error) : error, awaited);
+      // The approval was rejected or withdrawn between two attempts. Another one would ask the approvers again.
+      if (isWaiting && isApprovalPause(error)) throw worst;
       const retryAfter = retryAfterMs(error);
-      if ((retryAfter === undefined && !isRetryable(error, isIdempotent)) || n + 1 >= policy.maxAttempts)
-        throw worst;
+      const mayRetry = retryAfter !== undefined || isRetryable(error, isIdempotent);
+      if (isIdempotent && resumesWait(error, context)) isWaiting = true;
+      else if (!mayRetry || n + 1 >= policy.maxAttempts) throw worst;
       // Refusals cost the broker work, so wait until the limit refills, and add jitter to spread the retries.
       const waitMs = (retryAfter ?? 0) + policy.backoff(n);
       if (performance.now() + waitMs >= context.deadlineAt) throw worst;
@@ -84,6 +100,18 @@ export async function withRetries<T>(
       lateRetryCause = isLate && !isResolved ? worst : undefined;
     }
   }
+}
+
+function resumesWait(error: unknown, { waitsForApproval, deadlineAt, signal }: CallContext): boolean {
+  if (waitsForApproval !== true || signal?.aborted || !(error instanceof LastmileError)) return false;
+  // A gateway that stops can reset the stream, which gRPC reports as CANCELLED.
+  const isCutShort =
+    error.metadata['state'] === 'open' || ['DEADLINE_EXCEEDED', 'CANCELLED'].includes(error.reason);
+  return (isCutShort && deadlineAt - performance.now() > RESUME_WAIT_MS) || isRetryable(error, true);
+}
+
+function isApprovalPause(error: unknown): boolean {
+  return error instanceof LastmileError && error.message.startsWith('wait before requesting approval again');
 }
 
 function afterUnknown(error: unknown): unknown {

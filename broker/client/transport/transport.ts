@@ -33,7 +33,7 @@ export interface ConnectOptions extends IdentityOptions {
   readonly brokerId: string;
   /** The default deadline of a call, in milliseconds. Defaults to 5000. */
   readonly deadlineMs?: number;
-  /** Maximum attempts per call, including the first. Defaults to as many as fit in the deadline. */
+  /** Maximum attempts per call, including the first, unless it waits for approval. Defaults to as many as fit in the deadline. */
   readonly maxAttempts?: number;
   /** The `@opentelemetry/api` module. Each call then gets a span, and the broker's spans join its trace. */
   readonly openTelemetry?: OpenTelemetryApi;
@@ -127,6 +127,8 @@ export interface UnaryMethod<In extends object, Out extends object> {
 /** 24 days. Node's timers, in both the client and the broker, use 31 bits and fire immediately above 24.8 days. */
 const MAX_DEADLINE_MS = 24 * 86_400_000;
 const DEFAULT_DEADLINE_MS = 5000;
+/** More than a workload may open under one rule in an hour. */
+const MAX_OPENED_APPROVALS = 256;
 
 export function deadlineMsOf({ deadlineMs }: ConnectOptions): number {
   return Math.min(deadlineMs ?? DEFAULT_DEADLINE_MS, MAX_DEADLINE_MS);
@@ -135,6 +137,8 @@ export function deadlineMsOf({ deadlineMs }: ConnectOptions): number {
 /** The call machinery that the workload and control clients share: mTLS, deadlines, retries and error diagnosis. */
 export class Transport {
   readonly traced: Traced;
+  /** The ids of the latest bound approval requests that this transport's calls opened. */
+  readonly openedApprovals: Set<string> = new Set();
   readonly #connection: Connection;
   readonly #routes: Routes;
   readonly #options: ConnectOptions;
@@ -183,9 +187,16 @@ export class Transport {
       deadlineAt: performance.now() + Math.min(options.deadlineMs ?? this.#deadlineMs, MAX_DEADLINE_MS),
       signal: options.signal,
       onRetry: options.onRetry,
+      waitsForApproval: options.waitForApproval,
+      onOpened: this.#onOpened,
       traceparent,
     };
   }
+
+  readonly #onOpened = (id: string): void => {
+    const [oldest] = this.openedApprovals.add(id);
+    if (this.openedApprovals.size > MAX_OPENED_APPROVALS) this.openedApprovals.delete(oldest!);
+  };
 
   /** Returns the request's `context` field, or nothing if neither the call nor the client sets any part of it. */
   contextField({ context }: CallOptions): object {
