@@ -51,6 +51,8 @@ export interface DecisionInputs extends IdentityFacts {
    */
   readonly bytes: number;
   readonly content: Content;
+  /** For `sign`: the digest, or the SHA-256 of the message, as `ALGORITHM:HEX`. */
+  readonly digest?: string | undefined;
   /** The key version that the caller pinned, or 0 for the active version. */
   readonly version: number;
   readonly typed?: { readonly type: FactsType; readonly facts: Facts } | undefined;

@@ -1,6 +1,7 @@
 /** Derives a caller's policy facts and audit fields in one place, so that the two always agree. */
 
-import type { Attested } from '../../policy/names/attested.ts';
+import type { DecisionInputs } from '../../policy/decision.ts';
+import { type Attested, hasManySubjects } from '../../policy/names/attested.ts';
 import type { IdentityFacts } from '../../policy/names/identity-facts.ts';
 import type { Caller } from './caller.ts';
 import type { WorkloadIdentity } from './identity.ts';
@@ -11,7 +12,23 @@ export function identityFacts({ identity: { credential }, isProven }: Caller): I
   if (credential.type !== 'issued')
     return { evidence: X509_SVID_ALONE, svidIssuedAt: credential.notBefore, isProven };
   const { attested } = credential;
-  return { evidence: attested.evidence.map(({ kind }) => kind), attested, isProven };
+  const evidence = attested.evidence.map(({ kind }) => kind).filter((kind) => kind !== 'statement');
+  return { evidence, attested, isProven };
+}
+
+/** Makes the request's artefact the `sub` of each statement that lists it, for rules, freezes and the audit entry. */
+export function forArtefact(
+  caller: Caller,
+  { digest, typed }: Pick<DecisionInputs, 'digest' | 'typed'>,
+): Caller {
+  const { credential } = caller.identity;
+  if (credential.type !== 'issued' || credential.subjectsOf === undefined) return caller;
+  const sub = String(typed?.type === 'dsse' ? typed.facts['subject'] : digest);
+  const evidence = credential.attested.evidence.map((one) =>
+    hasManySubjects(one) && credential.subjectsOf?.(one.digest)?.has(sub) ? { ...one, sub } : one,
+  );
+  const attested = { ...credential.attested, evidence };
+  return { ...caller, identity: { ...caller.identity, credential: { ...credential, attested } } };
 }
 
 /** Returns the SPIFFE ID of the subject that the workload acts for, or undefined if it acts for itself. */

@@ -71,6 +71,8 @@ interface IssuedCredential {
   readonly attested: Attested;
   /** Returns the reason if the credential has been revoked, otherwise undefined. The result is never cached. */
   readonly revocation?: () => string | undefined;
+  /** Returns the subjects of a statement, by its digest. Set if `attested` has a statement with many. */
+  readonly subjectsOf?: (statement: string) => ReadonlySet<string> | undefined;
 }
 
 /** A peer's identity, as verified by the broker itself. */

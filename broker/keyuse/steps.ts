@@ -52,7 +52,7 @@ import { isRetryableAdapterError, toFailure } from '../common/errors/adapter-fai
 import { ciphertextRejected, denied, Failure } from '../common/errors/failure.ts';
 import type { Log } from '../common/telemetry/log.ts';
 import type { Caller } from '../identity/caller.ts';
-import { actsFor, identityFacts } from '../identity/caller-facts.ts';
+import { actsFor, forArtefact, identityFacts } from '../identity/caller-facts.ts';
 import type { CallerValidator } from '../identity/caller-validator.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { catalogEntryOf, type KeyCatalog } from '../keys/key-catalog.ts';
@@ -161,7 +161,7 @@ export class KeyUseSteps {
         performed: 'no',
         rule: decision?.rule ?? '',
         policy: decision?.policyHash ?? policy().hash,
-        inputs: { ...decisionInputs(use), ...notes },
+        inputs: { ...decisionInputs(use, true), ...notes },
       });
     } catch (error) {
       return auditFailure(error, 'no');
@@ -171,7 +171,8 @@ export class KeyUseSteps {
   }
 
   /** Creates the `Use` for a request, which fixes the caller, the operation and the time that the policy sees. */
-  use(caller: Caller, call: Call, intent: Intent): Use {
+  use(from: Caller, call: Call, intent: Intent): Use {
+    const caller = forArtefact(from, intent);
     const { operation, request, content, bytes, typed, recordedAs, stands, expiresAt } = intent;
     const { clock } = this.#options;
     const { peer } = caller;
@@ -190,6 +191,7 @@ export class KeyUseSteps {
         clockDoubtMs: clock.doubtMs(),
         bytes,
         content,
+        digest: intent.digest,
         version: request.version ?? 0,
         typed,
         evidence,
@@ -797,7 +799,8 @@ export class KeyUseSteps {
   }
 
   /** A cached result is returned only if the workload may still make the request, and is audited. @throws Failure */
-  readonly #authoriseRetry: AuthoriseRetry = async ({ before, request, repeats }, caller, call) => {
+  readonly #authoriseRetry: AuthoriseRetry = async ({ before, request, repeats }, from, call) => {
+    const caller = forArtefact(from, before.circumstances);
     const { decision, version } = before;
     const { audit, generation } = this.#options;
     const { evidence, attested, svidIssuedAt, isProven } = identityFacts(caller);

@@ -137,8 +137,12 @@ export function contentDigestOf({ sha256 }: DigestedContent): Buffer {
 /** Adds `raw` for an allowed raw signature, `expires` for typed content, or `compromised` for such a version. */
 export function decisionInputs(
   use: Use & Partial<Pick<Permitted, 'version'>>,
+  isRefused = false,
 ): ReturnType<typeof encodeInputs> {
-  const inputs = encodeInputs(use.circumstances);
+  const { digest } = use.circumstances;
+  let inputs = encodeInputs(use.circumstances);
+  // The entry of a permitted use already has a SHA-256 in `input`.
+  if (digest !== undefined && (isRefused || !digest.startsWith('sha256:'))) inputs = { ...inputs, digest };
   if (use.operation === 'sign' && use.version?.rawSigning === true) return { ...inputs, raw: true };
   // Recorded separately from the typed facts, which are omitted if they are large.
   if (use.expiresAt !== undefined) return { ...inputs, expires: use.expiresAt };

@@ -26,6 +26,7 @@ export interface Intent {
   readonly request: { readonly key: string; readonly algorithm: string; readonly version?: number };
   readonly content: DecisionInputs['content'];
   readonly bytes: number;
+  readonly digest?: string | undefined;
   readonly typed?: DecisionInputs['typed'];
   /** For typed signing, when the result expires, in Unix milliseconds. */
   readonly expiresAt?: number | undefined;

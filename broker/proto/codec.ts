@@ -127,3 +127,14 @@ interface DeclaredMethod {
   readonly responseType: string;
   readonly streaming: boolean;
 }
+
+/** True if an encoded message has more than `max` top-level fields or is malformed. It allocates none of them. */
+export function exceedsFields(bytes: Uint8Array, max: number): boolean {
+  const reader = protobuf.Reader.create(bytes);
+  try {
+    for (let i = 0; i < max && reader.pos < reader.len; i++) reader.skipType(reader.uint32() & 7);
+  } catch {
+    return true;
+  }
+  return reader.pos < reader.len;
+}

@@ -55,6 +55,7 @@ export function attestSigningInput(request: {
   readonly evidence: readonly Evidence[];
   readonly subjectToken?: Evidence | null | undefined;
   readonly bindToKey: boolean;
+  readonly statementSubject?: string;
 }): Buffer {
   const line = ({ kind, content }: Evidence): string => `${kind} ${hash('sha256', content)}`;
   return Buffer.from(
@@ -64,6 +65,7 @@ export function attestSigningInput(request: {
       request.bindToKey ? 'key' : 'certificate',
       ...request.evidence.map(line),
       ...(request.subjectToken ? [`subject ${line(request.subjectToken)}`] : []),
+      ...(request.statementSubject ? [`statement-subject ${request.statementSubject}`] : []),
     ].join('\n'),
   );
 }

@@ -203,8 +203,21 @@ const HARDWARE_BASE = [
 ];
 
 /** Each family of evidence has its own program, so a deployment loads only the parsers that it configures. */
-export const VERIFIERS: Readonly<Record<'verifier' | 'tpm-verifier' | 'enclave-verifier', RoleCode>> = {
+export const VERIFIERS: Readonly<
+  Record<'verifier' | `${'tpm' | 'enclave' | 'statement'}-verifier`, RoleCode>
+> = {
   verifier: VERIFIER_CODE,
+  'statement-verifier': {
+    program: 'broker/identity/verifier/child/statement-verifier',
+    own: [
+      ...VERIFIER_CODE.own,
+      'broker/identity/statement/',
+      'broker/proto/hash',
+      'broker/proto/key-signature',
+      'broker/proto/statements',
+    ],
+    packages: ['@sigstore/bundle', '@sigstore/core', '@sigstore/protobuf-specs', '@sigstore/verify'],
+  },
   'tpm-verifier': {
     program: 'broker/identity/verifier/child/tpm-verifier',
     own: [...HARDWARE_BASE, 'broker/identity/tpm/'],

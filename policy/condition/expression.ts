@@ -70,6 +70,7 @@ function makeEnvironment(): Environment {
         algorithm: 'string',
         bytes: 'int',
         content: 'string',
+        digest: 'string',
         version: 'int',
         jwt: 'map',
         x509: 'map',
@@ -270,11 +271,22 @@ export class Activation {
   /** The caller. It differs from `workload` while a subject's own rules are evaluated. */
   readonly actor: WorkloadFacts;
   readonly #attested: Attested | undefined;
+  readonly #statements: Attested['evidence'];
   #claims: Claims | undefined;
   #subject: SubjectFacts | undefined;
 
-  /** `question.spiffeId` and `question.key` must be well-formed. @throws FactsError */
-  constructor(question: KeyUseQuery, now: number, isNowKnown: boolean) {
+  /**
+   * `question.spiffeId` and `question.key` must be well-formed.
+   * @param statements those that matched the rule's `statements`. No other statement's claims are visible.
+   * @throws FactsError
+   */
+  constructor(
+    question: KeyUseQuery,
+    now: number,
+    isNowKnown: boolean,
+    statements: Attested['evidence'] = [],
+  ) {
+    this.#statements = statements;
     this.request = new RequestFacts(question, (seconds) => new Duration(seconds));
     this.workload = new WorkloadFacts(question.spiffeId);
     this.evidence = [...(question.circumstances?.evidence ?? [])];
@@ -287,7 +299,9 @@ export class Activation {
   }
 
   get claims(): Claims {
-    this.#claims ??= claimsOf(this.#attested?.evidence ?? []);
+    this.#claims ??= claimsOf(
+      (this.#attested?.evidence ?? []).filter(({ kind }) => kind !== 'statement').concat(this.#statements),
+    );
     return this.#claims;
   }
 

@@ -192,13 +192,15 @@ export function variableShapes({
           words: CONTENTS,
           possible: operations.flatMap((operation) => OPERATION_CONTENTS[operation]),
         },
+        ...(operations.includes('sign') && { digest: TEXT }),
         version: INTEGER_SHAPE,
         ...Object.fromEntries(typed.filter(({ isThere }) => isThere).map(({ type, shape }) => [type, shape])),
       },
       {
-        absent: Object.fromEntries(
-          typed.filter(({ isThere }) => !isThere).map(({ type, why }) => [type, why]),
-        ),
+        absent: {
+          digest: "exists only for `sign`, which is not in the rule's `operations`",
+          ...Object.fromEntries(typed.filter(({ isThere }) => !isThere).map(({ type, why }) => [type, why])),
+        },
       },
     ),
     workload: record(named),

@@ -43,6 +43,10 @@ export class RequestFacts {
     this.#durationOf = durationOf;
   }
 
+  get digest(): string | undefined {
+    return this.#typed?.digest;
+  }
+
   get jwt(): CelMap | undefined {
     return this.#typedFacts('jwt');
   }

@@ -60,6 +60,7 @@ function authorityJson(policy: LoadedPolicy, rule: string, spiffeId: string, key
       dynamic !== undefined &&
       (dynamic.when !== undefined ||
         dynamic.identity?.evidence?.maxAgeMs !== undefined ||
+        dynamic.identity?.statements !== undefined ||
         !isAlwaysOpen(dynamic.schedule)),
   );
   return {

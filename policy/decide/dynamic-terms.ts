@@ -10,10 +10,11 @@ import {
 import { FactsError } from '../condition/facts.ts';
 import type { DecisionInputs, Guard, IdentityInputs, JwtNotBefore, KeyUseQuery, Limit } from '../decision.ts';
 import { type DynamicParts, MAX_DRY_RUN_MS } from '../load/load-rule.ts';
+import type { AppraisedEvidence } from '../names/attested.ts';
 import type { Quorum } from '../quorum.ts';
 import { contextGaps } from '../rule/context-terms.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
-import { identityGaps } from '../rule/identity-terms.ts';
+import { identityGaps, type StatementTerm, selectStatement, statementsFrom } from '../rule/identity-terms.ts';
 import { type ReadSources, readSources } from '../rule/read-sources.ts';
 import { typedGaps } from '../rule/typed-rule.ts';
 import {
@@ -30,10 +31,12 @@ export class EvaluationContext {
   readonly question: KeyUseQuery;
   readonly circumstances: DecisionInputs | undefined;
   readonly maxDoubtMs: number;
+  readonly #statements: readonly AppraisedEvidence[] | undefined;
   #activation: Activation | string | undefined;
 
   /** `question.spiffeId` and `question.key` must be well-formed. */
-  constructor(question: KeyUseQuery, maxDoubtMs: number) {
+  constructor(question: KeyUseQuery, maxDoubtMs: number, statements?: readonly AppraisedEvidence[]) {
+    this.#statements = statements;
     this.question = question;
     this.circumstances = question.circumstances;
     this.maxDoubtMs = maxDoubtMs;
@@ -59,7 +62,12 @@ export class EvaluationContext {
     if (circumstances === undefined) return 'the request is not known';
     const { now, clockDoubtMs } = circumstances;
     try {
-      return new Activation(this.question, now, isUsableClock(now, clockDoubtMs, this.maxDoubtMs));
+      return new Activation(
+        this.question,
+        now,
+        isUsableClock(now, clockDoubtMs, this.maxDoubtMs),
+        this.#statements,
+      );
     } catch (error) {
       if (error instanceof FactsError || error instanceof RangeError)
         return 'the request cannot be evaluated';
@@ -119,6 +127,7 @@ export class DynamicTermsEvaluator {
   readonly #parts: DynamicParts;
   readonly #when: LazyExpression | undefined;
   readonly #guards: readonly CompiledGuard[];
+  readonly #statements: readonly (readonly [StatementTerm, LazyExpression])[] | undefined;
   #readSources: ReadSources | undefined;
 
   constructor(parts: DynamicParts) {
@@ -132,6 +141,10 @@ export class DynamicTermsEvaluator {
     this.#schedule = parts.schedule;
     this.#isAlwaysOpen = isAlwaysOpen(parts.schedule);
     this.#when = parts.when === undefined ? undefined : new LazyExpression(parts.when, 'condition');
+    this.#statements = parts.identity?.statements?.map((term) => [
+      term,
+      new LazyExpression(term.subject, 'unique'),
+    ]);
     this.#guards = parts.guards.map(({ id, kind, expression }) => ({
       id,
       kind,
@@ -151,10 +164,11 @@ export class DynamicTermsEvaluator {
     if (isDone()) return gaps;
     gaps.push(...this.#quorumGaps(view));
     if (isDone()) return gaps;
-    gaps.push(...this.#conditionGaps(view));
+    const stated = this.#withStatements(view, []);
+    gaps.push(...this.#conditionGaps(stated));
     if (isDone()) return gaps;
     for (const guard of this.#guards) {
-      const result = guard.expression.evaluate(view);
+      const result = guard.expression.evaluate(stated);
       if (!result.ok) gaps.push(`guard ${guard.kind} failed: ${result.message}`);
       else if (typeof result.value !== 'boolean')
         guards.push({ id: guard.id, kind: guard.kind, value: result.value });
@@ -163,15 +177,49 @@ export class DynamicTermsEvaluator {
   }
 
   /** Returns the unmet terms that the caller may see and can fix: those on its identity and its context. */
-  callerGaps({ question, circumstances }: EvaluationContext): string[] {
-    return this.identityGaps(question, circumstances).concat(contextGaps(this.#parts.context, circumstances));
+  callerGaps(view: EvaluationContext): string[] {
+    const gaps = this.#evidenceGaps(view.question, view.circumstances);
+    this.#withStatements(view, gaps);
+    return gaps.concat(contextGaps(this.#parts.context, view.circumstances));
+  }
+
+  /** Returns a view with the claims of the statements that meet `statements`. Appends the unmet terms to `gaps`. */
+  #withStatements(view: EvaluationContext, gaps: string[]): EvaluationContext {
+    if (this.#statements === undefined) return view;
+    const selected: AppraisedEvidence[] = [];
+    for (const [term, subject] of this.#statements) {
+      const result = subject.evaluate(view);
+      const found = result.ok
+        ? selectStatement(term, String(result.value), view.circumstances!)
+        : `the subject for a statement from ${term.issuer} is not known: ${result.message}`;
+      if (typeof found === 'string') gaps.push(found);
+      else selected.push(found);
+    }
+    return new EvaluationContext(view.question, view.maxDoubtMs, selected);
+  }
+
+  /** Returns the terms of an allow rule that the identity does not meet, whatever it requests. */
+  identityGaps(caller: Pick<KeyUseQuery, 'spiffeId' | 'actor'>, facts: IdentityInputs | undefined): string[] {
+    const absent = (this.#statements ?? []).filter(
+      ([{ issuer }]) => statementsFrom(issuer, facts).length === 0,
+    );
+    return this.#evidenceGaps(caller, facts).concat(
+      absent.map(([{ issuer }]) => `a statement from ${issuer} is missing`),
+    );
   }
 
   /** Returns the `evidence`, `proof` and `subjects` terms of an allow rule that the identity does not meet. */
-  identityGaps(caller: Pick<KeyUseQuery, 'spiffeId' | 'actor'>, facts: IdentityInputs | undefined): string[] {
+  #evidenceGaps(
+    caller: Pick<KeyUseQuery, 'spiffeId' | 'actor'>,
+    facts: IdentityInputs | undefined,
+  ): string[] {
     const { evidence, identity, when = '', guards } = this.#parts;
     return identityGaps(evidence, identity, caller, facts, () => {
-      this.#readSources ??= readSources([when, ...guards.map(({ expression }) => expression)]);
+      this.#readSources ??= readSources([
+        when,
+        ...guards.map(({ expression }) => expression),
+        ...(identity?.statements ?? []).map(({ subject }) => subject),
+      ]);
       return this.#readSources;
     });
   }
@@ -197,7 +245,9 @@ export class DynamicTermsEvaluator {
     if (this.#timeGaps(view).length > 0) return false;
     const ages = this.#parts.identity?.evidence?.maxAgeMs !== undefined;
     if (ages && this.identityGaps(view.question, view.circumstances).length > 0) return false;
-    return this.#when?.usesNow !== true || this.#conditionGaps(view).length === 0;
+    const gaps: string[] = [];
+    const stated = this.#withStatements(view, gaps);
+    return gaps.length === 0 && (this.#when?.usesNow !== true || this.#conditionGaps(stated).length === 0);
   }
 
   /** False if `until` is over 14 days away, because a policy loaded without a clock skips that check. */

@@ -1,11 +1,12 @@
-/** Loads a rule's `evidence`, `proof` and `subjects`, and rejects evidence that no configured verifier can produce. */
+/** Loads a rule's `evidence`, `proof`, `subjects` and `statements`, and rejects what no configured source can meet. */
 
 import { isHardware } from '../../broker/proto/hardware-kinds.ts';
 import { canonicalClaimValue } from '../names/claim-name.ts';
 import { parseDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
-import { type IdentityTerms, isAsStrong } from '../rule/identity-terms.ts';
+import { type IdentityTerms, isAsStrong, type StatementTerm } from '../rule/identity-terms.ts';
 import type { Pattern } from '../rule/pattern.ts';
+import { readSources } from '../rule/read-sources.ts';
 import type { RuleDocument } from '../schema/schema.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
@@ -19,7 +20,7 @@ const COMPARISON = /\bclaims(?:\.|\[["'])([\w-]+)(?:["']\])?\.\w+\s*(?:[=!]=|in)
 
 /** Undefined if the rule has no identity terms beyond `evidence.has`. Skips configuration checks without `sources`. */
 export function loadIdentityTerms(
-  { evidence, proof, when = '', guards = [] }: RuleDocument,
+  { evidence, proof, when = '', guards = [], statements = [] }: RuleDocument,
   subjects: readonly Pattern[] | undefined,
   path: YamlPath,
   { report, sources }: { readonly report: Report; readonly sources: readonly EvidenceSource[] | undefined },
@@ -31,12 +32,20 @@ export function loadIdentityTerms(
   if (evidence !== undefined && has === undefined && !asksMore)
     report.refuse(at, '`evidence` is empty; add a requirement or remove it');
   if (maxAgeMs === 0) report.refuse([...at, 'max_age'], '`max_age` must be greater than zero');
-  if (evidence !== undefined && sources !== undefined) checkSources(evidence, sources, at, report);
+  if (evidence !== undefined && sources !== undefined)
+    checkSources(
+      evidence,
+      sources.filter(({ kind }) => kind !== 'statement'),
+      at,
+      report,
+    );
   if (subjects !== undefined && sources?.some(({ isForSubjects }) => isForSubjects) === false)
     report.refuseAtKey([...path, 'subjects'], 'no issuer in lastmile.yaml has `vouches_for: subjects`');
   if (sources !== undefined) checkMeasurements(when, sources, [...path, 'when'], report);
-  if (!asksMore && proof === undefined && subjects === undefined) return undefined;
   const expressions = [when, ...guards.map(({ monotonic, unique }) => monotonic ?? unique ?? '')];
+  const terms = loadStatements(statements, expressions, sources, path, report);
+  if (!asksMore && proof === undefined && subjects === undefined && terms.length === 0) return undefined;
+  expressions.push(...terms.map(({ subject }) => subject));
   return {
     evidence: asksMore
       ? {
@@ -50,7 +59,45 @@ export function loadIdentityTerms(
       : undefined,
     needsProof: proof !== undefined,
     subjects,
+    ...(terms.length > 0 && { statements: terms }),
   };
+}
+
+/** Statements are public, so their claims mean nothing unless the rule says what the statement must be about. */
+function loadStatements(
+  statements: NonNullable<RuleDocument['statements']>,
+  expressions: readonly string[],
+  all: readonly EvidenceSource[] | undefined,
+  path: YamlPath,
+  report: Report,
+): StatementTerm[] {
+  const sources = all?.filter(({ kind }) => kind === 'statement');
+  const readBy = (texts: readonly string[]) =>
+    sources?.filter(({ issuer }) => readSources(texts).named.has(issuer)) ?? [];
+  for (const { issuer } of readBy(expressions))
+    if (!statements.some((one) => one.issuer === issuer))
+      report.refuse(
+        path,
+        `a caller can present any statement from ${issuer}, or none: read its claims only in an allow rule with \`statements: [{ issuer: ${issuer}, subject: ... }]\``,
+      );
+  const terms = statements.map(({ issuer, subject, max_age: maxAge }, i) => {
+    const refuse = (key: string, why: string) => report.refuse([...path, 'statements', i, key], why);
+    const source = sources?.find((one) => one.issuer === issuer);
+    const maxAgeMs = maxAge === undefined ? undefined : (parseDuration(maxAge) ?? 0);
+    if (sources !== undefined && source === undefined)
+      refuse('issuer', `\`attestation.statements\` in lastmile.yaml has no source ${quoteSource(issuer)}`);
+    if (statements.findIndex((one) => one.issuer === issuer) < i)
+      refuse('issuer', 'list each issuer only once');
+    if (readBy([subject]).length > 0) refuse('subject', '`subject` cannot read the claims of a statement');
+    if (maxAgeMs === 0) refuse('max_age', '`max_age` must be greater than zero');
+    if (maxAgeMs !== undefined && source?.isUndated === true)
+      refuse(
+        'max_age',
+        `statements from ${issuer} have no verified time: set its \`issued_at\` in lastmile.yaml`,
+      );
+    return { issuer, subject, maxAgeMs };
+  });
+  return terms.sort((a, b) => (a.issuer < b.issuer ? -1 : 1));
 }
 
 /** A measurement pasted as `0xAB…` equals no claim, so a deny rule on it would silently never match. */

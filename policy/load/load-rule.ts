@@ -135,6 +135,7 @@ const ALLOW_ONLY = [
   'guards',
   'quorum',
   'evidence',
+  'statements',
   'proof',
   'subjects',
   'context',
@@ -146,6 +147,7 @@ const ALLOW_ONLY = [
 ] as const;
 const NOT_CONDITIONS: ReadonlySet<string> = new Set([
   'until',
+  'statements',
   'limits',
   'guards',
   'quorum',
@@ -174,6 +176,8 @@ function loadDynamicParts(
   }
   if (rule.when !== undefined)
     checkExpression(rule.when, 'condition', [...path, 'when'], rule.operations, context);
+  for (const [i, { subject }] of (rule.statements ?? []).entries())
+    checkExpression(subject, 'unique', [...path, 'statements', i, 'subject'], rule.operations, context);
   const subjects =
     rule.subjects && loadPatterns(rule.subjects, parseSpiffeIdPattern, [...path, 'subjects'], report);
   return {

@@ -4,7 +4,7 @@ import type { HardwareKind } from '../../broker/proto/hardware-kinds.ts';
 
 /** One piece of evidence that passed appraisal. It never contains a bearer token. */
 export interface AppraisedEvidence {
-  readonly kind: 'x509-svid' | 'jwt-svid' | 'oidc' | HardwareKind;
+  readonly kind: 'x509-svid' | 'jwt-svid' | 'oidc' | 'statement' | HardwareKind;
   /**
    * From weakest to strongest:
    * - `said`: the issuer repeats information that it did not verify.
@@ -14,7 +14,7 @@ export interface AppraisedEvidence {
   readonly strength: 'said' | 'observed' | 'hardware-signed';
   /** The name of the issuer or hardware source in lastmile.yaml, or the trust domain of an SVID. */
   readonly issuer: string;
-  /** The issuer's identifier for the holder. */
+  /** The issuer's identifier for the holder. For a statement, its subject as `ALGORITHM:HEX`. */
   readonly sub: string;
   /** The claims listed under `record` in the issuer's configuration, or the measurements. Rules see no others. */
   readonly claims: Readonly<Record<string, string>>;
@@ -39,4 +39,9 @@ export interface Attested {
   /** The workload's own evidence, all bound to the same key. */
   readonly evidence: readonly AppraisedEvidence[];
   readonly onBehalfOf?: Delegation | undefined;
+}
+
+/** True for a statement with several subjects, none of which has been selected. */
+export function hasManySubjects({ kind, sub }: AppraisedEvidence): boolean {
+  return kind === 'statement' && sub === '';
 }

@@ -22,6 +22,8 @@ export interface EvidenceSource extends Pick<AppraisedEvidence, 'kind' | 'issuer
   readonly isForSubjects: boolean;
   /** An OIDC issuer's `spiffe_id`. */
   readonly idTemplate?: string;
+  /** True for a source of statements that carry no verified time. */
+  readonly isUndated?: boolean;
 }
 
 /** A SPIFFE implementation inspects a workload before it issues an SVID to it. */
@@ -29,7 +31,8 @@ export const SVID_STRENGTH = 'observed';
 
 /** Returns the caller's own evidence. Without a credential, that is the X.509-SVID of its connection. */
 export function evidenceOf(spiffeId: string, facts: IdentityFacts): readonly EvidenceFacts[] {
-  if (facts.attested !== undefined) return facts.attested.evidence;
+  // Statements are public, so they say nothing about who presents them.
+  if (facts.attested !== undefined) return facts.attested.evidence.filter(({ kind }) => kind !== 'statement');
   if (!facts.evidence.includes('x509-svid')) return [];
   const issuer = spiffeId.split('/')[2] ?? '';
   const issuedAt = facts.svidIssuedAt ?? 0;

@@ -115,6 +115,9 @@ function termsOf(
     shown?.strength && `evidence that is ${shown.strength}`,
     shown?.maxAgeMs && `evidence at most ${formatDuration(shown.maxAgeMs)} old`,
     shown?.refusesBearer && 'no bearer token',
+    ...(identity?.statements ?? []).map(
+      ({ issuer, subject }) => `a statement from ${issuer} about ${subject}`,
+    ),
     identity?.needsProof && "a proof by the workload's key",
     identity?.subjects && `on behalf of ${identity.subjects.map(({ text }) => text).join(' or ')}`,
     ...Object.entries((type && typed[type]) ?? {}).map(([name, value]) =>

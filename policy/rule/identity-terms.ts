@@ -1,7 +1,8 @@
-/** Checks a caller's identity against a rule's `evidence`, `proof` and `subjects`. */
+/** Checks a caller's identity against a rule's `evidence`, `proof`, `subjects` and `statements`. */
 
 import { isHardware } from '../../broker/proto/hardware-kinds.ts';
 import type { IdentityInputs } from '../decision.ts';
+import type { AppraisedEvidence } from '../names/attested.ts';
 import { formatDuration } from '../names/duration.ts';
 import { delegatingSubject, type EvidenceFacts, evidenceOf } from '../names/identity-facts.ts';
 import { STRENGTHS } from '../schema/vocabulary.ts';
@@ -20,10 +21,18 @@ interface EvidenceTerms {
   readonly isOfEveryIssuer: boolean;
 }
 
+export interface StatementTerm {
+  readonly issuer: string;
+  /** A CEL expression. */
+  readonly subject: string;
+  readonly maxAgeMs: number | undefined;
+}
+
 export interface IdentityTerms {
   readonly evidence: EvidenceTerms | undefined;
   readonly needsProof: boolean;
   readonly subjects: readonly Pattern[] | undefined;
+  readonly statements?: readonly StatementTerm[];
 }
 
 export function isAsStrong(strength: EvidenceFacts['strength'], asked: EvidenceTerms['strength']): boolean {
@@ -94,26 +103,44 @@ function factorsOf(
   return groups;
 }
 
-function evidenceGaps(
-  one: EvidenceFacts,
-  terms: EvidenceTerms,
-  { now, clockDoubtMs }: IdentityInputs,
-): string[] {
+function evidenceGaps(one: EvidenceFacts, terms: EvidenceTerms, facts: IdentityInputs): string[] {
   const { issuers, strength, maxAgeMs, refusesBearer } = terms;
   const found: string[] = [];
   if (issuers?.includes(one.issuer) === false)
     found.push(`is from ${one.issuer}, not from ${issuers.join(' or ')}`);
   if (!isAsStrong(one.strength, strength)) found.push(`has strength ${one.strength}, below ${strength}`);
   if (refusesBearer && one.isBearer) found.push("was a bearer token: it does not name the workload's key");
-  if (maxAgeMs !== undefined) {
-    // Use the greatest possible age, so that clock uncertainty fails closed.
-    const ageMs = now + clockDoubtMs - one.issuedAt;
-    const limit = `max_age is ${formatDuration(maxAgeMs)}`;
-    if (one.issuedAt === 0) found.push(`has no issue time, and ${limit}`);
-    else if (!Number.isFinite(ageMs))
-      found.push(`has no known age because the clock is uncertain, and ${limit}`);
-    else if (ageMs > maxAgeMs)
-      found.push(`is too old: issued ${formatDuration(Math.ceil(ageMs / 1000) * 1000)} ago, and ${limit}`);
-  }
+  found.push(...ageGaps(one, maxAgeMs, facts));
   return found.map((words) => `evidence ${one.kind} ${words}`);
+}
+
+/** Selects the newest statement of the term's issuer about `subject`, or returns why none meets the term. */
+export function selectStatement(
+  { issuer, maxAgeMs }: StatementTerm,
+  subject: string,
+  facts: IdentityInputs,
+): AppraisedEvidence | string {
+  if (!/^sha\d{3}:[0-9a-f]{64,128}$/.test(subject))
+    return `the subject for a statement from ${issuer} is not one digest of the form sha256:HEX`;
+  const [newest] = statementsFrom(issuer, facts)
+    .filter(({ sub }) => sub === subject)
+    .sort((a, b) => b.issuedAt - a.issuedAt);
+  if (newest === undefined) return `no statement from ${issuer} lists ${subject}: pass one with --statement`;
+  const [gap] = ageGaps(newest, maxAgeMs, facts);
+  return gap === undefined ? newest : `the statement from ${issuer} ${gap}`;
+}
+
+export function statementsFrom(issuer: string, facts: IdentityInputs | undefined): AppraisedEvidence[] {
+  return facts?.attested?.evidence.filter((one) => one.kind === 'statement' && one.issuer === issuer) ?? [];
+}
+
+function ageGaps({ issuedAt }: EvidenceFacts, maxAgeMs: number | undefined, facts: IdentityInputs): string[] {
+  if (maxAgeMs === undefined) return [];
+  // Use the greatest possible age, so that clock uncertainty fails closed.
+  const ageMs = facts.now + facts.clockDoubtMs - issuedAt;
+  const limit = `max_age is ${formatDuration(maxAgeMs)}`;
+  if (issuedAt === 0) return [`has no issue time, and ${limit}`];
+  if (!Number.isFinite(ageMs)) return [`has no known age because the clock is uncertain, and ${limit}`];
+  if (ageMs <= maxAgeMs) return [];
+  return [`is too old: issued ${formatDuration(Math.ceil(ageMs / 1000) * 1000)} ago, and ${limit}`];
 }

@@ -22,7 +22,7 @@ const spiffeId = z.string().refine((text) => {
 }, 'is not a SPIFFE ID with a path');
 
 const recorded = z.object({
-  kind,
+  kind: z.enum([...EVIDENCE_KINDS, 'statement']),
   strength,
   claims,
   issuer: z.string(),
@@ -68,16 +68,28 @@ export const describedIdentity = z.strictObject({
     .min(1)
     .max(5)
     .prefault([{ kind: 'x509-svid' }]),
+  statements: z
+    .array(described.pick({ age: true, claims: true }).extend({ issuer: z.string(), subject: z.string() }))
+    .max(4)
+    .optional()
+    .describe('Signed statements, each with the name of its source and one subject as `sha256:HEX`.'),
+  digest: z.string().optional().describe("`request.digest`. Defaults to the first statement's subject."),
   proof: z.boolean().default(false),
   subject: described.extend({ id: spiffeId }).optional(),
 });
 
 /** Converts a described identity to the facts that rules evaluate. `now` is in Unix milliseconds. */
 export function describedFacts(
-  { evidence, proof, subject }: z.output<typeof describedIdentity>,
+  {
+    evidence,
+    proof,
+    subject,
+    statements = [],
+    digest = statements[0]?.subject,
+  }: z.output<typeof describedIdentity>,
   workload: string,
   now: number,
-): IdentityFacts {
+): IdentityFacts & { readonly digest?: string } {
   const piece = (one: z.output<typeof described>, sub: string): AppraisedEvidence => ({
     kind: one.kind,
     issuer: one.issuer ?? (one.kind.endsWith('-svid') ? (sub.split('/')[2] ?? '') : '(no issuer named)'),
@@ -90,12 +102,16 @@ export function describedFacts(
     sub,
     digest: '',
   });
+  const stated = statements.map(
+    (one): AppraisedEvidence => ({ ...piece({ ...one, kind: 'oidc' }, one.subject), kind: 'statement' }),
+  );
   return {
     evidence: evidence.map((one) => one.kind),
     attested: {
-      evidence: evidence.map((one) => piece(one, workload)),
+      evidence: evidence.map((one) => piece(one, workload)).concat(stated),
       onBehalfOf: subject && { subject: subject.id, priorActors: [], evidence: piece(subject, subject.id) },
     },
     isProven: proof,
+    ...(digest !== undefined && { digest }),
   };
 }

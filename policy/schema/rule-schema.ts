@@ -212,6 +212,22 @@ const evidence = z
     "Requirements on the caller's evidence. One piece must meet all of them; with `has`, one piece of each kind must.",
   );
 
+const statement = z.strictObject({
+  issuer: z
+    .string()
+    .min(1)
+    .max(63)
+    .describe('The name of a source in `attestation.statements` of lastmile.yaml.'),
+  subject: z
+    .string()
+    .min(1)
+    .max(4096)
+    .describe(
+      'A CEL expression, such as `request.digest`, that must equal a subject of the statement as `sha256:HEX`.',
+    ),
+  max_age: duration.optional().describe('The maximum age of the statement, measured from its verified time.'),
+});
+
 const context = z
   .strictObject({
     require: z
@@ -289,6 +305,14 @@ export const rule = z.strictObject({
       'A CEL condition over `request`, `workload`, `evidence`, `claims`, `subject`, `actor`, `key`, `connection` and `now`. On an evaluation error, an allow rule does not match and a deny rule does.',
     ),
   evidence: evidence.optional(),
+  statements: z
+    .array(statement)
+    .min(1)
+    .max(4)
+    .optional()
+    .describe(
+      'Signed statements that the caller must present. `when` can read their claims as `claims.ISSUER.NAME`.',
+    ),
   proof: z
     .enum(['required'])
     .optional()

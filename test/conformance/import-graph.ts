@@ -97,7 +97,8 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/identity/jwt/registered-claims.ts',
     'broker/identity/oidc/mapped-claims.ts',
   ],
-  // So is hardware evidence.
+  // So are hardware evidence and signed statements.
+  'broker/identity/statement/verify/': ['broker/identity/verifier/child/'],
   'broker/identity/tpm/': ['broker/identity/verifier/child/'],
   'broker/identity/enclave/': ['broker/identity/verifier/child/'],
   // The broker process opens no outbound HTTP connection.
@@ -114,6 +115,7 @@ const IMPORTERS: Record<string, string[]> = {
   '@peculiar/asn1-': ['broker/identity/x509/', 'broker/keyuse/certificates/'],
   '@peculiar/x509': ['broker/server/dev/'],
   '@phala/dcap-qvl': ['broker/identity/enclave/'],
+  '@sigstore/': ['broker/identity/statement/verify/'],
   '@simplewebauthn/server': ['broker/approvals/signatures/'],
   cborg: ['broker/identity/enclave/'],
   commander: ['broker/cli/'],

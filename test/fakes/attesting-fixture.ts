@@ -12,6 +12,7 @@ import { asUnauthenticatedPeer } from '../../broker/identity/credential/holder.t
 import { ProofVerifier } from '../../broker/identity/proof/proofs.ts';
 import type { Appraisal } from '../../broker/identity/verifier/appraiser.ts';
 import { HardwareAppraiser } from '../../broker/identity/verifier/parent/hardware-appraiser.ts';
+import { StatementAppraiser } from '../../broker/identity/verifier/parent/statement-appraiser.ts';
 import { trustBundleFromPem } from '../../broker/identity/x509/trust-bundle.ts';
 import { verifyX509Svid } from '../../broker/identity/x509/x509-svid.ts';
 import { codec } from '../../broker/proto/codec.ts';
@@ -70,6 +71,7 @@ export class AttestingFixture extends KeyUseFixture {
   start(store: StateStore = this.store): this {
     const policy = () => this.policy;
     this.attesting = openAttestation({
+      statements: new StatementAppraiser(undefined as never),
       settings: () => this.settings,
       appraiser: {
         appraise: async ({ content }) =>

@@ -123,7 +123,7 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
       const known = [...namedSources(services).map(({ issuer }) => issuer), ...services.trustDomains()];
       if (!known.includes(subject))
         throw invalid(
-          `an issuer must be a name in attestation.issuers or attestation.hardware, or a trust domain for its JWT-SVIDs: ${known.join(', ')}`,
+          `an issuer must be a name in attestation.statements, attestation.issuers or attestation.hardware, or a trust domain for its JWT-SVIDs: ${known.join(', ')}`,
         );
       return subject;
     }
@@ -143,7 +143,9 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
 }
 
 function namedSources(services: FreezeServices): EvidenceSource[] {
-  return services.evidenceSources().filter(({ kind }) => kind === 'oidc' || isHardware(kind));
+  return services
+    .evidenceSources()
+    .filter(({ kind }) => kind === 'oidc' || kind === 'statement' || isHardware(kind));
 }
 
 function parseClaim(text: string): { issuer: string; name: string; subject: string } {
@@ -164,7 +166,7 @@ function recordedClaim(services: FreezeServices, text: string): string {
   if (source === undefined)
     throw new Failure(
       'REQUEST_INVALID',
-      `the issuer of a claim must be a name in attestation.issuers or attestation.hardware: ${sources.map((one) => one.issuer).join(', ') || 'there is none'}`,
+      `the issuer of a claim must be a name in attestation.statements, attestation.issuers or attestation.hardware: ${sources.map((one) => one.issuer).join(', ') || 'there is none'}`,
     );
   const names = [...new Set(['sub', ...source.claims])];
   if (!names.includes(name))

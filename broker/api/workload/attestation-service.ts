@@ -6,17 +6,21 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import { attestedOf, type CredentialExchange } from '../../identity/credential/exchange.ts';
+import { exceedsFields } from '../../proto/codec.ts';
 import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
+import { MAX_STATEMENT_BYTES } from '../../proto/statements.ts';
 import type { AttestationHandlers } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 
 /** Enough for five JWTs of 16 KiB. */
 const MAX_ATTEST_BYTES = 96 * 1024;
+const MAX_ATTEST_FIELDS = 32;
 
 interface AttestationServices {
   readonly exchange: CredentialExchange;
   readonly standing: Pick<CallerValidator, 'identify'>;
   readonly rulesOf: (caller: Caller) => readonly OwnRule[];
+  readonly statements: { readonly hasSources: boolean };
   readonly now: () => number;
 }
 
@@ -24,6 +28,7 @@ export function attestationHandlers({
   exchange,
   standing,
   rulesOf,
+  statements,
   now,
 }: AttestationServices): AttestationHandlers {
   const challengeRequest = message<{ readonly tpmKeys: Uint8Array }>('GetChallengeRequest');
@@ -38,8 +43,10 @@ export function attestationHandlers({
 
     Attest: async (connected, payload) => {
       // Check before decoding, because megabytes of empty `evidence` would become a million objects.
-      if (payload.length > MAX_ATTEST_BYTES)
-        throw new Failure('EVIDENCE_INVALID', `the request is larger than ${MAX_ATTEST_BYTES} bytes`);
+      const mayBeLarge = statements.hasSources && !exceedsFields(payload, MAX_ATTEST_FIELDS);
+      const maxBytes = MAX_ATTEST_BYTES + (mayBeLarge ? MAX_STATEMENT_BYTES : 0);
+      if (payload.length > maxBytes)
+        throw new Failure('EVIDENCE_INVALID', `the request is larger than ${maxBytes} bytes`);
       const { text, identity } = await exchange.attest(connected, attestRequest.decode(payload));
       const expiresInMs = Math.max(0, Math.floor(identity.credential.notAfter - now()));
       return {

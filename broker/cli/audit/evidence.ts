@@ -14,7 +14,7 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
     .command('evidence')
     .summary('show the evidence that a workload presented')
     .description(
-      "Show the evidence that a workload presented: a certificate, the header and claims of a JWT, a list of files to sign, or hardware evidence in base64. The broker does not store the JWT's signature, so it cannot be replayed. Exit code 4 if the evidence does not match the digest.",
+      "Show the evidence that a workload presented: a certificate, the header and claims of a JWT, an in-toto statement, a list of files to sign, or hardware evidence in base64. The broker does not store the JWT's signature, so it cannot be replayed. Exit code 4 if the evidence does not match the digest.",
     )
     .argument('<digest>', 'SHA-256 of the evidence in hex, as it appears in entries')
     .option('--out <file>', 'write the exact bytes of the evidence to this file')
@@ -39,7 +39,15 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
 function decoded(
   kind: string,
   content: Buffer,
-): { certificate?: string; list?: string; header?: unknown; claims?: unknown; base64?: string } {
+): {
+  certificate?: string;
+  list?: string;
+  header?: unknown;
+  claims?: unknown;
+  base64?: string;
+  statement?: unknown;
+} {
+  if (kind === 'statement') return { statement: JSON.parse(String(content)) };
   if (isHardware(kind)) return { base64: content.toString('base64') };
   if (kind === 'manifest') return { list: String(content) };
   if (kind === 'x509-svid') return { certificate: new X509Certificate(content).toString() };

@@ -18,5 +18,15 @@ export function withContextOptions(command: Command): Command {
       if (problem !== undefined) throw new InvalidArgumentError(`The ${problem}.`);
       return text;
     });
-  return command;
+  return withStatementOptions(command);
+}
+
+export function withStatementOptions(command: Command): Command {
+  return command
+    .option(
+      '--statement <file>',
+      'signed in-toto statement to present, such as build provenance (repeatable)',
+      (file: string, earlier: readonly string[] = []) => [...earlier, file],
+    )
+    .option('--statement-subject <digest>', 'use only this subject of a statement, as sha256:HEX');
 }

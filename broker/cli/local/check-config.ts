@@ -12,6 +12,7 @@ import { readServerCertificate } from '../../identity/x509/server-certificate.ts
 import { ConfigError, issueAt, type LastmileConfig, loadConfig } from '../../server/config/config.ts';
 import { readPolicyFile } from '../../server/policy/history.ts';
 import { checkCollateral } from '../../server/reload/hardware-files.ts';
+import { parseStatementTrust } from '../../server/reload/statement-files.ts';
 import { TlsReloader } from '../../server/reload/tls-reloader.ts';
 
 /** @throws ConfigError, TlsError */
@@ -61,6 +62,10 @@ async function checkFile(
         parsed(`${path} has a malformed certificate`, () => new X509Certificate(block));
       return unused.map((why) => `${path}: ${why}`);
     }
+    case 'public-keys':
+    case 'sigstore-root':
+      parseStatementTrust(kind, await readText(path), path);
+      return [];
     case 'collateral':
       checkCollateral(await readText(path), path);
       return [];

@@ -24,6 +24,8 @@ export interface ConnectionFlags {
   readonly certificate?: string;
   readonly privateKey?: string;
   readonly trustBundle?: string;
+  readonly statement?: readonly string[];
+  readonly statementSubject?: string;
   /** Milliseconds. */
   readonly timeout: number;
   readonly json?: boolean;
@@ -192,6 +194,12 @@ function connectOptions(
     target: requireProfileField(profile, listener),
     brokerId: requireProfileField(profile, 'brokerId'),
     ...identityOf(profile),
+    ...(listener === 'target' && {
+      statements:
+        flags.statement?.map((file) => resolve(context.cwd, file)).concat(profile.statements ?? []) ??
+        profile.statements,
+      statementSubject: flags.statementSubject ?? profile.statementSubject,
+    }),
     env: context.env,
     deadlineMs: flags.timeout,
     maxAttempts: CLI_ATTEMPTS,

@@ -51,6 +51,8 @@ function schemaIn(instance: string) {
       spiffeId: text,
       evidence: z.preprocess((given) => [given].flat(), z.array(ownSource).min(1).max(4)),
       onBehalfOf: source,
+      statements: z.array(path),
+      statementSubject: text,
       proof: z.enum(PROOF_MODES),
     })
     .partial();
@@ -67,6 +69,8 @@ export type Profile = { readonly [name in Text]?: string | undefined } & {
   readonly workloadApi?: string | true | undefined;
   readonly evidence?: readonly (EvidenceSource | HardwareEvidenceSource)[] | undefined;
   readonly onBehalfOf?: EvidenceSource | undefined;
+  readonly statements?: readonly string[] | undefined;
+  readonly statementSubject?: string | undefined;
   readonly proof?: IdentityOptions['proof'];
 };
 

@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import type { AppraisedEvidence, ConnectOptions, Identity, ShownEvidence } from '../../client/client.ts';
+import { withStatementOptions } from '../input/context-options.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printableLines, table, write } from '../shared/output.ts';
@@ -59,7 +60,7 @@ export function addAttest(program: Command, context: CliContext): void {
           );
       }
     });
-  withConnection(command, context);
+  withConnection(withStatementOptions(command), context);
 }
 
 export function addIdentity(program: Command, context: CliContext): void {
@@ -82,7 +83,7 @@ function defineShow(command: Command, context: CliContext, path: string): void {
         flags.json === true ? json(identity) : identityTexts(identity, true).join('\n'),
       );
     });
-  withConnection(command, context);
+  withConnection(withStatementOptions(command), context);
 }
 
 function sentText({ of, kind, source, header, claims }: ShownEvidence): string {
@@ -132,8 +133,10 @@ function evidenceLines({
   claims,
 }: AppraisedEvidence): string[] {
   return [
-    `${kind} of ${issuer}, strength ${strength}, ${bearer ? 'began as a bearer token' : 'issued for this key'}`,
-    `  sub ${sub}`,
+    kind === 'statement'
+      ? `statement of ${issuer}`
+      : `${kind} of ${issuer}, strength ${strength}, ${bearer ? 'began as a bearer token' : 'issued for this key'}`,
+    `  sub ${kind === 'statement' && sub === '' ? 'each digest that it lists' : sub}`,
     ...(issuedAt === undefined ? [] : [`  issued ${issuedAt.toISOString()}`]),
     `  digest ${digest}`,
     ...Object.entries(claims).map(([name, value]) => `  claim ${name} = ${value}`),

@@ -5,6 +5,7 @@ import { SshReader } from '../../../policy/load/ssh-key.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { sshKeyBlob } from '../../proto/ssh-format.ts';
 import { collect, optionalVersion, positiveInteger } from '../input/arguments.ts';
+import { withStatementOptions } from '../input/context-options.ts';
 import { writeOutput } from '../input/files.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -87,7 +88,7 @@ export function addPublicKey(program: Command, context: CliContext): void {
       if (flags.json === true)
         await write(context.stdout, json({ key, kid: publicKey.kid, version: publicKey.version }));
     });
-  withConnection(command, context);
+  withConnection(withStatementOptions(command), context);
 }
 
 function opensshLine(key: string, jwk: object): string {

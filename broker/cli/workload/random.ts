@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { positiveInteger } from '../input/arguments.ts';
+import { withStatementOptions } from '../input/context-options.ts';
 import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
 import { writeOutput } from '../input/files.ts';
 import { callWithApproval, type KeyUseRequestFlags, withRequestId } from '../input/request-options.ts';
@@ -45,5 +46,5 @@ export function addRandom(program: Command, context: CliContext): void {
       if (flags.json === true)
         await write(context.stdout, json(flags.out === undefined ? result : { log: result.log }));
     });
-  withConnection(withRequestId(command), context);
+  withConnection(withStatementOptions(withRequestId(command)), context);
 }

@@ -44,6 +44,7 @@ export async function prepareAttest(
   jwts: readonly PresentedJwt[],
   options: IdentityOptions,
   context: CallContext,
+  statements: readonly Buffer[] = [],
 ): Promise<Buffer> {
   const { privateKey } = channel.svid;
   const getChallenge = (tpmKeys: Buffer | undefined): Promise<GetChallengeResponse__Output> =>
@@ -62,7 +63,12 @@ export async function prepareAttest(
   );
   const request = {
     challenge,
-    evidence: [...jwts.filter(({ of }) => of === 'workload'), ...hardware],
+    evidence: [
+      ...jwts.filter(({ of }) => of === 'workload'),
+      ...hardware,
+      ...statements.map((content) => ({ kind: 'statement', content })),
+    ],
+    ...(options.statementSubject && { statementSubject: options.statementSubject }),
     subjectToken: jwts.find(({ of }) => of === 'subject') ?? null,
     bindToKey: false,
   };
@@ -94,7 +100,7 @@ const TRANSIENT_REASONS: readonly string[] = [
 ];
 
 /** Converts an attestation failure into the waiting call's error. That call was never sent, so `performed` is `no`. */
-export function toCallError(cause: unknown, hasHardware: boolean): LastmileError {
+export function toCallError(cause: unknown, hasHardware: boolean, hasStatements: boolean): LastmileError {
   if (!(cause instanceof LastmileError))
     return new LastmileError('INTERNAL', `cannot attest: ${String(cause)}`, {
       code: 'INTERNAL',
@@ -102,6 +108,11 @@ export function toCallError(cause: unknown, hasHardware: boolean): LastmileError
       cause,
     });
   const { reason, message, code, metadata } = cause;
+  if (hasStatements && message.startsWith('the kind of evidence must be'))
+    return new LastmileError('PROTOCOL_MISMATCH', 'the broker is too old for statements: upgrade it', {
+      code: 'UNIMPLEMENTED',
+      performed: 'no',
+    });
   if (hasHardware && message === UNKNOWN_KIND) return olderBroker();
   const error = new LastmileError(reason, message, { code, metadata, performed: 'no', cause });
   return TRANSIENT_REASONS.includes(reason) || isRetryable(cause, true) ? new Retryable(error) : error;

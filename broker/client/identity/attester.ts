@@ -8,6 +8,7 @@ import { type CallContext, withinDeadline } from '../transport/retry.ts';
 import { CLOCKS, type SvidClocks } from '../transport/svid.ts';
 import { attest, gatherEvidence, type PresentedJwt, prepareAttest, toCallError } from './attest.ts';
 import { hardwareSources } from './hardware.ts';
+import type { StatementGroup } from './statements.ts';
 
 /** The current credential. Times are monotonic milliseconds. */
 interface HeldCredential {
@@ -53,6 +54,7 @@ export class Attester implements Routes {
   readonly #options: IdentityOptions;
   readonly #clocks: SvidClocks;
   readonly #hasHardware: boolean;
+  readonly #statements: StatementGroup | undefined;
   #maxAgeMs = Number.POSITIVE_INFINITY;
   #held: HeldCredential | undefined;
   #attesting: Promise<void> | undefined;
@@ -63,7 +65,13 @@ export class Attester implements Routes {
   #waiting = 0;
   #isClosed = false;
 
-  constructor(connection: Connection, options: IdentityOptions, clocks: Partial<SvidClocks>) {
+  constructor(
+    connection: Connection,
+    options: IdentityOptions,
+    clocks: Partial<SvidClocks>,
+    statements?: StatementGroup,
+  ) {
+    this.#statements = statements;
     this.#connection = connection;
     this.#options = options;
     this.#hasHardware = hardwareSources(options).length > 0;
@@ -185,7 +193,11 @@ export class Attester implements Routes {
 
   /** Starts an attestation or joins the running one. Never rejects; the result is stored in `#held` or `#failure`. */
   #attest(newest: Channel): Promise<void> {
-    this.#attesting ??= this.#exchange(newest).finally(() => {
+    if (this.#attesting !== undefined) return this.#attesting;
+    const exchange = (): Promise<void> => this.#exchange(newest);
+    newest.retain();
+    this.#attesting = (this.#statements?.inTurn(exchange) ?? exchange()).finally(() => {
+      newest.release();
       this.#attesting = undefined;
     });
     return this.#attesting;
@@ -213,7 +225,13 @@ export class Attester implements Routes {
         jwts = await gatherEvidence(channel, this.#options, context);
       }
       for (const { content: _, ...shown } of jwts) this.#options.onEvidence?.(shown);
-      const request = await prepareAttest(channel, jwts, this.#options, context);
+      const request = await prepareAttest(
+        channel,
+        jwts,
+        this.#options,
+        context,
+        await this.#statements?.read(),
+      );
       const askedAt = this.#clocks.now();
       const { credential, expiresInMs } = await attest(channel, request, context);
       if (signal.aborted) return;
@@ -232,7 +250,7 @@ export class Attester implements Routes {
       });
       this.#failure = undefined;
     } catch (cause) {
-      const error = toCallError(cause, this.#hasHardware);
+      const error = toCallError(cause, this.#hasHardware, this.#statements !== undefined);
       const now = this.#clocks.now();
       this.#failure = {
         error,

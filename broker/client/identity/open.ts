@@ -19,9 +19,13 @@ import {
   type TransportTestHooks,
 } from '../transport/transport.ts';
 import { agentOrigin, openWorkloadApi } from './agent-svid.ts';
-import { Attester } from './attester.ts';
 import { isHardware } from './hardware.ts';
 import { selfSignedOrigin } from './self-signed.ts';
+import { StatementRoutes } from './statement-routes.ts';
+import { openStatements, type Statements } from './statements.ts';
+
+/** For the delegated clients that share a connection. */
+const statementsOf = new WeakMap<Connection, Statements | undefined>();
 
 /** Loads the client certificate; the first call connects and attests. Throws the same errors as `connect`. */
 export async function openTransport(
@@ -39,11 +43,16 @@ export async function openTransport(
   if (onBehalfOf !== undefined) checkSource(onBehalfOf, 'onBehalfOf');
   const source = await SvidSource.open(await originOf(options, seams), seams);
   const connection = new Connection(options, source, await source.current(), maxResponseBytes, seams);
-  const attests = evidence !== undefined || onBehalfOf !== undefined;
+  const statements = await openStatements(options, connection.svid.spiffeId).catch((error: unknown) => {
+    connection.close();
+    throw error;
+  });
+  statementsOf.set(connection, statements);
+  const attests = (evidence ?? onBehalfOf ?? statements) !== undefined;
   return new Transport(
     options,
     connection,
-    attests ? new Attester(connection, options, seams) : connection,
+    attests ? new StatementRoutes(connection, options, seams, statements) : connection,
     seams,
   );
 }
@@ -52,7 +61,8 @@ export async function openTransport(
 export function forSubject(transport: Transport, onBehalfOf: EvidenceSource): Transport {
   checkSource(onBehalfOf, 'onBehalfOf');
   return transport.withRoutes(
-    (connection, options, seams) => new Attester(connection, { ...options, onBehalfOf }, seams),
+    (connection, options, seams) =>
+      new StatementRoutes(connection, { ...options, onBehalfOf }, seams, statementsOf.get(connection)),
   );
 }
 

@@ -45,6 +45,8 @@ const REQUIREMENTS: Readonly<Record<ConfiguredPathKind, PathRequirements>> = {
   'private-key': { isSecret: true, isNeeded: true, isMarked: true, isAlways: true },
   'witness-policy': { isNeeded: true, isAlways: true },
   roots: { isNeeded: true, isAlways: true },
+  'public-keys': { isNeeded: true, isAlways: true },
+  'sigstore-root': { isNeeded: true, isAlways: true },
   collateral: { isNeeded: true, isAlways: true },
   jwks: { isNeeded: true, isMarked: true, isAlways: true },
   pin: { isSecret: true, isMarked: true, isAlways: true },

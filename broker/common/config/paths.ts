@@ -25,6 +25,9 @@ export type ConfiguredPathKind =
   | 'jwks'
   /** Intel's signed TCB data and revocation lists for SGX and TDX quotes. */
   | 'collateral'
+  /** These two verify signed statements. */
+  | 'public-keys'
+  | 'sigstore-root'
   /** Read only by the token's worker. */
   | 'pin'
   /** Read only by the egress process. */

@@ -4,7 +4,7 @@
  */
 
 import { createHmac, createPublicKey, hash, type KeyObject, randomBytes, timingSafeEqual } from 'node:crypto';
-import type { Attested } from '../../../policy/names/attested.ts';
+import { type Attested, hasManySubjects } from '../../../policy/names/attested.ts';
 import { RecentCache } from '../../../policy/names/recent-cache.ts';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -70,6 +70,7 @@ interface CredentialsOptions {
   readonly now: () => number;
   readonly allowsSelfSigned: () => boolean;
   readonly isSignerTrusted: (signer: string) => boolean;
+  readonly subjectsOf: (statement: string) => ReadonlySet<string> | undefined;
   readonly isAuthorityTrusted: (trustDomain: string, sha256: string) => boolean;
 }
 
@@ -115,6 +116,7 @@ export class Credentials {
         authorityKeys: content.authorityKeys,
         attested,
         revocation,
+        ...(attested.evidence.some(hasManySubjects) && { subjectsOf: this.#options.subjectsOf }),
       },
     };
   }
@@ -172,14 +174,16 @@ export class Credentials {
   }
 
   #revocation(
-    { key, authority, signers, bindings }: CredentialContent,
+    { key, authority, signers, bindings, attested }: CredentialContent,
     trustDomain: string,
   ): string | undefined {
-    const { isSignerTrusted, isAuthorityTrusted } = this.#options;
+    const { isSignerTrusted, isAuthorityTrusted, subjectsOf } = this.#options;
     if (bindings.some(([digest, number]) => number < (this.#rebound.get(digest)?.number ?? 0)))
       return 'its bearer token was bound to another key';
     if (!signers.every((signer) => isSignerTrusted(signer)))
       return 'the issuer of its evidence was changed or removed, or has withdrawn the signing key';
+    if (attested.evidence.some((one) => hasManySubjects(one) && subjectsOf(one.digest) === undefined))
+      return 'the broker no longer holds the subjects of its statement';
     // Without `key`, the X.509-SVID belongs to the connection, which is revalidated whenever a bundle changes.
     if (key !== undefined && authority !== undefined && !isAuthorityTrusted(trustDomain, authority))
       return 'the authority of its X.509-SVID was removed from the trust bundle';

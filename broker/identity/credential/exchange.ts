@@ -26,6 +26,7 @@ import { MeasuredFailure } from '../hardware/measured-failure.ts';
 import type { WorkloadIdentity } from '../identity.ts';
 import type { Appraisal, Appraiser, HardwareAppraisal } from '../verifier/appraiser.ts';
 import type { HardwareAppraiser, TpmActivation } from '../verifier/parent/hardware-appraiser.ts';
+import type { StatementAppraiser } from '../verifier/parent/statement-appraiser.ts';
 import type { BindBearerTokens } from './bindings.ts';
 import { Challenges } from './challenges.ts';
 import type { CredentialContent, Credentials } from './credentials.ts';
@@ -38,6 +39,7 @@ interface ExchangeOptions {
   readonly settings: () => { readonly credentialLifetimeMs: number; readonly selfSigned: boolean };
   readonly appraiser: Pick<Appraiser, 'appraise'>;
   readonly hardware: Pick<HardwareAppraiser, 'activate' | 'appraise'>;
+  readonly statements: Pick<StatementAppraiser, 'appraise'>;
   readonly credentials: Credentials;
   readonly bind: BindBearerTokens;
   readonly standing: Pick<CallerValidator, 'objection'>;
@@ -121,7 +123,9 @@ export class CredentialExchange {
       notAfter: new Date(content.notAfter).toISOString(),
       bound: rows.map((row) => ({ ...row })),
       // With `jkt`, it lets an auditor recompute the value that the hardware signed.
-      ...(measured.length > 0 && { challenge: Buffer.from(request.challenge).toString('hex') }),
+      ...(measured.some((one) => isHardware(one.evidence.kind)) && {
+        challenge: Buffer.from(request.challenge).toString('hex'),
+      }),
     };
     await Promise.all([
       audit.append({ ...entry, operation: 'Attestation.Attest', detail }),
@@ -149,21 +153,21 @@ export class CredentialExchange {
 
   async #appraise(
     connected: ConnectedPeer,
-    { challenge, evidence, subjectToken, bindToKey }: AttestRequest__Output,
+    { challenge, evidence, subjectToken, bindToKey, statementSubject }: AttestRequest__Output,
     jkt: string,
   ): Promise<{
     readonly content: CredentialContent;
     readonly appraisals: readonly Appraisal[];
     readonly measured: readonly HardwareAppraisal[];
   }> {
-    const { appraiser, hardware, now, settings } = this.#options;
+    const { appraiser, hardware, statements, now, settings } = this.#options;
     const { sha256, publicKey } = clientCertificateOf(connected);
     const svid = connected.identity;
     const holder = { jkt, certificateSha256: sha256 };
     const own: Appraisal[] = [];
     // Appraise sequentially, so that an unauthenticated peer's first invalid item stops the work.
     for (const { kind, content } of evidence)
-      if (!isHardware(kind))
+      if (!isHardware(kind) && kind !== 'statement')
         own.push(await appraiser.appraise({ kind, content, role: 'workload', ...holder, now: now() }));
     let spiffeId = (svid ?? own[0])?.spiffeId.id;
     const measured: HardwareAppraisal[] = [];
@@ -203,6 +207,10 @@ export class CredentialExchange {
     const appraisals = subject === undefined ? own : [...own, subject];
     if (new Set(appraisals.map((one) => one.evidence.digest)).size < appraisals.length)
       throw new Failure('EVIDENCE_INVALID', 'the same evidence was sent twice');
+    // Statements are public, so they are appraised only after other evidence has established the identity.
+    const signed = evidence.flatMap(({ kind, content }) => (kind === 'statement' ? [content] : []));
+    const identity = JSON.stringify([spiffeId, [...own, ...measured].map((one) => one.evidence.claims)]);
+    measured.push(...(await statements.appraise(signed, statementSubject, identity, now())));
     const notBefore = Math.floor(now());
     const ends = [notBefore + settings().credentialLifetimeMs, svid?.credential.notAfter, subject?.expiresAt];
     const content: CredentialContent = {
@@ -235,7 +243,7 @@ export class CredentialExchange {
 
 /** Verifies `key_signature` with the client certificate's key and returns its thumbprint. @throws Failure */
 function verifyKeyPossession(connected: ConnectedPeer, request: AttestRequest__Output): string {
-  if (request.evidence.length > MAX_EVIDENCE)
+  if (request.evidence.filter(({ kind }) => kind !== 'statement').length > MAX_EVIDENCE)
     throw new Failure('EVIDENCE_INVALID', `at most ${MAX_EVIDENCE} pieces of evidence are appraised`);
   const { publicKey } = clientCertificateOf(connected);
   const alg = algorithmOfKey(publicKey)?.alg;

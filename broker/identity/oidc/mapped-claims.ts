@@ -27,13 +27,17 @@ export function mapClaims(claims: JsonObject, issuer: Issuer) {
   if (issuer.type === 'kubernetes') needed('pod_uid');
   const recorded = issuer.record.flatMap((name) => {
     const value = claim(name) ?? null;
-    return value === null ? [] : [[name, scalarText(value) ?? JSON.stringify(value)] as const];
+    return value === null ? [] : [[name, claimText(value)] as const];
   });
   return { spiffeId: fillTemplate(issuer.spiffeId, needed), claims: Object.fromEntries(recorded) };
 }
 
-/** A name that begins with `/` is a JSON Pointer (RFC 6901) through objects. */
-function claimAt(claims: JsonObject, name: string): JsonValue | undefined {
+export function claimText(value: JsonValue): string {
+  return scalarText(value) ?? JSON.stringify(value);
+}
+
+/** A name that begins with `/` is a JSON Pointer (RFC 6901) through objects and, optionally, lists. */
+export function claimAt(claims: JsonObject, name: string, throughLists = false): JsonValue | undefined {
   const steps = name.startsWith('/')
     ? name
         .split('/')
@@ -41,7 +45,10 @@ function claimAt(claims: JsonObject, name: string): JsonValue | undefined {
         .map((step) => step.replaceAll('~1', '/').replaceAll('~0', '~'))
     : [name];
   return steps.reduce<JsonValue | undefined>(
-    (value, step) => (isJsonObject(value) && Object.hasOwn(value, step) ? value[step] : undefined),
+    (value, step) =>
+      (isJsonObject(value) || (throughLists && Array.isArray(value))) && Object.hasOwn(value, step)
+        ? (value as JsonObject)[step]
+        : undefined,
     claims,
   );
 }

@@ -35,7 +35,7 @@ export interface Appraisal {
   readonly signer: string;
 }
 
-/** Hardware evidence is retained as it was sent. It has a `spiffeId` only if it names the workload. */
+/** Hardware evidence is retained as it was sent, and a statement without its envelope. Only hardware can name a workload. */
 export interface HardwareAppraisal extends Pick<Appraisal, 'evidence' | 'keptBytes' | 'signer'> {
   readonly spiffeId: SpiffeId | undefined;
 }

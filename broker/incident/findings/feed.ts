@@ -32,8 +32,14 @@ export class IndexFeed {
   /**
    * Reads up to `before` or the end of the index block. No row is delivered twice, even after an error.
    * @param measurements the claim dimensions that hold hardware measurements
+   * @param statementSources issuers that identify no workload, and so are never a new issuer
    */
-  async read(before: number, measurements: readonly string[], target: FeedTarget): Promise<void> {
+  async read(
+    before: number,
+    measurements: readonly string[],
+    target: FeedTarget,
+    statementSources: readonly string[] = [],
+  ): Promise<void> {
     const block = await this.#reader.indexBlock(Math.floor(this.next / BLOCK_ROWS));
     const end = Math.min(before, block.firstLeaf + BLOCK_ROWS);
     const [kinds, workloads, keys, operations, decisions, reasons, peers, issuers] = [
@@ -66,7 +72,10 @@ export class IndexFeed {
       if (isDenied && !this.#isOwnDenial(workload, operation, reason, times[row]!)) continue;
       if (kind !== 'key-use' && !isSummary) continue;
       const code = issuers.codes[row]!;
-      issuerByCode[code] ??= valuesAt(issuers, row).sort().join(' + ');
+      issuerByCode[code] ??= valuesAt(issuers, row)
+        .filter((name) => !statementSources.includes(name))
+        .sort()
+        .join(' + ');
       let measurement = '';
       for (const { label, column } of claims)
         if (column.codes[row] !== 0) measurement += `${measurement && ' '}${label}=${at(column, row)}`;

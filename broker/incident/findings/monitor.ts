@@ -39,6 +39,7 @@ interface MonitorOptions {
   readonly isCanary: (key: string) => boolean;
   readonly pinsOf?: (rule: string) => readonly string[];
   readonly measurements: () => readonly string[];
+  readonly statementSources?: () => readonly string[];
   readonly cluster?: SharingCluster | undefined;
   /** Resolves to true if the workload is now frozen for this finding. */
   readonly freeze: (finding: FindingDetail) => Promise<boolean>;
@@ -373,7 +374,12 @@ export class AnomalyMonitor implements AsyncDisposable {
       },
     };
     try {
-      await feed.read(isHistory ? firstDetected : size, this.#options.measurements(), target);
+      await feed.read(
+        isHistory ? firstDetected : size,
+        this.#options.measurements(),
+        target,
+        this.#options.statementSources?.(),
+      );
     } finally {
       const { raised, repeated } = detector.takeChanges();
       for (const finding of [...raised, ...repeated]) {

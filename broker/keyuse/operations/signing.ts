@@ -2,6 +2,7 @@
 
 import type { Caller } from '../../identity/caller.ts';
 import { ecdsaToDer, FACTS } from '../../keys/algorithms.ts';
+import { requestDigest } from '../../proto/statements.ts';
 import { contentForApprovers } from '../content-for-approvers.ts';
 import type { Call } from '../idempotency/call.ts';
 import {
@@ -43,11 +44,13 @@ export class Signing {
   sign(caller: Caller, call: Call, request: SignRequest): Promise<Signed> {
     return this.#steps.audited(async () => {
       const anyDigest = this.#steps.anyDigestCheck(caller, request);
+      const digest = request.content && requestDigest(request.content.kind, request.content.bytes);
       const use = this.#steps.use(caller, call, {
         operation: 'sign',
         request,
         content: request.content?.kind ?? 'none',
         bytes: request.content?.bytes.length ?? 0,
+        digest,
         stands: anyDigest,
       });
       this.#steps.validateRequest(use, () =>
@@ -57,7 +60,10 @@ export class Signing {
       const admitted = this.#steps.admit(use, request.version);
       const permitted = admitted instanceof Promise ? await admitted : admitted;
       const { jose, version } = permitted;
-      const data = signingInput(content, jose);
+      const isHashed = content.kind === 'message' && FACTS[jose].hash === 'sha256';
+      const data = isHashed
+        ? Buffer.from(digest!.slice('sha256:'.length), 'hex')
+        : signingInput(content, jose);
       const input = describeContent(content, FACTS[jose].hash, data);
       const performed = await this.#steps.perform(
         permitted,

@@ -4,7 +4,8 @@ import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { typedSigner } from '../../../test/fakes/typed-signer.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { dsseRequest, IN_TOTO_PAYLOAD_TYPE } from './sign-dsse.ts';
+import { IN_TOTO_PAYLOAD_TYPE } from '../../identity/statement/in-toto.ts';
+import { dsseRequest } from './sign-dsse.ts';
 
 const A = 'a'.repeat(64);
 const B = 'b'.repeat(64);

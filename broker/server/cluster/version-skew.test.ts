@@ -13,6 +13,7 @@ function running(
 ) {
   const attestation = {
     hardware: [],
+    statements: [],
     issuers: [{ name: 'ci', jwks: { file: `/${cluster.origin}/jwks.json` } }],
   };
   const software = new VersionSkewMonitor(cluster, {

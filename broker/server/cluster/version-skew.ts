@@ -65,6 +65,10 @@ export class VersionSkewMonitor implements Disposable {
             attestation.hardware.length === 0
               ? undefined
               : attestation.hardware.map((one) => ({ ...one, files: undefined })),
+          statements:
+            attestation.statements.length === 0
+              ? undefined
+              : attestation.statements.map((one) => ({ ...one, files: undefined })),
         },
       ],
       ['`limits`', limits],

@@ -10,6 +10,7 @@ import { type Issuer, type JwksSource, PRESETS } from '../../identity/oidc/issue
 import { toEgress } from './egress.ts';
 import { checkHardware, type HardwareConfig, hardwareSchema, toHardware } from './hardware.ts';
 import type { ConfigDocument } from './schema.ts';
+import { checkStatements, type StatementConfig, statementSchema, toStatement } from './statements.ts';
 
 const text = () => z.string().min(1).max(1024);
 const audience = z
@@ -163,6 +164,13 @@ export const attestationSchema = z
       .describe(
         'Sources of hardware evidence. Evidence is appraised by the first source of its type that accepts it.',
       ),
+    statements: z
+      .array(statementSchema)
+      .max(16)
+      .default([])
+      .describe(
+        'Trusted signers of in-toto statements, such as build provenance and scans. The first source that accepts a statement applies.',
+      ),
   })
   .prefault({})
   .describe('The evidence that workloads can exchange for a credential bound to their key.');
@@ -175,6 +183,7 @@ export interface AttestationConfig {
   readonly jwtSvid: boolean;
   readonly issuers: readonly (Issuer & { readonly jwks: JwksSource })[];
   readonly hardware: readonly HardwareConfig[];
+  readonly statements: readonly StatementConfig[];
 }
 
 export function toAttestation(document: ConfigDocument, at: (path: string) => string): AttestationConfig {
@@ -219,6 +228,7 @@ export function toAttestation(document: ConfigDocument, at: (path: string) => st
       };
     }),
     hardware: attestation.hardware.map((written) => toHardware(written, at)),
+    statements: attestation.statements.map((written) => toStatement(written, at)),
   };
 }
 
@@ -268,6 +278,8 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
     { trustDomain, trustDomains, issuers, administrators },
     findings,
   );
+  const names = [...issuers, ...document.attestation.hardware].map(({ name }) => name);
+  checkStatements(document.attestation.statements, [...trustDomains, ...names], findings);
 }
 
 function issuerConflict(one: Issuer, other: Issuer): FileFinding {

@@ -11,7 +11,7 @@ export type AuthenticationSettings = Readonly<Record<string, string>>;
 export function authenticationSettings(config: LastmileConfig): AuthenticationSettings {
   const { attestation, trustDomains, workloadApi, settings } = config;
   const written = settings.written as {
-    attestation?: Partial<Record<'issuers' | 'hardware', readonly { name: string }[]>>;
+    attestation?: Partial<Record<'issuers' | 'hardware' | 'statements', readonly { name: string }[]>>;
   };
   const entries: (readonly [string, unknown])[] = [
     ...trustDomains.map(({ name, file, endpoint }) => {
@@ -23,7 +23,7 @@ export function authenticationSettings(config: LastmileConfig): AuthenticationSe
       ] as const;
     }),
     // Compare the entire issuer, so that keys added to the schema later are covered too.
-    ...(['issuers', 'hardware'] as const).flatMap((list) =>
+    ...(['issuers', 'hardware', 'statements'] as const).flatMap((list) =>
       (written.attestation?.[list] ?? []).map(
         (one) => [`attestation.${list}[${one.name}]`, { ...one }] as const,
       ),

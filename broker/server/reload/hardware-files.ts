@@ -2,6 +2,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { configuredPathProblem, type FileCheckSettings } from '../../common/config/file-checks.ts';
+import type { ConfiguredPathKind } from '../../common/config/paths.ts';
 import { readContent } from '../../common/fs/file-content.ts';
 import { decodeText } from '../../common/text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
@@ -21,13 +22,7 @@ export async function readHardwareSource(
   checks: FileCheckSettings,
 ): Promise<{ readonly source: HardwareSource; readonly skipped: readonly string[] }> {
   const skipped: string[] = [];
-  const read = async (kind: 'roots' | 'collateral', path: string): Promise<string> => {
-    const { bytes, problem } = await readContent(path, MAX_FILE_BYTES);
-    if (bytes === undefined) throw new Error(problem);
-    const objection = configuredPathProblem({ kind, path, key: '', yaml: [] }, checks);
-    if (objection !== undefined) throw new Error(objection);
-    return decodeText(bytes, path);
-  };
+  const read = (kind: ConfiguredPathKind, path: string) => readSourceFile(kind, path, checks);
   const certificates = async (path: string | undefined) =>
     path === undefined ? [] : parseCertificates(await read('roots', path), path, skipped);
   const source = {
@@ -41,6 +36,19 @@ export async function readHardwareSource(
   if (Buffer.byteLength(JSON.stringify(source)) > MAX_SOURCE_BYTES)
     throw new Error('its files are larger than 2 MiB in total: split it into several sources');
   return { source, skipped };
+}
+
+/** @throws Error if the file is unreadable, or fails the checks for its kind */
+export async function readSourceFile(
+  kind: ConfiguredPathKind,
+  path: string,
+  checks: FileCheckSettings,
+): Promise<string> {
+  const { bytes, problem } = await readContent(path, MAX_FILE_BYTES);
+  if (bytes === undefined) throw new Error(problem);
+  const objection = configuredPathProblem({ kind, path, key: '', yaml: [] }, checks);
+  if (objection !== undefined) throw new Error(objection);
+  return decodeText(bytes, path);
 }
 
 /** Adds a warning to `skipped` for each PEM block that is not used. */

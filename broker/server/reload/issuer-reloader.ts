@@ -10,17 +10,22 @@ import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { decodeText } from '../../common/text/decode.ts';
 import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
+import type { HardwareSource } from '../../identity/hardware/source.ts';
 import { MAX_JWKS_BYTES } from '../../identity/jwt/jwks.ts';
 import { readJwksUri } from '../../identity/oidc/discovery.ts';
 import type { JwksSource } from '../../identity/oidc/issuer.ts';
 import { type CachedJwks, JwksCache } from '../../identity/oidc/jwks-cache.ts';
+import type { StatementSource } from '../../identity/statement/source.ts';
 import { HardwareAppraiser } from '../../identity/verifier/parent/hardware-appraiser.ts';
 import { JwtAppraiser } from '../../identity/verifier/parent/jwt-appraiser.ts';
+import { StatementAppraiser } from '../../identity/verifier/parent/statement-appraiser.ts';
 import { VerifierProcess } from '../../identity/verifier/parent/verifier-process.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { configuredUsers } from '../config/process-users.ts';
 import type { PreparedReload, ReloadableComponent } from '../config/reloadable.ts';
-import { HardwareReloader } from './hardware-reloader.ts';
+import { readHardwareSource } from './hardware-files.ts';
+import { SourceReloader } from './source-reloader.ts';
+import { readStatementSource } from './statement-files.ts';
 import type { TlsReloader } from './tls-reloader.ts';
 
 interface IssuersOptions {
@@ -39,7 +44,9 @@ export class IssuerReloader implements ReloadableComponent {
   readonly appraiser: JwtAppraiser;
   readonly verifier: Pick<VerifierProcess, 'trust' | 'ask' | 'status'>;
   readonly hardware: HardwareAppraiser;
-  readonly #hardwareFiles: HardwareReloader;
+  readonly statements: StatementAppraiser;
+  readonly #hardwareFiles: SourceReloader<'hardware', HardwareSource>;
+  readonly #statementFiles: SourceReloader<'statements', StatementSource>;
   readonly #options: IssuersOptions;
   #attestation: LastmileConfig['attestation'];
   /** Keyed by the JSON of the JWKS source, so that an issuer keeps its cached keys when its other settings change. */
@@ -62,7 +69,9 @@ export class IssuerReloader implements ReloadableComponent {
       tpm: new VerifierProcess({ ...common, name: 'tpm-verifier' }),
       enclave: new VerifierProcess({ ...common, name: 'enclave-verifier' }),
     });
-    this.#hardwareFiles = new HardwareReloader(log, () => this.#changed());
+    this.#hardwareFiles = new SourceReloader('hardware', readHardwareSource, log, () => this.#changed());
+    this.statements = new StatementAppraiser(new VerifierProcess({ ...common, name: 'statement-verifier' }));
+    this.#statementFiles = new SourceReloader('statements', readStatementSource, log, () => this.#changed());
   }
 
   /** Tries each JWK Set once. A failure is only a warning, so that other workloads are still served. */
@@ -70,8 +79,13 @@ export class IssuerReloader implements ReloadableComponent {
     const opened = new IssuerReloader(options);
     options.tls.follow(() => opened.#changed());
     const applyHardware = await opened.#hardwareFiles.prepare(options.config, false);
+    const applyStatements = await opened.#statementFiles.prepare(options.config, false);
     const caches = await opened.#cachesFor(options.config, held);
-    await Promise.all([applyHardware(), opened.#apply(options.config.attestation, caches)]);
+    await Promise.all([
+      applyHardware(),
+      applyStatements(),
+      opened.#apply(options.config.attestation, caches),
+    ]);
     return opened;
   }
 
@@ -89,10 +103,11 @@ export class IssuerReloader implements ReloadableComponent {
     return Object.fromEntries([...this.#caches].map(([id, cache]) => [id, cache.held]));
   }
 
-  /** Loads every JWK Set and hardware file now. */
+  /** Loads every JWK Set and every file of a source now. */
   async look(): Promise<void> {
     await Promise.all([
       this.#hardwareFiles.look(),
+      this.#statementFiles.look(),
       ...[...this.#caches.values()].map((cache) => cache.refresh()),
     ]);
   }
@@ -115,12 +130,13 @@ export class IssuerReloader implements ReloadableComponent {
       found.push(
         'attestation.jwt_svid: JWT-SVIDs are refused: no trust bundle has JWT keys (PEM holds none)',
       );
-    return [...found, ...this.#hardwareFiles.warnings()];
+    return [...found, ...this.#hardwareFiles.warnings(), ...this.#statementFiles.warnings()];
   }
 
-  /** @throws Error if a JWK Set or a hardware source that `next` adds cannot be loaded */
+  /** @throws Error if a JWK Set or a source that `next` adds cannot be loaded */
   async prepare(next: LastmileConfig): Promise<PreparedReload> {
     const applyHardware = await this.#hardwareFiles.prepare(next, true);
+    const applyStatements = await this.#statementFiles.prepare(next, true);
     const caches = await this.#cachesFor(next);
     const undo = () => closeAllBut(caches, this.#caches);
     for (const { name, jwks } of next.attestation.issuers) {
@@ -129,11 +145,15 @@ export class IssuerReloader implements ReloadableComponent {
       undo();
       throw new Error(`attestation.issuers[${name}]: ${problem}`);
     }
-    return { undo, commit: () => Promise.all([applyHardware(), this.#apply(next.attestation, caches)]) };
+    return {
+      undo,
+      commit: () => Promise.all([applyHardware(), applyStatements(), this.#apply(next.attestation, caches)]),
+    };
   }
 
   close(): Promise<void> {
     this.#hardwareFiles.close();
+    this.#statementFiles.close();
     return this.#apply({ ...this.#attestation, jwtSvid: false, issuers: [] }, new Map());
   }
 
@@ -243,7 +263,11 @@ export class IssuerReloader implements ReloadableComponent {
       issuers: this.#issuers(),
       missedBundleKey: (trustDomain) => tls.missedJwtKey(trustDomain),
     });
-    await Promise.all([trusted, this.hardware.trust(this.#hardwareFiles.sources)]);
+    await Promise.all([
+      trusted,
+      this.hardware.trust(this.#hardwareFiles.sources),
+      this.statements.trust(this.#statementFiles.sources),
+    ]);
   }
 
   /** Does not wait, so that a withdrawal takes effect at once. Entries that depend on a new key still follow this one. */
@@ -258,6 +282,11 @@ export class IssuerReloader implements ReloadableComponent {
         issuer: source,
         keys: source,
         kids: source.roots.slice(0, 32).map((root) => hash('sha256', Buffer.from(root, 'base64'))),
+      })),
+      ...this.#statementFiles.sources.map((source) => ({
+        issuer: source,
+        keys: source,
+        kids: source.publicKeys.map((key) => hash('sha256', Buffer.from(key, 'base64'))),
       })),
     ];
     for (const { issuer, keys, kids } of all) {

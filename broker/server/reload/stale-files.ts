@@ -23,6 +23,8 @@ const READ_ONCE_BY: Readonly<Record<ConfiguredPathKind, 'worker' | undefined>> =
   roots: undefined,
   jwks: undefined,
   collateral: undefined,
+  'public-keys': undefined,
+  'sigstore-root': undefined,
   'webhook-secret': undefined,
   'webhook-credential': undefined,
   // A running worker stays logged in, and its next login reads the PIN again.

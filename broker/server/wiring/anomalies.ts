@@ -69,6 +69,7 @@ export function openAnomalyMonitor(
           [...claims].filter((name) => MEASUREMENT.test(name)).map((name) => claimDimension(issuer, name)),
         )
         .sort(),
+    statementSources: () => configuration.current.attestation.statements.map(({ name }) => name),
     cluster: parts.cluster,
     freeze: (finding) => freezeWorkload(finding, policy.current, freezes, audit),
     onFinding: (record) => notify('anomaly.finding', record),

@@ -14,6 +14,7 @@ import { CredentialExchange } from '../../identity/credential/exchange.ts';
 import { followRebinds } from '../../identity/credential/rebinds.ts';
 import type { Appraiser } from '../../identity/verifier/appraiser.ts';
 import type { HardwareAppraiser } from '../../identity/verifier/parent/hardware-appraiser.ts';
+import type { StatementAppraiser } from '../../identity/verifier/parent/statement-appraiser.ts';
 import { hasAuthority, type TrustBundles } from '../../identity/x509/trust-bundle.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
@@ -26,6 +27,7 @@ interface AttestingOptions {
   readonly settings: () => Pick<AttestationConfig, 'credentialLifetimeMs' | 'selfSigned'>;
   readonly appraiser: Appraiser;
   readonly hardware: Pick<HardwareAppraiser, 'activate' | 'appraise' | 'isTrusted'>;
+  readonly statements: StatementAppraiser;
   readonly tls: { readonly bundles: TrustBundles };
   readonly policy: { readonly current: PolicySet };
   readonly standing: CallerValidator;
@@ -46,6 +48,7 @@ export interface AttestationComponents extends AsyncDisposable {
 
 export function openAttestation(options: AttestingOptions): AttestationComponents {
   const { settings, appraiser, tls, policy, standing, freezes, store, cluster, evidence, clock } = options;
+  const { hardware, statements } = options;
   const now = () => clock.now();
   const rulesOf = (caller: Caller) =>
     policy.current
@@ -60,7 +63,9 @@ export function openAttestation(options: AttestingOptions): AttestationComponent
   const credentials = new Credentials({
     now,
     allowsSelfSigned: () => settings().selfSigned,
-    isSignerTrusted: (signer) => appraiser.isTrusted(signer) || options.hardware.isTrusted(signer),
+    isSignerTrusted: (signer) =>
+      appraiser.isTrusted(signer) || hardware.isTrusted(signer) || statements.isTrusted(signer),
+    subjectsOf: (statement) => statements.subjectsOf(statement),
     isAuthorityTrusted: (trustDomain, sha256) => hasAuthority(tls.bundles, trustDomain, sha256),
   });
   const bearers = portOf(BearerRows, store);
@@ -74,7 +79,7 @@ export function openAttestation(options: AttestingOptions): AttestationComponent
     now,
   });
   return {
-    handlers: attestationHandlers({ exchange, standing, rulesOf, now }),
+    handlers: attestationHandlers({ exchange, standing, rulesOf, statements, now }),
     credentials,
     evidence,
     [Symbol.asyncDispose]: async () => following?.[Symbol.dispose](),

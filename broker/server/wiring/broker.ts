@@ -296,6 +296,7 @@ export async function openCore(
       settings: () => configuration.current.attestation,
       appraiser: issuers.appraiser,
       hardware: issuers.hardware,
+      statements: issuers.statements,
       tls,
       standing: keyUse.standing,
       evidence,

@@ -2,6 +2,7 @@
 
 import { type EvidenceSource, SVID_STRENGTH } from '../../../policy/names/identity-facts.ts';
 import { claimNames } from '../../identity/hardware/claims.ts';
+import { statementClaimNames } from '../../identity/statement/source.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
 export function evidenceSources({ attestation, trustDomains }: LastmileConfig): readonly EvidenceSource[] {
@@ -35,6 +36,16 @@ export function evidenceSources({ attestation, trustDomains }: LastmileConfig): 
         strength: 'hardware-signed',
         claims: claimNames(source),
         isForSubjects: false,
+      }),
+    ),
+    ...attestation.statements.map(
+      (source): EvidenceSource => ({
+        kind: 'statement',
+        issuer: source.name,
+        strength: 'said',
+        claims: statementClaimNames(source),
+        isForSubjects: false,
+        isUndated: (source.sigstore ?? source.issuedAt) === undefined,
       }),
     ),
   ];

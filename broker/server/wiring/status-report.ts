@@ -175,6 +175,7 @@ export class StatusReport {
         ...Object.entries(this.#parts.issuers.hardware.verifiers).flatMap(([name, { status }]) =>
           optionalProcess(`${name}-verifier`, status),
         ),
+        ...optionalProcess('statement-verifier', this.#parts.issuers.statements.verifier.status),
         ...this.#parts.tls
           .processes()
           .map(({ name, child }) => processStatus(name, child.pid, child.uid, child.state, child.restarts)),

@@ -5,7 +5,9 @@ import { z } from 'zod';
 import { parseSpiffeId } from '../../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { REASONS } from '../../../proto/reasons.ts';
+import { SUBJECT } from '../../../proto/statements.ts';
 import { templatesOverlap } from '../../oidc/id-template.ts';
+import type { StatementResponse } from '../../statement/source.ts';
 import type { Appraisal } from '../appraiser.ts';
 import {
   type Authority,
@@ -55,6 +57,23 @@ const HARDWARE_RESPONSE_SCHEMA = z.union([
 
 export function parseHardwareResponse(payload: Buffer): HardwareResponse {
   const { data } = HARDWARE_RESPONSE_SCHEMA.safeParse(JSON.parse(payload.toString()));
+  if (data === undefined) throw new Error('sent a malformed response');
+  return data;
+}
+
+const STATEMENT_RESPONSE_SCHEMA = z.union([
+  z.object({
+    signer: z.string(),
+    payload: z.string(),
+    subjects: z.array(z.string().regex(SUBJECT)),
+    claims: z.record(z.string(), z.string().regex(/^[^\p{Cc}\p{Cs}]{0,1024}$/u)),
+    issuedAt: z.int().min(0),
+  }),
+  REJECTION,
+]);
+
+export function parseStatementResponse(payload: Buffer): StatementResponse {
+  const { data } = STATEMENT_RESPONSE_SCHEMA.safeParse(JSON.parse(payload.toString()));
   if (data === undefined) throw new Error('sent a malformed response');
   return data;
 }

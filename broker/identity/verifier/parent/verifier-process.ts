@@ -10,7 +10,7 @@ import { VERIFIERS } from '../../../../hsm-adapters/processes/role-code.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { type Authority, VerifierFrame, type VerifierRequest, type VerifierResponse } from '../protocol.ts';
-import { parseHardwareResponse, parseVerifierResponse } from './responses.ts';
+import { parseHardwareResponse, parseStatementResponse, parseVerifierResponse } from './responses.ts';
 
 interface VerifierOptions {
   readonly user: ChildUser | undefined;
@@ -22,7 +22,12 @@ interface VerifierOptions {
 }
 
 /** A full queue must drain well within the timeout, or a flood looks like a hang. An Intel quote takes about 60 ms. */
-const MAX_WAITING = { verifier: 1024, 'tpm-verifier': 256, 'enclave-verifier': 32 } as const;
+const MAX_WAITING = {
+  verifier: 1024,
+  'tpm-verifier': 256,
+  'enclave-verifier': 32,
+  'statement-verifier': 32,
+} as const;
 /** Response timeout, including process startup if needed. On timeout the process is killed and replaced. */
 const TIMEOUT_MS = 15_000;
 
@@ -43,7 +48,12 @@ export class VerifierProcess<
   constructor({ user, root, timers, log, name = 'verifier' }: VerifierOptions) {
     const entry = entryUrl(VERIFIERS[name].program, root);
     const flags = verifierFlags(root, VERIFIERS[name]);
-    this.#parse = name === 'verifier' ? parseVerifierResponse : parseHardwareResponse;
+    this.#parse =
+      name === 'verifier'
+        ? parseVerifierResponse
+        : name === 'statement-verifier'
+          ? parseStatementResponse
+          : parseHardwareResponse;
     this.#timers = timers;
     this.#maxWaiting = MAX_WAITING[name];
     this.#child = new SupervisedChild(

@@ -8,6 +8,7 @@ export interface AttestRequest {
   'subjectToken'?: (_lastmile_v1_Evidence | null);
   'bindToKey'?: (boolean);
   'keySignature'?: (Buffer | Uint8Array | string);
+  'statementSubject'?: (string);
 }
 
 export interface AttestRequest__Output {
@@ -16,4 +17,5 @@ export interface AttestRequest__Output {
   'subjectToken': (_lastmile_v1_Evidence__Output | null);
   'bindToKey': (boolean);
   'keySignature': (Buffer);
+  'statementSubject': (string);
 }

@@ -6,7 +6,8 @@ import { afterEach, beforeEach, expect, test } from 'vitest';
 import { createIntel } from '../../../test/fakes/enclaves.ts';
 import { configWith } from '../../../test/fakes/issuers-fixture.ts';
 import { createTestPki } from '../../../test/fakes/pki.ts';
-import { HardwareReloader } from './hardware-reloader.ts';
+import { readHardwareSource } from './hardware-files.ts';
+import { SourceReloader } from './source-reloader.ts';
 
 const [sgx, other] = await Promise.all([createIntel('sgx'), createIntel('sgx')]);
 const collateral = await sgx.collateral();
@@ -14,11 +15,13 @@ const [pem, otherPem] = [sgx.rootPem.trim(), other.rootPem.trim()];
 const uris = Array.from({ length: 20 }, (_, i) => `spiffe://example.org/${i}${'x'.repeat(1000)}`);
 const [oversized] = (await (await createTestPki({ trustDomain: 'example.org' })).issue({ uris })).chain;
 let directory: string;
-let reloader: HardwareReloader;
+let reloader: SourceReloader<'hardware', object>;
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'lastmile-hardware-'));
-  reloader = new HardwareReloader(
+  reloader = new SourceReloader(
+    'hardware',
+    readHardwareSource,
     () => undefined,
     async () => undefined,
   );

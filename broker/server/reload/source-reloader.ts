@@ -1,36 +1,44 @@
-/** Updates the hardware verifiers when `attestation.hardware` or one of its files changes. */
+/** Reloads the sources in `attestation.hardware` or `attestation.statements` when they or their files change. */
 
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import type { HardwareSource } from '../../identity/hardware/source.ts';
 import type { LastmileConfig } from '../config/config.ts';
-import type { HardwareConfig } from '../config/hardware.ts';
-import { readHardwareSource } from './hardware-files.ts';
 import { MAX_FILE_BYTES } from './reloadable-file-set.ts';
 
 const MAX_SKIPPED_SHOWN = 3;
 
-interface Loaded {
-  readonly settings: HardwareConfig;
+type List = 'hardware' | 'statements';
+type Settings<L extends List> = LastmileConfig['attestation'][L][number];
+type Read<L extends List, Source> = (
+  settings: Settings<L>,
+  config: LastmileConfig,
+) => Promise<{ source: Source }>;
+
+interface Loaded<L extends List, Source> {
+  readonly settings: Settings<L>;
   /** The last valid content of its files. Undefined if there has been none. */
-  source?: HardwareSource | undefined;
+  source?: Source | undefined;
   /** The PEM blocks of that content that are not used. */
   skipped?: readonly string[];
   problem?: string | undefined;
 }
 
-export class HardwareReloader {
+export class SourceReloader<L extends List, Source> {
+  readonly #list: L;
+  readonly #read: Read<L, Source>;
   readonly #log: Log;
   readonly #changed: () => Promise<void>;
-  #loaded: readonly Loaded[] = [];
+  #loaded: readonly Loaded<L, Source>[] = [];
   #watched: WatchedFiles | undefined;
 
-  constructor(log: Log, changed: () => Promise<void>) {
+  constructor(list: L, read: Read<L, Source>, log: Log, changed: () => Promise<void>) {
+    this.#list = list;
+    this.#read = read;
     this.#log = log;
     this.#changed = changed;
   }
 
-  get sources(): readonly HardwareSource[] {
+  get sources(): readonly Source[] {
     return this.#loaded.flatMap(({ source }) => source ?? []);
   }
 
@@ -38,7 +46,7 @@ export class HardwareReloader {
     return this.#loaded.flatMap(({ settings, source, skipped = [], problem }) => {
       const effect = source === undefined ? 'its evidence is refused' : 'its previous files stay active';
       const found = problem === undefined ? skipped.slice(0, MAX_SKIPPED_SHOWN) : [`${effect}: ${problem}`];
-      return found.map((text) => `attestation.hardware[${settings.name}]: ${text}`);
+      return found.map((text) => `attestation.${this.#list}[${settings.name}]: ${text}`);
     });
   }
 
@@ -47,12 +55,12 @@ export class HardwareReloader {
    * @throws Error if `isStrict` and one of them has an unusable file
    */
   async prepare(config: LastmileConfig, isStrict: boolean): Promise<() => Promise<void>> {
-    const next: Loaded[] = [];
-    for (const settings of config.attestation.hardware) {
+    const next: Loaded<L, Source>[] = [];
+    for (const settings of config.attestation[this.#list]) {
       const kept = this.#loaded.find((one) => JSON.stringify(one.settings) === JSON.stringify(settings));
-      const one = kept ?? (await load({ settings }, config));
+      const one = kept ?? (await this.#load({ settings }, config));
       if (isStrict && kept === undefined && one.problem !== undefined)
-        throw new Error(`attestation.hardware[${settings.name}]: ${one.problem}`);
+        throw new Error(`attestation.${this.#list}[${settings.name}]: ${one.problem}`);
       next.push(one);
     }
     return async () => {
@@ -66,7 +74,7 @@ export class HardwareReloader {
         paths,
         maxBytes: MAX_FILE_BYTES,
         changed: async () => {
-          for (const one of next) await load(one, config);
+          for (const one of next) await this.#load(one, config);
           await this.#changed();
         },
         onTrouble: (message, error) => this.#log('warn', message, { error: String(error) }),
@@ -85,13 +93,13 @@ export class HardwareReloader {
     this.#watched?.close();
     [this.#watched, this.#loaded] = [undefined, []];
   }
-}
 
-async function load(one: Loaded, config: LastmileConfig): Promise<Loaded> {
-  try {
-    Object.assign(one, await readHardwareSource(one.settings, config), { problem: undefined });
-  } catch (error) {
-    one.problem = (error as Error).message;
+  async #load(one: Loaded<L, Source>, config: LastmileConfig): Promise<Loaded<L, Source>> {
+    try {
+      Object.assign(one, await this.#read(one.settings, config), { problem: undefined });
+    } catch (error) {
+      one.problem = (error as Error).message;
+    }
+    return one;
   }
-  return one;
 }

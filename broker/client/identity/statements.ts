@@ -1,0 +1,123 @@
+/** Reads files of signed statements, and selects those that each request needs. */
+
+import { readText } from '../../common/text/read-file.ts';
+import {
+  MAX_STATEMENT_BYTES,
+  MAX_STATEMENTS,
+  ownSubject,
+  requestDigest,
+  SUBJECT,
+  subjectDigests,
+} from '../../proto/statements.ts';
+import { invalidRequest } from '../transport/errors.ts';
+import type { IdentityOptions } from '../transport/identity-options.ts';
+
+const MAX_FILE_BYTES = 64 << 20;
+/** Concurrent attestations of one client, well below the broker's limits on challenges and on the verifier's queue. */
+const CONCURRENCY = 8;
+
+/** Decoded but not verified. */
+interface Statement {
+  readonly file: string;
+  readonly content: Buffer;
+  readonly subjects: readonly string[];
+}
+
+/** The statements of one credential. */
+export interface StatementGroup {
+  read(): Promise<readonly Buffer[]>;
+  /** Runs an attestation, which must not reject, when the client has capacity for it. */
+  inTurn(attest: () => Promise<void>): Promise<void>;
+}
+
+export interface Statements {
+  /** Its files are read for each attestation, so that a newer scan takes effect. */
+  readonly common: StatementGroup;
+  /** Empty if all statements fit into one credential. Subjects of the same statements share a group. */
+  readonly bySubject: ReadonlyMap<string, StatementGroup>;
+}
+
+/** @throws LastmileError REQUEST_INVALID */
+export async function openStatements(
+  { statements: files = [], statementSubject: named = '' }: IdentityOptions,
+  spiffeId: string,
+): Promise<Statements | undefined> {
+  if (!Array.isArray(files) || files.some((file) => typeof file !== 'string'))
+    throw invalidRequest('statements must be a list of file names');
+  const all = await readStatements(files);
+  if (named !== '' && !all.some(({ subjects }) => subjects.includes(named)))
+    throw invalidRequest(
+      `no statement lists ${named}${SUBJECT.test(named) ? '' : ': write it as sha256:HEX'}`,
+    );
+  if (all.length === 0) return undefined;
+  const fits =
+    all.length <= MAX_STATEMENTS &&
+    all.reduce((sum, one) => sum + one.content.length, 0) <= MAX_STATEMENT_BYTES;
+  const isCommon = ({ subjects }: Statement): boolean =>
+    fits || ownSubject(subjects, named, spiffeId) !== undefined;
+  const commonFiles = all.filter(isCommon).map(({ file }) => file);
+  const queues = Array.from({ length: CONCURRENCY }, () => Promise.resolve());
+  const groupOf = (more: readonly Statement[]): StatementGroup => ({
+    read: async () =>
+      [...(await readStatements(commonFiles)).filter(isCommon), ...more].map((one) => one.content),
+    inTurn: (attest) => {
+      queues.push(queues.shift()!.then(attest));
+      return queues.at(-1)!;
+    },
+  });
+  const indexes = new Map<string, number[]>();
+  for (const [i, one] of all.entries())
+    for (const subject of isCommon(one) ? [] : new Set(one.subjects))
+      indexes.set(subject, [...(indexes.get(subject) ?? []), i]);
+  const groups = new Map(
+    [...indexes.values()].map((list) => [list.join(), groupOf(list.map((i) => all[i]!))]),
+  );
+  return {
+    common: groupOf([]),
+    bySubject: new Map([...indexes].map(([subject, list]) => [subject, groups.get(list.join())!])),
+  };
+}
+
+/** Returns what a Sign or SignDsse request is about. Later validation reports a malformed request. */
+export function artefactOf({
+  digest,
+  message,
+  payload,
+}: Record<string, Uint8Array | undefined>): string | undefined {
+  try {
+    if (payload !== undefined) return subjectsIn(Buffer.from(payload))[0];
+    return digest === undefined ? requestDigest('message', message!) : requestDigest('digest', digest);
+  } catch {
+    return undefined;
+  }
+}
+
+const subjectsIn = (payload: Buffer): string[] => subjectDigests(JSON.parse(payload.toString()).subject);
+
+/** A file holds one JSON value, or one on each line. */
+async function readStatements(files: readonly string[]): Promise<Statement[]> {
+  const found = new Map<string, Statement>();
+  for (const file of new Set(files)) {
+    const text = await readText(file, MAX_FILE_BYTES).catch((error: Error) => {
+      throw invalidRequest(`cannot read the statement ${file}: ${error.message}`);
+    });
+    for (const value of text.trim().split(/(?<=\})\s*\n(?=\{)/)) {
+      const content = Buffer.from(value);
+      if (content.length > MAX_STATEMENT_BYTES)
+        throw invalidRequest(`a statement in ${file} is larger than 1 MiB`);
+      try {
+        const json = JSON.parse(value);
+        found.set(value, {
+          file,
+          content,
+          subjects: subjectsIn(Buffer.from((json.dsseEnvelope ?? json).payload, 'base64')),
+        });
+      } catch {
+        throw invalidRequest(
+          `${file} is not a signed in-toto statement: give a DSSE envelope or a Sigstore bundle`,
+        );
+      }
+    }
+  }
+  return [...found.values()];
+}

@@ -1,0 +1,119 @@
+import { generateKeyPairSync, hash } from 'node:crypto';
+import { existsSync, readFileSync } from 'node:fs';
+import { describe, expect, test } from 'vitest';
+import { digestOf, statementOf } from '../../../../deploy/release/provenance.ts';
+import { SLSA, statementSigner } from '../../../../test/fakes/statements.ts';
+import { parseStatementTrust } from '../../../server/reload/statement-files.ts';
+import { appraiseStatement } from './appraise-statement.ts';
+
+const now = Date.parse('2026-06-01T00:00:00Z');
+const signer = statementSigner();
+const trusting = (pem) => parseStatementTrust('public-keys', pem, 'keys.pem');
+const appraise = (text, more = {}) =>
+  appraiseStatement({ content: Buffer.from(text).toString('base64'), now }, [
+    { name: 'build', signer: 's', predicateType: SLSA, record: {}, ...trusting(signer.pem), ...more },
+  ]);
+
+test.each([
+  ['ec', { namedCurve: 'P-384' }],
+  ['ed25519', {}],
+  ['rsa', { modulusLength: 2048 }],
+])("accepts Lastmile's own release provenance, signed with an %s key", (type, options) => {
+  const { pem, envelope } = statementSigner(generateKeyPairSync(type, options));
+  const build = { commit: 'c'.repeat(40), platform: 'linux-x64', inputs: {}, tools: {} };
+  const record = {
+    builder: '/runDetails/builder/id',
+    commit: '/buildDefinition/resolvedDependencies/0/digest/gitCommit',
+  };
+  expect(
+    appraise(envelope(statementOf('.', ['LICENSE'], build)), { record, ...trusting(signer.pem + pem) }),
+  ).toMatchObject({
+    subjects: [`sha256:${digestOf('LICENSE')}`],
+    claims: { builder: 'urn:lastmile:builder:clone', commit: build.commit },
+    issuedAt: 0,
+  });
+});
+
+const altered = (change) => JSON.stringify({ ...JSON.parse(signer.about(['a'])), ...change });
+
+test.each([
+  ['another key', statementSigner().about(['a']), {}, /not in `public_keys`/],
+  ['another payload', altered({ payload: JSON.parse(signer.about(['b'])).payload }), {}, /altered/],
+  ['no signature', altered({ signatures: [] }), {}, /altered/],
+  ['another payload type', altered({ payloadType: 'text/plain' }), {}, /not a DSSE envelope/],
+  ['another predicate type', signer.about(['a'], {}, 'urn:é'), {}, /predicate type urn:\?$/],
+  ['no subject', signer.about([]), {}, /list of 1 to 4096/],
+  ['broken JSON', '{', {}, /not JSON/],
+  ['no time', signer.about(['a']), { issuedAt: '/at' }, /no RFC 3339 time at \/at/],
+  ['a future time', signer.about(['a'], { at: '2026-06-02T00:00:00Z' }), { issuedAt: '/at' }, /future/],
+  ['an escape in a claim', signer.about(['a'], { x: '\x1b' }), { record: { x: '/x' } }, /control/],
+  ['a long claim', signer.about(['a'], { x: 'x'.repeat(1024) }), { record: { x: '/x' } }, /1024 bytes/],
+])('rejects a statement with %s', (_, text, more, message) => {
+  expect(() => appraise(text, more)).toThrow(message);
+});
+
+test('rejects a file of keys that is empty, cut off or private', () => {
+  const secret = generateKeyPairSync('ed25519').privateKey.export({ format: 'pem', type: 'pkcs8' });
+  for (const pem of ['', signer.pem + signer.pem.slice(0, 60), secret])
+    expect(() => trusting(pem)).toThrow(/PUBLIC KEY/);
+});
+
+const vectors = new URL('../../../../../shared/vectors/sigstore/', import.meta.url);
+
+describe.skipIf(!existsSync(vectors))('a bundle from GitHub Actions (needs ../shared/vectors)', () => {
+  const read = (name) => readFileSync(new URL(name, vectors), 'utf8');
+  const workflow = 'https://github.com/sigstore/sigstore-js/.github/workflows/release.yml';
+  const check = (sigstore = {}, edit = (bundle) => bundle) => {
+    const bundle = JSON.parse(read('bundle-provenance.json'));
+    edit(bundle);
+    return appraise(JSON.stringify(bundle), {
+      ...parseStatementTrust('sigstore-root', read('trusted-root-public-good.json'), 'root.json'),
+      predicateType: 'https://slsa.dev/provenance/v0.2',
+      record: { builder: '/builder/id' },
+      sigstore: {
+        issuer: 'https://token.actions.githubusercontent.com',
+        identity: `${workflow}@refs/heads/main`,
+        repositoryId: '495574555',
+        ...sigstore,
+      },
+    });
+  };
+
+  test("yields its subject, its claims and the log's time", () => {
+    const { subjects, claims, issuedAt } = check();
+    expect(subjects).toEqual([expect.stringMatching(/^sha512:76176ffa/)]);
+    expect(claims).toEqual({
+      builder: 'https://github.com/actions/runner',
+      source_ref: 'refs/heads/main',
+      source_sha: 'dae8bd8eb433a4147b4655c00fe73e0f22bc0fb1',
+    });
+    expect(new Date(issuedAt).toISOString()).toMatch(/^2023-04-18/);
+  });
+
+  test.each([
+    [{ issuer: 'https://gitlab.com' }, /another issuer/],
+    [{ identity: workflow }, /another identity/],
+    [{ identity: `${workflow}@refs/heads/mai.` }, /another identity/],
+    [{ identity: `${workflow}@refs/tags/*` }, /another identity/],
+    [{ repositoryId: '49557455' }, /another repository_id/],
+  ])('is rejected by a source with %j', (sigstore, message) => {
+    expect(() => check(sigstore)).toThrow(message);
+  });
+
+  test('is rejected with another subject, another time or no log entry', () => {
+    const edits = [
+      ({ dsseEnvelope: envelope }) => {
+        envelope.payload = btoa(atob(envelope.payload).replace(/76176ffa\w+/, hash('sha512', 'other')));
+      },
+      ({
+        verificationMaterial: {
+          tlogEntries: [entry],
+        },
+      }) => {
+        entry.integratedTime = String(Number(entry.integratedTime) + 1);
+      },
+      ({ verificationMaterial }) => verificationMaterial.tlogEntries.pop(),
+    ];
+    for (const edit of edits) expect(() => check({}, edit)).toThrow(/not trusted: build/);
+  });
+});

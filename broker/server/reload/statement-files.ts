@@ -1,0 +1,52 @@
+/** Reads the public keys or the Sigstore trusted root of a statement source. */
+
+import { createPublicKey } from 'node:crypto';
+import type { FileCheckSettings } from '../../common/config/file-checks.ts';
+import { messageOf } from '../../common/unknown.ts';
+import type { StatementSource } from '../../identity/statement/source.ts';
+import { algorithmOfKey, WORKLOAD_KEYS } from '../../proto/key-signature.ts';
+import type { StatementConfig } from '../config/statements.ts';
+import { readSourceFile } from './hardware-files.ts';
+
+const MAX_KEYS = 16;
+
+/** @throws Error if the file is unusable */
+export async function readStatementSource(
+  { files: { trust: path }, ...settings }: StatementConfig,
+  checks: FileCheckSettings,
+): Promise<{ readonly source: StatementSource }> {
+  const kind = settings.sigstore === undefined ? 'public-keys' : 'sigstore-root';
+  return {
+    source: { ...settings, ...parseStatementTrust(kind, await readSourceFile(kind, path, checks), path) },
+  };
+}
+
+/** @throws Error for a wrong or half-written file */
+export function parseStatementTrust(
+  kind: 'public-keys' | 'sigstore-root',
+  text: string,
+  path: string,
+): Pick<StatementSource, 'publicKeys' | 'trustedRoot'> {
+  try {
+    if (kind === 'public-keys') return { publicKeys: parsePublicKeys(text) };
+    const trustedRoot = JSON.parse(text);
+    if (!trustedRoot?.certificateAuthorities?.[0]?.certChain)
+      throw new Error('it has no `certificateAuthorities`');
+    return { publicKeys: [], trustedRoot };
+  } catch (cause) {
+    const what = kind === 'public-keys' ? 'a file of public keys' : 'one Sigstore trusted root';
+    const why = cause instanceof SyntaxError ? 'it is not a single JSON value' : messageOf(cause);
+    throw new Error(`${path} is not ${what}: ${why}`, { cause });
+  }
+}
+
+function parsePublicKeys(text: string): string[] {
+  const blocks = text.match(/-----BEGIN PUBLIC KEY-----[^-]+-----END PUBLIC KEY-----/g) ?? [];
+  if (blocks.length !== text.match(/-----BEGIN/g)?.length || blocks.length > MAX_KEYS)
+    throw new Error(`it must have 1 to ${MAX_KEYS} complete PEM blocks, all of type PUBLIC KEY`);
+  return blocks.map((block) => {
+    const key = createPublicKey(block);
+    if (algorithmOfKey(key) === undefined) throw new Error(`each key must be ${WORKLOAD_KEYS}`);
+    return key.export({ format: 'der', type: 'spki' }).toString('base64');
+  });
+}
