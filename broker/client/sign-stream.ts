@@ -17,7 +17,9 @@ import {
   withRetries,
 } from './transport/retry.ts';
 import { approvalFields, type CallOptions, requestIdFor, type Transport } from './transport/transport.ts';
+import { unaryMethod } from './unary-method.ts';
 
+const SIGN = unaryMethod<SignRequest, SignResponse__Output>('KeyUse', 'Sign');
 const PATH = '/lastmile.v1.KeyUse/SignStream';
 const SIGN_REQUEST = messageType('lastmile.v1.SignRequest');
 const requestCodec = codec<SignStreamRequest, never>('lastmile.v1.SignStreamRequest');
@@ -54,6 +56,7 @@ export class SignStream {
   /** The resolved value of `#pipe`, cached for the fast path. */
   #ready: Pipe | undefined;
   readonly #pipes = new Set<Pipe>();
+  readonly #unary = new Set<Promise<unknown>>();
   #isEnded = false;
 
   constructor(transport: Transport, maxInFlight: number) {
@@ -62,6 +65,11 @@ export class SignStream {
   }
 
   sign(request: SignRequest, options: CallOptions = {}): Promise<SignResponse__Output> {
+    if (!this.#isEnded && this.#transport.hasOwnRoutes(request)) {
+      const call = this.#transport.unary(SIGN, request, options);
+      this.#unary.add(call);
+      return call.finally(() => this.#unary.delete(call));
+    }
     // Validate before queueing, because an encoding failure would end the stream for every request.
     const requestId = requestIdFor(checkedOptions(options));
     const named = checkedMessage(SIGN_REQUEST, {
@@ -84,6 +92,7 @@ export class SignStream {
     if (opening !== undefined) await Promise.allSettled([opening]);
     for (const pipe of this.#pipes) halfCloseWhenIdle(pipe, true);
     await Promise.all([...this.#pipes].map((pipe) => pipe.over));
+    await Promise.allSettled(this.#unary);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

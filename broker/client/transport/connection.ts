@@ -31,6 +31,8 @@ export interface Routes {
   readonly refusal?: LastmileError | undefined;
   /** Returns a route with a connected channel, which the caller must release. Errors have `performed: no`. */
   acquire(context: CallContext): Promise<Route>;
+  /** Returns other routes if the request needs a credential with statements of its own. */
+  forRequest?(request: object): Routes | undefined;
   /** False once new calls use a different route. */
   isCurrent(route: Route): boolean;
   /** Returns the error to throw for a refused request. It is retryable if a renewed SVID or credential may succeed. */

@@ -223,10 +223,11 @@ export class Transport {
       ...(method.hasRequestId ? { requestId: requestIdFor(options) } : {}),
     };
     const bytes = encoded(method.request, method.check?.(complete) ?? complete);
+    const routes = this.#routes.forRequest?.(complete) ?? this.#routes;
     return this.traced(method.path, (traceparent) => {
       const context = this.callContext(options, traceparent);
       return withRetries(
-        () => this.#attempt(method, bytes, context),
+        () => this.#attempt(routes, method, bytes, context),
         this.#retry,
         context,
         method.hasRequestId || method.isReadOnly,
@@ -234,26 +235,32 @@ export class Transport {
     });
   }
 
+  /** True if the request needs another credential than that of a stream. */
+  hasOwnRoutes(request: object): boolean {
+    return this.#routes.forRequest?.(request) !== undefined;
+  }
+
   async #attempt<In extends object, Out extends object>(
+    routes: Routes,
     method: UnaryMethod<In, Out>,
     request: Buffer,
     context: CallContext,
   ): Promise<Out> {
-    const route = await this.#routes.acquire(context);
+    const route = await routes.acquire(context);
     try {
       return await this.#prover.call(route, method, request, context);
     } catch (error) {
-      throw await this.#diagnose(error, route, context);
+      throw await this.#diagnose(error, route, context, routes);
     } finally {
       route.channel.release();
     }
   }
 
-  #diagnose(error: unknown, route: Route, context: CallContext): Promise<unknown> {
+  #diagnose(error: unknown, route: Route, context: CallContext, routes = this.#routes): Promise<unknown> {
     this.#connection.failOverIfNeeded(error, route.channel);
     return error instanceof LastmileError && error.reason === 'BROKER_UNREACHABLE'
       ? this.#connection.diagnoseFailure(route.channel, context, error)
-      : this.#routes.retryIfRenewed(error, route);
+      : routes.retryIfRenewed(error, route);
   }
 
   async duplex<In extends object, Out extends object>(

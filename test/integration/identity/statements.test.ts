@@ -100,6 +100,17 @@ test('one attestation serves 1,000 artefacts, and an unlisted one is refused by 
   await expect(stream.sign(input('other'))).rejects.toThrow(/no statement/);
 });
 
+test('each artefact can have a statement of its own', async () => {
+  await using client = await presenting(
+    files(40)
+      .map((name) => built([name]))
+      .join(''),
+  );
+  await using stream = client.signStream();
+  await Promise.all(files(40).map((name, i) => (i % 2 ? client : stream).sign(input(name))));
+  await expect(client.sign(input('other'))).rejects.toThrow(/no statement/);
+});
+
 test('a rule reads only the claims of the statement about its subject', async () => {
   await using client = await presenting(built(['a', 'b']) + built(['c', 'd'], 'laptop'));
   await client.sign(input('b'));

@@ -26,6 +26,8 @@ export const AGENT_OPTIONS: readonly OptionSpec[] = [
   { name: 'spiffe-id', value: 'SPIFFE-ID', help: 'selects one of several SVIDs from the Workload API' },
   { name: 'evidence', value: 'JSON', multiple: true, help: 'evidence source, as in a client profile' },
   { name: 'on-behalf-of', value: 'JSON', help: "source of a subject's token, as in a client profile" },
+  { name: 'statement', value: 'FILE', multiple: true, help: 'signed in-toto statement to present' },
+  { name: 'statement-subject', value: 'DIGEST', help: 'use only this subject of a statement' },
   { name: 'proof', value: 'MODE', help: 'when to sign requests: when-required (default), always or never' },
   { name: 'timeout', value: 'DURATION', default: '5s', help: 'deadline of a call, including retries' },
   {
@@ -140,6 +142,8 @@ export async function openAgent(settings: Settings, tool: string): Promise<Agent
     ...certificateOptions(settings),
     evidence: evidence?.length ? evidence : undefined,
     onBehalfOf: onBehalfOf?.[0],
+    statements: settings.list('statement'),
+    statementSubject: settings.text('statement-subject'),
     proof: settings.text('proof') as ConnectOptions['proof'],
     deadlineMs: settings.durationMs('timeout'),
   };

@@ -22,7 +22,7 @@ type Values = Record<string, readonly string[]>;
 
 const UNIT_MS: Readonly<Record<string, number>> = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 /** The client profile's fields that have another name here. */
-const PROFILE_NAMES: Readonly<Record<string, string>> = { key: 'private-key' };
+const PROFILE_NAMES: Readonly<Record<string, string>> = { key: 'private-key', statements: 'statement' };
 
 export class Settings {
   readonly #values: Values;
