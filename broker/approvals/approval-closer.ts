@@ -60,7 +60,7 @@ export class ApprovalCloser {
    * Rejects or withdraws an approval. This also works while its last use is in flight or being reserved, so that
    * releasing that use cannot reopen it. The store decides which of several concurrent closings wins.
    *
-   * @param approver undefined for a withdrawal by the requester
+   * @param approver undefined for a withdrawal
    * @returns true if this call closed the approval, false if it was closed in another way
    * @throws Failure BUSY if the outcome is unknown; AUDIT_UNAVAILABLE or AUDIT_INCONSISTENT if it is closed but not yet
    * audited. `repeat` finishes the work.

@@ -8,7 +8,11 @@ import type { Quorum } from '../../policy/quorum.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
 import { type ApprovalPeers, OPEN_STATES, type OpenApprovals } from './open-approvals.ts';
 import { awaitStore } from './refusals.ts';
-import { type ApprovalState, parseApprovalRequest } from './request/approval-request.ts';
+import {
+  type ApprovalRequest,
+  type ApprovalState,
+  parseApprovalRequest,
+} from './request/approval-request.ts';
 import { meetsQuorum } from './signatures/tally.ts';
 import type { Validity } from './validity.ts';
 import { type ApprovalView, viewOf } from './views/approval-view.ts';
@@ -22,6 +26,9 @@ interface ListOptions {
   readonly validity: Validity;
   readonly others?: ApprovalPeers | undefined;
 }
+
+/** An approver's id, or a test that selects the requests that another caller may see. */
+export type Viewer = string | ((act: ApprovalRequest) => boolean);
 
 export interface RecentDecisions {
   readonly views: readonly ApprovalView[];
@@ -74,11 +81,11 @@ export class ApprovalLists {
     });
   }
 
-  /** Lists the approvals that `approver` may vote on, newest first. `all` adds closed ones, up to the scan limit. */
-  async list(approver: string, all: boolean, limit: number): Promise<readonly ApprovalView[]> {
+  /** Lists the approvals that `viewer` may see, newest first. `all` adds closed ones, up to the scan limit. */
+  async list(viewer: Viewer, all: boolean, limit: number): Promise<readonly ApprovalView[]> {
     await this.#options.others?.catchUp();
     return this.#views(
-      all ? (await this.#scan(approver, limit, () => true)).rows : await this.#openRows(approver, limit),
+      all ? (await this.#scan(viewer, limit, () => true)).rows : await this.#openRows(viewer, limit),
     );
   }
 
@@ -98,7 +105,7 @@ export class ApprovalLists {
     const row = await awaitStore(this.#options.store.find(id));
     if (row === undefined || row.openedLeaf === null) return undefined;
     const isTheirs = who.spiffeId !== undefined && parseApprovalRequest(row.act).requester === who.spiffeId;
-    const mayVote = who.approver !== undefined && this.#mayVoteOn(who.approver, row);
+    const mayVote = who.approver !== undefined && this.#maySee(who.approver, row);
     return isTheirs || mayVote ? this.view(row) : undefined;
   }
 
@@ -118,7 +125,7 @@ export class ApprovalLists {
       if (others !== undefined && !signal.aborted) await others.catchUp();
       const seen = notices.changes;
       const rows = await awaitStore(this.#options.store.changedSince(from, PAGE));
-      const views = await this.#views(rows.filter((row) => this.#mayVoteOn(approver, row)));
+      const views = await this.#views(rows.filter((row) => this.#maySee(approver, row)));
       from = rows.at(-1)?.change ?? from;
       if (views.length > 0 || signal.aborted) return { views, cursor: from };
       if (rows.length === 0) await notices.nextChange(seen, signal);
@@ -132,33 +139,33 @@ export class ApprovalLists {
   }
 
   /** A row stays hidden until its `Approvals.Open` audit entry is durable. */
-  #mayVoteOn(approver: string, row: ApprovalRow): boolean {
-    return (
-      row.openedLeaf !== null && this.#options.votes.mayVoteOn(approver, JSON.parse(row.quorum) as Quorum)
-    );
+  #maySee(viewer: Viewer, row: ApprovalRow): boolean {
+    if (row.openedLeaf === null) return false;
+    if (typeof viewer !== 'string') return viewer(parseApprovalRequest(row.act));
+    return this.#options.votes.mayVoteOn(viewer, JSON.parse(row.quorum) as Quorum);
   }
 
   /** Selects in memory, because reading every open row in one query would block other requests. */
-  async #openRows(approver: string, limit: number): Promise<readonly ApprovalRow[]> {
+  async #openRows(viewer: Viewer, limit: number): Promise<readonly ApprovalRow[]> {
     const { store, approvals, votes } = this.#options;
     const rows: ApprovalRow[] = [];
     for (const open of [...approvals.values()].reverse()) {
       if (rows.length >= limit) break;
-      if (!votes.mayVoteOn(approver, open.quorum)) continue;
+      if (!(typeof viewer === 'string' ? votes.mayVoteOn(viewer, open.quorum) : viewer(open.act))) continue;
       const row = await awaitStore(store.find(open.row.id));
-      if (row && OPEN_STATES.some((state) => state === row.state) && this.#mayVoteOn(approver, row))
+      if (row && OPEN_STATES.some((state) => state === row.state) && this.#maySee(viewer, row))
         rows.push(row);
     }
     return rows.sort((a, b) => b.change - a.change);
   }
 
   /** Reads the newest rows first, and yields between pages so that other requests are not blocked. */
-  async #scan(approver: string, limit: number, isWanted: (row: ApprovalRow) => boolean) {
+  async #scan(viewer: Viewer, limit: number, isWanted: (row: ApprovalRow) => boolean) {
     const rows: ApprovalRow[] = [];
     let before = Number.MAX_SAFE_INTEGER;
     for (let seen = 0; seen < MAX_SCANNED_ROWS; seen += PAGE) {
       const page = await awaitStore(this.#options.store.changedBefore(before, PAGE));
-      rows.push(...page.filter((row) => isWanted(row) && this.#mayVoteOn(approver, row)));
+      rows.push(...page.filter((row) => isWanted(row) && this.#maySee(viewer, row)));
       if (rows.length >= limit || page.length < PAGE) return { rows: rows.slice(0, limit), isComplete: true };
       before = page.at(-1)!.change;
       await nextTurn();

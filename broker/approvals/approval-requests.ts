@@ -119,6 +119,8 @@ export class ApprovalRequests {
     });
     const document = approvalDocument(act);
     const id = approvalId(document);
+    // If another broker opens the approval first, the request gets that id instead of this one.
+    if (act.bound !== undefined) petition.onOpened?.(id);
     const facts = openingFactsOf(petition, act.content);
     const row = {
       id,

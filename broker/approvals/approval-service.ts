@@ -8,7 +8,7 @@ import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { StateWriter } from '../state/tables/writes.ts';
 import { ApprovalCloser, type ApprovalCloserOptions } from './approval-closer.ts';
-import { ApprovalLists, type RecentDecisions } from './approval-lists.ts';
+import { ApprovalLists, type RecentDecisions, type Viewer } from './approval-lists.ts';
 import { ApprovalRequests } from './approval-requests.ts';
 import { type Actor, acceptDraft } from './audit/approval-entries.ts';
 import { type ApprovalUses, type ApprovalUsesOptions, LocalUses } from './local-uses.ts';
@@ -208,8 +208,8 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     return this.#voting.reject(id, reason, by);
   }
 
-  withdraw(id: string, by: Actor): Promise<ApprovalView> {
-    return this.#voting.withdraw(id, by);
+  withdraw(id: string, by: Actor, isOperator = false): Promise<ApprovalView> {
+    return this.#voting.withdraw(id, by, isOperator);
   }
 
   approverOf(spiffeId: string): string | undefined {
@@ -217,10 +217,10 @@ export class ApprovalService implements Approvals, ProposalApprovals {
   }
 
   list(
-    approver: string,
+    viewer: Viewer,
     { all = false, limit = 100 }: { readonly all?: boolean; readonly limit?: number } = {},
   ): Promise<readonly ApprovalView[]> {
-    return this.#lists.list(approver, all, limit);
+    return this.#lists.list(viewer, all, limit);
   }
 
   recent(approver: string, limit: number): Promise<RecentDecisions> {

@@ -20,6 +20,7 @@ import {
   requireReason,
 } from './refusals.ts';
 import { hasAttachment, type VoteSignature } from './request/approval-request.ts';
+import { BY_AN_OPERATOR } from './request-quota.ts';
 import {
   type CastVote,
   checkApproverEligibility,
@@ -187,15 +188,15 @@ export class VoteHandler {
     });
   }
 
-  /** Withdraws an approval. Only its requester may do this. */
-  async withdraw(id: string, by: Actor): Promise<ApprovalView> {
+  /** Withdraws an approval. Only its requester, or an operator whose role allows it, may do this. */
+  async withdraw(id: string, by: Actor, isOperator: boolean): Promise<ApprovalView> {
     const { others, requireState } = this.#options;
     requireState();
     if (others !== undefined) await others.catchUp();
     const open = this.#unsettled(id);
-    if (open === undefined || open.act.requester !== by.spiffeId) throw noSuchApproval();
+    if (open === undefined || (!isOperator && open.act.requester !== by.spiffeId)) throw noSuchApproval();
     // A withdrawal also starts a cooldown. Otherwise repeated requests could flood approvers with notifications.
-    return this.#end(open, 'withdrawn', 'by who asked', by, undefined);
+    return this.#end(open, 'withdrawn', isOperator ? BY_AN_OPERATOR : 'by the requester', by, undefined);
   }
 
   #unsettled(id: string): OpenApproval | undefined {

@@ -10,6 +10,12 @@ import type { KeyUseMethod } from '../proto/methods.ts';
 import { forSubject, openTransport } from './identity/open.ts';
 import { readJwk } from './jwk.ts';
 import { type WatchedKey, type WatchedKeys, type WatchOptions, watchKeys } from './key-watch.ts';
+import {
+  listApprovals,
+  type OwnApproval,
+  withdrawApproval,
+  withdrawOpenedApprovals,
+} from './own-approvals.ts';
 import { type Identity, ownIdentity } from './own-identity.ts';
 import { SignStream } from './sign-stream.ts';
 import type { TrailPage, TrailQuestion } from './trail.ts';
@@ -33,6 +39,7 @@ import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts'
 
 export type { Performed } from '../proto/reasons.ts';
 export type { WatchedKey, WatchedKeys, WatchedVersion, WatchOptions } from './key-watch.ts';
+export type { OwnApproval } from './own-approvals.ts';
 export type { AppraisedEvidence, Identity } from './own-identity.ts';
 export type { TrailPage, TrailQuestion } from './trail.ts';
 export type { SvidState } from './transport/connection.ts';
@@ -494,6 +501,24 @@ export class LastmileClient implements AsyncDisposable {
     options: CallOptions = {},
   ): Promise<void> {
     await this.#transport.unary(CONFIRM_KEY_VERSION, input, options);
+  }
+
+  /** Lists this workload's open and approved approval requests, except those that are bound to another run. */
+  listApprovals(options: CallOptions = {}): Promise<OwnApproval[]> {
+    return listApprovals(this.#transport, options);
+  }
+
+  /** Withdraws one of this workload's approval requests. One that is already closed keeps its `state`. */
+  withdrawApproval(id: string, options: CallOptions = {}): Promise<OwnApproval> {
+    return withdrawApproval(this.#transport, id, options);
+  }
+
+  /**
+   * Withdraws the bound approval requests that this client opened, and returns their ids. Call it before `close` when
+   * the job is cancelled. After a normal end, other jobs of the run may still need them.
+   */
+  withdrawOpenedApprovals(options: CallOptions = {}): Promise<string[]> {
+    return withdrawOpenedApprovals(this.#transport, options);
   }
 
   /** Returns an inclusion proof for one of the caller's own audit entries, given `log.leafIndex` from its result. */

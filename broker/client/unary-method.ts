@@ -15,8 +15,8 @@ export type ResponseOf<Definition> =
     ? Output
     : never;
 
-/** These are safe to repeat without a request id. A confirmation is no read, but it is idempotent. */
-const READ_METHOD = /^(?:Get|List|Watch|ConfirmKeyVersion$)/;
+/** These are safe to repeat without a request id. A confirmation or withdrawal is no read, but it is idempotent. */
+const READ_METHOD = /^(?:Get|List|Watch|ConfirmKeyVersion$|WithdrawOwnApproval$)/;
 
 /** Describes a `lastmile.v1` method. `messages` is the prefix of its request and response type names. */
 export function unaryMethod<In extends object, Out extends object>(

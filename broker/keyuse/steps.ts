@@ -46,6 +46,7 @@ import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
 import { hostOfPeer } from '../../policy/names/peer-address.ts';
 import { describeRuleDenial } from '../../policy/replay/explain.ts';
 import { claimSetsOf } from '../approvals/request/verified-claims.ts';
+import { markOpened } from '../approvals/withdrawal.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import type { Attempt, AuditLog, DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
 import { isRetryableAdapterError, toFailure } from '../common/errors/adapter-failure.ts';
@@ -413,6 +414,7 @@ export class KeyUseSteps {
   ): Promise<UseReservation> {
     const { caller, call, key, operation, algorithm, circumstances, decision, version } = permitted;
     call.trace?.enter('consume');
+    let opened: string | undefined;
     const costs: ReservationRequest = {
       decision,
       identity: caller.identity,
@@ -431,6 +433,9 @@ export class KeyUseSteps {
         algorithm,
         ...shown(),
         catalogEntry: version === undefined ? '' : catalogEntryOf(version),
+        onOpened: (id) => {
+          opened = id;
+        },
       }),
     };
     try {
@@ -439,6 +444,7 @@ export class KeyUseSteps {
           return await consumption.take(costs);
         } catch (error) {
           const id = error instanceof Failure ? error.metadata['approval'] : undefined;
+          if (id !== undefined && id === opened) throw markOpened(error as Failure, call.waitsForApproval);
           const isOver = call.aborted || performance.now() >= call.answerBy;
           if (!call.waitsForApproval || id === undefined || isOver) throw error;
           await consumption.approved(id, call);

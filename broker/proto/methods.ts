@@ -37,6 +37,8 @@ const KEY_USE = [
   'SignDsse',
   'SignSshCertificate',
   'ConfirmKeyVersion',
+  'ListOwnApprovals',
+  'WithdrawOwnApproval',
 ] as const;
 const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
 

@@ -39,7 +39,7 @@ export function administratorRole(administrators: readonly string[], report: Rep
     {
       id: ADMINISTRATORS_ROLE,
       members,
-      methods: ['Admin.*', 'Audit.*', 'Approvals.AcceptState'],
+      methods: ['Admin.*', 'Audit.*', 'Approvals.List', 'Approvals.Withdraw', 'Approvals.AcceptState'],
       scope: undefined,
     },
   ];

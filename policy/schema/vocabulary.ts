@@ -24,6 +24,8 @@ export const KEY_USAGES = [
 /** The methods that a role may allow. Only rules allow key use, and the other Approvals methods are for approvers. */
 export const ROLE_METHODS: readonly string[] = [
   ...methodsWith('effect').filter((method) => !method.startsWith('Approvals.')),
+  'Approvals.List',
+  'Approvals.Withdraw',
   'Approvals.AcceptState',
 ];
 

@@ -2,10 +2,10 @@
 
 import type { MethodDecision } from '../../../policy/decision.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
-import type { Actor } from '../../approvals/audit/approval-entries.ts';
 import type { VoteSignature } from '../../approvals/request/approval-request.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
 import type { Voter } from '../../approvals/vote-handler.ts';
+import { actorOf, isRequester } from '../../approvals/withdrawal.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -57,11 +57,17 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   async function voter(caller: Caller, name: ApprovalsMethod): Promise<Voter> {
     const approver = approvals.approverOf(caller.identity.spiffeId.id);
     if (approver === undefined) throw await denied(caller, name);
-    return { approver, ...actor(caller) };
+    return { approver, ...actorOf(caller) };
+  }
+
+  function hasRole({ identity }: Caller, name: ApprovalsMethod): boolean {
+    return (
+      services.decideMethod({ spiffeId: identity.spiffeId.id, method: `Approvals.${name}` }).effect !== 'deny'
+    );
   }
 
   async function denied(caller: Caller, name: ApprovalsMethod): Promise<Failure> {
-    const { spiffeId, ...rest } = actor(caller);
+    const { spiffeId, ...rest } = actorOf(caller);
     await services.audit.appendRefusal({
       kind: 'method',
       subject: spiffeId,
@@ -75,9 +81,12 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   }
 
   serve<ListApprovalsRequest__Output>('List', async ({ all, limit }, caller) => {
-    const { approver } = await voter(caller, 'List');
+    // An administrator who is also an approver gets the requests to vote on, unless they ask for all.
+    const isApprover = approvals.approverOf(caller.identity.spiffeId.id) !== undefined;
+    const seesAll = (all || !isApprover) && hasRole(caller, 'List');
+    const viewer = seesAll ? () => true : (await voter(caller, 'List')).approver;
     const cursor = await approvals.cursor();
-    const views = await approvals.list(approver, {
+    const views = await approvals.list(viewer, {
       all,
       limit: limit === 0 ? DEFAULT_LIMIT : Math.min(limit, MAX_LIMIT),
     });
@@ -85,7 +94,7 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   });
 
   serve<GetApprovalRequest__Output>('Get', async ({ id }, caller) => {
-    const { spiffeId } = actor(caller);
+    const { spiffeId } = actorOf(caller);
     const approver = approvals.approverOf(spiffeId);
     const view = await approvals.get(id, { approver, spiffeId });
     if (view !== undefined) return { approval: wireApproval(view) };
@@ -115,10 +124,11 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   });
 
   serve<WithdrawRequest__Output>('Withdraw', async ({ id }, caller) => {
-    const by = actor(caller);
-    const isRequester = (await approvals.get(id, { spiffeId: by.spiffeId })) !== undefined;
-    if (!isRequester) throw await denied(caller, 'Withdraw');
-    return { approval: wireApproval(await approvals.withdraw(id, by)) };
+    const by = actorOf(caller);
+    const view = await approvals.get(id, by);
+    const isOperator = view === undefined || !isRequester(caller, view.act);
+    if (isOperator && !hasRole(caller, 'Withdraw')) throw await denied(caller, 'Withdraw');
+    return { approval: wireApproval(await approvals.withdraw(id, by, isOperator)) };
   });
 
   serve<WatchRequest__Output>('Watch', async ({ cursor }, caller, call) => {
@@ -139,19 +149,13 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   });
 
   serve<AcceptStateRequest__Output>('AcceptState', async ({ reason }, caller) => {
-    const by = actor(caller);
-    const decision = services.decideMethod({ spiffeId: by.spiffeId, method: 'Approvals.AcceptState' });
-    if (decision.effect === 'deny') throw await denied(caller, 'AcceptState');
+    const by = actorOf(caller);
+    if (!hasRole(caller, 'AcceptState')) throw await denied(caller, 'AcceptState');
     const { voided, leafIndex } = await approvals.acceptState(by, reason);
     return { voided, log: { origin: services.audit.origin, leafIndex } };
   });
 
   return handlers;
-}
-
-function actor({ identity, peer }: Caller): Actor {
-  const { sha256, authorityKeys } = identity.credential;
-  return { spiffeId: identity.spiffeId.id, credential: sha256, authorities: authorityKeys, peer };
 }
 
 function signatureOf(request: ApproveRequest__Output): VoteSignature {

@@ -61,6 +61,8 @@ const UNMETERED_METHODS: ReadonlySet<string> = new Set([
   'GetIdentity',
   'GetTrail',
   'ConfirmKeyVersion',
+  'ListOwnApprovals',
+  'WithdrawOwnApproval',
 ]);
 /** A watch that waited this long is not throttled, so that thousands of replicas are notified promptly. */
 const LONG_WATCH_MS = 10_000;

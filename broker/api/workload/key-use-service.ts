@@ -41,7 +41,7 @@ export function keyUseHandlers(
   keyUse: KeyUse,
   receipts: ReceiptSource,
   typed: TypedSources = { profileOf: () => undefined, notBeforeOf: () => 'none', now: Date.now },
-): Omit<KeyUseHandlers, 'GetTrail'> {
+): Omit<KeyUseHandlers, 'GetTrail' | 'ListOwnApprovals' | 'WithdrawOwnApproval'> {
   const log = (leafIndex: number): object => ({ origin: receipts.origin, leafIndex });
   const signRequest = message<SignRequest__Output>('SignRequest');
   const signResponse = reply('SignResponse');

@@ -29,6 +29,8 @@ export interface ApprovalRequirement {
   readonly catalogEntry: string;
   /** The requester's justification. It is shown to approvers but not signed. */
   readonly why?: string | undefined;
+  /** Called if this request is the one that opens a bound approval. */
+  readonly onOpened?: ((id: string) => void) | undefined;
   /** Returns writes to commit atomically with the reservation, given the approval id, use number and audit record. */
   readonly alongside?: ((id: string, use: number, record: EntryValue) => readonly Write[]) | undefined;
 }

@@ -20,15 +20,17 @@ import type { Approval__Output } from '../../proto/gen/lastmile/v1/Approval.ts';
 import { positiveInteger, seconds } from '../input/arguments.ts';
 import { readFileBytes, writeOutput } from '../input/files.ts';
 import { confirm } from '../shared/confirm.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
+import { attests, type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { failureReportOf } from '../shared/failure.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
+import { listOwnApprovals, withdrawOwnApproval } from '../workload/own-approvals.ts';
 import { approverSignature, type SignatureFlags } from './approver-signature.ts';
 
 interface ListFlags extends ConnectionFlags {
   readonly all?: boolean;
+  readonly own?: boolean;
 }
 
 interface ShowFlags extends ConnectionFlags {
@@ -43,6 +45,8 @@ interface ApproveFlags extends ConnectionFlags, SignatureFlags {
 }
 
 const MAX_ATTACHMENT_BYTES = 1024 * 1024;
+const OWN_HELP =
+  'act as the requesting workload, on the workload listener (default for a profile with evidence)';
 const WATCH_MS = 30_000;
 const POLL_MS = 1000;
 
@@ -62,10 +66,14 @@ function addList(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('list')
     .summary('list pending approval requests')
-    .description('List the approval requests that are waiting for you.')
+    .description(
+      "List the approval requests that are waiting for you. A workload sees its own, and an administrator sees everyone's.",
+    )
+    .option('--own', OWN_HELP)
     .option('--all', 'include used, rejected, withdrawn and expired requests')
     .addHelpText('after', '\nExample:\n  lastmile approvals list --as alice\n')
     .action(async (flags: ListFlags) => {
+      if (flags.own === true || attests(context, flags)) return await listOwnApprovals(context, flags);
       const { approvals: all } = await withControlClient(context, flags, (client) =>
         client.approvals('List', { all: flags.all === true, limit: 0 }),
       );
@@ -370,14 +378,16 @@ function addWait(approvals: Command, context: CliContext): void {
 function addWithdraw(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('withdraw')
-    .summary('withdraw your own request')
-    .description('Withdraw an approval request that you created.')
+    .summary('withdraw a request')
+    .description('Withdraw an approval request that you created. An administrator can withdraw any request.')
+    .option('--own', OWN_HELP)
     .argument('<id>', 'ID of the approval request')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile approvals withdraw 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments\n',
     )
-    .action(async (id: string, flags: ConnectionFlags) => {
+    .action(async (id: string, flags: ConnectionFlags & { readonly own?: boolean }) => {
+      if (flags.own === true || attests(context, flags)) return await withdrawOwnApproval(context, flags, id);
       const { approval } = await withControlClient(context, flags, (client) =>
         client.approvals('Withdraw', { id }),
       );

@@ -3,6 +3,7 @@
 import { readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
+import { withdrawOnCancel } from '../../client/cancellation.ts';
 import type { LastmileClient } from '../../client/client.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
@@ -13,6 +14,7 @@ import { InputFileError } from '../../common/text/decode.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
 import type { CliContext } from './context.ts';
 import { isDenial, noteDenial } from './denied-request.ts';
+import { printable } from './output.ts';
 import { identityOf, type Profile, requireProfileField, validateClientProfile } from './profile.ts';
 
 export interface ConnectionFlags {
@@ -86,11 +88,14 @@ export async function withWorkloadClient<T>(
     async () => {
       const options = connectOptions(context, flags, 'target');
       await using client = await connect({ ...options, ...more?.(options) });
+      const finish = withdrawOnCancel(client, (line) => context.stderr.write(`${printable(line)}\n`));
       try {
         return await use(client);
       } catch (error) {
         if (isDenial(error)) noteDenial(error, await callerOf(client));
         throw error;
+      } finally {
+        await finish();
       }
     },
   );
@@ -143,6 +148,13 @@ export async function openControlClient(context: CliContext, flags: ConnectionFl
   const client = await connectControl(connectOptions(context, flags, 'control'));
   client.onConfirmation = context.onConfirmation;
   return client;
+}
+
+/** True if the selected client profile sends evidence, which only the workload listener accepts. */
+export function attests(context: CliContext, flags: ConnectionFlags): boolean {
+  if ((flags.as ?? context.env.LASTMILE_AS) === undefined || flags.certificate !== undefined) return false;
+  const { evidence, onBehalfOf } = readProfile(context, flags, 'target');
+  return (evidence ?? onBehalfOf) !== undefined;
 }
 
 /** Returns the client profile's `controls`, or nothing if `--control` or `--directory` selects one log. */

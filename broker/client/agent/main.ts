@@ -3,12 +3,12 @@
 
 import { readFileSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
-import { AGENT_OPTIONS, type Agent, describeError, isLogged, log, openAgent } from './core/agent.ts';
+import { AGENT_OPTIONS, describeError, isLogged, log } from './core/agent.ts';
 import type { Service } from './core/service.ts';
 import { readSettings, UsageError } from './core/settings.ts';
 import { SOCKET_OPTIONS } from './core/sockets.ts';
 import { runningAgentTarget } from './openpgp/running-agent.ts';
-import { DAEMON_OPTIONS, EXEC_OPTIONS, runCommand, runDaemon } from './run-services.ts';
+import { DAEMON_OPTIONS, EXEC_OPTIONS, runCommand, runDaemon, runOnce } from './run-services.ts';
 import { COMMANDS, SERVICES } from './services.ts';
 
 const SERVICE_OPTIONS = SERVICES.flatMap(({ options }) => options);
@@ -80,9 +80,7 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
   const { settings, positionals } = await readSettings(args, accepted, known, env);
   if ('start' in command) return await runDaemon(servicesNamed([name, ...positionals]), settings);
   if ('run' in command) {
-    let agent: Agent | undefined;
-    const open = async (): Promise<Agent> => (agent = await openAgent(settings, `lastmile-agent ${name}`));
-    await command.run(positionals, settings, open).finally(() => agent?.client.close());
+    await runOnce(settings, `lastmile-agent ${name}`, (open) => command.run(positionals, settings, open));
     return 0;
   }
   const only = servicesNamed(settings.list('only'));

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
+import { CANCEL_SIGNALS, withdrawOnCancel } from '../cancellation.ts';
 import { type Agent, log, openAgent } from './core/agent.ts';
 import type { Service } from './core/service.ts';
 import { type OptionSpec, type Settings, UsageError } from './core/settings.ts';
@@ -60,6 +61,26 @@ export async function runDaemon(services: readonly Service[], settings: Settings
   });
 }
 
+/** Runs a one-shot command, which calls `open` if it needs the broker. */
+export async function runOnce<T>(
+  settings: Settings,
+  tool: string,
+  run: (open: () => Promise<Agent>) => Promise<T>,
+): Promise<T> {
+  let agent: Agent | undefined;
+  let finish: (() => Promise<void>) | undefined;
+  try {
+    return await run(async () => {
+      agent = await openAgent(settings, tool);
+      finish = withdrawOnCancel(agent.client, log);
+      return agent;
+    });
+  } finally {
+    await finish?.();
+    agent?.client.close();
+  }
+}
+
 /** Runs the command with the services' variables. @returns its exit code, by the shell's conventions */
 export async function runCommand(
   services: readonly Service[],
@@ -77,6 +98,8 @@ export async function runCommand(
   const socketOf = ({ name }: Service): string => join(folder, `${name}.sock`);
   try {
     return await withServices(services, agent, socketOf, async (variables) => {
+      // SIGHUP may be the command's reload signal, so it cancels the job only if it ends the command.
+      const finish = withdrawOnCancel(agent.client, log, ['SIGINT', 'SIGTERM']);
       const child = spawn(program, args, { stdio: 'inherit', env: { ...process.env, ...variables } });
       if (child.pid !== undefined) {
         // The reload command inherits it.
@@ -85,6 +108,7 @@ export async function runCommand(
       }
       try {
         const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals];
+        await finish(CANCEL_SIGNALS.includes(signal));
         return code ?? 128 + constants.signals[signal];
       } catch (error) {
         const { code } = error as NodeJS.ErrnoException;

@@ -24,9 +24,12 @@ import type { GetTrailResponse as _lastmile_v1_GetTrailResponse, GetTrailRespons
 import type { KeyUseClient as _lastmile_v1_KeyUseClient, KeyUseDefinition as _lastmile_v1_KeyUseDefinition } from './lastmile/v1/KeyUse.ts';
 import type { ListKeysRequest as _lastmile_v1_ListKeysRequest, ListKeysRequest__Output as _lastmile_v1_ListKeysRequest__Output } from './lastmile/v1/ListKeysRequest.ts';
 import type { ListKeysResponse as _lastmile_v1_ListKeysResponse, ListKeysResponse__Output as _lastmile_v1_ListKeysResponse__Output } from './lastmile/v1/ListKeysResponse.ts';
+import type { ListOwnApprovalsRequest as _lastmile_v1_ListOwnApprovalsRequest, ListOwnApprovalsRequest__Output as _lastmile_v1_ListOwnApprovalsRequest__Output } from './lastmile/v1/ListOwnApprovalsRequest.ts';
+import type { ListOwnApprovalsResponse as _lastmile_v1_ListOwnApprovalsResponse, ListOwnApprovalsResponse__Output as _lastmile_v1_ListOwnApprovalsResponse__Output } from './lastmile/v1/ListOwnApprovalsResponse.ts';
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
 import type { MacRequest as _lastmile_v1_MacRequest, MacRequest__Output as _lastmile_v1_MacRequest__Output } from './lastmile/v1/MacRequest.ts';
 import type { MacResponse as _lastmile_v1_MacResponse, MacResponse__Output as _lastmile_v1_MacResponse__Output } from './lastmile/v1/MacResponse.ts';
+import type { OwnApproval as _lastmile_v1_OwnApproval, OwnApproval__Output as _lastmile_v1_OwnApproval__Output } from './lastmile/v1/OwnApproval.ts';
 import type { PublicKeyApplicant as _lastmile_v1_PublicKeyApplicant, PublicKeyApplicant__Output as _lastmile_v1_PublicKeyApplicant__Output } from './lastmile/v1/PublicKeyApplicant.ts';
 import type { ReEncryptRequest as _lastmile_v1_ReEncryptRequest, ReEncryptRequest__Output as _lastmile_v1_ReEncryptRequest__Output } from './lastmile/v1/ReEncryptRequest.ts';
 import type { ReEncryptResponse as _lastmile_v1_ReEncryptResponse, ReEncryptResponse__Output as _lastmile_v1_ReEncryptResponse__Output } from './lastmile/v1/ReEncryptResponse.ts';
@@ -55,6 +58,8 @@ import type { WatchKeysRequest as _lastmile_v1_WatchKeysRequest, WatchKeysReques
 import type { WatchKeysResponse as _lastmile_v1_WatchKeysResponse, WatchKeysResponse__Output as _lastmile_v1_WatchKeysResponse__Output } from './lastmile/v1/WatchKeysResponse.ts';
 import type { WatchedKey as _lastmile_v1_WatchedKey, WatchedKey__Output as _lastmile_v1_WatchedKey__Output } from './lastmile/v1/WatchedKey.ts';
 import type { WatchedVersion as _lastmile_v1_WatchedVersion, WatchedVersion__Output as _lastmile_v1_WatchedVersion__Output } from './lastmile/v1/WatchedVersion.ts';
+import type { WithdrawOwnApprovalRequest as _lastmile_v1_WithdrawOwnApprovalRequest, WithdrawOwnApprovalRequest__Output as _lastmile_v1_WithdrawOwnApprovalRequest__Output } from './lastmile/v1/WithdrawOwnApprovalRequest.ts';
+import type { WithdrawOwnApprovalResponse as _lastmile_v1_WithdrawOwnApprovalResponse, WithdrawOwnApprovalResponse__Output as _lastmile_v1_WithdrawOwnApprovalResponse__Output } from './lastmile/v1/WithdrawOwnApprovalResponse.ts';
 
 type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> = {
   new(...args: ConstructorParameters<Constructor>): Subtype;
@@ -92,9 +97,12 @@ export interface ProtoGrpcType {
       KeyUse: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_KeyUseClient> & { service: _lastmile_v1_KeyUseDefinition }
       ListKeysRequest: MessageTypeDefinition<_lastmile_v1_ListKeysRequest, _lastmile_v1_ListKeysRequest__Output>
       ListKeysResponse: MessageTypeDefinition<_lastmile_v1_ListKeysResponse, _lastmile_v1_ListKeysResponse__Output>
+      ListOwnApprovalsRequest: MessageTypeDefinition<_lastmile_v1_ListOwnApprovalsRequest, _lastmile_v1_ListOwnApprovalsRequest__Output>
+      ListOwnApprovalsResponse: MessageTypeDefinition<_lastmile_v1_ListOwnApprovalsResponse, _lastmile_v1_ListOwnApprovalsResponse__Output>
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
       MacRequest: MessageTypeDefinition<_lastmile_v1_MacRequest, _lastmile_v1_MacRequest__Output>
       MacResponse: MessageTypeDefinition<_lastmile_v1_MacResponse, _lastmile_v1_MacResponse__Output>
+      OwnApproval: MessageTypeDefinition<_lastmile_v1_OwnApproval, _lastmile_v1_OwnApproval__Output>
       PublicKeyApplicant: MessageTypeDefinition<_lastmile_v1_PublicKeyApplicant, _lastmile_v1_PublicKeyApplicant__Output>
       ReEncryptRequest: MessageTypeDefinition<_lastmile_v1_ReEncryptRequest, _lastmile_v1_ReEncryptRequest__Output>
       ReEncryptResponse: MessageTypeDefinition<_lastmile_v1_ReEncryptResponse, _lastmile_v1_ReEncryptResponse__Output>
@@ -124,6 +132,8 @@ export interface ProtoGrpcType {
       WatchKeysResponse: MessageTypeDefinition<_lastmile_v1_WatchKeysResponse, _lastmile_v1_WatchKeysResponse__Output>
       WatchedKey: MessageTypeDefinition<_lastmile_v1_WatchedKey, _lastmile_v1_WatchedKey__Output>
       WatchedVersion: MessageTypeDefinition<_lastmile_v1_WatchedVersion, _lastmile_v1_WatchedVersion__Output>
+      WithdrawOwnApprovalRequest: MessageTypeDefinition<_lastmile_v1_WithdrawOwnApprovalRequest, _lastmile_v1_WithdrawOwnApprovalRequest__Output>
+      WithdrawOwnApprovalResponse: MessageTypeDefinition<_lastmile_v1_WithdrawOwnApprovalResponse, _lastmile_v1_WithdrawOwnApprovalResponse__Output>
     }
   }
 }

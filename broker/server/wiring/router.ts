@@ -4,6 +4,7 @@ import { approvalsHandlers } from '../../api/control/approvals-service.ts';
 import { operatorHandlers } from '../../api/operator-service.ts';
 import { Router } from '../../api/wire/router.ts';
 import { keyUseHandlers } from '../../api/workload/key-use-service.ts';
+import { ownApprovalHandlers } from '../../api/workload/own-approvals.ts';
 import { ownTrailHandler } from '../../api/workload/own-trail.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import { ProofVerifier } from '../../identity/proof/proofs.ts';
@@ -37,6 +38,7 @@ export function createRouter(
         notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
         now: () => consumption.clock.now(),
       }),
+      ...ownApprovalHandlers(approvals, keyUse.standing),
       GetTrail: ownTrailHandler({ ...trails, standing: keyUse.standing, audit }),
     },
     attestation: parts.attesting.handlers,

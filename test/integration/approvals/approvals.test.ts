@@ -238,12 +238,13 @@ describe('an attack', () => {
     for (const name of ['billing', 'operator', 'auditor']) {
       await using stranger = await approver(treasury.instance, name);
       const reasons = [
-        stranger.approvals('List', { all: true }),
         stranger.approvals('Get', { id }),
         stranger.approvals('GetAttachment', { id }),
         stranger.approvals('Approve', { id, jws: 'a.b.c' }),
         stranger.approvals('Reject', { id, reason: 'no' }),
-        stranger.approvals('Withdraw', { id }),
+        ...(name === 'operator'
+          ? []
+          : [stranger.approvals('List', { all: true }), stranger.approvals('Withdraw', { id })]),
         stranger.approvals('Watch', { cursor: 0 }),
       ].map(async (call) => (await refusal(call)).reason);
       expect(new Set(await Promise.all(reasons))).toEqual(new Set(['POLICY_DENIED']));

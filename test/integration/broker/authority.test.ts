@@ -121,6 +121,7 @@ describe('every method, called with a workload’s SVID', () => {
         : `${PERMISSION_DENIED} POLICY_DENIED`;
     }
     expected['workloads /lastmile.v1.KeyUse/ConfirmKeyVersion'] = `${PERMISSION_DENIED} POLICY_DENIED`;
+    expected['workloads /lastmile.v1.KeyUse/WithdrawOwnApproval'] = `${PERMISSION_DENIED} POLICY_DENIED`;
     expected['workloads /lastmile.v1.Attestation/Attest'] = '16 EVIDENCE_CHALLENGE_INVALID';
     expect(outcomes).toEqual(expected);
     // The contract only grows: fewer would mean that not all of it was walked.
@@ -147,6 +148,7 @@ describe('every method, called with a workload’s SVID', () => {
         ...typedSigning,
         ListKeys: `${OK}`,
         WatchKeys: `${OK}`,
+        ListOwnApprovals: `${OK}`,
         GetTrail: `${OK}`,
       });
     } finally {

@@ -6,5 +6,7 @@ it('lets roles name exactly the methods of Admin and Audit that the broker serve
   const served = METHODS.filter(({ service }) => service === 'Admin' || service === 'Audit').map(
     ({ service, name }) => `${service}.${name}`,
   );
-  expect(ROLE_METHODS.toSorted()).toEqual([...served, 'Approvals.AcceptState'].toSorted());
+  expect(ROLE_METHODS.toSorted()).toEqual(
+    [...served, 'Approvals.List', 'Approvals.Withdraw', 'Approvals.AcceptState'].toSorted(),
+  );
 });

@@ -35,6 +35,8 @@ const READS: ReadonlySet<string> = new Set([
   'GetReceipt',
   'GetTrail',
   'ConfirmKeyVersion',
+  'ListOwnApprovals',
+  'WithdrawOwnApproval',
 ]);
 const TENANT_CONFLICT_MESSAGE =
   'another policy change is in progress, or too few brokers are running for a staged rollout: try again later; freezes still work';

@@ -20,6 +20,8 @@ import type { GetTrailRequest as _lastmile_v1_GetTrailRequest, GetTrailRequest__
 import type { GetTrailResponse as _lastmile_v1_GetTrailResponse, GetTrailResponse__Output as _lastmile_v1_GetTrailResponse__Output } from '../../lastmile/v1/GetTrailResponse.ts';
 import type { ListKeysRequest as _lastmile_v1_ListKeysRequest, ListKeysRequest__Output as _lastmile_v1_ListKeysRequest__Output } from '../../lastmile/v1/ListKeysRequest.ts';
 import type { ListKeysResponse as _lastmile_v1_ListKeysResponse, ListKeysResponse__Output as _lastmile_v1_ListKeysResponse__Output } from '../../lastmile/v1/ListKeysResponse.ts';
+import type { ListOwnApprovalsRequest as _lastmile_v1_ListOwnApprovalsRequest, ListOwnApprovalsRequest__Output as _lastmile_v1_ListOwnApprovalsRequest__Output } from '../../lastmile/v1/ListOwnApprovalsRequest.ts';
+import type { ListOwnApprovalsResponse as _lastmile_v1_ListOwnApprovalsResponse, ListOwnApprovalsResponse__Output as _lastmile_v1_ListOwnApprovalsResponse__Output } from '../../lastmile/v1/ListOwnApprovalsResponse.ts';
 import type { MacRequest as _lastmile_v1_MacRequest, MacRequest__Output as _lastmile_v1_MacRequest__Output } from '../../lastmile/v1/MacRequest.ts';
 import type { MacResponse as _lastmile_v1_MacResponse, MacResponse__Output as _lastmile_v1_MacResponse__Output } from '../../lastmile/v1/MacResponse.ts';
 import type { ReEncryptRequest as _lastmile_v1_ReEncryptRequest, ReEncryptRequest__Output as _lastmile_v1_ReEncryptRequest__Output } from '../../lastmile/v1/ReEncryptRequest.ts';
@@ -42,6 +44,8 @@ import type { VerifyRequest as _lastmile_v1_VerifyRequest, VerifyRequest__Output
 import type { VerifyResponse as _lastmile_v1_VerifyResponse, VerifyResponse__Output as _lastmile_v1_VerifyResponse__Output } from '../../lastmile/v1/VerifyResponse.ts';
 import type { WatchKeysRequest as _lastmile_v1_WatchKeysRequest, WatchKeysRequest__Output as _lastmile_v1_WatchKeysRequest__Output } from '../../lastmile/v1/WatchKeysRequest.ts';
 import type { WatchKeysResponse as _lastmile_v1_WatchKeysResponse, WatchKeysResponse__Output as _lastmile_v1_WatchKeysResponse__Output } from '../../lastmile/v1/WatchKeysResponse.ts';
+import type { WithdrawOwnApprovalRequest as _lastmile_v1_WithdrawOwnApprovalRequest, WithdrawOwnApprovalRequest__Output as _lastmile_v1_WithdrawOwnApprovalRequest__Output } from '../../lastmile/v1/WithdrawOwnApprovalRequest.ts';
+import type { WithdrawOwnApprovalResponse as _lastmile_v1_WithdrawOwnApprovalResponse, WithdrawOwnApprovalResponse__Output as _lastmile_v1_WithdrawOwnApprovalResponse__Output } from '../../lastmile/v1/WithdrawOwnApprovalResponse.ts';
 
 export interface KeyUseClient extends grpc.Client {
   ConfirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
@@ -124,6 +128,15 @@ export interface KeyUseClient extends grpc.Client {
   listKeys(argument: _lastmile_v1_ListKeysRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListKeysResponse__Output>): grpc.ClientUnaryCall;
   listKeys(argument: _lastmile_v1_ListKeysRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListKeysResponse__Output>): grpc.ClientUnaryCall;
   listKeys(argument: _lastmile_v1_ListKeysRequest, callback: grpc.requestCallback<_lastmile_v1_ListKeysResponse__Output>): grpc.ClientUnaryCall;
+  
+  ListOwnApprovals(argument: _lastmile_v1_ListOwnApprovalsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListOwnApprovalsResponse__Output>): grpc.ClientUnaryCall;
+  ListOwnApprovals(argument: _lastmile_v1_ListOwnApprovalsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListOwnApprovalsResponse__Output>): grpc.ClientUnaryCall;
+  ListOwnApprovals(argument: _lastmile_v1_ListOwnApprovalsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListOwnApprovalsResponse__Output>): grpc.ClientUnaryCall;
+  ListOwnApprovals(argument: _lastmile_v1_ListOwnApprovalsRequest, callback: grpc.requestCallback<_lastmile_v1_ListOwnApprovalsResponse__Output>): grpc.ClientUnaryCall;
+  listOwnApprovals(argument: _lastmile_v1_ListOwnApprovalsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListOwnApprovalsResponse__Output>): grpc.ClientUnaryCall;
+  listOwnApprovals(argument: _lastmile_v1_ListOwnApprovalsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListOwnApprovalsResponse__Output>): grpc.ClientUnaryCall;
+  listOwnApprovals(argument: _lastmile_v1_ListOwnApprovalsRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListOwnApprovalsResponse__Output>): grpc.ClientUnaryCall;
+  listOwnApprovals(argument: _lastmile_v1_ListOwnApprovalsRequest, callback: grpc.requestCallback<_lastmile_v1_ListOwnApprovalsResponse__Output>): grpc.ClientUnaryCall;
   
   Mac(argument: _lastmile_v1_MacRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_MacResponse__Output>): grpc.ClientUnaryCall;
   Mac(argument: _lastmile_v1_MacRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_MacResponse__Output>): grpc.ClientUnaryCall;
@@ -220,6 +233,15 @@ export interface KeyUseClient extends grpc.Client {
   watchKeys(argument: _lastmile_v1_WatchKeysRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_WatchKeysResponse__Output>): grpc.ClientUnaryCall;
   watchKeys(argument: _lastmile_v1_WatchKeysRequest, callback: grpc.requestCallback<_lastmile_v1_WatchKeysResponse__Output>): grpc.ClientUnaryCall;
   
+  WithdrawOwnApproval(argument: _lastmile_v1_WithdrawOwnApprovalRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_WithdrawOwnApprovalResponse__Output>): grpc.ClientUnaryCall;
+  WithdrawOwnApproval(argument: _lastmile_v1_WithdrawOwnApprovalRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_WithdrawOwnApprovalResponse__Output>): grpc.ClientUnaryCall;
+  WithdrawOwnApproval(argument: _lastmile_v1_WithdrawOwnApprovalRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_WithdrawOwnApprovalResponse__Output>): grpc.ClientUnaryCall;
+  WithdrawOwnApproval(argument: _lastmile_v1_WithdrawOwnApprovalRequest, callback: grpc.requestCallback<_lastmile_v1_WithdrawOwnApprovalResponse__Output>): grpc.ClientUnaryCall;
+  withdrawOwnApproval(argument: _lastmile_v1_WithdrawOwnApprovalRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_WithdrawOwnApprovalResponse__Output>): grpc.ClientUnaryCall;
+  withdrawOwnApproval(argument: _lastmile_v1_WithdrawOwnApprovalRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_WithdrawOwnApprovalResponse__Output>): grpc.ClientUnaryCall;
+  withdrawOwnApproval(argument: _lastmile_v1_WithdrawOwnApprovalRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_WithdrawOwnApprovalResponse__Output>): grpc.ClientUnaryCall;
+  withdrawOwnApproval(argument: _lastmile_v1_WithdrawOwnApprovalRequest, callback: grpc.requestCallback<_lastmile_v1_WithdrawOwnApprovalResponse__Output>): grpc.ClientUnaryCall;
+  
 }
 
 export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
@@ -240,6 +262,8 @@ export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
   GetTrail: grpc.handleUnaryCall<_lastmile_v1_GetTrailRequest__Output, _lastmile_v1_GetTrailResponse>;
   
   ListKeys: grpc.handleUnaryCall<_lastmile_v1_ListKeysRequest__Output, _lastmile_v1_ListKeysResponse>;
+  
+  ListOwnApprovals: grpc.handleUnaryCall<_lastmile_v1_ListOwnApprovalsRequest__Output, _lastmile_v1_ListOwnApprovalsResponse>;
   
   Mac: grpc.handleUnaryCall<_lastmile_v1_MacRequest__Output, _lastmile_v1_MacResponse>;
   
@@ -263,6 +287,8 @@ export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
   
   WatchKeys: grpc.handleUnaryCall<_lastmile_v1_WatchKeysRequest__Output, _lastmile_v1_WatchKeysResponse>;
   
+  WithdrawOwnApproval: grpc.handleUnaryCall<_lastmile_v1_WithdrawOwnApprovalRequest__Output, _lastmile_v1_WithdrawOwnApprovalResponse>;
+  
 }
 
 export interface KeyUseDefinition extends grpc.ServiceDefinition {
@@ -275,6 +301,7 @@ export interface KeyUseDefinition extends grpc.ServiceDefinition {
   GetReceipt: MethodDefinition<_lastmile_v1_GetReceiptRequest, _lastmile_v1_GetReceiptResponse, _lastmile_v1_GetReceiptRequest__Output, _lastmile_v1_GetReceiptResponse__Output>
   GetTrail: MethodDefinition<_lastmile_v1_GetTrailRequest, _lastmile_v1_GetTrailResponse, _lastmile_v1_GetTrailRequest__Output, _lastmile_v1_GetTrailResponse__Output>
   ListKeys: MethodDefinition<_lastmile_v1_ListKeysRequest, _lastmile_v1_ListKeysResponse, _lastmile_v1_ListKeysRequest__Output, _lastmile_v1_ListKeysResponse__Output>
+  ListOwnApprovals: MethodDefinition<_lastmile_v1_ListOwnApprovalsRequest, _lastmile_v1_ListOwnApprovalsResponse, _lastmile_v1_ListOwnApprovalsRequest__Output, _lastmile_v1_ListOwnApprovalsResponse__Output>
   Mac: MethodDefinition<_lastmile_v1_MacRequest, _lastmile_v1_MacResponse, _lastmile_v1_MacRequest__Output, _lastmile_v1_MacResponse__Output>
   ReEncrypt: MethodDefinition<_lastmile_v1_ReEncryptRequest, _lastmile_v1_ReEncryptResponse, _lastmile_v1_ReEncryptRequest__Output, _lastmile_v1_ReEncryptResponse__Output>
   Sign: MethodDefinition<_lastmile_v1_SignRequest, _lastmile_v1_SignResponse, _lastmile_v1_SignRequest__Output, _lastmile_v1_SignResponse__Output>
@@ -286,4 +313,5 @@ export interface KeyUseDefinition extends grpc.ServiceDefinition {
   Verify: MethodDefinition<_lastmile_v1_VerifyRequest, _lastmile_v1_VerifyResponse, _lastmile_v1_VerifyRequest__Output, _lastmile_v1_VerifyResponse__Output>
   VerifyMac: MethodDefinition<_lastmile_v1_VerifyMacRequest, _lastmile_v1_VerifyMacResponse, _lastmile_v1_VerifyMacRequest__Output, _lastmile_v1_VerifyMacResponse__Output>
   WatchKeys: MethodDefinition<_lastmile_v1_WatchKeysRequest, _lastmile_v1_WatchKeysResponse, _lastmile_v1_WatchKeysRequest__Output, _lastmile_v1_WatchKeysResponse__Output>
+  WithdrawOwnApproval: MethodDefinition<_lastmile_v1_WithdrawOwnApprovalRequest, _lastmile_v1_WithdrawOwnApprovalResponse, _lastmile_v1_WithdrawOwnApprovalRequest__Output, _lastmile_v1_WithdrawOwnApprovalResponse__Output>
 }

@@ -1,0 +1,63 @@
+/** Lets a workload list and withdraw its own approval requests. */
+
+import type { ApprovalService } from '../../approvals/approval-service.ts';
+import type { ApprovalView } from '../../approvals/views/approval-view.ts';
+import { actorOf, isRequester } from '../../approvals/withdrawal.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { CallerValidator } from '../../identity/caller-validator.ts';
+import type { KeyUseHandlers } from '../wire/handler.ts';
+import { message, reply } from '../wire/messages.ts';
+
+const MAX_LISTED = 1000;
+const NOT_YOURS = 'the approval request does not exist, or belongs to another workload or run';
+
+export function ownApprovalHandlers(
+  approvals: ApprovalService,
+  standing: Pick<CallerValidator, 'identify' | 'refuse'>,
+): Pick<KeyUseHandlers, 'ListOwnApprovals' | 'WithdrawOwnApproval'> {
+  const listRequest = message<object>('ListOwnApprovalsRequest');
+  const listResponse = reply('ListOwnApprovalsResponse');
+  const withdrawRequest = message<{ id: string }>('WithdrawOwnApprovalRequest');
+  const withdrawResponse = reply('WithdrawOwnApprovalResponse');
+  return {
+    ListOwnApprovals: async (caller, call, payload) => {
+      listRequest.decode(payload);
+      await standing.identify(caller, call, 'Approvals.List');
+      const views = await approvals.list((act) => isRequester(caller, act), { limit: MAX_LISTED });
+      return listResponse({ approvals: views.map(summaryOf) });
+    },
+
+    WithdrawOwnApproval: async (caller, call, payload) => {
+      const { id } = withdrawRequest.decode(payload);
+      await standing.identify(caller, call, 'Approvals.Withdraw');
+      const by = actorOf(caller);
+      const view = await approvals.get(id, by);
+      if (view === undefined || !isRequester(caller, view.act))
+        throw await standing.refuse(
+          caller,
+          call,
+          'Approvals.Withdraw',
+          new Failure('POLICY_DENIED', NOT_YOURS),
+        );
+      const isOpen = view.state === 'open' || view.state === 'approved';
+      return withdrawResponse({ approval: summaryOf(isOpen ? await approvals.withdraw(id, by) : view) });
+    },
+  };
+}
+
+/** Leaves out the content, which another job with the same identity may have sent. */
+function summaryOf({ id, state, approvals, used, quorum, act }: ApprovalView): object {
+  const { operation, key, uses, notAfter, bound } = act;
+  return {
+    id,
+    state,
+    operation,
+    key,
+    approvals,
+    approvalsNeeded: quorum.approvals,
+    used,
+    uses,
+    notAfter,
+    bound,
+  };
+}

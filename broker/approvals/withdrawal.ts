@@ -1,0 +1,31 @@
+/** Decides whose approval requests a caller may list and withdraw. */
+
+import { canonicalize } from '../audit/entry/canonical.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { Caller } from '../identity/caller.ts';
+import { actsFor, identityFacts } from '../identity/caller-facts.ts';
+import type { Actor } from './audit/approval-entries.ts';
+import type { ApprovalRequest } from './request/approval-request.ts';
+import { bindClaims, boundNames, claimSetsOf } from './request/verified-claims.ts';
+
+/** All runs of a pipeline share a SPIFFE ID, so a bound request also needs its claims. */
+export function isRequester(caller: Caller, { requester, onBehalfOf, bound }: ApprovalRequest): boolean {
+  if (caller.identity.spiffeId.id !== requester) return false;
+  // A delegating workload owns the requests for all its subjects, except while it acts for one of them.
+  const subject = actsFor(caller.identity);
+  if (subject !== undefined && subject !== onBehalfOf?.subject) return false;
+  if (bound === undefined) return true;
+  const own = bindClaims(boundNames(bound), claimSetsOf(identityFacts(caller).attested)).bound;
+  return own !== undefined && canonicalize(own) === canonicalize(bound);
+}
+
+/** Tells a caller that it opened the request. It must know that before it waits, because it may be cancelled then. */
+export function markOpened({ reason, message, metadata }: Failure, waits: boolean): Failure {
+  const resume = waits && { state: 'open', ask_again: 'true' };
+  return new Failure(reason, message, { metadata: { ...metadata, opened: 'true', ...resume } });
+}
+
+export function actorOf({ identity, peer }: Caller): Actor {
+  const { sha256, authorityKeys } = identity.credential;
+  return { spiffeId: identity.spiffeId.id, credential: sha256, authorities: authorityKeys, peer };
+}
