@@ -69,14 +69,18 @@ describe('strict JSON', () => {
     ['more than 2^53', '[9007199254740993]', 'not an integer'],
     ['infinity', '[1e999]', 'not an integer'],
     ['a leading zero', '[01]', 'unterminated array'],
-    ['a byte order mark', '\ufeff{}', 'not a JSON value'],
+    ['a byte order mark', '\ufeff{}', 'found a UTF-8 byte-order mark; save it'],
+    ['UTF-16LE', Buffer.from('\ufeff{}', 'utf16le'), 'found UTF-16'],
+    ['UTF-16BE', Buffer.from('\ufeff{}', 'utf16le').swap16(), 'found UTF-16'],
+    ['UTF-16 without a mark', Buffer.from('{}', 'utf16le'), 'found UTF-16'],
+    ['UTF-32', Buffer.from('fffe000031000000', 'hex'), 'found UTF-32'],
     ['nothing', '', 'not a JSON value'],
   ])('refuses %s', (_, text, problem) => {
     expect(refusal(text)).toContain(problem);
   });
 
   test('refuses what is not UTF-8', () => {
-    expect(refusal(Uint8Array.of(0x22, 0xc0, 0xaf, 0x22))).toBe('claims are not UTF-8');
+    expect(refusal(Uint8Array.of(0x22, 0xc0, 0xaf, 0x22))).toBe('claims: not UTF-8');
   });
 
   test('takes fractions where they are allowed, but nothing infinite', () => {

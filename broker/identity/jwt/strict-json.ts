@@ -22,13 +22,25 @@ interface JsonBounds {
  * @throws Failure REQUEST_INVALID, whose message gives an offset and never quotes the input
  */
 export function parseStrictJson(bytes: Uint8Array, bounds: JsonBounds): JsonValue {
+  const encoding = wrongEncoding(bytes);
+  if (encoding !== undefined)
+    throw new Failure('REQUEST_INVALID', `${bounds.what}: found ${encoding}; save it as UTF-8 without a byte-order mark`);
   let text: string;
   try {
     text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
   } catch (cause) {
-    throw new Failure('REQUEST_INVALID', `${bounds.what} are not UTF-8`, { cause });
+    throw new Failure('REQUEST_INVALID', `${bounds.what}: not UTF-8`, { cause });
   }
   return new Reader(text, bounds).whole();
+}
+
+/** JSON starts with an ASCII character, so its first bytes reveal a wider encoding even without a mark. */
+function wrongEncoding(bytes: Uint8Array): string | undefined {
+  const [a, b, c, d] = bytes;
+  if (a === 0xef && b === 0xbb && c === 0xbf) return 'a UTF-8 byte-order mark';
+  const isWide = a === 0 || b === 0 || (a === 0xff && b === 0xfe) || (a === 0xfe && b === 0xff);
+  if (!isWide) return undefined;
+  return (a === 0 && b === 0) || (c === 0 && d === 0) ? 'UTF-32' : 'UTF-16';
 }
 
 export function isJsonObject(value: JsonValue | undefined): value is JsonObject {
