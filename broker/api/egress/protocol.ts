@@ -65,7 +65,17 @@ export interface HookDestination {
   readonly timeoutMs: number;
 }
 
-export type Destination = WebhookDestination | HookDestination;
+/** Its `secretFile` holds the URL, which is the credential. */
+export interface ChatDestination extends Omit<WebhookDestination, 'kind' | 'url'> {
+  readonly kind: 'chat';
+  readonly format: 'slack' | 'teams';
+  readonly allowsLoopbackHttp: boolean;
+}
+
+export type Destination = (WebhookDestination | HookDestination | ChatDestination) & {
+  /** If set, a notification about an approval is delivered only if one of these groups may vote on it. */
+  readonly groups?: readonly string[] | undefined;
+};
 
 export interface EgressProcessConfiguration {
   readonly destinations: readonly Destination[];

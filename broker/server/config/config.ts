@@ -259,7 +259,9 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       publication: listen.publication && toHttpsListener(listen.publication, at),
     },
     courier: document.courier && {
-      destinations: document.courier.destinations.map((destination) => toDestination(destination, at)),
+      destinations: document.courier.destinations.map((destination) =>
+        toDestination(destination, at, document.profile),
+      ),
       giveUpAfterMs: document.courier.give_up_after,
     },
     egress: toEgress(document.egress),

@@ -93,7 +93,7 @@ describe('who is told', () => {
     ['two places for the secret', '{ file: secret }', '{ file: a, credential: b }', 'exactly one of'],
     ['a program that is searched for', /webhook:.*/, 'hook: [page]', 'must be an absolute path'],
     ['a program that would be a variable', /webhook:.*/, 'hook: [/opt/a=b]', 'without `=`'],
-    ['neither webhook nor hook', /webhook:.*/, 'timeout: 5s', 'exactly one of `webhook` and `hook`'],
+    ['neither webhook nor hook', /webhook:.*/, 'timeout: 5s', 'exactly one of `chat`, `webhook` and `hook`'],
     [
       'an event that there is not',
       'webhook:',
@@ -115,6 +115,22 @@ describe('who is told', () => {
       ),
     ).toContain('must begin with https://');
   });
+
+  it('may be a chat channel for some groups', () => {
+    const chat = 'groups: [release]\n      chat: { format: teams, url: { file: teams.url } }';
+    expect(parsed(BASE + WEBHOOK.replace(/webhook:.*/, chat)).courier.destinations).toMatchObject([
+      { kind: 'chat', format: 'teams', groups: ['release'], secretFile: '/etc/lastmile/teams.url' },
+    ]);
+  });
+
+  it.each(['"https://a.example/s3cret"', '{ file: "https://a.example/s3cret" }', '{}'])(
+    'refuses the chat URL %s without quoting it',
+    (url) => {
+      const message = refused(BASE + WEBHOOK, /webhook:.*/, `chat: { format: slack, url: ${url} }`);
+      expect(message).toContain('file');
+      expect(message).not.toContain('s3cret');
+    },
+  );
 
   it('has one name each', () => {
     const twice = `${WEBHOOK}    - { name: chat, hook: [/bin/true] }\n`;

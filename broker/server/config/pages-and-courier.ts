@@ -21,6 +21,10 @@ const secret = z
     'The source of the webhook signing secrets, one per line: `whsec_` followed by base64, or text of at least 24 bytes. Set exactly one of `file` and `credential`.',
   );
 
+const ca = path('roots')
+  .optional()
+  .describe('A PEM file with the CA certificates that verify the receiver, replacing the public roots.');
+
 export const destinationSchema = z.strictObject({
   name: z
     .string()
@@ -35,6 +39,28 @@ export const destinationSchema = z.strictObject({
     .describe(
       'The event types to deliver. `anomaly.finding` (every finding) and `anomaly.alert` (alerts only) are delivered only if they are listed.',
     ),
+  groups: z
+    .array(z.string().regex(/^[^\s,]{1,128}$/, 'must be the name of one group'))
+    .min(1)
+    .max(64)
+    .optional()
+    .describe(
+      'Limits `approval.*` and `emergency.used` to requests that one of these approver groups may vote on.',
+    ),
+  chat: z
+    .strictObject({
+      format: z
+        .enum(['slack', 'teams'])
+        .describe('`slack` for an incoming webhook, or `teams` for a Workflows webhook.'),
+      url: secret.describe(
+        'The source of the `https://` URL, which is a credential. Set exactly one of `file` and `credential`.',
+      ),
+      ca,
+    })
+    .optional()
+    .describe(
+      'Posts each event to [Slack or Teams](../guides/webhooks.md#post-to-slack-or-teams). Set exactly one of `chat`, `webhook` and `hook`.',
+    ),
   webhook: z
     .strictObject({
       url: z
@@ -45,20 +71,14 @@ export const destinationSchema = z.strictObject({
           'The receiver’s `https://` URL. In development, loopback addresses may use `http://`. Redirects are not followed.',
         ),
       secret,
-      ca: path('roots')
-        .optional()
-        .describe(
-          'A PEM file with the CA certificates that verify the receiver, replacing the public roots.',
-        ),
+      ca,
     })
     .optional()
-    .describe(
-      'Delivers each event as a signed JSON POST request. See [webhooks](../guides/webhooks.md). Set either this or `hook`.',
-    ),
+    .describe('Delivers each event as a signed JSON POST request. See [webhooks](../guides/webhooks.md).'),
   hook: program('hook')
     .optional()
     .describe(
-      'The absolute path and arguments of a program to run for each event. It runs without a shell and reads JSON from standard input. Set either this or `webhook`.',
+      'The absolute path and arguments of a program to run for each event. It runs without a shell and reads JSON from standard input.',
     ),
   timeout: duration({ min: '100ms', max: '2m' })
     .prefault('10s')
@@ -106,24 +126,32 @@ export function toHttpsListener(
 
 export function checkCourier({ courier, profile }: ConfigDocument, findings: Findings): void {
   const names = new Set<string>();
-  for (const [i, { name, webhook, hook }] of (courier?.destinations ?? []).entries()) {
+  for (const [i, { name, chat, webhook, hook }] of (courier?.destinations ?? []).entries()) {
     const path = ['courier', 'destinations', i];
     if (names.has(name)) findings.add([...path, 'name'], `another destination is named ${quoteSource(name)}`);
     names.add(name);
-    if ((webhook === undefined) === (hook === undefined))
+    if ([chat, webhook, hook].filter(Boolean).length !== 1)
       findings.add(
         path,
-        `the destination ${quoteSource(name)} needs exactly one of \`webhook\` and \`hook\``,
+        `the destination ${quoteSource(name)} needs exactly one of \`chat\`, \`webhook\` and \`hook\``,
       );
     if (webhook !== undefined) {
       findings.add([...path, 'webhook', 'url'], webhookFinding(webhook.url, profile));
-      if ((webhook.secret.file === undefined) === (webhook.secret.credential === undefined))
-        findings.add([...path, 'webhook', 'secret'], 'needs exactly one of `file` and `credential`');
+      findings.add([...path, 'webhook', 'secret'], secretFinding(webhook.secret));
     }
+    if (chat !== undefined) findings.add([...path, 'chat', 'url'], secretFinding(chat.url));
     const program = hook?.[0];
     if (program !== undefined && (!isAbsolute(program) || program.includes('=')))
       findings.add([...path, 'hook', 0], `${quoteSource(program)} must be an absolute path without \`=\``);
   }
+}
+
+function secretFinding({ file, credential }: z.output<typeof secret>): FileFinding {
+  if (/^https?:\/\//.test(file ?? ''))
+    return '`file` must be the path of a file that holds the secret, not a URL';
+  return (file === undefined) === (credential === undefined)
+    ? 'needs exactly one of `file` and `credential`'
+    : undefined;
 }
 
 function webhookFinding(text: string, profile: ConfigDocument['profile']): FileFinding {
@@ -141,22 +169,24 @@ function webhookFinding(text: string, profile: ConfigDocument['profile']): FileF
 type DestinationDocument = NonNullable<ConfigDocument['courier']>['destinations'][number];
 
 export function toDestination(
-  { name, events, timeout, webhook, hook }: DestinationDocument,
+  { name, events, groups, timeout, chat, webhook, hook }: DestinationDocument,
   at: (path: string) => string,
+  profile: ConfigDocument['profile'],
 ): Destination {
-  if (webhook === undefined) return { kind: 'hook', name, events, command: hook ?? [], timeoutMs: timeout };
-  const { url, secret, ca } = webhook;
-  const secretFile =
-    secret.credential === undefined
-      ? at(secret.file ?? '')
-      : resolve(process.env['CREDENTIALS_DIRECTORY'] ?? '/run/credentials', secret.credential);
-  return {
-    kind: 'webhook',
-    name,
-    events,
-    url,
-    secretFile,
+  const common = { name, events, groups, timeoutMs: timeout };
+  const files = (
+    { file = '', credential }: z.output<typeof secret>,
+    ca: string | undefined,
+  ): { secretFile: string; caFile?: string } => ({
+    secretFile:
+      credential === undefined
+        ? at(file)
+        : resolve(process.env['CREDENTIALS_DIRECTORY'] ?? '/run/credentials', credential),
     ...(ca === undefined ? {} : { caFile: at(ca) }),
-    timeoutMs: timeout,
-  };
+  });
+  const allowsLoopbackHttp = profile === 'development';
+  if (chat)
+    return { kind: 'chat', ...common, format: chat.format, allowsLoopbackHttp, ...files(chat.url, chat.ca) };
+  if (webhook) return { kind: 'webhook', ...common, url: webhook.url, ...files(webhook.secret, webhook.ca) };
+  return { kind: 'hook', ...common, command: hook ?? [] };
 }

@@ -9,6 +9,7 @@ import { InputFileError } from '../../../common/text/decode.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { type Notification, parseNotification } from '../notification.ts';
 import { type Destination, EgressFrame, type EgressProcessConfiguration } from '../protocol.ts';
+import { chatMessage, readChatUrl } from './chat.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { runHook } from './hook.ts';
 import { otlpService } from './otlp-service.ts';
@@ -17,7 +18,7 @@ import { peerCheck } from './peers.ts';
 import { Queue } from './queue.ts';
 import { type EgressService, handleServiceCall } from './service.ts';
 import { sinkService } from './sink-service.ts';
-import { postWebhook, readSecrets, type Secret } from './webhook.ts';
+import { postJson, postWebhook, readSecrets, type Secret } from './webhook.ts';
 import { openWitnesses } from './witnesses.ts';
 
 /**
@@ -65,6 +66,7 @@ const channel = connectToParent({
 });
 
 interface Credentials {
+  readonly url: string;
   readonly secrets: readonly Secret[];
   readonly ca: string | undefined;
 }
@@ -73,12 +75,12 @@ function configure(configuration: EgressProcessConfiguration, isDryRun: boolean)
   const credentials = new Map<string, Credentials>();
   try {
     for (const destination of configuration.destinations) {
-      if (destination.kind === 'webhook') credentials.set(destination.name, readCredentials(destination));
+      if (destination.kind !== 'hook') credentials.set(destination.name, readCredentials(destination));
     }
     services = SERVICES.map((open) => open(configuration, isDryRun));
     for (const [name, { ca }] of credentials)
       if (isDryRun && ca !== undefined) checkRoots(ca, `destination ${name}: its`);
-    const checkPeers = isDryRun ? peerCheck(configuration) : undefined;
+    const checkPeers = isDryRun ? peerCheck(configuration, (name) => credentials.get(name)!.url) : undefined;
     dropPrivileges(user);
     if (checkPeers === undefined) start(configuration, credentials);
     else void checkPeers().then((lines) => channel.send(EgressFrame.Ready, 0, Buffer.from(lines.join('\n'))));
@@ -88,14 +90,13 @@ function configure(configuration: EgressProcessConfiguration, isDryRun: boolean)
   }
 }
 
-function readCredentials({
-  name,
-  secretFile,
-  caFile,
-}: Extract<Destination, { kind: 'webhook' }>): Credentials {
+function readCredentials(destination: Exclude<Destination, { kind: 'hook' }>): Credentials {
+  const { name, kind, secretFile, caFile } = destination;
   try {
+    const text = readTextSync(secretFile);
     return {
-      secrets: readSecrets(readTextSync(secretFile)),
+      url: kind === 'chat' ? readChatUrl(text, destination.allowsLoopbackHttp) : destination.url,
+      secrets: kind === 'chat' ? [] : readSecrets(text),
       ca: caFile === undefined ? undefined : readTextSync(caFile),
     };
   } catch (cause) {
@@ -117,8 +118,11 @@ function start(
     queue: opened,
     deliver: (destination, notice) => {
       if (destination.kind === 'hook') return runHook(destination, notice);
-      const { secrets = [], ca } = credentials.get(destination.name) ?? {};
-      return postWebhook(destination, secrets, ca, notice, Date.now(), configuration.egress);
+      const { url, secrets, ca } = credentials.get(destination.name)!;
+      const endpoint = { url, ca, timeoutMs: destination.timeoutMs, egress: configuration.egress };
+      return destination.kind === 'chat'
+        ? postJson(endpoint, JSON.stringify(chatMessage(destination.format, notice)))
+        : postWebhook(endpoint, secrets, notice, Date.now());
     },
     outcome: (outcome) =>
       channel.send(EgressFrame.Outcome, opened.size, Buffer.from(JSON.stringify(outcome))),

@@ -58,8 +58,10 @@ export class Dispatcher {
   tell(notice: Notification): readonly string[] {
     const full: string[] = [];
     for (const target of this.#destinations.values()) {
-      const { name, events } = target.destination;
+      const { name, events, groups } = target.destination;
       if (!events.includes(notice.type)) continue;
+      const voters = notice.data['groups']?.toString().split(' ');
+      if (groups && voters && !voters.some((group) => groups.includes(group))) continue;
       try {
         this.#enqueue(target, this.#options.queue.add(name, notice));
       } catch (error) {

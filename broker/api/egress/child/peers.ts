@@ -9,11 +9,14 @@ import { secureContextOf } from './sinks/exporter.ts';
 const CONNECT_LIMIT_MS = 3_000;
 
 /** Reads the TLS files before privileges are dropped. The check returns a line per unreachable peer. */
-export function peerCheck(configuration: EgressProcessConfiguration): () => Promise<string[]> {
+export function peerCheck(
+  configuration: EgressProcessConfiguration,
+  urlOf: (destination: string) => string,
+): () => Promise<string[]> {
   const { destinations, sinks, witnesses, collector, egress } = configuration;
   const peers = [
     ...destinations.flatMap((one) =>
-      one.kind === 'webhook' ? { ...one, key: `courier.destinations[${one.name}]` } : [],
+      one.kind !== 'hook' ? { ...one, url: urlOf(one.name), key: `courier.destinations[${one.name}]` } : [],
     ),
     ...(sinks?.all ?? []).flatMap(({ url, ...sink }) =>
       url === undefined ? [] : { ...sink, url, key: `audit.sinks[${sink.name}]` },

@@ -4,10 +4,16 @@ import { createHmac } from 'node:crypto';
 import { request } from '../../../common/http/http-client.ts';
 import type { Egress } from '../../../common/http/proxy.ts';
 import { type Notification, notificationBody } from '../notification.ts';
-import type { WebhookDestination } from '../protocol.ts';
 import { DeliveryError, reasonOf, retryAfter } from './outbound/delivery-error.ts';
 
 export type Secret = Uint8Array;
+
+export interface Endpoint {
+  readonly url: string;
+  readonly ca: string | undefined;
+  readonly timeoutMs: number;
+  readonly egress: Egress | undefined;
+}
 
 const MIN_SECRET_BYTES = 24;
 
@@ -34,27 +40,32 @@ function signatures(secrets: readonly Secret[], id: string, timestampSeconds: nu
     .join(' ');
 }
 
-/** Makes one attempt and follows no redirect. `now` is Unix milliseconds and is signed. @throws DeliveryError */
-export async function postWebhook(
-  destination: WebhookDestination,
+/** `now` is Unix milliseconds and is signed. @throws DeliveryError */
+export function postWebhook(
+  endpoint: Endpoint,
   secrets: readonly Secret[],
-  ca: string | undefined,
   notice: Notification,
   now: number,
-  egress?: Egress,
 ): Promise<void> {
   const body = notificationBody(notice);
   const timestamp = Math.floor(now / 1000);
-  const headers = {
-    'content-type': 'application/json',
-    'user-agent': 'lastmile-courier',
+  return postJson(endpoint, body, {
     'webhook-id': notice.id,
     'webhook-timestamp': String(timestamp),
     'webhook-signature': signatures(secrets, notice.id, timestamp, body),
-  };
-  const options = { egress, tls: { ca }, headers, body, timeoutMs: destination.timeoutMs };
+  });
+}
+
+/** Makes one attempt and follows no redirect. Errors do not quote the URL. @throws DeliveryError */
+export async function postJson(
+  { url, ca, timeoutMs, egress }: Endpoint,
+  body: string,
+  extraHeaders: Readonly<Record<string, string>> = {},
+): Promise<void> {
+  const headers = { 'content-type': 'application/json', 'user-agent': 'lastmile-courier', ...extraHeaders };
+  const options = { egress, tls: { ca }, headers, body, timeoutMs };
   // The body of the response is not read.
-  const response = await request(new URL(destination.url), options, (head) => head).catch((error: Error) => {
+  const response = await request(new URL(url), options, (head) => head).catch((error: Error) => {
     throw new DeliveryError(reasonOf(error));
   });
   if (response.status < 200 || response.status > 299)

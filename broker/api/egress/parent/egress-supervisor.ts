@@ -129,7 +129,7 @@ function specOf({ root, user, queueDirectory, configuration }: EgressProcessOpti
       queueDirectory,
       files: configuration.destinations
         .flatMap((destination) =>
-          destination.kind === 'webhook'
+          destination.kind !== 'hook'
             ? [destination.secretFile, ...(destination.caFile === undefined ? [] : [destination.caFile])]
             : [],
         )
