@@ -81,6 +81,13 @@ function convert(
       const value = source.valueAt(path);
       const expected = TYPE_NAMES[issue.expected] ?? issue.expected;
       if (value === undefined) return [source.issue(path, `${name} is missing`, { at: 'key', expected })];
+      // Text in place of a secret's source is probably the secret, so it is not quoted.
+      if (typeof value === 'string' && namesAt(schema, path).includes('credential'))
+        return [
+          source.issue(path, `${name} is text; put the secret in a file`, {
+            expected: 'a mapping such as `{ file: PATH }`',
+          }),
+        ];
       const quotes = expected === 'text' && (typeof value === 'number' || typeof value === 'boolean');
       const hint = quotes ? '; put it in quotes' : quotingHint(value, issue.expected);
       return [source.issue(path, `${name} is ${describe(value)}${hint}`, { expected })];

@@ -116,7 +116,7 @@ describe('refusals, each where it stands', () => {
       'trust_bundel:',
       '4:1: unknown field `trust_bundel` (did you mean `trust_bundle`?)',
     ],
-    ['an inline PIN', /pin: .*/, 'pin: "1234"', '15:10: `tokens[0].pin` is the text `1234`'],
+    ['an inline PIN', /pin: .*/, 'pin: "1234"', '15:10: `tokens[0].pin` is text; put the secret in a file'],
     ['a PIN by another way', /pin: .*/, 'pin: { env: PIN }', '15:12: unknown field `env`'],
     ['two PIN references', /pin: .*/, 'pin: { file: a, credential: b }', '15:10: needs exactly one of'],
     ['no PIN reference', /pin: .*/, 'pin: {}', '15:10: needs exactly one of'],
