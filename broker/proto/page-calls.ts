@@ -91,6 +91,8 @@ export interface ApprovalSummary {
   readonly openedAt: string;
   /** The requester's unverified reason, or empty. */
   readonly claimedReason: string;
+  /** The verified repository and ref of the opening request, if it had them. */
+  readonly source?: string;
 }
 
 /** The response to `approvals`. */
@@ -118,6 +120,12 @@ export interface ApprovalDetail extends ApprovalSummary {
   readonly document: string;
   readonly hasAttachment: boolean;
   readonly canApprove: boolean;
+  /** Why this approver cannot approve an open request. */
+  readonly whyNot?: string | undefined;
+  /** The opening request's verified claims and measurements. They are not signed. */
+  readonly claims?: Readonly<Record<string, string>> | undefined;
+  /** A bare digest in hex, which the page checks against the signed hash. */
+  readonly digest?: string | undefined;
 }
 
 /** The response to `attachment`, whose request body is `{ id }`. */

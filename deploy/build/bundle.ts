@@ -17,7 +17,9 @@ const SINGLE_FILES = [
   'broker/common/crypto/verifier-thread',
   'broker/cli/demo/demo-client',
   'hsm-adapters/pkcs11/doctor/token-init',
-  ...['approvals', 'enrol', 'request', 'wire'].map((script) => `broker/api/console/pages/${script}`),
+  ...['approvals', 'enrol', 'release', 'request', 'wire'].map(
+    (script) => `broker/api/console/pages/${script}`,
+  ),
 ];
 
 /** @returns the paths of all bundled modules */

@@ -39,6 +39,7 @@ const approvers = new Map<string, Approver>();
 const open = new Map<string, ApprovalDetail>();
 const votes: { readonly approver: string; readonly id: string; readonly signature: VoteSignature }[] = [];
 const rejections: (readonly [string, string, string])[] = [];
+const lists = new Map();
 const attachment = Buffer.from('{"batch": 7, "payments": 2500}\n'.repeat(800));
 
 beforeAll(async () => {
@@ -59,7 +60,7 @@ beforeAll(async () => {
         isRecentComplete: true,
       }),
       get: async (_person, id) => open.get(id),
-      attachment: async (_person, id) => (open.get(id)?.hasAttachment === true ? attachment : undefined),
+      attachment: async (_person, id) => lists.get(id) ?? attachment,
       approve: async ({ approver }, id, signature) => {
         votes.push({ approver, id, signature });
         const detail = open.get(id);
@@ -310,6 +311,131 @@ describe('a request on a phone', () => {
     await visitor.page.goto(`${origin}/#${id}`);
     await visitor.page.getByText('the document does not match the approval id').waitFor();
     expect(await visitor.page.locator('#approve').isVisible()).toBe(false);
+  });
+});
+
+describe('a release on a phone', () => {
+  const bound = {
+    'issued by': 'github',
+    ref: 'refs/tags/v1.4.0',
+    repository: 'example/widget',
+    run_id: '9120345567',
+    sha: '3f2a9c1e'.repeat(5),
+  };
+  const claims = { ...bound, actor: 'ann', actor_id: '1234', event_name: 'push' };
+  const hexOf = (text, algorithm = 'sha256') => createHash(algorithm).update(text).digest('hex');
+  const release = (changes, detail = {}) =>
+    ask(
+      {
+        requester: 'spiffe://example.org/github/65/74',
+        key: 'release/rsa',
+        rule: 'release',
+        bound,
+        ...changes,
+      },
+      {
+        claims,
+        source: 'example/widget refs/tags/v1.4.0',
+        ruleDescription: 'Signs tagged releases.',
+        groups: ['release'],
+        ...detail,
+      },
+    );
+  function listOf(names, changes = {}, detail = {}) {
+    const list = Buffer.from(names.map((name) => `${hexOf(name)}  ${name}\n`).join(''));
+    const content = { kind: 'manifest', sha256: sha256(list), bytes: list.length, files: names.length };
+    const made = release({ content, uses: names.length, ...changes }, { hasAttachment: true, ...detail });
+    lists.set(made.id, list);
+    return made;
+  }
+  async function expectOnFirstScreen(selector) {
+    const [part, buttons] = await Promise.all(
+      [selector, '#decision'].map((one) => visitor.page.locator(one).boundingBox()),
+    );
+    expect(part.y + part.height).toBeLessThanOrEqual(buttons.y);
+    expect(Math.floor(buttons.y + buttons.height)).toBeLessThanOrEqual(844);
+  }
+  beforeEach(signInOnPhone);
+
+  test('shows the signed run and the files on the first screen, and takes one tap', async () => {
+    const { page } = visitor;
+    const names = Array.from({ length: 2000 }, (_, i) => `widget-1.4.0-part${i}.tar.gz`);
+    const detail = listOf(
+      names,
+      { context: { reason: 'Release 1.4.0' } },
+      { claims: { ...claims, sha: 'not signed' } },
+    );
+    await review(detail);
+    await page.getByText('All 2000 files').waitFor();
+    await savePictures(page, 'release-files');
+    expect(Object.entries(await fieldsOf(page, '#bound-card'))).toEqual([
+      ['Repository', bound.repository],
+      ['Tag', bound.ref],
+      ['Commit', bound.sha],
+      ['Run', bound.run_id],
+      ['Issued by', 'github'],
+    ]);
+    expect(await fieldsOf(page, '#unbound-card')).toEqual({
+      'Started by': 'ann',
+      actor_id: '1234',
+      event_name: 'push',
+    });
+    expect(await page.locator('.lines li').allTextContents()).toEqual(
+      names.map((name) => name + hexOf(name)),
+    );
+    await expectOnFirstScreen('#attachment-text');
+    await page.tap('#approve');
+    await page.getByText('Your approval is recorded').waitFor();
+    expect(votes).toMatchObject([{ id: detail.id }]);
+  });
+
+  test('keeps markup as text, and cannot approve a list that is not the signed one', async () => {
+    const { page } = visitor;
+    const text = '<img src=x><b>v1</b>';
+    await review(listOf([text, 'a\u202egpj.exe'], { bound: { ref: text } }, { claims: { [text]: text } }));
+    await page.getByText('All 2 files').click();
+    await savePictures(page, 'release-markup');
+    expect(await fieldsOf(page, '.claims')).toEqual({ Ref: text, [text]: text });
+    expect(await page.locator('.claim li').allTextContents()).toEqual([text, 'a\\u{202e}gpj.exe']);
+    expect(await page.locator('main img, main b').count()).toBe(0);
+
+    const changed = listOf(['a']);
+    lists.set(changed.id, Buffer.from(`${hexOf('b')}  a\n`));
+    await review(changed);
+    await page.getByText('does not match the digest in this request').waitFor();
+    await page.tap('#approve');
+    await page.getByText('Fetch and read the content first').waitFor();
+    expect(votes).toEqual([]);
+  });
+
+  test('shows a bare digest only if it matches the signed hash', async () => {
+    const { page } = visitor;
+    const digest = hexOf('file', 'sha384');
+    const content = { kind: 'not-shown', sha256: sha256(Buffer.from(digest, 'hex')), bytes: 48 };
+    await page.goto(`${origin}/#${release({ content }, { digest: hexOf('other', 'sha384') }).id}`);
+    await page.getByText('the digest does not match').waitFor();
+    expect(await page.isVisible('#approve')).toBe(false);
+    await review(ask({ content }, { digest, claims, source: bound.repository }));
+    await savePictures(page, 'release-unbound-digest');
+    expect(await fieldsOf(page, '#content-card')).toEqual({ 'SHA-384': digest });
+    expect(await fieldsOf(page, '#unbound-card')).toMatchObject({ Commit: bound.sha });
+    expect(await page.isVisible('#bound-card')).toBe(false);
+  });
+
+  test('says that a grant shows no content, and why an approver cannot vote', async () => {
+    const { page } = visitor;
+    const grant = { operation: '*', algorithm: '*', version: 0, content: { kind: 'any' } };
+    await review(release({ ...grant, uses: 10 }));
+    await savePictures(page, 'release-grant');
+    await expectOnFirstScreen('text=Content not shown');
+    await page.tap('#to-reject');
+    expect(await page.evaluate(() => document.activeElement.id)).toBe('reason');
+    await review(release(grant, { canApprove: false, whyNot: 'ann started this run' }));
+    await savePictures(page, 'release-own-run');
+    expect(await page.textContent('#cannot-approve:visible')).toContain(
+      'Your approval would not count: ann started this run.',
+    );
+    expect(await page.isVisible('#approve')).toBe(false);
   });
 });
 

@@ -23,6 +23,7 @@ export async function savePictures(page: Page, name: string): Promise<void> {
   const directory = process.env['LASTMILE_TEST_PICTURES'];
   if (directory === undefined) return;
   const before = page.viewportSize()!;
+  await page.screenshot({ path: `${directory}/${name}-first-screen.png`, scale: 'css' });
   for (const width of [390, 1280])
     for (const colorScheme of ['dark', 'light'] as const) {
       await page.setViewportSize({ width, height: 844 });

@@ -15,6 +15,7 @@ import type {
   SignInChallenge,
   VoteResult,
 } from '../../../proto/page-calls.ts';
+import { boundPart, manifestPart, unboundPart } from './release.ts';
 import {
   attachmentPart,
   capitalised,
@@ -159,6 +160,7 @@ function summaryItem(approval: ApprovalSummary): HTMLElement {
     approval.isEmergency ? 'card emergency' : 'card',
     node('strong', '', titleOf(approval)),
     identity(approval.requester),
+    approval.source ? node('span', 'small', 'Opened from ', identity(approval.source)) : '',
     approval.claimedReason &&
       node('span', 'small', 'Requester’s claim: ', node('q', '', approval.claimedReason)),
     node('span', 'status', ...statusOf(approval)),
@@ -199,14 +201,24 @@ async function showApproval(id: string): Promise<void> {
     throw new Error(
       'the document does not match the approval id: do not approve it, and tell your administrator',
     );
+  const request = JSON.parse(detail.document) as SignedRequest;
+  const { content, bound = {} } = request;
+  const bareDigest = await checkedDigest(content, detail.digest);
   // Nothing can be signed if rendering fails. There is no await between here and `current = detail`.
   current = undefined;
-  const request = JSON.parse(detail.document) as SignedRequest;
   const [terms, technical] = termsParts(request);
   fill('approval-title', titleOf(request));
   fill('approval-status', ...statusOf({ ...detail, notAfter: request.notAfter }));
   fill('approval-requester', ...requesterPart(request));
-  fill('approval-content', ...contentPart(request));
+  fill('approval-content', ...contentPart(request, bareDigest));
+  const claims = { bound: boundPart(bound), unbound: unboundPart(detail.claims ?? {}, bound) };
+  for (const [name, part] of Object.entries(claims)) {
+    fill(`approval-${name}`, ...part);
+    element(`${name}-card`, HTMLElement).hidden = part.length === 0;
+  }
+  // A repository and ref say who asks better than a CI job's SPIFFE ID does.
+  const place = detail.source && !request.onBehalfOf ? 'afterend' : 'beforebegin';
+  element('content-card', HTMLElement).insertAdjacentElement(place, element('requester-card', HTMLElement));
   fill('approval-terms', terms);
   fill('approval-technical', technical);
   fill('approval-document', detail.document);
@@ -222,15 +234,30 @@ async function showApproval(id: string): Promise<void> {
     ]),
   );
   fill('approval-votes', ...votesPart(detail));
-  element('attachment', HTMLElement).hidden = request.content.kind !== 'attached';
+  element('attachment', HTMLElement).hidden = !detail.hasAttachment;
+  element('attachment-fetch', HTMLElement).hidden = false;
   for (const part of ['digest', 'text', 'save']) fill(`attachment-${part}`);
   element('vote', HTMLElement).hidden = detail.state !== 'open' || detail.vote !== 'none';
-  element('approve', HTMLButtonElement).hidden = !detail.canApprove;
-  element('cannot-approve', HTMLElement).hidden = detail.canApprove;
+  const decision = element('decision', HTMLElement);
+  decision.hidden = !detail.canApprove;
+  // Where there is content to read, the button stays below it.
+  decision.classList.toggle('pinned', ['manifest', 'any', 'not-shown'].includes(content.kind));
+  fill('cannot-approve', `Your approval would not count: ${detail.whyNot}.`);
+  element('cannot-approve', HTMLElement).hidden = !detail.whyNot;
   element('reason', HTMLTextAreaElement).value = '';
   contentProof = '';
   current = detail;
   show('approval');
+  if (content.kind === 'manifest' && detail.state === 'open') await fetchAttachment();
+}
+
+/** The document holds only the hash of a bare digest. */
+async function checkedDigest(content: SignedRequest['content'], hex = ''): Promise<string> {
+  if (content.kind !== 'not-shown' || hex === '') return '';
+  const bytes = Uint8Array.from(hex.match(/../g) ?? [], (pair) => Number.parseInt(pair, 16));
+  if (toBase64Url(await sha256(bytes)) !== content.sha256)
+    throw new Error('the digest does not match the hash in this request: do not approve it');
+  return toHex(bytes);
 }
 
 function challengeOf(act: string): Promise<Uint8Array<ArrayBuffer>> {
@@ -239,19 +266,22 @@ function challengeOf(act: string): Promise<Uint8Array<ArrayBuffer>> {
 
 async function fetchAttachment(): Promise<void> {
   if (current === undefined) return;
-  const { content } = await callApi<AttachedContent>('attachment', { id: current.id });
-  const bytes = fromBase64(content);
-  const digest = toBase64Url(await sha256(bytes));
-  const inAct = (JSON.parse(current.document) as { content: { sha256?: string } }).content.sha256;
-  if (inAct !== digest)
+  const { id } = current;
+  const { content } = JSON.parse(current.document) as SignedRequest;
+  const bytes = fromBase64((await callApi<AttachedContent>('attachment', { id })).content);
+  const [digest, proof] = [toBase64Url(await sha256(bytes)), await proofOf(id, bytes)];
+  // The approver may have opened another request meanwhile.
+  if (current?.id !== id) return;
+  if (content.kind === 'any' || content.sha256 !== digest)
     throw new Error('the fetched content does not match the digest in this request: do not approve it');
-  element('attachment-digest', HTMLElement).textContent =
-    `${bytes.length} bytes; the SHA-256 matches the digest in the request.`;
-  fill('attachment-text', ...attachmentPart(bytes));
-  contentProof = await proofOf(current.id, bytes);
+  const isList = content.kind === 'manifest';
+  fill('attachment-text', ...(isList ? manifestPart(bytes, content.files) : attachmentPart(bytes)));
+  fill('attachment-digest', `${bytes.length} bytes; the SHA-256 matches the digest in the request.`);
+  element('attachment-fetch', HTMLElement).hidden = isList;
+  contentProof = proof;
   const save = document.createElement('a');
-  save.textContent = 'Save the content';
-  save.download = `content-of-${current.id}.bin`;
+  save.textContent = isList ? 'Save the list' : 'Save the content';
+  save.download = `content-of-${id}.${isList ? 'txt' : 'bin'}`;
   URL.revokeObjectURL(savedUrl);
   savedUrl = URL.createObjectURL(new Blob([bytes], { type: 'application/octet-stream' }));
   save.href = savedUrl;
@@ -312,6 +342,7 @@ onClick('sign-out', signOut);
 onClick('refresh', showList);
 onClick('attachment-fetch', fetchAttachment);
 onClick('approve', approve);
+onClick('to-reject', async () => element('reason', HTMLElement).focus());
 element('reject-form', HTMLFormElement).addEventListener('submit', (event) => {
   event.preventDefault();
   showMessage('');

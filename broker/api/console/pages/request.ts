@@ -9,6 +9,7 @@ export interface SignedRequest {
   readonly requester: string;
   readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
   readonly context?: Readonly<Record<string, string>>;
+  readonly bound?: Readonly<Record<string, string>>;
   readonly operation: string;
   readonly key: string;
   readonly version: number;
@@ -17,6 +18,7 @@ export interface SignedRequest {
     | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }
     | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
     | { readonly kind: 'attached' | 'not-shown'; readonly sha256: string; readonly bytes: number }
+    | { readonly kind: 'manifest'; readonly sha256: string; readonly bytes: number; readonly files: number }
     | { readonly kind: 'any' };
   readonly rule: string;
   readonly authority: string;
@@ -103,11 +105,20 @@ export function requesterPart({ requester, onBehalfOf, context }: SignedRequest)
   ];
 }
 
-export function contentPart({ content, uses }: SignedRequest): Child[] {
+/** `bareDigest` is hex that the caller has checked against the signed hash, or empty. */
+export function contentPart({ content, uses }: SignedRequest, bareDigest: string): Child[] {
   if (content.kind === 'any') {
     const limit = uses === 1 ? 'one request' : `up to ${uses} requests`;
-    return [node('p', 'alert', `You approve ${limit} that the rule allows, without seeing any content.`)];
+    return [node('p', 'alert', `Content not shown: you approve ${limit} that the rule allows.`)];
   }
+  if (content.kind === 'manifest')
+    return [
+      node(
+        'strong',
+        '',
+        content.files === 1 ? 'One file, signed once' : `${content.files} files, each signed once`,
+      ),
+    ];
   const digest = fields([['SHA-256', hex(content.sha256)]]);
   if (content.kind === 'shown') return [node('p', 'small', `Type: ${content.type}`), typed(content), digest];
   if (content.kind === 'message')
@@ -119,13 +130,15 @@ export function contentPart({ content, uses }: SignedRequest): Child[] {
       ]
     : [
         node('p', 'alert', `Content not shown: the requester sent only a digest of ${content.bytes} bytes.`),
-        digest,
+        bareDigest === ''
+          ? node('p', 'small', 'The digest itself is not available.')
+          : fields([[`SHA-${content.bytes * 8}`, node('code', 'digest', bareDigest)]]),
       ];
 }
 
 /** Returns the terms, and the technical members. A member that this page does not know is shown among the terms. */
 export function termsParts(request: SignedRequest): readonly [HTMLElement, HTMLElement] {
-  const { requester: _who, onBehalfOf: _for, context: _why, content: _what, ...terms } = request;
+  const { requester: _who, onBehalfOf: _for, context: _why, bound: _run, content, ...terms } = request;
   const { operation, key, version, algorithm, rule, uses, notBefore, notAfter, origin, ...technical } = terms;
   const { v, authority, nonce, ...unknown } = technical;
   // An Admin request names its version, if any, in its content.
@@ -143,6 +156,7 @@ export function termsParts(request: SignedRequest): readonly [HTMLElement, HTMLE
       ...Object.entries(unknown).map(([name, value]): Row => [name, JSON.stringify(value)]),
     ]),
     fields([
+      content.kind === 'manifest' && ['SHA-256 of the list', hex(content.sha256)],
       ['Rule and key digest', hex(authority)],
       ['Nonce', hex(nonce)],
       ['Format version', String(v)],

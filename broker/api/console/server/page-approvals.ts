@@ -2,7 +2,7 @@
 
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
-import { describeRequester } from '../../../approvals/request/approval-request.ts';
+import { describeRequester, hasAttachment } from '../../../approvals/request/approval-request.ts';
 import { checkApproverEligibility, type IsFrozen } from '../../../approvals/signatures/tally.ts';
 import type { ApprovalView } from '../../../approvals/views/approval-view.ts';
 import type { Voter } from '../../../approvals/vote-handler.ts';
@@ -38,17 +38,23 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
     state: view.state,
     openedAt: view.openedAt,
     claimedReason: view.act.context?.reason ?? view.why,
+    source: ['repository', 'project_path', 'ref'].flatMap((name) => view.claims?.[name] ?? []).join(' '),
     isEmergency: view.quorum.emergency,
   });
-  const mayApprove = ({ state, quorum, act }: ApprovalView, approver: string): boolean =>
-    state === 'open' &&
-    quorum.methods.includes('webauthn') &&
-    // This only hides the button. The service repeats the check when it receives a vote.
-    checkApproverEligibility(approver, quorum, act, {
-      policy: policy(),
-      isFrozen,
-      isBrokerHeldKey: () => false,
-    }) === undefined;
+  // This only hides the button. The service repeats the check when it receives a vote.
+  const eligibility = (
+    view: ApprovalView,
+    approver: string,
+  ): Pick<ApprovalDetail, 'canApprove' | 'whyNot'> => {
+    if (view.state !== 'open') return { canApprove: false };
+    const context = { policy: policy(), isFrozen, isBrokerHeldKey: () => false };
+    const reason =
+      checkApproverEligibility(approver, view.quorum, view.act, context) ??
+      (view.quorum.methods.includes('webauthn')
+        ? undefined
+        : 'must use the command line, because the rule does not accept passkeys');
+    return { canApprove: reason === undefined, whyNot: reason && `${approver} ${reason}` };
+  };
   return {
     list: async ({ approver }) => {
       const open = await service.list(approver, { limit: MAX_OPEN + 1 });
@@ -74,8 +80,10 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
           closedBy: view.closedBy,
           closeReason: view.reason,
           document: view.document,
-          hasAttachment: view.act.content.kind === 'attached',
-          canApprove: mayApprove(view, approver),
+          hasAttachment: hasAttachment(view.act.content),
+          claims: view.claims,
+          digest: view.digest,
+          ...eligibility(view, approver),
         }
       );
     },
