@@ -8,9 +8,10 @@ import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts
 import { PatternIndex } from '../rule/pattern-index.ts';
 import { canonical, listOf, type PartChange } from './diff-parts.ts';
 import { sampleNames, sharedSampleName } from './sample-names.ts';
+import { resolvedTerms, widerTerms } from './wider-terms.ts';
 
 export interface AccessChange {
-  /** `conditions` means that access remains, but under different windows, limits or conditions. */
+  /** `conditions` means that access remains, but under other terms that allow no more. */
   readonly change: 'gains' | 'loses' | 'conditions';
   /** A pattern, or two patterns if the change affects their intersection. */
   readonly workloads: string;
@@ -25,6 +26,8 @@ export interface AccessChange {
   readonly isTypedKey: boolean;
   /** True if access depends on those rules' windows, limits, conditions or guards. */
   readonly isConditional: boolean;
+  /** For a gain within access that the workload already had, the terms that may now allow more. */
+  readonly widenedBy?: readonly string[];
 }
 
 /** Fields that select requests or only describe the rule. Every other field is a condition. */
@@ -65,7 +68,10 @@ interface SampleName {
 
 interface Access {
   /** Maps `operation algorithm` to the rules that allow it and their conditions. */
-  readonly allowed: Map<string, { readonly rules: string[]; readonly terms: string[] }>;
+  readonly allowed: Map<
+    string,
+    { readonly rules: string[]; readonly terms: string[]; readonly all: LoadedRule[] }
+  >;
   /** Maps `operation algorithm` to the rules that deny it unconditionally. */
   readonly denied: Map<string, string[]>;
   /** The typed signing rules that name the key, for any workload. They disable raw signing. */
@@ -75,21 +81,33 @@ interface Access {
 /**
  * Samples each changed rule's patterns and their intersections with every other pattern, but not intersections of three
  * or more. `parts` comes from `partChanges`. `maxPairs` limits the workload and key pairs evaluated.
+ * Without `comparesTerms`, terms count only as text, as they do in the diffs that release 0.2.0 had approvers sign.
  */
 export function accessChanges(
   beforeText: PolicyText,
   afterText: PolicyText,
   parts: readonly PartChange[],
   maxPairs: number = MAX_PAIRS,
+  comparesTerms = true,
 ): { readonly access: readonly AccessChange[]; readonly isCut: boolean } {
   const before = indexPolicy(beforeText, []);
   const after = indexPolicy(afterText, redefinedNames(beforeText, afterText, parts));
   const changedIds = new Set(parts.filter(({ part }) => part === 'rule').map(({ id }) => id));
   const all = [...before.rules, ...after.rules];
-  const changed = all.filter(({ rule, isRedefined }) => isRedefined || changedIds.has(rule.id));
+  const changedKeys = comparesTerms ? keysWithOtherSettings(beforeText.loaded, afterText.loaded) : [];
+  const hasOtherProfiles =
+    comparesTerms &&
+    canonical(beforeText.loaded.certificateProfiles) !== canonical(afterText.loaded.certificateProfiles);
+  const changed = all.filter(
+    ({ rule, isRedefined }) =>
+      isRedefined ||
+      changedIds.has(rule.id) ||
+      (hasOtherProfiles && rule.operations.includes('sign-certificate')) ||
+      changedKeys.some((key) => rule.keys.some((other) => patternsOverlap(key, other))),
+  );
   if (changed.length === 0) return { access: [], isCut: false };
   const workloadPatterns = distinct(all.flatMap(({ rule }) => rule.workloads));
-  const keyPatterns = distinct(all.flatMap(({ rule }) => rule.keys));
+  const keyPatterns = distinct(all.flatMap(({ rule }) => rule.keys).concat(changedKeys));
   const taken = new Set([...workloadPatterns, ...keyPatterns].flatMap(({ segments }) => segments));
   const isCut = workloadPatterns.length > MAX_PATTERNS || keyPatterns.length > MAX_PATTERNS;
   const workloadSamples = samplerFor(workloadPatterns.slice(0, MAX_PATTERNS), taken);
@@ -100,7 +118,13 @@ export function accessChanges(
     const old = accessOf(before, workload.segments, key?.segments);
     const next = accessOf(after, workload.segments, key?.segments);
     return OPERATIONS.filter((operation) => (operation === 'random') === (key === undefined)).flatMap(
-      (operation) => operationChanges(old, next, operation),
+      (operation) =>
+        operationChanges(
+          old,
+          next,
+          operation,
+          comparesTerms ? termComparer(beforeText, afterText, { operation, key: key?.segments }) : undefined,
+        ),
     );
   };
   for (const [workload, key] of patternPairs(changed, all, maxPairs)) {
@@ -123,6 +147,57 @@ export function accessChanges(
     }
   }
   return { access: found, isCut };
+}
+
+function keysWithOtherSettings(...policies: readonly LoadedPolicy[]): Pattern[] {
+  const entries = policies.flatMap(({ keys }) => keys).filter((one) => one.anyDigest || one.residency);
+  const alike = Map.groupBy(entries, ({ keys, anyDigest, residency }) =>
+    canonical([keys, anyDigest, residency]),
+  );
+  return [...alike.values()].flatMap(([one, unchanged]) => (unchanged ? [] : one!.keys));
+}
+
+type TermComparer = (
+  old: readonly LoadedRule[],
+  next: readonly LoadedRule[],
+) => { readonly wider: readonly string[]; readonly isNarrower: boolean };
+
+/** Nothing is gained if each new allow rule is within an old one, and each conditional deny rule remains. */
+function termComparer(
+  before: PolicyText,
+  after: PolicyText,
+  use: Parameters<typeof resolvedTerms>[3],
+): TermComparer {
+  const resolve = (text: PolicyText, rules: readonly LoadedRule[]) => {
+    const all = rules.map((rule) => {
+      const written = JSON.parse(writtenTerms(listOf(text.document.rules)[rule.index] ?? {}) || '{}');
+      const terms = resolvedTerms(text, rule, written, use);
+      return { ...rule, terms: rule.effect === 'allow' ? terms : canonical([written, terms['windows']]) };
+    });
+    return { allow: [], deny: [], ...Object.groupBy(all, ({ effect }) => effect) };
+  };
+  const gained = (from: ReturnType<typeof resolve>, to: typeof from): string[] => [
+    ...to.allow.flatMap(({ id, terms }) => {
+      const own = from.allow.find((one) => one.id === id) ?? from.allow[0];
+      const wider = widerTerms(own?.terms, terms);
+      return wider.length > 0 && from.allow.every((one) => widerTerms(one.terms, terms).length > 0)
+        ? wider
+        : [];
+    }),
+    ...from.deny
+      .filter(({ terms }) => !to.deny.some((one) => one.terms === terms))
+      .map(({ id }) => `deny rule ${id}`),
+  ];
+  // An operation's algorithms usually have the same rules.
+  const known = new Map<string, ReturnType<TermComparer>>();
+  return (old, next) => {
+    const name = [old, next].map((rules) => rules.map(({ index }) => index)).join(' ');
+    if (!known.has(name)) {
+      const [from, to] = [resolve(before, old), resolve(after, next)];
+      known.set(name, { wider: [...new Set(gained(from, to))], isNarrower: gained(to, from).length > 0 });
+    }
+    return known.get(name)!;
+  };
 }
 
 /** Returns the JSON-quoted names of changed definitions. A rule that refers to one has changed in meaning. */
@@ -260,7 +335,8 @@ function accessOf(
         const what = `${operation} ${algorithm}`;
         if (rule.effect === 'deny' && terms() === '') push(access.denied, what, rule.id);
         else {
-          const entry = access.allowed.get(what) ?? { rules: [], terms: [] };
+          const entry = access.allowed.get(what) ?? { rules: [], terms: [], all: [] };
+          entry.all.push(rule);
           if (rule.effect === 'allow') entry.rules.push(rule.id);
           // A condition's effect matters for the comparison, but the id of its rule does not.
           entry.terms.push(`${rule.effect} ${terms()}`);
@@ -301,25 +377,43 @@ function termsOf(access: Access, what: string): string | undefined {
 
 type OperationChange = Omit<AccessChange, 'workloads' | 'keys'>;
 
-function operationChanges(before: Access, after: Access, operation: Operation): OperationChange[] {
+function operationChanges(
+  before: Access,
+  after: Access,
+  operation: Operation,
+  compareTerms: TermComparer | undefined,
+): OperationChange[] {
   const groups = new Map<string, OperationChange & { readonly algorithms: string[] }>();
   const algorithms = algorithmsOf(operation);
   for (const algorithm of algorithms) {
     const what = `${operation} ${algorithm}`;
     const [old, now] = [termsOf(before, what), termsOf(after, what)];
-    if (old === now) continue;
-    const change = old === undefined ? 'gains' : now === undefined ? 'loses' : 'conditions';
+    const isKept = old !== undefined && now !== undefined;
+    const terms = isKept
+      ? compareTerms?.(before.allowed.get(what)!.all, after.allowed.get(what)!.all)
+      : undefined;
+    const widened = terms?.wider.length ? { widenedBy: terms.wider } : undefined;
+    if (old === now && !widened && !terms?.isNarrower) continue;
+    const change = old === undefined || widened ? 'gains' : now === undefined ? 'loses' : 'conditions';
     const denied = after.denied.get(what);
     const isTypedKey =
       now === undefined && denied === undefined && after.typed.length > 0 && operation === 'sign';
     const rules = isTypedKey
       ? after.typed
       : ((now === undefined ? denied : after.allowed.get(what)?.rules) ?? []);
-    const isConditional = now !== undefined && now !== '';
-    const name = JSON.stringify([change, rules, isConditional]);
+    const isConditional = now !== undefined && (now !== '' || terms?.isNarrower === true);
+    const name = JSON.stringify([change, rules, isConditional, widened]);
     const group = groups.get(name);
     if (group === undefined)
-      groups.set(name, { change, operation, algorithms: [algorithm], rules, isTypedKey, isConditional });
+      groups.set(name, {
+        change,
+        operation,
+        algorithms: [algorithm],
+        rules,
+        isTypedKey,
+        isConditional,
+        ...widened,
+      });
     else group.algorithms.push(algorithm);
   }
   return [...groups.values()].map((group) =>

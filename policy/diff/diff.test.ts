@@ -1,9 +1,11 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compilePolicy } from '../decide/compile.ts';
+import { readPolicyText } from '../load/policy-text.ts';
 import { PolicyReplayer } from '../replay/replay-player.ts';
 import { matchesPattern, parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
 import { diffPolicies } from './diff.ts';
+import { accessChanges } from './diff-access.ts';
 import { diffLines } from './format-diff.ts';
 import { sampleNames, sharedSampleName } from './sample-names.ts';
 
@@ -21,10 +23,15 @@ interface Rule {
 const file = (rules: readonly object[], more: object = {}): Uint8Array =>
   bytes(JSON.stringify({ version: 1, rules, ...more }));
 
+/** The wording of release 0.2.0. Approvals that it requested stay usable only while this does not change. */
 function lines(before: Uint8Array, after: Uint8Array): string[] {
   const result = diffPolicies(before, after);
   if (!result.ok) throw new Error(JSON.stringify(result.issues));
-  return diffLines(result.diff);
+  const { parts } = result.diff;
+  return diffLines({
+    parts,
+    ...accessChanges(readPolicyText(before), readPolicyText(after), parts, undefined, false),
+  });
 }
 
 const SIGNS = {

@@ -5,12 +5,18 @@ import { type PolicyText, readPolicyText } from '../load/policy-text.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
 import { type AccessChange, accessChanges } from './diff-access.ts';
 import { type PartChange, partChanges } from './diff-parts.ts';
+import { isRoleWithin } from './restrictive-change.ts';
+import { voidedRules } from './voided-rules.ts';
 
 export interface PolicyDiff {
   readonly parts: readonly PartChange[];
   readonly access: readonly AccessChange[];
   /** True if there were too many name combinations to evaluate, so `access` is incomplete. */
   readonly isCut: boolean;
+  /** The changed items, such as roles, that may grant a power that `access` does not cover. */
+  readonly otherGains?: readonly string[];
+  /** The rules under which open requests and unused approvals become void. */
+  readonly voids?: readonly string[];
 }
 
 type PolicyDiffResult =
@@ -34,5 +40,38 @@ export function diffPolicyTexts(before: PolicyText, after: PolicyText, maxPairs?
     if (loaded.issues.length > 0) return { ok: false, issues: loaded.issues };
   }
   const parts = partChanges(before.document, after.document);
-  return { ok: true, diff: { parts, ...accessChanges(before, after, parts, maxPairs) } };
+  const otherGains = parts
+    .filter((one) => mayGrant(one, before, after))
+    .map(({ part, id }) => `${part} ${id}`.trim());
+  const voids = voidedRules(before.loaded, after.loaded);
+  return { ok: true, diff: { parts, ...accessChanges(before, after, parts, maxPairs), otherGains, voids } };
+}
+
+function mayGrant({ part, id, change, fields }: PartChange, before: PolicyText, after: PolicyText): boolean {
+  if (fields.every(({ field }) => field === 'description')) return false;
+  const { governance, lifecycle, groups, maxClockDoubtMs } = after.loaded;
+  const governing = [governance, ...lifecycle.map(({ quorum }) => quorum)].flatMap(
+    (one) => one?.groups ?? [],
+  );
+  switch (part) {
+    case 'role': {
+      const [old, next] = [before, after].map(({ loaded }) => loaded.roles.find((role) => role.id === id));
+      return next !== undefined && (old === undefined || !isRoleWithin(next, old));
+    }
+    case 'governance':
+    case 'lifecycle':
+      return change !== 'added';
+    case 'group':
+      return governing.includes(id);
+    case 'approver':
+      return governing.some((group) => groups.get(group)?.includes(id));
+    case 'key':
+      return fields.some(
+        (one) => one.after?.includes('"confirmedBy"') || (one.field === 'destroyAfter' && one.before),
+      );
+    case 'clock':
+      return maxClockDoubtMs > before.loaded.maxClockDoubtMs;
+    default:
+      return part === 'weights' || (part === 'tenant' && change !== 'removed');
+  }
 }

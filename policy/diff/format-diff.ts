@@ -6,19 +6,32 @@ import type { FieldChange, PartChange } from './diff-parts.ts';
 
 const LOST_VOTES = 'open approvals lose the votes made with a removed key, and keep the others';
 
-export function diffLines({ parts, access, isCut }: PolicyDiff): string[] {
+/** Takes a passkey's `publicKey`. The caller supplies it because this module has no cryptography. */
+type Fingerprint = (publicKey: string) => string;
+
+export function diffLines(
+  { parts, access, isCut, otherGains = [], voids = [] }: PolicyDiff,
+  fingerprint?: Fingerprint,
+): string[] {
   if (parts.length === 0) return ['no difference'];
   const lines: string[] = [];
   for (const changed of parts) {
     const { change, part, id, fields } = changed;
     lines.push(`${part}${id === '' ? '' : ` ${id}`} ${change}${consequence(changed)}`);
     if (change === 'removed') continue;
-    for (const field of fields) lines.push(...fieldLines(part, field).map((line) => `  ${line}`));
+    for (const field of fields)
+      lines.push(...fieldLines(part, field, fingerprint).map((line) => `  ${line}`));
   }
-  if (access.length === 0) lines.push('nobody gains or loses anything');
+  if (access.length + otherGains.length === 0) lines.push('nobody gains or loses anything');
   for (const change of access) lines.push(accessLine(change));
   if (isCut) lines.push('the files have too many patterns: these are not all who gain or lose');
+  for (const item of otherGains) lines.push(`somebody may gain by the change to ${item}`);
+  if (voids.length > 0) lines.push(`warning: ${voidWarning(voids)}`);
   return lines;
+}
+
+export function voidWarning(rules: readonly string[]): string {
+  return `this change voids any open requests and unused approvals under ${rules.join(', ')}: they need new votes`;
 }
 
 function consequence(changed: PartChange): string {
@@ -44,14 +57,23 @@ function pathOf(publish: string | undefined): string | undefined {
   return publish === undefined ? undefined : (JSON.parse(publish) as { readonly as?: string }).as;
 }
 
-function fieldLines(part: string, { field, before, after }: FieldChange): string[] {
+function fieldLines(
+  part: string,
+  { field, before, after }: FieldChange,
+  fingerprint?: Fingerprint,
+): string[] {
   // List group members and approver keys one per line, so that reviewers notice an addition.
   if ((part === 'group' && field === 'entries') || (part === 'approver' && field === 'keys')) {
     const [old, next] = [items(before), items(after)];
     const what = part === 'group' ? '' : 'the key ';
     const lost = old.filter((item) => !next.includes(item));
+    const gains = (item: string): string[] => {
+      const { method, publicKey } = part === 'approver' ? JSON.parse(item) : ({} as Record<string, string>);
+      const digest = method === 'webauthn' && fingerprint?.(publicKey);
+      return [`gains ${what}${item}`, ...(digest ? [`  fingerprint (SHA-256 of publicKey): ${digest}`] : [])];
+    };
     return [
-      ...next.filter((item) => !old.includes(item)).map((item) => `gains ${what}${item}`),
+      ...next.filter((item) => !old.includes(item)).flatMap(gains),
       ...lost.map((item) => `loses ${what}${item}`),
       ...(part === 'approver' && lost.length > 0 ? [LOST_VOTES] : []),
     ];
@@ -88,11 +110,14 @@ function accessLine({
   rules,
   isTypedKey,
   isConditional,
+  widenedBy,
 }: AccessChange): string {
   const what = `${operation}${keys === '' ? '' : ` with ${keys}`}${algorithms.length === 0 ? '' : ` (${algorithms.join(', ')})`}`;
   const by = rules.length === 0 ? '' : `by ${rules.join(', ')}`;
   switch (change) {
     case 'gains':
+      if (widenedBy)
+        return `${workloads} gains wider ${what}, ${by}: the change to ${widenedBy.join(', ')} may allow more`;
       return `${workloads} gains ${what}, ${by}${isConditional ? ' and its conditions' : ''}`;
     case 'loses':
       if (isTypedKey) {

@@ -14,7 +14,7 @@ const file = (rules: object[], more = {}) => Buffer.from(JSON.stringify({ versio
 it.each([
   ['anyDigest', file([PLAIN], { keys: [{ id: 'e', keys: ['k'], anyDigest: true }] }), 'anyDigest: true'],
   ['finishedPayload', file([{ ...OPTED, id: 'plain' }]), '{"finishedPayload":true}'],
-  ['a payload rule beside a plain one', file([PLAIN, OPTED]), 'keeps sign-jwt with k, by plain, opted'],
+  ['a payload rule beside a plain one', file([PLAIN, OPTED]), 'gains wider sign-jwt with k, by plain, opted'],
 ])('adding %s is a permissive change that the diff shows', (_what, after, line) => {
   const before = file([PLAIN]);
   expect(possibleGain(readPolicyText(before), readPolicyText(after))).toBeDefined();

@@ -108,7 +108,7 @@ function changedFields(before: PolicyDocument, after: PolicyDocument): string[] 
   );
 }
 
-function isStricter(field: string, before: unknown, after: unknown): boolean {
+export function isStricter(field: string, before: unknown, after: unknown): boolean {
   if (before === undefined) return CONDITIONS.has(field);
   if (field !== 'limits') return false;
   // A counter's id covers every field except `max`, so changing any other field resets the count.
@@ -129,7 +129,7 @@ function isWithin(narrow: LoadedRule, wide: LoadedRule): boolean {
   );
 }
 
-function isRoleWithin(narrow: LoadedRole, wide: LoadedRole): boolean {
+export function isRoleWithin(narrow: LoadedRole, wide: LoadedRole): boolean {
   const allows = ({ methods }: LoadedRole, method: string): boolean =>
     methods.some((pattern) => roleMethodMatches(pattern, method));
   return (
@@ -164,7 +164,7 @@ function findRuleWithMoreRegions(
   );
 }
 
-function isTyped({ operations }: LoadedRule): boolean {
+export function isTyped({ operations }: LoadedRule): boolean {
   return TYPED_OPERATIONS.some((typed) => operations.includes(typed));
 }
 

@@ -65,6 +65,15 @@ class People implements ProposalApprovals {
     return { id, isApproved: this.left(id) > 0 };
   }
 
+  async isApproved({ content, requester }: ApprovalRequirement) {
+    return this.asked.some(
+      (one, i) =>
+        one.requester === requester &&
+        canonicalize(one.content) === canonicalize(content) &&
+        this.left(`a-${i + 1}`) > 0,
+    );
+  }
+
   async take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     this.taken++;
     const { id } = await this.ask(petition);

@@ -71,6 +71,10 @@ class Signers implements ProposalApprovals {
     return { id, isApproved: this.unused.has(id) };
   }
 
+  async isApproved({ content }: ApprovalRequirement) {
+    return this.unused.has(this.#ids.get(JSON.stringify(content)) ?? '');
+  }
+
   async take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     const { id } = await this.ask(petition);
     if (!this.unused.delete(id)) throw new Failure('APPROVAL_REQUIRED', 'approvals are missing');

@@ -18,6 +18,7 @@ import type { OperatorMethods } from './operator-methods.ts';
 
 export interface PolicyVersions {
   readonly current: Pick<PolicySet, 'hash'>;
+  readonly voidWarning?: string | undefined;
   /** Returns the errors and warnings for a candidate policy, checked against the names that this broker knows. */
   check(content: Uint8Array, file: string): Promise<PolicyCheck>;
   /** Reloads the policy file. @throws Failure listing the file's errors */
@@ -108,7 +109,7 @@ export function servePolicies(
 
   serve('Admin', 'ReloadPolicy', async (_request, permission) => {
     const { value, leafIndex } = await change(permission, {}, () => policies().reload());
-    return { policyHash: value.hash, log: position(leafIndex) };
+    return { policyHash: value.hash, warning: policies().voidWarning, log: position(leafIndex) };
   });
 
   serve<GetPolicyRequest__Output>('Admin', 'GetPolicy', async ({ policyHash }) => {

@@ -8,6 +8,7 @@ import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { loadCases, MAX_CASES_BYTES, runCases } from '../../../policy/replay/cases.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
 import { readFileBytes } from '../input/files.ts';
 import { policyOf } from '../input/policy-file.ts';
 import { jsonOption } from '../shared/connection.ts';
@@ -73,7 +74,7 @@ function addDiff(policy: Command, context: CliContext): void {
         after: { file: next },
       });
       if (!result.ok) throw invalidFileError(result.issues[0]?.file ?? next, result.issues);
-      const text = diffLines(result.diff)
+      const text = diffLines(result.diff, passkeyFingerprint)
         .map((line) => `${printable(line)}\n`)
         .join('');
       await write(context.stdout, flags.json === true ? json(result.diff) : text);

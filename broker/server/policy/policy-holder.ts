@@ -40,7 +40,7 @@ import {
   writePolicyFile,
 } from './history.ts';
 import { profileFindings } from './profile-check.ts';
-import { policyApprovalRequirement } from './proposal.ts';
+import { type PolicyApprovals, preferApprovedWording } from './proposal.ts';
 import { compileInSlices, compileWhileServing, type PolicyReadResult, readPolicy } from './reader.ts';
 
 interface PolicyHolderOptions {
@@ -58,7 +58,7 @@ interface PolicyHolderOptions {
   /** Keys that have different material on each of their tokens. */
   readonly severalKeys?: (() => readonly PerTokenKeys[]) | undefined;
   /** Provides the approvals that governance requires. Without it, a governed policy cannot change. */
-  readonly approvals?: (() => ProposalApprovals | undefined) | undefined;
+  readonly approvals?: (() => PolicyApprovals | undefined) | undefined;
   /** A policy precompiled by the new process during an upgrade. Used if it turns out to be the active one. */
   readonly compiled?: CompiledPolicy | undefined;
   readonly shared?: SharedStart | undefined;
@@ -108,6 +108,7 @@ export class PolicyHolder {
   /** The last activation in the audit log. It differs from `#policy` if writing the file failed afterwards. */
   #recorded: KnownPolicy | undefined;
   #seenHash: string;
+  #voided: { readonly hash: string; readonly warning: string | undefined } | undefined;
   /** Hash of the cluster-wide policy, or undefined on a standalone broker. */
   #clusterHash: string | undefined;
   /** Hash of the previous policy. A file that still contains it may be overwritten with the cluster's policy. */
@@ -269,6 +270,11 @@ export class PolicyHolder {
     return this.#replaceBy(bytes, hash, '', async () => undefined);
   }
 
+  /** What activating the current policy voided. It is kept because the file watcher usually precedes `policy reload`. */
+  get voidWarning(): string | undefined {
+    return this.#voided?.hash === this.#policy.hash ? this.#voided.warning : undefined;
+  }
+
   readFile(): Promise<Uint8Array> {
     return readPolicyFile(this.#options.file).catch(rethrowAsInvalidRequest);
   }
@@ -362,7 +368,7 @@ export class PolicyHolder {
       }
       const reading = await this.#read(bytes, this.#policy.hash);
       const policy = await compileInSlices(reading.loaded, hash).catch(rethrowAsInvalidRequest);
-      const governed = this.#approvalRequirement(policy, reading, by);
+      const governed = await this.#approvalRequirement(policy, reading, by);
       // An approval that was already granted is returned without being consumed.
       const { id, isApproved } =
         governed === undefined
@@ -490,7 +496,7 @@ export class PolicyHolder {
     const reading = await this.#read(bytes, before);
     const { loaded, differences } = reading;
     const policy = await compileInSlices(loaded, hash);
-    const governed = this.#approvalRequirement(policy, reading, by);
+    const governed = await this.#approvalRequirement(policy, reading, by);
     for (const warning of loaded.warnings)
       this.#options.log('warn', 'warning in the new policy', { what: formatSourceIssue(warning) });
     const approval = await governed?.approvals.take(governed.petition);
@@ -523,6 +529,8 @@ export class PolicyHolder {
     }
     this.#enforce(policy);
     this.#options.log('info', 'policy activated', { hash, rules: policy.ruleCount });
+    this.#voided = { hash, warning: reading.voidWarning };
+    if (reading.voidWarning) this.#options.log('warn', reading.voidWarning, { hash });
     return policy;
   }
 
@@ -552,23 +560,18 @@ export class PolicyHolder {
   }
 
   /** @throws Failure BUSY if approvals are unavailable; REQUEST_INVALID if the differences cannot be computed */
-  #approvalRequirement(
+  async #approvalRequirement(
     policy: PolicySet,
-    { isCompared, differences }: PolicyReadResult,
+    { isCompared, differences, formerDifferences }: PolicyReadResult,
     by: string,
-  ): { readonly petition: ApprovalRequirement; readonly approvals: ProposalApprovals } | undefined {
+  ): Promise<{ readonly petition: ApprovalRequirement; readonly approvals: ProposalApprovals } | undefined> {
     const allowance = quorumForPolicyChange(this.#policy, policy);
     if (allowance === undefined) return undefined;
     if (!isCompared) throw new Failure('REQUEST_INVALID', CANNOT_COMPARE_MESSAGE);
     const approvals = this.#options.approvals?.();
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
-    const petition = policyApprovalRequirement({
-      by,
-      before: this.#policy.hash,
-      after: policy.hash,
-      differences,
-      allowance,
-    });
+    const change = { by, before: this.#policy.hash, after: policy.hash, differences, allowance };
+    const petition = await preferApprovedWording(change, formerDifferences, approvals);
     return { petition, approvals };
   }
 

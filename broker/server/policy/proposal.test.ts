@@ -13,6 +13,7 @@ import {
   UNGOVERNED,
 } from '../../../test/fakes/governance-fixture.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
+import { policyApprovalRequirement } from './proposal.ts';
 
 const THREE = policy('sign, mac');
 
@@ -26,6 +27,39 @@ test('N16: who is to agree to another policy is told why it is proposed', async 
   const held = await fixture.open();
   await held.propose(Buffer.from(TWO), ALICE, 'payments verifies its own signatures');
   expect(fixture.people.asked).toMatchObject([{ why: 'payments verifies its own signatures' }]);
+});
+
+test('shows approvers a widened term, and still activates a change approved in the words of 0.2.0', async () => {
+  const held = await fixture.open();
+  const wider = `${ONE}keys: [{ id: any, keys: ["k"], anyDigest: true }]\n`;
+  await propose(held, wider);
+  const [{ content, allowance }] = fixture.people.asked;
+  expect(content.text).toContain('gains wider sign');
+  const differences = [
+    'key any added',
+    '  keys: ["k"]',
+    '  anyDigest: true',
+    'nobody gains or loses anything',
+  ];
+  const { id } = await fixture.people.ask(
+    policyApprovalRequirement({
+      by: ALICE,
+      before: hashOf(ONE),
+      after: hashOf(wider),
+      differences,
+      allowance,
+    }),
+  );
+  fixture.people.approve(id);
+  expect((await held.activate(hashOf(wider), ALICE)).hash).toBe(hashOf(wider));
+});
+
+test('still knows at a reload what the last change voided', async () => {
+  const held = await fixture.open();
+  fixture.people.approve((await propose(held, UNGOVERNED)).approval);
+  await held.activate(hashOf(UNGOVERNED), ALICE);
+  await held.reload();
+  expect(held.voidWarning).toMatch(/voids any open requests .* under .*governance/);
 });
 
 describe('another policy', () => {

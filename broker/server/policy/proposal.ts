@@ -2,13 +2,19 @@
 
 import { hash } from 'node:crypto';
 import type { ApprovalContent } from '../../approvals/request/approval-request.ts';
-import type { ApprovalRequirement } from '../../approvals/request/approval-requirement.ts';
+import type {
+  ApprovalRequirement,
+  Approvals,
+  ProposalApprovals,
+} from '../../approvals/request/approval-requirement.ts';
 
 /** Size limit as JSON. Longer text becomes an attachment to the approval request. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 const MAX_ATTACHED_BYTES = 1024 * 1024;
 export const POLICY_ACTIVATE = 'policy.activate';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
+
+export type PolicyApprovals = ProposalApprovals & Pick<Approvals, 'isApproved'>;
 
 export function policyApprovalRequirement(change: {
   /** SPIFFE ID of the proposer. */
@@ -29,6 +35,17 @@ export function policyApprovalRequirement(change: {
     allowance,
     catalogEntry: '',
   };
+}
+
+/** Keeps an approval usable that was requested from release 0.2.0, which words the same change differently. */
+export async function preferApprovedWording(
+  change: Parameters<typeof policyApprovalRequirement>[0],
+  formerDifferences: readonly string[] | undefined,
+  approvals: PolicyApprovals,
+): Promise<ApprovalRequirement> {
+  const former =
+    formerDifferences && policyApprovalRequirement({ ...change, differences: formerDifferences });
+  return former && (await approvals.isApproved(former)) ? former : policyApprovalRequirement(change);
 }
 
 export function changeHeading(before: string, after: string): string {

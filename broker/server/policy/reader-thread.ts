@@ -3,9 +3,11 @@
 import { serialize } from 'node:v8';
 import { parentPort, workerData } from 'node:worker_threads';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
-import { diffLines } from '../../../policy/diff/format-diff.ts';
+import { accessChanges } from '../../../policy/diff/diff-access.ts';
+import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
 import { possibleGain } from '../../../policy/diff/restrictive-change.ts';
 import { type PolicyText, readPolicyText } from '../../../policy/load/policy-text.ts';
+import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
 import { profileFindings } from './profile-check.ts';
 import type { PackedReadResult, PolicyReadResult, PolicyToRead } from './reader.ts';
 
@@ -44,9 +46,14 @@ function compared(old: Uint8Array, next: PolicyText): Omit<PolicyReadResult, 'lo
   if (!result.ok)
     return { isCompared: false, differences: ['the policy before is not one that this version reads'] };
   const gain = asksForGain === true ? possibleGain(inForce, next) : undefined;
+  const { parts, voids = [] } = result.diff;
   return {
     isCompared: true,
-    differences: diffLines(result.diff),
+    differences: diffLines(result.diff, passkeyFingerprint),
+    ...(voids.length > 0 && { voidWarning: voidWarning(voids) }),
+    ...(inForce.loaded.governance && {
+      formerDifferences: diffLines({ parts, ...accessChanges(inForce, next, parts, MAX_PAIRS, false) }),
+    }),
     ...(gain === undefined ? {} : { possibleGain: gain }),
   };
 }

@@ -28,6 +28,9 @@ export interface PolicyReadResult {
   readonly isCompared: boolean;
   /** Human-readable lines. Empty if there is no previous policy. */
   readonly differences: readonly string[];
+  /** Under governance, the lines that release 0.2.0 has approvers sign for the same change. */
+  readonly formerDifferences?: readonly string[];
+  readonly voidWarning?: string;
   /** Access that the change may grant. With `asksForGain` and `isCompared`, its absence proves that there is none. */
   readonly possibleGain?: string;
 }

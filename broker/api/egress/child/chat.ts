@@ -42,9 +42,9 @@ export function readChatUrl(text: string, allowsLoopbackHttp: boolean): string {
 
 export function chatMessage(format: ChatDestination['format'], { type, data }: Notification): object {
   const { url, approvals, needed, approval, origin, ...rest } = data;
-  if (rest['operation'] === '*') rest['operation'] = 'standing grant';
+  const grant = rest['operation'] === '*' && { operation: 'standing grant' };
   const votes = needed !== undefined && `${approvals} of ${needed}`;
-  const lines = Object.entries({ ...rest, votes, approval, origin })
+  const lines = Object.entries({ ...rest, ...grant, votes, approval, origin })
     .filter(([, value]) => value !== undefined && value !== '' && value !== false)
     .map(([name, value]) => `${labelOf(name)}: ${value === true ? 'yes' : value}`)
     .map((line) => cut(line.replace(/[\s\p{C}]+/gu, ' '), MAX_LINE_LENGTH));

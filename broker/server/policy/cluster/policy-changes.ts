@@ -19,7 +19,7 @@ import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { firstDifferences } from '../activations.ts';
 import { policyHash } from '../history.ts';
 import { type PolicyProposal, rethrowAsInvalidRequest } from '../policy-holder.ts';
-import { policyApprovalRequirement } from '../proposal.ts';
+import { type PolicyApprovals, preferApprovedWording } from '../proposal.ts';
 import { compileInSlices } from '../reader.ts';
 import type { VerifiedActivations } from './chain.ts';
 import { activeStage, type PolicyFollower, type PolicyFollowerOptions } from './policy-follower.ts';
@@ -28,7 +28,7 @@ import { activatedText, compressPolicy } from './texts.ts';
 
 export interface ClusterPolicyChangesOptions extends PolicyFollowerOptions {
   /** Returns undefined until the approval service has started. */
-  readonly approvals: () => ProposalApprovals | undefined;
+  readonly approvals: () => PolicyApprovals | undefined;
   readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
 }
 
@@ -167,14 +167,13 @@ export class ClusterPolicyChanges {
     if (allowance === undefined) return { differences, gain, governed: undefined };
     const approvals = this.#options.approvals();
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
-    const shown = isAtOnce && gain !== undefined ? [AT_ONCE, ...differences] : differences;
-    const petition = policyApprovalRequirement({
-      by,
-      before: inForce.hash,
-      after: hash,
-      differences: shown,
-      allowance,
-    });
+    const heading = isAtOnce && gain !== undefined ? [AT_ONCE] : [];
+    const shown = [...heading, ...differences];
+    const petition = await preferApprovedWording(
+      { by, before: inForce.hash, after: hash, differences: shown, allowance },
+      reading.formerDifferences && [...heading, ...reading.formerDifferences],
+      approvals,
+    );
     return { differences: shown, gain, governed: { petition, approvals } };
   }
 

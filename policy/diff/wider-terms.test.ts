@@ -1,0 +1,95 @@
+import { expect, it } from 'vitest';
+import { diffPolicies } from './diff.ts';
+import { diffLines } from './format-diff.ts';
+
+const X = ['11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo', '8cX41WaGXcaVRbp4OU-ue2sWEOvCxRPfvsVB1ZDwVlg'];
+const person = (id, x) => ({
+  id,
+  keys: [{ method: 'jws', publicKey: JSON.stringify({ kty: 'OKP', crv: 'Ed25519', x }) }],
+});
+const [ann, bob] = [person('ann', X[0]), person('bob', X[1])];
+const RULE = { id: 'r', workloads: ['spiffe://example.org/ci'], keys: ['k/*'], operations: ['sign'] };
+const DENY = { ...RULE, id: 'd', effect: 'deny', when: 'request.bytes > 9' };
+const rule = (terms = {}, ...others) => ({ rules: [{ ...RULE, ...terms }, ...others] });
+const quorum = (terms = {}, ...others) =>
+  rule({ quorum: { approvals: 1, of: 'g', within: '1h', ...terms } }, ...others);
+const WEB = {
+  id: 'web',
+  issuer: 'self',
+  names: { dns: ['*.dev.example.org'] },
+  validity: { max: '1d' },
+  keyUsage: ['digitalSignature'],
+};
+const profile = (terms = {}, ...others) => ({
+  ...rule({ operations: ['sign-certificate'] }),
+  certificateProfiles: [{ ...WEB, ...terms }, ...others],
+});
+const keyTerms = (terms) => ({ ...rule(), keys: [{ id: 'e', keys: ['k/one'], ...terms }] });
+const limit = (max) => rule({ limits: [{ max, per: '1d', by: 'key' }] });
+const jwt = (terms) => rule({ operations: ['sign-jwt'], jwt: terms });
+const linked = { ...ann, alsoActsAs: [{ issuer: 'github', claim: 'actor_id', value: '1' }] };
+
+function diff(...policies) {
+  const people = { version: 1, approvers: [ann, bob], groups: { g: ['ann', 'bob'] } };
+  const result = diffPolicies(...policies.map((one) => Buffer.from(JSON.stringify({ ...people, ...one }))));
+  expect(result.issues).toBeUndefined();
+  return result.diff;
+}
+
+it.each([
+  ['profiles.web.names.dns', profile(), profile({ names: { dns: ['**.example.org'] } })],
+  ['profiles.web.validity.max', profile(), profile({ validity: { max: '90d' } })],
+  ['profiles.web.wildcards', profile({ wildcards: false }), profile({ wildcards: true })],
+  ['profiles.more', profile(), profile({}, { ...WEB, id: 'more' })],
+  ['quorum', quorum(), rule()],
+  ['quorum.approvals', quorum({ approvals: 2 }), quorum()],
+  ['quorum.uses', quorum(), quorum({ uses: 5 })],
+  ['quorum.bind', quorum({ bind: ['sha', 'run_id'] }), quorum({ bind: ['sha'] })],
+  ['quorum.bind', quorum({ bind: ['sha'] }), quorum()],
+  ['quorum.covers', quorum(), quorum({ covers: 'rule' })],
+  ['quorum.of.bob', { ...quorum(), groups: { g: ['ann'] } }, quorum()],
+  ['quorum.of.ann.alsoActsAs', { ...quorum(), approvers: [linked, bob] }, quorum()],
+  ['quorum.covers', quorum(), quorum({ covers: 'manifest' })],
+  ['statements', rule({ statements: [{ issuer: 'build', subject: 'request.digest' }] }), rule()],
+  ['limits', limit(5), limit(50)],
+  ['jwt.audiences', jwt({ audiences: ['api-1'] }), jwt({ audiences: ['api-*'] })],
+  ['jwt.maxLifetime', jwt({ maxLifetime: '5m' }), jwt(undefined)],
+  ['anyDigest', rule(), keyTerms({ anyDigest: true })],
+  ['residency', keyTerms({ residency: 'eu' }), rule()],
+  ['deny rule d', rule({}, DENY), rule()],
+])('counts a wider %s as a gain, and the reverse as other conditions', (term, narrow, wide) => {
+  expect(diff(narrow, wide).access).toMatchObject([{ change: 'gains', widenedBy: [term] }]);
+  expect(diff(wide, narrow).access).toMatchObject([{ change: 'conditions' }]);
+});
+
+it('does not conclude that nobody gains when a role grows', () => {
+  const role = (...methods) => ({ roles: [{ id: 'a', members: RULE.workloads, allow: { methods } }] });
+  const [narrow, wide] = [role('Audit.*'), role('Audit.*', 'Admin.GetStatus')];
+  expect(diffLines(diff(narrow, wide)).slice(2)).toEqual(['somebody may gain by the change to role a']);
+  expect(diff(wide, narrow).otherGains).toEqual([]);
+});
+
+it('ignores a profile that the rule does not allow', () => {
+  const named = rule({ operations: ['sign-certificate'], certificate: { profiles: ['web'] } });
+  expect(
+    diff({ ...profile(), ...named }, { ...profile({}, { ...WEB, id: 'more' }), ...named }).access,
+  ).toEqual([]);
+});
+
+it.each([
+  ['a changed quorum', quorum({ within: '2h' }), ['r']],
+  ['a removed rule', { rules: [] }, ['r']],
+  ['a changed group', { ...quorum(), groups: { g: ['ann'] } }, ['r']],
+  ['a deny rule for the key', quorum({}, { ...DENY, operations: ['verify'] }), ['r']],
+  [
+    'typed signing with the key',
+    quorum({}, { ...RULE, id: 't', keys: ['k/one'], operations: ['sign-jwt'] }),
+    ['r'],
+  ],
+  ['a deny rule for another key', quorum({}, { ...DENY, keys: ['other'] }), []],
+  ['a description', { rules: [{ ...quorum().rules[0], description: 'new' }] }, []],
+])('says whether %s voids open requests', (_what, after, voids) => {
+  const result = diff(quorum(), after);
+  expect(result.voids).toEqual(voids);
+  expect(diffLines(result).join().includes('voids')).toBe(voids.length > 0);
+});
