@@ -29,6 +29,7 @@ beforeAll(async () => {
     await admin.admin('CreateKey', {
       key: `release/${algorithm.toLowerCase()}`,
       purpose: 'sign',
+      tokens: ['a'],
       algorithms: [algorithm],
     });
 });
