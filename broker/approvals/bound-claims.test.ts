@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Quorum } from '../../policy/quorum.ts';
 import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
 import { ApprovalFixture, failureOf, petition } from '../../test/fakes/approval-fixture.ts';
+import { createPageApprovals } from '../api/console/server/page-approvals.ts';
 import { contentForApprovers } from '../keyuse/content-for-approvers.ts';
 import { renderApprovalRequest } from './request/approval-request.ts';
 import { claimSetsOf } from './request/verified-claims.ts';
@@ -122,6 +123,15 @@ describe('an approver who is linked to a claim', () => {
     const id = await fixture.ask(petition('release', { claimSets: claimSetsOf(attested) }));
     await fixture.restart();
     expect((await failureOf(fixture.approve(id, 0))).message).toContain(message);
+    const pages = createPageApprovals({
+      service: fixture.service,
+      policy: () => fixture.policy,
+      isFrozen: () => false,
+    });
+    expect(await pages.get({ approver: 'alice' }, id)).toMatchObject({
+      canApprove: false,
+      whyNot: expect.stringContaining(message),
+    });
   });
 
   it("can vote for another issuer's account with the same value", async () => {

@@ -14,7 +14,7 @@ import {
   type VoteSignature,
 } from '../request/approval-request.ts';
 import { decodeQuorumColumn } from '../request/opening-facts.ts';
-import { claimsForApprovers } from '../request/verified-claims.ts';
+import { type ClaimSet, claimsForApprovers } from '../request/verified-claims.ts';
 import { type CastVote, voteKeyOf } from '../signatures/tally.ts';
 
 export interface ApprovalView {
@@ -42,6 +42,8 @@ export interface ApprovalView {
   readonly why: string;
   /** The opening request's recorded claims and measurements. Only those in `act.bound` are signed. */
   readonly claims?: Readonly<Record<string, string>> | undefined;
+  /** The same claims by issuer, which show whose run it is. */
+  readonly claimSets?: readonly ClaimSet[];
   /** A bare digest, in hex. Viewers check it against the signed hash. */
   readonly digest?: string | undefined;
   /** RFC 3339. */
@@ -86,7 +88,7 @@ export function viewOf(
     approvals: counting.length,
     used: row.used,
     why: row.why,
-    ...(facts && { claims: claimsForApprovers(facts.claimSets), digest: facts.digest }),
+    ...(facts && { claims: claimsForApprovers(facts.claimSets), ...facts }),
     openedAt: new Date(row.openedAt).toISOString(),
     reason: row.reason,
     closedBy: row.closedBy,

@@ -100,6 +100,8 @@ rules:
       log: { origin: 'example.org/log', leafIndex: 7 },
     });
     expect((await shell.run(['policy', 'reload'])).out).toBe('policy:    sha256:22\nlog entry: 7\n');
+    shell.answers('ReloadPolicy', { policyHash: 'sha256:22', warning: 'this change voids requests' });
+    expect((await shell.run(['policy', 'reload'])).out).toMatch(/warning: +this change voids requests/);
     shell.broker.answers.set('ReloadPolicy', () => {
       throw refusal('REQUEST_INVALID', 'no', 'policy.yaml:3:1: unknown key');
     });

@@ -271,14 +271,18 @@ function addReload(policy: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile policy reload\n')
     .action(async (flags: ConnectionFlags) => {
-      const { policyHash, log } = await withControlClient(context, flags, (client) =>
+      const { policyHash, warning, log } = await withControlClient(context, flags, (client) =>
         client.admin('ReloadPolicy', {}),
       );
       const text = fields([
         ['policy', policyHash],
         ['log entry', log?.leafIndex],
+        ['warning', warning],
       ]);
-      await write(context.stdout, flags.json === true ? json({ policyHash, log }) : text);
+      await write(
+        context.stdout,
+        flags.json === true ? json({ policyHash, log, ...(warning && { warning }) }) : text,
+      );
     });
   withConnection(command, context);
 }

@@ -49,7 +49,12 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
     if (view.state !== 'open') return { canApprove: false };
     const context = { policy: policy(), isFrozen, isBrokerHeldKey: () => false };
     const reason =
-      checkApproverEligibility(approver, view.quorum, view.act, context) ??
+      checkApproverEligibility(
+        approver,
+        view.quorum,
+        { ...view.act, claimSets: view.claimSets ?? [] },
+        context,
+      ) ??
       (view.quorum.methods.includes('webauthn')
         ? undefined
         : 'must use the command line, because the rule does not accept passkeys');

@@ -5,9 +5,11 @@ import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _l
 export interface ReloadPolicyResponse {
   'policyHash'?: (string);
   'log'?: (_lastmile_v1_LogPosition | null);
+  'warning'?: (string);
 }
 
 export interface ReloadPolicyResponse__Output {
   'policyHash': (string);
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'warning': (string);
 }
