@@ -46,7 +46,6 @@ import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
 import { hostOfPeer } from '../../policy/names/peer-address.ts';
 import { describeRuleDenial } from '../../policy/replay/explain.ts';
 import { claimSetsOf } from '../approvals/request/verified-claims.ts';
-import { markOpened } from '../approvals/withdrawal.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import type { Attempt, AuditLog, DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
 import { isRetryableAdapterError, toFailure } from '../common/errors/adapter-failure.ts';
@@ -103,6 +102,7 @@ import {
   permittedUseEntry,
   withEarlierAttempts,
 } from './use-entry.ts';
+import { markOpened } from './withdrawal.ts';
 
 /** Operations that take no key name, because they cover every key that the caller may use. */
 const KEYLESS_OPERATIONS: ReadonlySet<string | undefined> = new Set(['list-keys', 'watch-keys']);

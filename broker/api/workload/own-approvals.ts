@@ -2,9 +2,9 @@
 
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
-import { actorOf, isRequester } from '../../approvals/withdrawal.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
+import { actorOf, isRequester } from '../../keyuse/withdrawal.ts';
 import type { KeyUseHandlers } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 

@@ -1,12 +1,12 @@
 /** Decides whose approval requests a caller may list and withdraw. */
 
+import type { Actor } from '../approvals/audit/approval-entries.ts';
+import type { ApprovalRequest } from '../approvals/request/approval-request.ts';
+import { bindClaims, boundNames, claimSetsOf } from '../approvals/request/verified-claims.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Caller } from '../identity/caller.ts';
 import { actsFor, identityFacts } from '../identity/caller-facts.ts';
-import type { Actor } from './audit/approval-entries.ts';
-import type { ApprovalRequest } from './request/approval-request.ts';
-import { bindClaims, boundNames, claimSetsOf } from './request/verified-claims.ts';
 
 /** All runs of a pipeline share a SPIFFE ID, so a bound request also needs its claims. */
 export function isRequester(caller: Caller, { requester, onBehalfOf, bound }: ApprovalRequest): boolean {
