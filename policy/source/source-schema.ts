@@ -150,6 +150,8 @@ function describe(value: unknown): string {
   if (value === null) return 'empty';
   if (Array.isArray(value)) return 'a list';
   if (typeof value === 'object') return 'a mapping';
+  // A URL can be a credential.
+  if (typeof value === 'string' && value.startsWith('https://')) return 'a URL';
   if (typeof value === 'string') return `the text ${quoteSource(value)}`;
   return `${typeof value === 'boolean' ? '' : 'the number '}${String(value)}`;
 }

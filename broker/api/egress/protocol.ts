@@ -43,7 +43,7 @@ export const EgressFrame = {
   CallFailed: 13,
 } as const;
 
-export interface WebhookDestination {
+interface WebhookDestination {
   readonly kind: 'webhook';
   readonly name: string;
   readonly events: readonly NotificationType[];

@@ -132,6 +132,10 @@ describe('who is told', () => {
     },
   );
 
+  it('does not quote a URL in place of the chat settings', () => {
+    expect(refused(BASE + WEBHOOK, /webhook:.*/, 'chat: https://a.example/s3cret')).toContain('is a URL (');
+  });
+
   it('has one name each', () => {
     const twice = `${WEBHOOK}    - { name: chat, hook: [/bin/true] }\n`;
     expect(refusals(() => parsed(BASE + twice))).toContain('another destination is named');

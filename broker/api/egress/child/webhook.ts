@@ -8,7 +8,7 @@ import { DeliveryError, reasonOf, retryAfter } from './outbound/delivery-error.t
 
 export type Secret = Uint8Array;
 
-export interface Endpoint {
+interface Endpoint {
   readonly url: string;
   readonly ca: string | undefined;
   readonly timeoutMs: number;
