@@ -14,7 +14,13 @@ import type { AppraisedEvidence } from '../names/attested.ts';
 import type { Quorum } from '../quorum.ts';
 import { contextGaps } from '../rule/context-terms.ts';
 import { describeQuorum } from '../rule/describe-quorum.ts';
-import { identityGaps, type StatementTerm, selectStatement, statementsFrom } from '../rule/identity-terms.ts';
+import {
+  identityGaps,
+  NO_PROOF,
+  type StatementTerm,
+  selectStatement,
+  statementsFrom,
+} from '../rule/identity-terms.ts';
 import { type ReadSources, readSources } from '../rule/read-sources.ts';
 import { typedGaps } from '../rule/typed-rule.ts';
 import {
@@ -174,6 +180,20 @@ export class DynamicTermsEvaluator {
         guards.push({ id: guard.id, kind: guard.kind, value: result.value });
     }
     return gaps;
+  }
+
+  /** Returns the terms that the caller can fix, unless the rule would fail even with them fixed. */
+  advice(view: EvaluationContext): readonly string[] {
+    const fixable = this.callerGaps(view);
+    if (fixable.length === 0 || view.circumstances === undefined) return fixable;
+    // Other evidence can change an expression that reads the identity. Expressions cannot read a proof or the context.
+    const { when = '', guards } = this.#parts;
+    const mayChange =
+      fixable.some((gap) => gap !== NO_PROOF && !gap.startsWith('context ')) &&
+      /\b(claims|evidence|subject)\b/.test([when, ...guards.map(({ expression }) => expression)].join());
+    const isFixable = (gap: string): boolean =>
+      fixable.includes(gap) || (mayChange && /^(condition|guard) /.test(gap));
+    return this.gaps(view, [], true).every(isFixable) ? fixable : [];
   }
 
   /** Returns the unmet terms that the caller may see and can fix: those on its identity and its context. */

@@ -62,14 +62,14 @@ export function evaluatePlan(
   }
   const [first] = alternatives;
   if (first === undefined) {
-    const gaps = allows.flatMap(
-      ({ id, dynamic }) => dynamic?.callerGaps(view).map((gap) => ({ id, gap })) ?? [],
-    );
-    if (gaps.length === 0) return defaultDeny;
+    const gaps = allows.flatMap(({ id, dynamic }) => dynamic?.advice(view).map((gap) => ({ id, gap })) ?? []);
+    // The SDK then retries with a proof, so the denial that it reports has only the remaining causes.
+    const lacksProof = allows.some(({ dynamic }) => dynamic?.callerGaps(view).includes(NO_PROOF));
+    if (gaps.length === 0) return lacksProof ? { ...defaultDeny, lacksProof } : defaultDeny;
     // Put a missing proof first, so that truncation never drops it.
     gaps.sort((a, b) => Number(b.gap === NO_PROOF) - Number(a.gap === NO_PROOF));
     const missing = gaps.slice(0, MAX_MISSING).map(({ id, gap }) => `rule ${id}: ${gap}`);
-    return { ...defaultDeny, missing, lacksProof: gaps[0]?.gap === NO_PROOF };
+    return { ...defaultDeny, missing, lacksProof };
   }
   return {
     effect: 'allow',

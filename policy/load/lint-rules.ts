@@ -8,6 +8,7 @@ import { matchesPattern, type Pattern, patternCovers, patternsOverlap } from '..
 import { dayOfInstant, opensWithin } from '../rule/windows.ts';
 import type { Report } from '../source/report.ts';
 import { quoteSource } from '../source/source-issue.ts';
+import { contentOverlaps } from './content-overlap.ts';
 import type { LoadedRule } from './load-rule.ts';
 
 export interface KnownNames {
@@ -60,6 +61,7 @@ export function lintRules(rules: readonly LoadedRule[], context: LintContext): v
     if (rule.dynamic !== undefined) {
       warnOfTimes(rule, context);
       warnOfLimits(rule, context.report);
+      warnOfDryRun(rule, context);
     }
     if (rule.effect === 'deny') continue;
     const path = ['rules', rule.index, 'id'];
@@ -101,12 +103,30 @@ function warnOfQuorumBypass(
 ): void {
   for (const rule of approved) {
     const bypass = rules.find(
-      (other) => other.effect === 'allow' && other.dynamic?.quorum === undefined && rulesOverlap(rule, other),
+      (other) =>
+        other.effect === 'allow' &&
+        other.dynamic?.quorum === undefined &&
+        rulesOverlap(rule, other) &&
+        contentOverlaps(rule, other),
     );
     if (bypass === undefined) continue;
     report.warn(
       ['rules', rule.index, 'quorum'],
       `the rule \`${bypass.id}\` bypasses the quorum of the rule \`${rule.id}\`: it allows some of the same requests without approval`,
+    );
+  }
+}
+
+/** A credential that is signed during a dry run is real, and can outlive it. */
+function warnOfDryRun({ id, index, dynamic }: LoadedRule, { now = 0, report }: LintContext): void {
+  if (dynamic?.observeUntil === undefined || dynamic.observeUntil <= now) return;
+  for (const [name, constraints] of Object.entries(dynamic.typed)) {
+    if (constraints === undefined) continue;
+    const what =
+      name === 'ssh' ? 'certificates for any principal, including root' : 'content that violates them';
+    report.warn(
+      ['rules', index, 'mode'],
+      `\`mode: observe\` lifts the \`${name}\` constraints of the rule \`${id}\`: until the dry run ends, it signs ${what}`,
     );
   }
 }

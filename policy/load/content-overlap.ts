@@ -1,0 +1,49 @@
+/** Decides whether two rules can allow the same content at the same time. */
+
+import { matchesText } from '../names/text-pattern.ts';
+import type { Operation } from '../operations.ts';
+import type { TypedConstraints } from '../rule/typed-rule.ts';
+import type { LoadedRule } from './load-rule.ts';
+
+/** Undefined allows any value. */
+type Globs = readonly string[] | undefined;
+
+/** For each operation, the lists that all of its content must match. */
+const REQUIRED: { readonly [name in Operation]?: (typed: TypedConstraints) => Globs[] } = {
+  'sign-jwt': ({ jwt }) => [jwt?.issuers, jwt?.subjects, jwt?.audiences, jwt?.types],
+  'sign-certificate': ({ certificate }) => [certificate?.profiles],
+  'sign-dsse': ({ dsse }) => [dsse?.payloadTypes, dsse?.predicateTypes, dsse?.subjects],
+  'sign-ssh-certificate': ({ ssh }) => [
+    ssh?.principals,
+    ssh?.types ?? ['user'],
+    // A certificate has a critical option exactly if the rule lists it.
+    ...['force-command', 'source-address', 'verify-required'].map((name) => {
+      const listed = ssh?.criticalOptions?.filter((option) => option.split('=')[0] === name) ?? [];
+      return listed.length === 0 ? [''] : listed.map((option) => (option === name ? `${name}=` : option));
+    }),
+  ],
+};
+
+/** False only if the rules' validity periods or content constraints exclude each other. */
+export function contentOverlaps(a: LoadedRule, b: LoadedRule): boolean {
+  if (endsBefore(a, b) || endsBefore(b, a)) return false;
+  return a.operations.some((operation) => {
+    const [ours, theirs] = [a, b].map(({ dynamic }) => REQUIRED[operation]?.(dynamic?.typed ?? {}) ?? []);
+    return b.operations.includes(operation) && ours!.every((globs, i) => listsOverlap(globs, theirs![i]));
+  });
+}
+
+function endsBefore({ dynamic: a }: LoadedRule, { dynamic: b }: LoadedRule): boolean {
+  return (a?.schedule.notAfter ?? Number.POSITIVE_INFINITY) <= (b?.schedule.notBefore ?? 0);
+}
+
+function listsOverlap(a: Globs, b: Globs): boolean {
+  return a === undefined || b === undefined || a.some((one) => b.some((other) => globsOverlap(one, other)));
+}
+
+function globsOverlap(a: string, b: string): boolean {
+  if (!a.includes('*') || !b.includes('*')) return matchesText(a, b) || matchesText(b, a);
+  // Each side's wildcards can absorb the other's inner parts, so only the ends can conflict.
+  const [x, y] = [a.split('*'), b.split('*')];
+  return (a.startsWith(y[0]!) || b.startsWith(x[0]!)) && (a.endsWith(y.at(-1)!) || b.endsWith(x.at(-1)!));
+}
