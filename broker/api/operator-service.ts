@@ -2,6 +2,7 @@
 
 import type { AnomalyMonitor } from '../incident/findings/monitor.ts';
 import type { Reconciler } from '../incident/reconciliation/reconciler.ts';
+import type { StoredPolicy } from './control/audit/explain-entry.ts';
 import { serveExport } from './control/audit/export-service.ts';
 import { serveFindings } from './control/audit/findings-service.ts';
 import { type QueryableLog, serveAuditQueries } from './control/audit/query-service.ts';
@@ -56,6 +57,7 @@ export interface OperatorServices
   readonly status: () => Promise<object>;
   readonly logKeyName: string;
   readonly plans: PlanServices['plans'];
+  readonly storedPolicy?: StoredPolicy;
   readonly policies: () => PolicyVersions;
   /** Absent on a standalone broker. */
   readonly clusterPolicy?: ClusterPolicyControl | undefined;
@@ -102,7 +104,13 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);
   if (services.snapshots !== undefined) serveSnapshots(methods, services.snapshots);
-  serveAuditQueries(methods, services.reader, services.audit.origin, services.otherOrigins);
+  serveAuditQueries(
+    methods,
+    services.reader,
+    services.audit.origin,
+    services.otherOrigins,
+    services.storedPolicy,
+  );
   serveRepairs(methods, services.repairs);
   serveExport(methods, services);
   serveAudit(methods, services);

@@ -194,10 +194,13 @@ export class Sequencer implements AuditLog {
     return this.#append(draft, mayWaitMs).appended;
   }
 
-  async appendRefusal(draft: EntryDraft): Promise<Appended | undefined> {
+  async appendRefusal(
+    draft: EntryDraft,
+    onCounted?: (first?: number) => void,
+  ): Promise<Appended | undefined> {
     const failure = this.#appendError();
     if (failure !== undefined) throw failure;
-    return await this.#refusals.appendRefusal(draft);
+    return await this.#refusals.appendRefusal(draft, onCounted);
   }
 
   isOverQuota(subject: string): boolean {

@@ -100,6 +100,7 @@ import {
   describeAttempt,
   performedOf,
   permittedUseEntry,
+  refusalDetail,
   withEarlierAttempts,
 } from './use-entry.ts';
 import { markOpened } from './withdrawal.ts';
@@ -152,23 +153,40 @@ export class KeyUseSteps {
   };
 
   /** Audits a refusal and returns the error for the caller. If the entry cannot be written, returns that failure. */
-  async refuse({ use, failure, decision, notes }: Refused): Promise<Failure> {
-    const { audit, generation, policy } = this.#options;
+  async refuse({ use, failure, decision, notes, operatorDetail }: Refused): Promise<Failure> {
+    const { generation, policy } = this.#options;
     use.call.trace?.enter('entry');
     try {
-      await audit.appendRefusal({
+      failure = await this.#appendRefusal(failure, {
         ...baseUseEntry(use, generation(), 'deny'),
         reason: failure.reason,
         performed: 'no',
         rule: decision?.rule ?? '',
         policy: decision?.policyHash ?? policy().hash,
         inputs: { ...decisionInputs(use, true), ...notes },
+        detail: decision?.effect === 'allow' ? refusalDetail(operatorDetail || failure.message) : undefined,
       });
     } catch (error) {
       return auditFailure(error, 'no');
     }
     use.call.trace?.recorded();
     return this.#successors.delayUntilActive(use, failure);
+  }
+
+  /** Appends a refusal. A policy denial is returned with `metadata.entry`, the argument of `policy explain --entry`. */
+  async #appendRefusal(failure: Failure, draft: EntryDraft): Promise<Failure> {
+    const { audit } = this.#options;
+    let counted: string | undefined;
+    const appended = await audit.appendRefusal(draft, (first) => {
+      counted = first === undefined ? 'counted' : `counted:${first}`;
+    });
+    const id = counted ?? appended?.leafIndex;
+    const { reason, message, performed, metadata } = failure;
+    if (reason !== 'POLICY_DENIED' || id === undefined) return failure;
+    return new Failure(reason, message, {
+      performed,
+      metadata: { ...metadata, entry: `${id}@${audit.origin}` },
+    });
   }
 
   /** Creates the `Use` for a request, which fixes the caller, the operation and the time that the policy sees. */
@@ -756,7 +774,11 @@ export class KeyUseSteps {
     try {
       // Audit a request that never reached a token as a refusal, so that a flood is counted instead of written.
       if (attempts.length === 0 && performed === 'no') {
-        await audit.appendRefusal({ ...draft, decision: DENIALS.has(reason) ? 'deny' : 'allow' });
+        failure = await this.#appendRefusal(failure, {
+          ...draft,
+          decision: DENIALS.has(reason) ? 'deny' : 'allow',
+          detail: reason === 'POLICY_DENIED' ? refusalDetail(failure.message) : undefined,
+        });
         trace?.recorded();
       } else {
         const { leafIndex } = await audit.append(draft);

@@ -3,7 +3,7 @@
 import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { encodeInputs } from '../../policy/replay/replay-inputs.ts';
 import type { Attempt, DigestedContent, EntryDraft, EntryValue } from '../audit/entry/entry.ts';
-import { Failure } from '../common/errors/failure.ts';
+import { denied, Failure } from '../common/errors/failure.ts';
 import { callerFields } from '../identity/caller-facts.ts';
 import { isCompromised } from '../keys/key-state.ts';
 import type { Performed, Reason } from '../proto/reasons.ts';
@@ -83,6 +83,14 @@ export function permittedUseEntry(
   draft.request = call.request?.id;
   draft.repeats = call.request?.earlier?.leafIndex;
   return draft;
+}
+
+const GENERIC_DENIAL = denied().message;
+const MAX_WHY_LENGTH = 300;
+
+/** Records why a request was refused although a rule matched, because replaying the rules cannot show that. */
+export function refusalDetail(why: string): EntryDraft['detail'] {
+  return why === GENERIC_DENIAL ? undefined : { why: why.slice(0, MAX_WHY_LENGTH).toWellFormed() };
 }
 
 /** Describes one attempt on one token. `started` is a `performance.now()` time. */

@@ -37,14 +37,16 @@ export function describeRuleDenial(rule: string, missing?: readonly string[]): s
 
 const SHOWN_VERDICTS = 20;
 
-export function explainText(explained: ExplainedRequest): string {
+/** @param hasAllRules false if `considered` may omit rules of the policy */
+export function explainText(explained: ExplainedRequest, hasAllRules = true): string {
   const [, ...more] = explained.refusals;
+  const isEmpty = hasAllRules && explained.effect === 'deny' && explained.considered.length === 0;
   const lines = [
-    headline(explained),
+    isEmpty ? 'deny: the policy has no rules' : headline(explained),
     ...more.map((refusal) => `also: ${withReason(refusal)}`),
     `policy ${explained.policyHash}`,
   ];
-  const considered = explained.considered.toSorted((a, b) => distanceFromMatch(a) - distanceFromMatch(b));
+  const considered = nearestFirst(explained.considered);
   for (const verdict of considered.slice(0, SHOWN_VERDICTS)) {
     const missing = verdict.missing.join('; ');
     const left = missing === '' ? '' : `: ${missing}`;
@@ -57,10 +59,9 @@ export function explainText(explained: ExplainedRequest): string {
   return `${lines.join('\n')}\n`;
 }
 
-function headline({ effect, rule, considered, refusals: [first] }: ExplainedRequest): string {
-  if (effect === 'allow') return `allow, by the rule ${rule}`;
+function headline({ effect, rule, refusals: [first] }: ExplainedRequest): string {
+  if (effect === 'allow') return `allow, by the rule ${rule}${first ? `, but ${withReason(first)}` : ''}`;
   if (effect === 'pending') return `pending, by the rule ${rule}: ${first?.text}`;
-  if (considered.length === 0) return 'deny: the policy has no rules';
   if (first === undefined || first.text === describeRuleDenial(rule))
     return rule === '' ? 'deny: no rule allows it' : `deny, by the rule ${rule}`;
   return `deny: ${withReason(first)}`;
@@ -68,6 +69,20 @@ function headline({ effect, rule, considered, refusals: [first] }: ExplainedRequ
 
 function withReason({ reason, text }: ExplainedRefusal): string {
   return reason === 'POLICY_DENIED' ? text : `${text} (${reason})`;
+}
+
+/** Matches the unmet terms that concern a rule's `workloads` and `keys`. */
+export const NAME_GAP: RegExp = /^(workload|key|random) /;
+
+/** True if the rule is for other workloads or keys. */
+export function isUnrelated({ missing }: RuleVerdict): boolean {
+  return missing.some((gap) => NAME_GAP.test(gap));
+}
+
+export function nearestFirst(verdicts: readonly RuleVerdict[]): RuleVerdict[] {
+  return verdicts.toSorted(
+    (a, b) => Number(isUnrelated(a)) - Number(isUnrelated(b)) || distanceFromMatch(a) - distanceFromMatch(b),
+  );
 }
 
 // Sorts by the number of failed terms, then deny before allow. The sort is stable, so ties keep file order.

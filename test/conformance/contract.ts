@@ -15,7 +15,8 @@ export const CONTRACT_FILE = fileURLToPath(new URL('./contract.txt', import.meta
 
 const PROTO = fileURLToPath(new URL('../../broker/proto/', import.meta.url));
 /** Of what others have published: what Lastmile speaks. The rest of their files is theirs. */
-const SPOKEN = /^(google\.rpc\.(Status|ErrorInfo|RetryInfo)|grpc\.health\.v1\.(Health|HealthCheck\w*))[. ]/;
+const SPOKEN =
+  /^(google\.rpc\.(Status|ErrorInfo|RequestInfo|RetryInfo)|grpc\.health\.v1\.(Health|HealthCheck\w*))[. ]/;
 
 /** The .proto files below `folder`, by their import paths. */
 export function protoFiles(folder: string): readonly string[] {

@@ -56,7 +56,11 @@ beforeAll(async () => {
     );
   }
   await home.addWorkload('web', ['sign']);
+  await home.addWorkload('release', ['sign'], { quorum: { approvals: 1, of: 'leads', within: '1h' } });
+  const publicKey = (await home.run("ssh-keygen -q -t ed25519 -N '' -C lead -f lead && cat lead.pub")).trim();
   home.editPolicy((policy) => {
+    policy.groups = { leads: ['lead'] };
+    policy.approvers = [{ id: 'lead', spiffeId: spiffeId('lead'), keys: [{ method: 'sshsig', publicKey }] }];
     policy.keys = [{ id: 'decoys', keys: ['root/master'], canary: true }];
   });
   for (const [i, site] of sites.entries()) {
@@ -77,7 +81,7 @@ beforeAll(async () => {
   operator = home.as('operator');
   await home.start();
   await operator.run(home.printedStep('keys create lastmile/log').replace('lastmile ', ''));
-  for (const key of ['web/jwt', 'web/release'])
+  for (const key of ['web/jwt', 'web/release', 'release/app'])
     await operator.run(`keys create ${key} --purpose sign --algorithm ES256`);
   for (const site of sites.slice(1)) await site.start();
   addProfile('operator', 'operator', { controls: sites.map((site) => profileOf(site).control) });
@@ -194,6 +198,16 @@ it('answers every read completely, with a dossier that verifies offline', async 
   await home.run(
     `lastmile audit verify --dossier dossier.json ${sites.map((site) => `--verifier-key @${site.path('log.vkey')}`).join(' ')}`,
   );
+});
+
+it('explains a denial by another broker, as the guide shows', async () => {
+  addProfile('release', 'release', { target: profileOf(sites[1]).target });
+  home.write('app.tar', Buffer.alloc(2_000_000));
+  const guide = home.guide('docs/guides/why-was-i-denied.md');
+  const example = `4711@${ORIGINS[0]}`;
+  const [, entry] = /--entry (\S+)/.exec(await guide.next('', { [example]: `…@${ORIGINS[1]}` }));
+  await guide.follow('', { [example]: entry });
+  expect(guide.left()).toEqual([]);
 });
 
 it('names a broker that the profile omits', async () => {

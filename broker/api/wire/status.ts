@@ -65,6 +65,7 @@ export const NO_SUCH_SERVICE: WireStatus = { code: 5, message: 'there is no such
 
 const statusCodec = codec<Status, object>('google.rpc.Status');
 const errorInfo = codec<object, object>('google.rpc.ErrorInfo');
+const requestInfo = codec<object, object>('google.rpc.RequestInfo');
 const retryInfo = codec<object, object>('google.rpc.RetryInfo');
 
 export function codeOf(reason: Reason): number {
@@ -75,9 +76,15 @@ export function codeOf(reason: Reason): number {
 export function wireStatus(failure: Failure): WireStatus {
   // Whether a token was called would reveal why the ciphertext was rejected, so it is only audited.
   const performed = failure.reason === 'CIPHERTEXT_REJECTED' ? 'unknown' : failure.performed;
-  const { reason, message, metadata } = failure;
+  const { reason, message } = failure;
+  const { entry, ...metadata } = failure.metadata;
   const info = errorInfo.encode({ reason, domain: 'lastmile', metadata: { ...metadata, performed } });
   const details = [{ type_url: 'type.googleapis.com/google.rpc.ErrorInfo', value: info }];
+  // A denial's audit entry is sent separately, so that ErrorInfo is identical for unknown and forbidden keys.
+  if (entry !== undefined) {
+    const value = requestInfo.encode({ requestId: entry });
+    details.push({ type_url: 'type.googleapis.com/google.rpc.RequestInfo', value });
+  }
   const afterMs = retryAfterMs({ reason, performed, metadata });
   if (afterMs !== undefined) {
     const retryDelay = { seconds: Math.floor(afterMs / 1000), nanos: Math.round((afterMs % 1000) * 1e6) };

@@ -148,8 +148,9 @@ export interface AuditLog {
   /**
    * Appends a denial, coalescing repeats. The first for each subject, key, operation and reason gets a normal entry.
    * Repeats within the window resolve immediately and are summarized in one `refusals` entry when the window closes.
+   * @param onCounted called for a denial that is only counted, with the leaf index of the first of its kind, if any
    */
-  appendRefusal(draft: EntryDraft): Promise<Appended | undefined>;
+  appendRefusal(draft: EntryDraft, onCounted?: (first?: number) => void): Promise<Appended | undefined>;
   /** True while the subject is over its quota of log bytes. The caller should then close the subject's connections. */
   isOverQuota(subject: string): boolean;
 }

@@ -78,7 +78,10 @@ export class RefusalCounter {
     return subject.bytes >= this.#options.limits.quotaBytesPerHour;
   }
 
-  async appendRefusal(draft: EntryDraft): Promise<Appended | undefined> {
+  async appendRefusal(
+    draft: EntryDraft,
+    onCounted?: (first?: number) => void,
+  ): Promise<Appended | undefined> {
     const { limits, clock, isSpaceLow, isCanary } = this.#options;
     const subject = this.#subject(draft.subject);
     const isOver = this.isOverQuota(draft.subject);
@@ -91,7 +94,8 @@ export class RefusalCounter {
       count(known, 1, draft.credential);
       known.to = clock.now();
       // A repeat must also wait until the first entry is durable.
-      await known.first;
+      const first = await known.first;
+      onCounted?.(name === '*' ? undefined : first?.leafIndex);
       return undefined;
     }
     if (isSpaceLow())
@@ -103,6 +107,8 @@ export class RefusalCounter {
     try {
       const appended = await kind.first;
       kind.firstLeaf = appended?.leafIndex;
+      // The caller must not learn that it hit a canary, so report one like the counted denials around it.
+      if (appended === undefined || name === CANARY) onCounted?.();
       return appended;
     } catch (error) {
       // The first entry was not written, so forget this kind and let the next denial retry.
@@ -254,8 +260,11 @@ function holderOf({ credential, attested }: EntryDraft): string {
   return `${credential}${measured.map(({ claims }) => JSON.stringify(claims))}`;
 }
 
-function kindOf({ operation, key, reason, detail }: EntryDraft): string {
+function kindOf({ operation, key, reason, detail, proof, inputs }: EntryDraft): string {
   // Count refused measurements separately, because only they tell a copied certificate's machine from the owner's.
   const measured = operation === 'Attestation.Attest' && detail?.['issuer'] !== undefined ? [detail] : [];
-  return JSON.stringify([operation, key ?? null, reason ?? null, ...measured]);
+  // A caller that adds what a denial asked for and is denied again gets a new entry. Callers learn whether they were
+  // counted, so a kind must depend only on what they already know.
+  const stage = [proof === true, inputs?.['missing'] === undefined];
+  return JSON.stringify([operation, key ?? null, reason ?? null, stage, ...measured]);
 }

@@ -25,6 +25,7 @@ import { type ConnectionFlags, withConnection, withControlClient } from '../shar
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
 import { rejectConnectionOptions } from '../shared/unused-options.ts';
+import { type EntryReference, entryReference, explainEntry, explainedOf } from './explain-entry.ts';
 import { addPolicyComparisons } from './policy-compare.ts';
 import { addPolicyReplays } from './policy-replay.ts';
 import { addPolicyVersions } from './policy-versions.ts';
@@ -34,6 +35,7 @@ interface CheckFlags extends ConnectionFlags {
 }
 
 interface ExplainFlags extends ConnectionFlags {
+  readonly entry?: EntryReference;
   readonly workload: string;
   readonly key: string;
   readonly operation: Operation;
@@ -148,12 +150,10 @@ function addExplain(policy: Command, context: CliContext): void {
   const command = policy
     .command('explain')
     .description(
-      'Explain the decision that a request would get. Lists everything that would block it: rules, freezes, key state, limits, guards and approvals. With --policy, evaluates only the rules in that file. This is a dry run and consumes nothing. Exits with code 0 even if the request would be denied.',
+      'Explain the decision on a logged or a described request. With --entry, uses the audit entry and the policy of that time, and exits with code 5 if the log lacks the details. With --workload and --operation, lists everything that would block the request: rules, freezes, key state, limits, guards and approvals. With --policy, evaluates only the rules in that file. This is a dry run and consumes nothing. Exits with code 0 even if the request would be denied.',
     )
-    .requiredOption('--workload <spiffe-id>', 'SPIFFE ID of the calling workload')
-    .addOption(
-      new Option('--operation <name>', 'requested operation').choices(OPERATIONS).makeOptionMandatory(),
-    )
+    .option('--workload <spiffe-id>', 'SPIFFE ID of the calling workload')
+    .addOption(new Option('--operation <name>', 'requested operation').choices(OPERATIONS))
     .option('--key <name>', 'key name; omit for random', '')
     .option('--algorithm <name>', 'JOSE algorithm name', '')
     .option('--at <time>', 'time of the request: RFC 3339 or a date (default: now)', absoluteTime)
@@ -192,6 +192,9 @@ function addExplain(policy: Command, context: CliContext): void {
       '\nExample:\n  lastmile policy explain --workload spiffe://example.org/ns/payments/sa/api --operation sign --key payments/jwt --algorithm ES256\n',
     )
     .action(async (flags: ExplainFlags, asGiven: Command) => {
+      if (flags.entry !== undefined) return await explainEntry(context, flags, flags.entry);
+      if (flags.workload === undefined || flags.operation === undefined)
+        throw new CliError(EXIT.usage, 'either --entry, or both --workload and --operation, are required');
       if (flags.policy !== undefined) rejectConnectionOptions(asGiven, '--policy does not contact a broker');
       const decision =
         flags.policy === undefined
@@ -202,7 +205,16 @@ function addExplain(policy: Command, context: CliContext): void {
         flags.json === true ? json(decision) : printable(explainText(decision), '\n'),
       );
     });
-  withConnection(withContextOptions(command), context);
+  const describing = withContextOptions(command).options.map((option) => option.attributeName());
+  command.addOption(
+    new Option(
+      '--entry <number[@origin]>',
+      'audit entry to explain, as a denial prints it; needs Audit.Query',
+    )
+      .argParser(entryReference)
+      .conflicts(describing),
+  );
+  withConnection(command, context);
 }
 
 async function explainFile(
@@ -241,26 +253,14 @@ async function requestFrom(context: CliContext, flags: ExplainFlags): Promise<De
 
 async function explainOnline(context: CliContext, flags: ExplainFlags): Promise<ExplainedRequest> {
   const request = await requestFrom(context, flags);
-  const { decision, rule, considered, policyHash, refusals } = await withControlClient(
-    context,
-    flags,
-    (client) =>
-      client.admin('ExplainPolicy', {
-        ...request,
-        evidence: [...request.evidence],
-        context: Object.fromEntries(contextEntries(contextOf(flags))),
-      }),
+  const response = await withControlClient(context, flags, (client) =>
+    client.admin('ExplainPolicy', {
+      ...request,
+      evidence: [...request.evidence],
+      context: Object.fromEntries(contextEntries(contextOf(flags))),
+    }),
   );
-  return {
-    effect: decision === 'allow' || decision === 'pending' ? decision : 'deny',
-    rule,
-    policyHash,
-    refusals,
-    considered: considered.map(({ _forSubject, ...c }) => ({
-      ...c,
-      effect: c.effect === 'deny' ? 'deny' : 'allow',
-    })),
-  };
+  return explainedOf(response);
 }
 
 function addReload(policy: Command, context: CliContext): void {

@@ -1,6 +1,7 @@
 /** Collects the details of a denied request as its error propagates, and builds the `policy explain` command for it. */
 
 import type { RequestContext } from '../../../policy/names/request-context.ts';
+import type { LastmileError } from '../../client/transport/errors.ts';
 import { lastmileLine, shellWord } from '../../common/command-hint.ts';
 
 /** The options of `policy explain`. */
@@ -32,7 +33,10 @@ export function deniedAs(details: DeniedRequest): (error: unknown) => never {
 }
 
 /** Returns undefined unless a workload was denied a key operation. */
-export function explainCommand(error: object): string | undefined {
+export function explainCommand(error: LastmileError): string | undefined {
+  const { entry } = error.metadata;
+  if (entry !== undefined) return lastmileLine`policy explain --entry ${entry}`;
+  // An older broker names no entry, so describe the request as far as it is known.
   const { workload, operation, ...rest } = requests.get(error) ?? {};
   if (workload === undefined || operation === undefined) return undefined;
   const options = Object.entries(rest).map(([name, value]) =>

@@ -57,7 +57,7 @@ export const REASON_HINTS: Readonly<Record<LastmileReason, string>> = {
   PROOF_EXPIRED: 'create a new proof, and check the clock',
   PROOF_REPLAYED: 'create a new proof for each attempt',
   CREDENTIAL_FROZEN: `an operator has frozen it, and can see the reason with ${lastmile`freezes`}`,
-  POLICY_DENIED: `ask the security team; ${commandName('policy explain')} shows them which rule is missing (a nonexistent key gives the same error), and ${lastmile`keys mine`} lists the keys that you may use`,
+  POLICY_DENIED: `ask the security team; ${commandName('policy explain')} shows them the cause (a nonexistent key gives the same error), and ${lastmile`keys mine`} lists the keys that you may use`,
   APPROVAL_REQUIRED: 'more approvals are needed before this may run',
   RATE_LIMITED: 'try again later, or ask for a higher limit',
   REQUEST_INVALID: 'correct the request; `--help` has an example',

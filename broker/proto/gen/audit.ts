@@ -10,6 +10,7 @@ import type { CountResponse as _lastmile_v1_CountResponse, CountResponse__Output
 import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from './lastmile/v1/CountUsesRequest.ts';
 import type { CountUsesResponse as _lastmile_v1_CountUsesResponse, CountUsesResponse__Output as _lastmile_v1_CountUsesResponse__Output } from './lastmile/v1/CountUsesResponse.ts';
 import type { EntryCondition as _lastmile_v1_EntryCondition, EntryCondition__Output as _lastmile_v1_EntryCondition__Output } from './lastmile/v1/EntryCondition.ts';
+import type { EntryExplanation as _lastmile_v1_EntryExplanation, EntryExplanation__Output as _lastmile_v1_EntryExplanation__Output } from './lastmile/v1/EntryExplanation.ts';
 import type { EntryFilter as _lastmile_v1_EntryFilter, EntryFilter__Output as _lastmile_v1_EntryFilter__Output } from './lastmile/v1/EntryFilter.ts';
 import type { EntryGroup as _lastmile_v1_EntryGroup, EntryGroup__Output as _lastmile_v1_EntryGroup__Output } from './lastmile/v1/EntryGroup.ts';
 import type { ExpectedPattern as _lastmile_v1_ExpectedPattern, ExpectedPattern__Output as _lastmile_v1_ExpectedPattern__Output } from './lastmile/v1/ExpectedPattern.ts';
@@ -64,6 +65,7 @@ export interface ProtoGrpcType {
       CountUsesRequest: MessageTypeDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesRequest__Output>
       CountUsesResponse: MessageTypeDefinition<_lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesResponse__Output>
       EntryCondition: MessageTypeDefinition<_lastmile_v1_EntryCondition, _lastmile_v1_EntryCondition__Output>
+      EntryExplanation: MessageTypeDefinition<_lastmile_v1_EntryExplanation, _lastmile_v1_EntryExplanation__Output>
       EntryFilter: MessageTypeDefinition<_lastmile_v1_EntryFilter, _lastmile_v1_EntryFilter__Output>
       EntryGroup: MessageTypeDefinition<_lastmile_v1_EntryGroup, _lastmile_v1_EntryGroup__Output>
       ExpectedPattern: MessageTypeDefinition<_lastmile_v1_ExpectedPattern, _lastmile_v1_ExpectedPattern__Output>

@@ -97,6 +97,23 @@ export async function compileWhileServing(
   return { loaded, policy: await compileInSlices(loaded, policyHash(bytes)) };
 }
 
+/** Returns a lookup of policies by hash. Past ones are compiled one at a time, because each can need a large thread. */
+export function storedPolicies(
+  active: { readonly current: PolicySet },
+  store: { read(hash: string): Promise<Uint8Array | undefined> },
+): (hash: string) => Promise<PolicySet | undefined> {
+  let queue: Promise<unknown> = Promise.resolve();
+  return async (hash) => {
+    if (hash === active.current.hash) return active.current;
+    const compiled = queue.then(async () => {
+      const bytes = await store.read(hash);
+      return bytes && (await compileWhileServing(bytes, {})).policy;
+    });
+    queue = Promise.allSettled([compiled]).then(() => undefined);
+    return await compiled;
+  };
+}
+
 /** Makes a transferable copy for the thread. `Worker` would copy megabytes in one blocking step. */
 async function copyInSlices(bytes: Uint8Array): Promise<Uint8Array<ArrayBuffer>> {
   const copy = new Uint8Array(bytes.length);

@@ -9,6 +9,7 @@ import { ownTrailHandler } from '../../api/workload/own-trail.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import { ProofVerifier } from '../../identity/proof/proofs.ts';
 import { clusterHandlingOf } from '../cluster/replica-wiring.ts';
+import { storedPolicies } from '../policy/reader.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import type { ConnectionControl } from './gateways.ts';
 import type { BrokerComponents } from './parts.ts';
@@ -91,6 +92,7 @@ export function createRouter(
         workers: () => tokens.workers,
         tokenLoad: (token) => pool.load(token),
         policies: () => policy,
+        storedPolicy: storedPolicies(policy, parts.clusterPolicy ?? policy),
         clusterPolicy: parts.clusterPolicy,
         configuration: () => ({
           reload: (by) => reloadAll(parts, by),

@@ -141,7 +141,7 @@ describe('request context', () => {
     const flags = ['--tool', 'cli', '--artefact', 'hello.txt', '--reason', 'by "hand"', '--ticket', 'REL-7'];
     const sign = ['sign', CODE, file('message'), '--out', file('signature')];
     await expect(lastmile('payments', ...sign, '--ticket', 'X-1')).rejects.toThrow(
-      /`reason` is missing.*`ticket` must match REL-\*.*policy explain .*--ticket X-1/s,
+      /`reason` is missing.*`ticket` must match REL-\*.*policy explain --entry/s,
     );
     await lastmile('payments', ...sign, ...flags);
     expect(

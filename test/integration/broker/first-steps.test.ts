@@ -41,28 +41,22 @@ test('whoami equals identity show', async () => {
 });
 
 test.each([
-  ['sign payments/jwt --as billing', '--operation sign --key payments/jwt'],
-  [
-    'sign payments/jwt --algorithm ES256 --as billing',
-    '--operation sign --key payments/jwt --algorithm ES256',
-  ],
-  ['mac payments/webhook --as billing', '--operation mac --key payments/webhook'],
-  [
-    'encrypt payments/data --out sealed --as billing',
-    '--operation generate-data-key --key payments/data',
-    'x'.repeat(100_000),
-  ],
-])('the denial of `%s` prints a policy explain command that runs', async (line, options, stdin) => {
-  const [, explain] = /^ {2}lastmile (policy explain .*)$/m.exec((await run(line, stdin)).err);
-  expect(explain).toBe(`policy explain --workload spiffe://example.org/ns/billing/sa/invoices ${options}`);
-  expect(JSON.parse((await run(`${line} --json`, stdin)).err).error.explain).toBe(`lastmile ${explain}`);
-  expect(await run(explain)).toMatchObject({ code: 0, out: expect.stringMatching(/den(y|ied)/i) });
+  ['sign payments/jwt --as billing', 'get-public-key payments/jwt'],
+  ['sign payments/jwt --algorithm ES256 --as billing', 'sign payments/jwt ES256'],
+  ['mac payments/webhook --as billing', 'mac payments/webhook'],
+  ['encrypt payments/data --out sealed --as billing', 'generate-data-key payments/data', 'x'.repeat(100_000)],
+])('the denial of `%s` prints a policy explain command that runs', async (line, request, stdin) => {
+  const { explain } = JSON.parse((await run(`${line} --json`, stdin)).err).error;
+  expect(await run(explain.replace('lastmile ', ''))).toMatchObject({
+    code: 0,
+    out: expect.stringMatching(new RegExp(`^deny: no rule allows it.*request: +${request}`, 's')),
+  });
 });
 
 test("an operator's denial prints no policy explain command", async () => {
   const { code, err } = await run('status --as payments');
   expect(code).toBe(1);
-  expect(err).not.toContain('--workload');
+  expect(err).not.toContain('policy explain');
 });
 
 test('the SDK infers the only algorithm of a key, and refuses to choose among several', async () => {

@@ -14,6 +14,7 @@ import type { TailRequest__Output } from '../../../proto/gen/lastmile/v1/TailReq
 import { withCallSignal } from '../../wire/call-signal.ts';
 import { startOfLog } from '../log-start.ts';
 import { type OperatorMethods, type Permission, truncateForAudit } from '../operator-methods.ts';
+import { explainEntry, type StoredPolicy } from './explain-entry.ts';
 import { recordedFilter, requestedDimension, requestedFilter } from './requested-filter.ts';
 
 export type QueryableLog = Pick<LogReader, 'size' | 'questions' | 'rebuildIndex'>;
@@ -27,6 +28,7 @@ export function serveAuditQueries(
   log: QueryableLog,
   origin: string,
   otherOrigins: () => readonly string[] = () => [],
+  storedPolicy?: StoredPolicy,
 ): void {
   function runQuery<T>(
     permission: Permission,
@@ -58,6 +60,9 @@ export function serveAuditQueries(
     );
     return {
       ...answer,
+      ...(request.explain &&
+        entries[0] &&
+        (await explainEntry(entries[0].bytes, permission.decision, storedPolicy))),
       origin,
       start: await startOfLog(log),
       otherOrigins: otherOrigins(),

@@ -20,6 +20,7 @@ export interface QueryRequest {
   'fromLeaf'?: (number | string | Long);
   'oldestFirst'?: (boolean);
   'withTotal'?: (boolean);
+  'explain'?: (boolean);
 }
 
 export interface QueryRequest__Output {
@@ -39,4 +40,5 @@ export interface QueryRequest__Output {
   'fromLeaf': (number);
   'oldestFirst': (boolean);
   'withTotal': (boolean);
+  'explain': (boolean);
 }

@@ -2,6 +2,7 @@
 
 import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from '../../lastmile/v1/LoggedEntry.ts';
 import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
+import type { EntryExplanation as _lastmile_v1_EntryExplanation, EntryExplanation__Output as _lastmile_v1_EntryExplanation__Output } from '../../lastmile/v1/EntryExplanation.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface QueryResponse {
@@ -16,6 +17,7 @@ export interface QueryResponse {
   'origin'?: (string);
   'otherOrigins'?: (string)[];
   'start'?: (_lastmile_v1_LogStart | null);
+  'explanation'?: (_lastmile_v1_EntryExplanation | null);
 }
 
 export interface QueryResponse__Output {
@@ -30,4 +32,5 @@ export interface QueryResponse__Output {
   'origin': (string);
   'otherOrigins': (string)[];
   'start': (_lastmile_v1_LogStart__Output | null);
+  'explanation': (_lastmile_v1_EntryExplanation__Output | null);
 }
