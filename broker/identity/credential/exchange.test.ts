@@ -51,6 +51,7 @@ describe('a self-signed connection', () => {
       expect([name, (await broker.call(job, name)).reason]).toEqual([name, 'CREDENTIAL_MISSING']);
     expect(await sign(job, { provenWith: job.key })).toBe('CREDENTIAL_MISSING');
     expect(await attest(job, [])).toBe('EVIDENCE_INVALID');
+    expect(await attest(job, [{ ...broker.mint(), kind: 'statement' }])).toBe('EVIDENCE_INVALID');
     expect(await attest(job, [], { subjectToken: broker.mint(ANN) })).toBe('EVIDENCE_INVALID');
     expect(new Set(broker.log.refusals.map(({ subject }) => subject))).toEqual(new Set(['unauthenticated']));
   });

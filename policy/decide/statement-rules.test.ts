@@ -1,0 +1,80 @@
+import { expect, test } from 'vitest';
+import { OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
+import { loadPolicy } from '../load/load.ts';
+import { describedFacts, describedIdentity } from '../schema/identity-schema.ts';
+import { authorityOf } from './authority.ts';
+import { compilePolicy } from './compile.ts';
+
+const W = 'spiffe://example.org/w';
+const now = Date.parse('2026-06-01T00:00:00Z');
+const subject = `sha256:${'ab'.repeat(32)}`;
+const built = { issuer: 'build', subject, claims: { by: 'ci' } };
+const BUILT = 'statements: [{issuer: build, subject: request.digest, max_age: 1h}]';
+const text = (terms) => rules(`{id: r, ${OK}, ${terms}}`);
+const decide = (terms, identity) =>
+  compilePolicy(policyBytes(text(terms)), { hash: 'h' }).decide({
+    spiffeId: W,
+    operation: 'sign',
+    key: 'k',
+    algorithm: 'ES256',
+    circumstances: {
+      now,
+      clockDoubtMs: 0,
+      bytes: 32,
+      content: 'digest',
+      version: 0,
+      peerAddress: '',
+      ...describedFacts(describedIdentity.parse({ statements: [built], ...identity }), W, now),
+    },
+  });
+
+test.each(['bearer: false', 'max_age: 10m', 'strength: observed', 'issuer: [build]'])(
+  'a statement cannot meet evidence: {%s}',
+  (term) => {
+    const identity = { evidence: [{ issuer: 'github', age: '50m' }] };
+    expect(decide(BUILT, identity).effect).toBe('allow');
+    expect(decide(`${BUILT}, evidence: {${term}}`, identity).effect).toBe('deny');
+  },
+);
+
+test('claims are invisible to a rule that does not require the statement', () => {
+  const when = `when: 'claims.exists(name, claims[name].by == "ci")'`;
+  expect(decide(`${BUILT}, ${when}`, {}).effect).toBe('allow');
+  expect(decide(when, {}).effect).toBe('deny');
+});
+
+test('a fresh statement does not lend its age to the claims of an old one', () => {
+  const statements = [
+    { ...built, age: '2h' },
+    { ...built, claims: { by: 'laptop' } },
+  ];
+  expect(decide(`${BUILT}, when: 'claims.build.by == "ci"'`, { statements }).effect).toBe('deny');
+});
+
+test('a statement that ages while the request waits closes the rule', () => {
+  const [{ isOpenAt }] = decide(BUILT, {}).alternatives;
+  expect([isOpenAt(now + 3_600_000, 0), isOpenAt(now + 3_600_000, 1)]).toEqual([true, false]);
+});
+
+test('only a rule with statements has them in its authority', () => {
+  const authority = (terms) => authorityOf(loadPolicy(policyBytes(text(terms)), { file: 'p' }), 'r', W, 'k');
+  expect(authority('proof: required')).toContain('"identity":{"needsProof":true}');
+  expect(authority(BUILT)).not.toBe(authority(BUILT.replace('1h', '2h')));
+});
+
+test.each([
+  [`when: 'claims.build.by == "ci"'`, /only in an allow rule with `statements/],
+  [`effect: deny, when: 'claims["build"].by != "ci"'`, /only in an allow rule/],
+  [`effect: deny, ${BUILT}`, /deny rule cannot have `statements`/],
+  ['statements: [{issuer: build}]', /subject.* is missing/],
+  ['statements: [{issuer: other, subject: request.digest}]', /has no source/],
+  ['statements: [{issuer: build, subject: claims.build.by}]', /cannot read the claims/],
+  ['statements: [{issuer: build, subject: request.dsse.subject}]', /only for `sign-dsse`/],
+  ['evidence: {issuer: [build]}', /has no issuer/],
+  [BUILT, /no verified time/],
+])('the loader rejects %s', (terms, message) => {
+  const evidenceSources = [
+    { kind: 'statement', issuer: 'build', strength: 'said', claims: ['by'], isUndated: true },
+  ];
+  expect(refusals(text(terms), { evidenceSources })).toMatch(message);
+});
