@@ -15,6 +15,7 @@ const FIRST: Permitted = {
     now: 1,
     clockDoubtMs: 0,
     bytes: 32,
+    digest: 'sha256:aa',
     content: 'message',
     version: 0,
     typed: undefined,
@@ -29,8 +30,8 @@ const under = (circumstances: Partial<Permitted['circumstances']>): Partial<Perm
 
 test.each<[string, Partial<Permitted>, boolean]>([
   [
-    'another call, moment and size',
-    { call: callFor(), ...under({ now: 2, clockDoubtMs: 9, bytes: 7 }) },
+    'another call, moment, size and digest',
+    { call: callFor(), ...under({ now: 2, clockDoubtMs: 9, bytes: 7, digest: 'sha256:bb' }) },
     true,
   ],
   ['another caller', { caller: callerOf() }, false],

@@ -14,7 +14,7 @@ import type { Permitted } from './use.ts';
 type UseSnapshot = Omit<Permitted, 'call'>;
 
 /** The fields that differ between otherwise identical uses. */
-type PerUseFields = Pick<DecisionInputs, 'now' | 'clockDoubtMs' | 'bytes'>;
+type PerUseFields = Pick<DecisionInputs, 'now' | 'clockDoubtMs' | 'bytes' | 'digest'>;
 
 export type AuthoriseRetry = (release: CachedUse, caller: Caller, call: Call) => Promise<void>;
 
@@ -30,6 +30,7 @@ export class CachedUse implements RepeatableResult {
   readonly #now: number;
   readonly #clockDoubtMs: number;
   readonly #contentBytes: number;
+  readonly #digest: string | undefined;
 
   constructor(
     handOut: AuthoriseRetry,
@@ -45,11 +46,12 @@ export class CachedUse implements RepeatableResult {
     this.#now = moment.now;
     this.#clockDoubtMs = moment.clockDoubtMs;
     this.#contentBytes = moment.bytes;
+    this.#digest = moment.digest;
   }
 
   get bytes(): number {
     const { typed, context } = this.#snapshot.circumstances;
-    const factsBytes = typed === undefined ? 0 : TYPED_FACTS_BYTES;
+    const factsBytes = typed === undefined ? (this.#digest?.length ?? 0) : TYPED_FACTS_BYTES;
     if (context === undefined) return factsBytes;
     return contextEntries(context).reduce((sum, [, text]) => sum + 2 * text.length, factsBytes);
   }
@@ -59,6 +61,7 @@ export class CachedUse implements RepeatableResult {
       now: this.#now,
       clockDoubtMs: this.#clockDoubtMs,
       bytes: this.#contentBytes,
+      digest: this.#digest,
     };
     return { ...this.#snapshot, circumstances: { ...this.#snapshot.circumstances, ...moment } };
   }
@@ -94,7 +97,12 @@ function isAlike(grounds: UseSnapshot, permitted: Permitted): boolean {
     isSame(
       grounds.circumstances,
       permitted.circumstances,
-      (name) => name === 'now' || name === 'clockDoubtMs' || name === 'bytes' || name === 'context',
+      (name) =>
+        name === 'now' ||
+        name === 'clockDoubtMs' ||
+        name === 'bytes' ||
+        name === 'digest' ||
+        name === 'context',
     ) &&
     isSameContext(grounds.circumstances.context, permitted.circumstances.context)
   );
