@@ -308,3 +308,12 @@ describe('bad input', () => {
     await expect(start(aliases.flatMap((alias) => ['--alias', alias]))).rejects.toThrow('--alias');
   });
 });
+
+it.each([
+  [undefined, '168h'],
+  ['10s', '10s'],
+])("lets Vault's clients wait for approval, unless the user set a timeout (%s)", (given, expected) => {
+  onTestFinished(() => void vi.unstubAllEnvs());
+  vi.stubEnv('VAULT_CLIENT_TIMEOUT', given);
+  expect(TRANSIT.variables('/socket')).toMatchObject({ VAULT_CLIENT_TIMEOUT: expected });
+});

@@ -38,6 +38,8 @@ export const TRANSIT: Service = {
     VAULT_ADDR: `unix://${socket}`,
     VAULT_AGENT_ADDR: `unix://${socket}`,
     VAULT_TOKEN: 'unused',
+    // The Vault CLI gives up after 60 s, which would end a wait for approval. The agent has its own deadlines.
+    VAULT_CLIENT_TIMEOUT: process.env['VAULT_CLIENT_TIMEOUT'] || '168h',
     LASTMILE_TRANSIT_SOCKET: socket,
   }),
   start(agent) {
