@@ -210,6 +210,17 @@ counterpart('OpenPGP through the agent', NEEDS, () => {
     await shell('sqv --keyring repo/all.asc repo/Release.sig repo/Release');
   });
 
+  it('tells a refusal from an agent that has stopped', async () => {
+    const sign = 'lastmile-gpg -bu release.asc app.spec';
+    expect(await shell(`LASTMILE_GRPC_TARGET=unix://$PWD/gone.sock ${sign}`, 1)).toContain(
+      'does not respond',
+    );
+    const refused = 'lastmile-agent openpgp certificate --key release/each --user-id b';
+    expect(await shell(`lastmile-agent exec --as payments --wait-for-approval 0 -- ${refused}`, 1)).toMatch(
+      /openpgp: sign with .*approv/,
+    );
+  });
+
   it('switches versions only with a certificate, follows a rollback, and revokes', async () => {
     await guide.next('Rotate');
     expect(await signWith('release.asc')).toContain('stays at version 1');

@@ -20,11 +20,15 @@ export function armor(label: 'SIGNATURE' | 'PUBLIC KEY BLOCK', packets: readonly
 
 /** Returns the packets of all blocks, which may be indented or among other text. @throws Error */
 export function dearmor(text: string): Packet[] {
-  return pastedPemBlocks(text).flatMap(({ label, body }) => {
+  return pastedPemBlocks(text.replaceAll('\u00a0', ' ')).flatMap(({ label, body }) => {
     if (!label.startsWith('PGP ')) return [];
     if (body === undefined) throw new Error(`the ${label} has no END line`);
     // Headers have a colon, and the padding and the checksum start with an equals sign.
-    return readPackets(Buffer.from(body.replace(/^.*:.*$/gm, '').split('=')[0]!, 'base64'));
+    const base64 = body.replace(/^.*:.*$/gm, '').split('=')[0]!;
+    const stray = /[^A-Za-z0-9+/\s]/u.exec(base64);
+    if (stray)
+      throw new Error(`the ${label} has ${JSON.stringify(stray[0])}, which is not base64: copy it again`);
+    return readPackets(Buffer.from(base64, 'base64'));
   });
 }
 

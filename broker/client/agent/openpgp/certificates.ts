@@ -54,7 +54,7 @@ async function primaryKey(agent: Agent, settings: Settings): Promise<Match> {
   const first = found[0]!;
   if (found.some(({ publicKey }) => !publicKey.body.equals(first.publicKey.body)))
     throw new UsageError(
-      `${file} has several certificates of ${first.watched.key}: choose with --key-version`,
+      `${file} has several certificates of ${first.watched.key}: choose with --key-version or --local-user`,
     );
   if (first.publicKey.tag === TAG.key) return first;
   throw new UsageError(

@@ -45,6 +45,7 @@ test.each([
   ['armor', CERTIFICATE],
   ['binary', writePackets(dearmor(CERTIFICATE))],
   ['UTF-16 with CRLF', Buffer.from(`\ufeff${CERTIFICATE.replaceAll('\n', '\r\n')}`, 'utf16le')],
+  ['no-break spaces', CERTIFICATE.replaceAll(' ', '\u00a0')],
   ['one line', CERTIFICATE.replaceAll('\n', ' ')],
   ['indented armor with a header', CERTIFICATE.replace('\n', '\nComment: a=b\n').replace(/^/gm, '  ')],
 ])("computes GnuPG's fingerprints from %s", (_form, content) => {
@@ -58,6 +59,7 @@ test.each([
   ['no version 4 OpenPGP key', ''],
   ['no END line', CERTIFICATE.slice(0, 300)],
   ['truncated', writePackets(dearmor(CERTIFICATE)).subarray(0, -1)],
+  ['"é", which is not base64', CERTIFICATE.replace('\n\n', '\n\né')],
   ['private key', Buffer.of(0x94, 1, 4)],
 ])('refuses a certificate file: %s', (message, content) => {
   expect(() => keysIn(content)).toThrow(message);

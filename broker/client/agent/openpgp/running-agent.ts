@@ -1,6 +1,6 @@
 /** Sends calls through the agent of an enclosing `exec`, whose identity, context and wait then apply. */
 
-import { Client, credentials } from '@grpc/grpc-js';
+import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
 import { CONTEXT_FIELDS } from '../../../proto/context-limits.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { Agent, AgentClient, log } from '../core/agent.ts';
@@ -24,6 +24,10 @@ export function runningAgent(settings: Settings): Agent | undefined {
       "openpgp: using the running agent's identity and context; to use your own, unset LASTMILE_GRPC_TARGET",
     );
   const channel = new Client(target, credentials.createInsecure(), { 'grpc.enable_http_proxy': 0 });
+  const reasonOf = ({ metadata, details }: ServiceError): string =>
+    metadata.get('grpc-status-details-bin').length > 0
+      ? details
+      : `the agent at ${target} does not respond: start it, or unset LASTMILE_GRPC_TARGET`;
   const unary: Transport['unary'] = (method, request, { requestId }) =>
     new Promise((resolve, reject) => {
       channel.makeUnaryRequest(
@@ -31,7 +35,7 @@ export function runningAgent(settings: Settings): Agent | undefined {
         method.request.encode,
         method.response.decode,
         { ...request, requestId },
-        (error, response) => (error ? reject(new Error(error.details)) : resolve(response!)),
+        (error, response) => (error ? reject(new Error(reasonOf(error))) : resolve(response!)),
       );
     });
   return new Agent(new AgentClient({ unary } as Transport), settings, 'openpgp');
