@@ -29,7 +29,7 @@ export interface Approver {
 }
 
 /** Identifies an approver in an issuer's tokens, such as by GitHub's `actor_id`. */
-export interface ActorLink {
+interface ActorLink {
   readonly issuer: string;
   readonly claim: string;
   readonly value: string;

@@ -94,6 +94,13 @@ describe('bind', () => {
     });
   });
 
+  it("does not let another run resume a run's reserved use", async () => {
+    await fixture.approve(await fixture.ask(run(BOUND, token())), 0, 1);
+    const use = await fixture.service.take(run(BOUND, token()));
+    const resumed = fixture.service.revalidateUse(run(BOUND, token({ run_id: '2' })), use);
+    expect((await failureOf(resumed)).message).toContain('differs from the approved one');
+  });
+
   it('opens nothing while a peer could not parse the request', async () => {
     await using cluster = await startApprovalCluster();
     const [a] = cluster.brokers;

@@ -45,7 +45,7 @@ import { MIN_FRESHNESS_MS } from '../../policy/load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
 import { hostOfPeer } from '../../policy/names/peer-address.ts';
 import { describeRuleDenial } from '../../policy/replay/explain.ts';
-import { claimSetsOf } from '../approvals/request/verified-claims.ts';
+import { claimSetsOf, isSameRun } from '../approvals/request/verified-claims.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import type { Attempt, AuditLog, DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
 import { isRetryableAdapterError, toFailure } from '../common/errors/adapter-failure.ts';
@@ -816,10 +816,20 @@ export class KeyUseSteps {
     // This applies whatever the rules require: the gateway has seen the request and could replay it without its proof.
     if (first.caller.seal !== undefined && again.caller.seal === undefined)
       return denied({ missing: ['a result that was sealed is repeated only sealed'], lacksProof: true });
+    const claims = ({ circumstances }: typeof first) => claimSetsOf(circumstances.attested);
     const [before, now] = [first, again].map((use) => this.#evaluate(use, use.circumstances)) as [
       Decision,
       Decision,
     ];
+    for (const { quorum } of before.alternatives ?? [])
+      if (
+        quorum &&
+        !isSameRun(quorum, this.#options.policy().approvers.values(), claims(first), claims(again))
+      )
+        return new Failure(
+          'POLICY_DENIED',
+          'the result for this request_id belongs to another run: choose a new id',
+        );
     const holding = ({ effect, rule, alternatives }: Decision): string[] =>
       effect === 'deny' ? [] : (alternatives?.map((one) => JSON.stringify(one.rules ?? one.rule)) ?? [rule]);
     const held = holding(now);

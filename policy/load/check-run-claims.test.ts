@@ -9,7 +9,9 @@ import {
   refusals,
   warnings,
 } from '../../test/fakes/quorum-policy.ts';
+import { possibleGain } from '../diff/restrictive-change.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
+import { readPolicyText } from './policy-text.ts';
 
 const GRANT = { ...QUORUM, covers: 'rule', uses: 5 };
 const LINK = { issuer: 'ci', claim: 'user_id', value: '12' };
@@ -62,4 +64,10 @@ it('refuses a link that can never match, or that two approvers share', () => {
   expect(refusals(linked({ ...LINK, claim: 'actor_id' }), { evidenceSources })).toContain('`actor_id`');
   expect(refusals(linked({ ...LINK, issuer: 'gh' }), { evidenceSources })).toContain('no issuer `gh`');
   expect(refusals(linked(LINK, LINK))).toContain('the same person twice');
+});
+
+it('counts the removal of bind or of a link as a permissive change', () => {
+  const without = readPolicyText(policyOf(QUORUM));
+  expect(possibleGain(readPolicyText(policyOf({ ...QUORUM, bind: ['sha'] })), without)).toContain('`quorum`');
+  expect(possibleGain(readPolicyText(linked(LINK)), without)).toContain('`approvers`');
 });

@@ -1,6 +1,6 @@
 /** Derives from a requester's verified claims what approvers see, what `bind` signs, and whose run it is. */
 
-import type { Approver } from '../../../policy/quorum.ts';
+import type { Approver, Quorum } from '../../../policy/quorum.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
 
@@ -98,4 +98,19 @@ export function checkOwnRun(
     }
   }
   return undefined;
+}
+
+/** True if `retry` has the bound values of `first`, and excludes no approver whose vote `first` may have used. */
+export function isSameRun(
+  { bind = [] }: Quorum,
+  approvers: Iterable<Approver>,
+  first: readonly ClaimSet[],
+  retry: readonly ClaimSet[],
+): boolean {
+  return (
+    JSON.stringify(bindClaims(bind, first)) === JSON.stringify(bindClaims(bind, retry)) &&
+    [...approvers].every(
+      (one) => checkOwnRun(one, retry) === undefined || checkOwnRun(one, first) !== undefined,
+    )
+  );
 }

@@ -24,13 +24,16 @@ const approve = (as: string) =>
   type(`approvals approve ${id} --as ${as} --jws-key approvers/${as}.pem --yes`);
 
 /** Each call has a new token and a new credential. */
-async function sign(claims = {}) {
+async function sign(claims = {}, options = {}) {
   await using job = await workload(instance, 'payments', {
     svid: undefined,
     selfSigned: { trustBundleFile: path(readProfile(instance, 'payments').trustBundle) },
     evidence: [{ kind: 'oidc', from: 'callback', get: () => github.mint({ sha: COMMIT, ...claims }) }],
   });
-  return await job.sign({ key: 'billing/invoices', algorithm: 'ES256', digest: Buffer.from(DIGEST, 'hex') });
+  return await job.sign(
+    { key: 'billing/invoices', algorithm: 'ES256', digest: Buffer.from(DIGEST, 'hex') },
+    options,
+  );
 }
 
 async function prepare(directory: string) {
@@ -76,6 +79,14 @@ it("refuses the actor's vote, another run, and a token without a bound claim", a
   expect(await approve('anna')).toMatchObject({ code: 1, err: expect.stringContaining('started this run') });
   expect((await refusal(sign({ run_id: '2' }))).reason).toBe('APPROVAL_REQUIRED');
   expect((await refusal(sign({ sha: undefined }))).message).toContain('the claim `sha`');
+});
+
+it('repeats a response for a retried job, but not for another run or for its approver', async () => {
+  const options = { requestId: Buffer.from('release-of-run-4711') };
+  const { signature } = await sign({}, options);
+  for (const claims of [{ run_id: '2' }, { actor_id: '13' }])
+    expect((await refusal(sign(claims, options))).message).toContain('belongs to another run');
+  expect((await sign({ run_attempt: '3' }, options)).signature).toEqual(signature);
 });
 
 it('proves offline who approved each signature, and for which commit', async () => {
