@@ -24,7 +24,8 @@ export async function goClient(): Promise<string> {
       cwd: source,
       env: { PATH: `${directory}${delimiter}${process.env['PATH'] ?? ''}` },
     });
-    await must('go', ['vet', './...'], { cwd: source });
+    // With the build's flags, so that the dependencies compile once.
+    await must('go', ['vet', '-trimpath', './...'], { cwd: source });
     await must('go', ['build', '-trimpath', '-buildvcs=false', '-o', join(directory, 'client'), '.'], {
       cwd: source,
     });
