@@ -112,7 +112,8 @@ export class Guide {
     this.#reader = reader;
     this.#left = blocksOf(readFileSync(new URL(path, new URL('../../', import.meta.url)), 'utf8'));
     this.#cwd = reader.cwd;
-    this.#env = { PATH: process.env['PATH'] ?? '', ...reader.env };
+    const { PATH = '', NODE_COMPILE_CACHE = '' } = process.env;
+    this.#env = { PATH, NODE_COMPILE_CACHE, ...reader.env };
   }
 
   /**

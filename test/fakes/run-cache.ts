@@ -21,6 +21,8 @@ export async function setup(): Promise<() => void> {
   ensureShim(process.execPath, ROOT);
   await buildTree(ROOT, join(directory, 'build'), sourceCommit());
   buildKillSafeSoftHsm(directory);
+  // Commands, agents and demos reuse each other's compiled code. Benchmarks must measure what users run.
+  if (process.env['VITEST'] !== undefined) process.env['NODE_COMPILE_CACHE'] = join(directory, 'compiled');
   cpSync(join(ROOT, 'node_modules/pkcs11js'), join(directory, 'node_modules/pkcs11js'), { recursive: true });
-  return () => rmSync(directory, { recursive: true, force: true });
+  return () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
 }
