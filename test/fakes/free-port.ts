@@ -5,9 +5,10 @@ import { once } from 'node:events';
 import { createServer } from 'node:net';
 
 // Below Linux's ephemeral range, so the system never assigns one to another socket before the program binds it.
-// Each vitest worker has its own block and goes through it in turn.
+// Each vitest worker has its own block and goes through it in turn. A concurrent run starts at another block.
 const BLOCK = 500;
-const FIRST = 20_000 + BLOCK * (Number(process.env['VITEST_POOL_ID'] ?? 0) % 24);
+const FIRST_BLOCK = Number(process.env['LASTMILE_TEST_PORT_BLOCK'] ?? 0);
+const FIRST = 20_000 + BLOCK * ((FIRST_BLOCK + Number(process.env['VITEST_POOL_ID'] ?? 0)) % 24);
 let turn = randomInt(BLOCK);
 
 async function isFree(port: number): Promise<boolean> {

@@ -21,10 +21,10 @@ step() {
   fi
 }
 
-# With the variables that say how this machine reaches others, and no others.
+# With the variables that say how this machine reaches others and which ports its tests may take, and no others.
 inside() {
   local variables=() name
-  for name in http_proxy https_proxy no_proxy HTTP_PROXY HTTPS_PROXY NO_PROXY NODE_EXTRA_CA_CERTS SSL_CERT_FILE; do
+  for name in http_proxy https_proxy no_proxy HTTP_PROXY HTTPS_PROXY NO_PROXY NODE_EXTRA_CA_CERTS SSL_CERT_FILE LASTMILE_TEST_PORT_BLOCK; do
     if [ -n "${!name:-}" ]; then variables+=("$name=${!name}"); fi
   done
   chroot "$root" /usr/bin/env -i PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LANG=C.UTF-8 NO_COLOR=1 \

@@ -1,6 +1,7 @@
 /** .ci/run over commands that only pretend: what it prints last is what is kept of a long output. */
 import { spawn } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { once } from 'node:events';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -12,6 +13,7 @@ beforeEach(() => {
   cpSync(fileURLToPath(new URL('../../../.ci', import.meta.url)), join(clone, '.ci'), { recursive: true });
   for (const directory of ['bin', 'deploy', 'reports']) mkdirSync(join(clone, directory));
   program('bin/tsc', 'exit 0');
+  program('deploy/bootstrap.sh', 'exit 0');
   program('deploy/biome.sh', 'exit 0');
   // `npm run --silent SCRIPT -- … --outputFile.json=REPORT`: the report that the test has written for it.
   program(
@@ -145,6 +147,41 @@ describe('.ci/run', () => {
         .reverse()
         .map(({ file, seconds }) => `${seconds} s  ${file}`),
     );
+  });
+
+  test('overlaps steps, and keeps the output and results of those in the background', async () => {
+    renameSync(join(clone, 'bin/npm'), join(clone, 'bin/report'));
+    // Opening the pipe blocks until both suites run.
+    program(
+      'bin/npm',
+      `case "$3" in
+        test) mkfifo pipe ;;
+        test:counterparts) echo "block $LASTMILE_TEST_PORT_BLOCK"; echo journey >pipe ;;
+        test:journeys) cat pipe ;;
+      esac; exec report "$@"`,
+    );
+    const file = 'test/cluster/a.test.ts';
+    report('test', [{ file, seconds: 2 }]);
+    report('test:counterparts', [{ file, seconds: 5, passed: ['one'], failed: [`it's "$(quoted)"`] }]);
+    const { code, last } = await run();
+    expect(last.filter((line) => /^(block|journey)/.test(line))).toEqual(['journey', 'block 12']);
+    expect(last).toContain(`    5 s  ${file}`);
+    expect(last).toContain('    7 s  cluster and images, of 8 min');
+    expect(last.slice(-2)).toEqual([
+      `  npm run test:counterparts: ${file} > a subject > it's "$(quoted)"`,
+      '5 passed, 1 failed',
+    ]);
+    expect(code).toBe(1);
+  });
+
+  test('ends a background step when it is terminated', async () => {
+    program('bin/npm', 'if [ "$3" = test:fresh ]; then echo $$ >pid; exec sleep 300; fi');
+    const env = { ...process.env, PATH: `${join(clone, 'bin')}:${process.env['PATH']}` };
+    // Every descendant inherits descriptor 3, so `close` waits for the last one.
+    const child = spawn(join(clone, '.ci/run'), { env, stdio: ['ignore', 'ignore', 'ignore', 'pipe'] });
+    await expect.poll(() => readFileSync(join(clone, 'pid'), 'utf8'), { timeout: 120_000 }).toMatch(/\d/);
+    child.kill();
+    expect(await once(child, 'close')).toEqual([130, null]);
   });
 
   test('says what it knows before whoever runs it loses patience', async () => {
