@@ -211,7 +211,7 @@ export class Attester implements Routes {
     const old = before?.channel ?? newest;
     let channel = newest;
     this.#triedWith = newest;
-    for (const one of [newest, old]) one.retain();
+    old.retain();
     try {
       let jwts = await gatherEvidence(channel, this.#options, context);
       // The broker treats a JWT already presented with the old key as a replay, so keep the old SVID while it is valid.
@@ -263,7 +263,7 @@ export class Attester implements Routes {
       // Rules without `max_age` still accept the old credential.
       before.staleAt = Number.POSITIVE_INFINITY;
     } finally {
-      for (const one of [newest, old]) one.release();
+      old.release();
     }
   }
 
