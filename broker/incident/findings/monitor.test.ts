@@ -7,6 +7,7 @@ import { AgedLog, DAY_MS } from '../../../test/fakes/aged-log.ts';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import { id, withTenants } from '../../../test/fakes/tenant-policy.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { openAnomalyMonitor } from '../../server/wiring/anomalies.ts';
 import { Freezes } from '../../state/freezes.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { type AnomalyDetectionConfig, anomalyDetectionSchema } from './config.ts';
@@ -103,6 +104,34 @@ test('reads the key, issuer, address and measurement from the index without read
   await monitor.check();
   expect(signalsOf(monitor).sort()).toEqual(['first-use', 'new-issuer', 'new-measurement', 'new-network']);
   expect(parse.mock.calls.filter(([text]) => text.includes('"salt"'))).toEqual([]);
+});
+
+test('a statement is neither a new issuer nor a new measurement', async () => {
+  const attestation = {
+    issuers: [],
+    hardware: [],
+    statements: [{ name: 'build', record: { pcr7: '/pcr7' } }],
+  };
+  const monitor = openAnomalyMonitor({
+    configuration: {
+      current: { state: directory, anomalyDetection: settings, trustDomains: [], attestation },
+    },
+    signedLog: { audit },
+    policy: { current: policy },
+    pagesAndCourier: { tell: () => undefined },
+    log: () => undefined,
+  });
+  const signalsAfter = async (...more) => {
+    await use({ attested: { evidence: [{ issuer: 'github' }, ...more] } });
+    await monitor.check();
+    return signalsOf(monitor);
+  };
+  await monitor.check();
+  await signalsAfter();
+  fixture.clock.jump(3_700_000);
+  for (const pcr7 of ['aa', 'bb'])
+    expect(await signalsAfter({ kind: 'statement', issuer: 'build', claims: { pcr7 } })).toEqual([]);
+  expect(await signalsAfter({ issuer: 'gitlab' })).toEqual(['new-issuer']);
 });
 
 test('a pinned measurement is logged as acknowledged, without a freeze or notification', async () => {

@@ -1,6 +1,7 @@
 import { generateKeyPairSync, hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { describe, expect, test } from 'vitest';
+import { Verifier } from '@sigstore/verify';
+import { describe, expect, test, vi } from 'vitest';
 import { digestOf, statementOf } from '../../../../deploy/release/provenance.ts';
 import { SLSA, statementSigner } from '../../../../test/fakes/statements.ts';
 import { parseStatementTrust } from '../../../server/reload/statement-files.ts';
@@ -98,6 +99,21 @@ describe.skipIf(!existsSync(vectors))('a bundle from GitHub Actions (needs ../sh
     [{ repositoryId: '49557455' }, /another repository_id/],
   ])('is rejected by a source with %j', (sigstore, message) => {
     expect(() => check(sigstore)).toThrow(message);
+  });
+
+  test('@refs/tags/* accepts any tag of that workflow, and nothing else', () => {
+    // The sample was built from a branch, so replace the name after the library has verified it.
+    const { verify } = Verifier.prototype;
+    using spy = vi.spyOn(Verifier.prototype, 'verify');
+    const signedBy = (subjectAlternativeName) => {
+      spy.mockImplementation(function (entity) {
+        return { identity: { ...verify.call(this, entity).identity, subjectAlternativeName } };
+      });
+      return check({ identity: `${workflow}@refs/tags/*` });
+    };
+    for (const tag of ['v1.2.3', 'cli/v2']) expect(signedBy(`${workflow}@refs/tags/${tag}`).signer).toBe('s');
+    for (const rest of ['@refs/tags-old/v1', '@refs/heads/x@refs/tags/v1', '.old@refs/tags/v1'])
+      expect(() => signedBy(workflow + rest)).toThrow(/another identity/);
   });
 
   test('is rejected with another subject, another time or no log entry', () => {
