@@ -16,16 +16,21 @@ export function identityFacts({ identity: { credential }, isProven }: Caller): I
   return { evidence, attested, isProven };
 }
 
-/** Makes the request's artefact the `sub` of each statement that lists it, for rules, freezes and the audit entry. */
+/**
+ * Makes the request's artefact the `sub` of each statement that lists it, for rules, freezes and the audit entry.
+ * The statement appears once for each digest of the artefact, so that a freeze or a query of any one finds it.
+ */
 export function forArtefact(
   caller: Caller,
   { digest, typed }: Pick<DecisionInputs, 'digest' | 'typed'>,
 ): Caller {
   const { credential } = caller.identity;
   if (credential.type !== 'issued' || credential.subjectsOf === undefined) return caller;
-  const sub = String(typed?.type === 'dsse' ? typed.facts['subject'] : digest);
-  const evidence = credential.attested.evidence.map((one) =>
-    hasManySubjects(one) && credential.subjectsOf?.(one.digest)?.has(sub) ? { ...one, sub } : one,
+  const subs = String(typed?.type === 'dsse' ? typed.facts['subject'] : digest).split('+');
+  const evidence = credential.attested.evidence.flatMap((one) =>
+    hasManySubjects(one) && subs.every((sub) => credential.subjectsOf?.(one.digest)?.has(sub))
+      ? subs.map((sub) => ({ ...one, sub }))
+      : one,
   );
   const attested = { ...credential.attested, evidence };
   return { ...caller, identity: { ...caller.identity, credential: { ...credential, attested } } };

@@ -51,6 +51,17 @@ test('a fresh statement does not lend its age to the claims of an old one', () =
   expect(decide(`${BUILT}, when: 'claims.build.by == "ci"'`, { statements }).effect).toBe('deny');
 });
 
+test('one statement must list every digest of a subject', () => {
+  const sha512 = `sha512:${'cd'.repeat(64)}`;
+  const both = `${subject}+${sha512}`;
+  const effect = (...listed) =>
+    decide(`statements: [{issuer: build, subject: '"${both}"'}]`, {
+      statements: listed.map((one) => ({ ...built, subject: one })),
+    }).effect;
+  expect(effect(both)).toBe('allow');
+  expect([effect(subject), effect(sha512), effect(subject, sha512)]).toEqual(['deny', 'deny', 'deny']);
+});
+
 test('a statement that ages while the request waits closes the rule', () => {
   const [{ isOpenAt }] = decide(BUILT, {}).alternatives;
   expect([isOpenAt(now + 3_600_000, 0), isOpenAt(now + 3_600_000, 1)]).toEqual([true, false]);

@@ -114,16 +114,23 @@ function evidenceGaps(one: EvidenceFacts, terms: EvidenceTerms, facts: IdentityI
   return found.map((words) => `evidence ${one.kind} ${words}`);
 }
 
-/** Selects the newest statement of the term's issuer about `subject`, or returns why none meets the term. */
+/**
+ * Selects the newest statement of the term's issuer about `subject`, or returns why none meets the term.
+ * @param subject digests joined by `+`. The statement must list all, because an in-toto verifier accepts any of them.
+ */
 export function selectStatement(
   { issuer, maxAgeMs }: StatementTerm,
   subject: string,
   facts: IdentityInputs,
 ): AppraisedEvidence | string {
-  if (!/^sha\d{3}:[0-9a-f]{64,128}$/.test(subject))
-    return `the subject for a statement from ${issuer} is not one digest of the form sha256:HEX`;
-  const [newest] = statementsFrom(issuer, facts)
-    .filter(({ sub }) => sub === subject)
+  const digests = subject.split('+');
+  if (!digests.every((one) => /^sha(?:256|384|512):[0-9a-f]{64,128}$/.test(one)))
+    return `the subject for a statement from ${issuer} is not one artefact with only sha256:HEX, sha384:HEX or sha512:HEX digests`;
+  const listed = statementsFrom(issuer, facts).filter(({ sub }) => digests.includes(sub));
+  const [newest] = listed
+    .filter(({ digest }) =>
+      digests.every((sub) => listed.some((one) => one.digest === digest && one.sub === sub)),
+    )
     .sort((a, b) => b.issuedAt - a.issuedAt);
   if (newest === undefined) return `no statement from ${issuer} lists ${subject}: pass one with --statement`;
   const [gap] = ageGaps(newest, maxAgeMs, facts);

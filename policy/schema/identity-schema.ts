@@ -102,8 +102,10 @@ export function describedFacts(
     sub,
     digest: '',
   });
-  const stated = statements.map(
-    (one): AppraisedEvidence => ({ ...piece({ ...one, kind: 'oidc' }, one.subject), kind: 'statement' }),
+  const stated = statements.flatMap((one, i): AppraisedEvidence[] =>
+    one.subject
+      .split('+')
+      .map((sub) => ({ ...piece({ ...one, kind: 'oidc' }, sub), kind: 'statement', digest: String(i) })),
   );
   return {
     evidence: evidence.map((one) => one.kind),

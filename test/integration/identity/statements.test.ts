@@ -135,7 +135,30 @@ test('a DSSE statement is signed only for one subject with provenance', async ()
     });
   await endorse('b');
   await expect(endorse('c')).rejects.toThrow(/no statement/);
-  await expect(endorse('a', 'c')).rejects.toThrow(/not one digest/);
+  await expect(endorse('a', 'c')).rejects.toThrow(/not one artefact/);
+});
+
+test('a DSSE subject with two digests needs provenance for both, and either can be frozen', async () => {
+  const [sha256, sha512] = [hash('sha256', 'both'), hash('sha512', 'both')];
+  const about = (digest) => ({
+    _type: 'https://in-toto.io/Statement/v1',
+    predicateType: SLSA,
+    subject: [{ digest }],
+  });
+  await using client = await presenting(builder.envelope(about({ sha512, sha256 })) + built(['a']));
+  const endorse = (digest) =>
+    client.signDsse({
+      key: 'payments/statements',
+      payloadType: 'application/vnd.in-toto+json',
+      payload: Buffer.from(JSON.stringify(about(digest))),
+    });
+  await endorse({ sha256, sha512 });
+  await endorse({ sha512 });
+  await expect(endorse({ sha256, sha512: hash('sha512', 'other') })).rejects.toThrow(/no statement/);
+  await expect(endorse({ sha256: hash('sha256', 'a'), sha512 })).rejects.toThrow(/no statement/);
+  await expect(endorse({ sha256, sha1: hash('sha1', 'other') })).rejects.toThrow(/not one artefact/);
+  await lastmile(instance, ['freeze', 'claim', `build:sub=sha512:${sha512}`, '--reason', 'INC-2']);
+  await expect(endorse({ sha256, sha512 })).rejects.toMatchObject({ reason: 'CREDENTIAL_FROZEN' });
 });
 
 test('an image needs a recent clean scan of itself', async () => {
