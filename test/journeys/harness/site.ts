@@ -52,6 +52,7 @@ export class Site {
     this.env = {
       PATH: [bin, dirname(process.execPath), process.env['PATH']].join(delimiter),
       HOME: this.directory,
+      NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] ?? '',
     };
     // Token workers run as other users.
     chmodSync(this.directory, 0o755);
