@@ -83,6 +83,15 @@ describe('refusals', () => {
     },
   );
 
+  it.each(['plain', 'decoy'])('reports the first denial beyond the limit as counted: %s', async (key) => {
+    await open({ kindsPerSubject: 1 });
+    log.isCanary = (name) => name === 'decoy';
+    await log.appendRefusal(refusal());
+    const counted: unknown[] = [];
+    await log.appendRefusal(refusal({ key }), (first) => counted.push(first));
+    expect(counted).toEqual([undefined]);
+  });
+
   it('each subject, key, operation and reason is a kind of its own', async () => {
     await open();
     const kinds = [

@@ -107,8 +107,8 @@ export class RefusalCounter {
     try {
       const appended = await kind.first;
       kind.firstLeaf = appended?.leafIndex;
-      // The caller must not learn that it hit a canary, so report one like the counted denials around it.
-      if (appended === undefined || name === CANARY) onCounted?.();
+      // The caller must not learn that it hit a canary, so report every denial beyond the limits as counted.
+      if (name === '*' || name === CANARY) onCounted?.();
       return appended;
     } catch (error) {
       // The first entry was not written, so forget this kind and let the next denial retry.
