@@ -1,16 +1,18 @@
 /** Repeats a call while its approval request stays open. The CLI and the agent share this loop. */
 
-import { duringWait, LastmileError } from './transport/errors.ts';
+import { duringWait, LastmileError, retryAfterMs } from './transport/errors.ts';
+import { pause } from './transport/retry.ts';
 import type { CallOptions } from './transport/transport.ts';
 
 /** The broker needs about this long to respond, so a shorter wait is pointless. */
 const MIN_WAIT_MS = 500;
 /** Added to the deadline, so that the response to the last wait can arrive. */
 const RESPONSE_MARGIN_MS = 1000;
+const WITHDRAWAL_PAUSE = 'wait before requesting approval again: your last request was withdrawn';
 
 /**
  * Calls again until `waitMs` has passed, because a broker answers before the deadline. A rejected or expired approval is not
- * requested again.
+ * requested again. The pause after an earlier job's withdrawal is waited out if it fits.
  *
  * @param options must have a `requestId`, which all calls share
  * @param onWaiting receives the metadata of the first refusal, with `approval` and `link`
@@ -26,6 +28,14 @@ export async function awaitApproval<T>(
   try {
     return await call(options);
   } catch (error) {
+    const pauseMs = retryAfterMs(error) ?? Number.POSITIVE_INFINITY;
+    if (
+      performance.now() + pauseMs + MIN_WAIT_MS <= until &&
+      (error as Error).message.startsWith(WITHDRAWAL_PAUSE)
+    ) {
+      await pause(pauseMs, options.signal, 'no');
+      return await awaitApproval(call, options, until - performance.now(), onWaiting);
+    }
     if (waitMs === 0 || !(error instanceof LastmileError) || error.metadata['approval'] === undefined)
       throw error;
     open = error;

@@ -125,7 +125,7 @@ function afterUnknown(error: unknown): unknown {
   });
 }
 
-async function pause(
+export async function pause(
   ms: number,
   signal: AbortSignal | undefined,
   performed: 'no' | 'unknown',
