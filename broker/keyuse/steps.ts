@@ -70,6 +70,7 @@ import { EmptyReservation, type UseReservation } from './enforcement/reservation
 import { GuardedToken } from './guarded-token.ts';
 import type { Call } from './idempotency/call.ts';
 import type { RepeatableResult, RetryState } from './idempotency/retry-state.ts';
+import { resultOfAnotherRun } from './idempotency/retry-state.ts';
 import {
   checkKeyState,
   isDecrypting,
@@ -826,10 +827,7 @@ export class KeyUseSteps {
         quorum &&
         !isSameRun(quorum, this.#options.policy().approvers.values(), claims(first), claims(again))
       )
-        return new Failure(
-          'POLICY_DENIED',
-          'the result for this request_id belongs to another run: choose a new id',
-        );
+        return resultOfAnotherRun();
     const holding = ({ effect, rule, alternatives }: Decision): string[] =>
       effect === 'deny' ? [] : (alternatives?.map((one) => JSON.stringify(one.rules ?? one.rule)) ?? [rule]);
     const held = holding(now);

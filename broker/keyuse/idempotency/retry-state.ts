@@ -298,6 +298,13 @@ export function requestIdReused(): Failure {
   );
 }
 
+export function resultOfAnotherRun(): Failure {
+  return new Failure(
+    'POLICY_DENIED',
+    'the result for this request_id belongs to another run: choose a new id',
+  );
+}
+
 export function retryContentDiffers(): Failure {
   return new Failure('POLICY_DENIED', 'a retry must use the identical bytes');
 }

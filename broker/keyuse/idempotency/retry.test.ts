@@ -4,7 +4,8 @@ import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { decodeJwt } from 'jose';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { type Person, SETTLE } from '../../../test/fakes/approval-fixture.ts';
-import { API, failureOf } from '../../../test/fakes/key-use-fixture.ts';
+import { withCredential } from '../../../test/fakes/attested.ts';
+import { API, callerOf, failureOf } from '../../../test/fakes/key-use-fixture.ts';
 import { type CrashPoint, RepeatFixture } from '../../../test/fakes/repeat-fixture.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
@@ -480,4 +481,27 @@ describe('L1: when the broker dies, at every step', () => {
     expect(await later.call('SignCertificate', request)).toMatchObject({ certificate, version: 1 });
     await later.close();
   });
+});
+
+test('after a restart, a stored certificate is returned only to the run that was approved', async () => {
+  const bound = (people: readonly Person[]) =>
+    policyText(people).replace(
+      '[sign-certificate]',
+      '$&\n    quorum: {approvals: 2, of: treasury, within: 15m, bind: [run_id]}',
+    );
+  const request = { key: CA, profile: 'self', publicKey: { spki: Buffer.alloc(0) }, requestId: ID };
+  const issue = (at: RepeatFixture, run: string) => {
+    const evidence = [{ kind: 'oidc', issuer: 'github', claims: { run_id: run } }];
+    return at.call('SignCertificate', request, {
+      as: withCredential(callerOf(SETTLE), { evidence } as never),
+    });
+  };
+  const first = await fixture.restartedAt(bound);
+  await first.approve((await failureOf(issue(first, '1'))).metadata['approval']!);
+  const { certificate } = await issue(first, '1');
+  const later = await first.restartedAt(bound);
+  expect((await failureOf(issue(later, '2'))).message).toContain('belongs to another run');
+  expect(await issue(later, '1')).toMatchObject({ certificate });
+  await later.close();
+  await first.close();
 });

@@ -1,5 +1,6 @@
 /** Converts the durable state of an idempotent request to and from its database row. */
 
+import type { ClaimSet } from '../../approvals/request/verified-claims.ts';
 import type { Attempt, DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
 import type { RequestRow } from '../../state/tables/request-rows.ts';
 import type { ReservationRecord } from './retry-state.ts';
@@ -11,6 +12,8 @@ export interface StoredResult {
   readonly input: DigestedContent;
   readonly output: DigestedContent;
   readonly detail?: EntryDraft['detail'];
+  /** The claims of the run that obtained the result. */
+  readonly claimSets?: readonly ClaimSet[] | undefined;
 }
 
 interface StoredRequest extends Pick<RequestRow, 'subject' | 'id' | 'digest' | 'at'> {
@@ -47,7 +50,7 @@ export function rowOf(request: StoredRequest, writer?: string): RequestRow {
     result:
       result === undefined
         ? undefined
-        : { input: result.input, output: result.output, detail: result.detail },
+        : { input: result.input, output: result.output, detail: result.detail, claimSets: result.claimSets },
   };
   return { subject, id, digest, at, body: JSON.stringify(body), result: result?.bytes ?? null };
 }

@@ -3,6 +3,7 @@
 import { hash as digestNow } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { TypedOperation } from '../../../policy/operations.ts';
+import { claimSetsOf, isSameRun } from '../../approvals/request/verified-claims.ts';
 import { digestsOf } from '../../audit/entry/digests.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
@@ -17,7 +18,7 @@ import { distinct } from '../../keys/public-keys.ts';
 import type { IssuedCertificate } from '../../state/tables/certificate-rows.ts';
 import { factsForApprovers, nothingToShow } from '../content-for-approvers.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { RetryState } from '../idempotency/retry-state.ts';
+import { type RetryState, resultOfAnotherRun } from '../idempotency/retry-state.ts';
 import type { StoredResult } from '../idempotency/stored-request.ts';
 import { describeContent } from '../request-validation.ts';
 import type { KeyUseSteps } from '../steps.ts';
@@ -121,7 +122,8 @@ export class TypedSigning {
         const holder = { workload: asker.subject, credential: digestsOf(asker).join(' ') };
         try {
           await this.#onIssued({ ...certificate, ...holder, key: version.name, version: version.version });
-          await idempotent?.keep({ bytes: result, input, output, detail });
+          const claimSets = claimSetsOf(permitted.circumstances.attested);
+          await idempotent?.keep({ bytes: result, input, output, detail, claimSets });
         } catch (cause) {
           const reason =
             cause instanceof Failure && cause.reason === 'STATE_UNAVAILABLE' ? cause.reason : 'BUSY';
@@ -158,8 +160,12 @@ export class TypedSigning {
   async #returnStored(
     permitted: KeyPermitted,
     request: RetryState,
-    { bytes, input, output, detail }: StoredResult,
+    { bytes, input, output, detail, claimSets = [] }: StoredResult,
   ): Promise<Result> {
+    const retry = claimSetsOf(permitted.circumstances.attested);
+    for (const { quorum } of permitted.decision.alternatives ?? [])
+      if (quorum && !isSameRun(quorum, this.#policy().approvers.values(), claimSets, retry))
+        throw new Refused(permitted, resultOfAnotherRun(), permitted.decision);
     const { version } = permitted.version;
     const recorded = request.earlier?.leafIndex;
     if (recorded !== undefined) {
