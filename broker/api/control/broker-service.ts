@@ -6,6 +6,8 @@ import type { UpgradeBrokerRequest__Output } from '../../proto/gen/lastmile/v1/U
 import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface BrokerControl {
+  /** Queries the stored approval requests before a rollback. Set when the state opens. */
+  hasBoundOrManifest?: () => boolean;
   readonly isDraining: boolean;
   /** Starts an upgrade or a rollback. @throws Failure CONFLICT */
   replace(by: 'installed' | 'previous'): Promise<{ readonly id: string; readonly program: string }>;

@@ -25,6 +25,7 @@ interface ControlOptions {
 }
 
 export class UpgradeControl implements BrokerControl {
+  hasBoundOrManifest = (): boolean => false;
   readonly #options: ControlOptions;
   #requested = Promise.withResolvers<Upgrade>();
   #last:
@@ -32,7 +33,7 @@ export class UpgradeControl implements BrokerControl {
     | undefined;
   #previous = '';
   #noWayBack = '';
-  /** Set if the replaced build reads only plain entry bundles. */
+  /** Set if the replaced build reads only plain entry bundles. Such a build also predates `bind` and checksum lists. */
   #plainLogDirectory: string | undefined;
   #isDraining = false;
 
@@ -63,6 +64,10 @@ export class UpgradeControl implements BrokerControl {
     )
       throw this.#conflict(
         'the previous build cannot read the log, which now has compressed files (audit.compression): stay on this build or a later one',
+      );
+    if (by === 'previous' && this.#plainLogDirectory !== undefined && this.hasBoundOrManifest())
+      throw this.#conflict(
+        'the previous build cannot read the stored approval requests that use `bind` or `covers: manifest`, which are kept for 30 days after they close: stay on this build or a later one',
       );
     const program = await checkProgram(by === 'installed' ? installed : this.#previous, isProduction).catch(
       (error: unknown) => {

@@ -39,8 +39,8 @@ it('keeps the mark of compression when it updates the format', async () => {
   expect([await checkLogFormat(directory), await isLogCompressed(directory)]).toEqual([true, true]);
 });
 
-it('refuses a rollback to a build without compression once the log is compressed', async () => {
-  const rollBack = async (offered = {}) => {
+it('refuses a rollback to a build that cannot read compressed files or bound requests', async () => {
+  const rollBack = async (offered = {}, isBound = false) => {
     const previous = join(directory, 'absent');
     const control = new UpgradeControl({
       installed: 'new',
@@ -50,14 +50,16 @@ it('refuses a rollback to a build without compression once the log is compressed
       log: () => undefined,
     });
     control.markAsNewBroker({ id: '1', program: 'new', previous, logDirectory: directory, ...offered }, '');
+    control.hasBoundOrManifest = () => isBound;
     await control.replace('previous');
   };
   rmSync(file, { force: true });
   await claimLogFormat(directory);
   await expect(rollBack()).rejects.toThrow('the previous build cannot be run');
+  await expect(rollBack({}, true)).rejects.toThrow('stored approval requests');
   await claimCompressedFormat(directory);
   await expect(rollBack()).rejects.toThrow('now has compressed files');
-  await expect(rollBack({ readsCompressed: true })).rejects.toThrow('the previous build cannot be run');
+  await expect(rollBack({ readsCompressed: true }, true)).rejects.toThrow('the previous build cannot be run');
 });
 
 it('a log that is shorter than what was handed over is not written to', async () => {

@@ -23,6 +23,7 @@ import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { openState } from '../../state/open-state.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { portOf } from '../../state/sqlite/port.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { ConsumerRows } from '../../state/tables/consumer-rows.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
@@ -185,6 +186,7 @@ export async function openCore(
   const evidence = new EvidenceStore(new FileStorage(config.audit.directory), audit);
   opened.defer(() => evidence.close());
   approvals = approvalService({ ...deciding, evidence, pagesAndCourier });
+  if (control) control.hasBoundOrManifest = () => new ApprovalRows(store).hasBoundOrManifest();
   opened.defer(() => requireApprovals().close());
   const { unfounded } = await approvals.start(audit.reader);
   if (unfounded > 0) state.differences.add('approval', 'contradicted by the audit log', undefined, unfounded);

@@ -62,6 +62,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     changedBefore: 'local',
     closedSince: 'local',
     openedSince: 'local',
+    hasBoundOrManifest: 'local',
     lastChange: 'local',
     attachment: 'local',
     votes: 'local',

@@ -143,6 +143,13 @@ export class ApprovalRows {
     return this.#rows('opened_at >= ? ORDER BY opened_at', at);
   }
 
+  /** True if any request, open or closed, has bound claims or a checksum list. */
+  hasBoundOrManifest(): boolean {
+    return (
+      this.#rows(`act ->> '$.bound' IS NOT NULL OR act ->> '$.content.kind' = 'manifest' LIMIT 1`).length > 0
+    );
+  }
+
   #rows(where: string, ...values: (string | number)[]): readonly ApprovalRow[] {
     return this.#store
       .sql(`SELECT ${COLUMNS} FROM approval WHERE ${where}`)
