@@ -5,6 +5,7 @@ import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
 import { ApprovalFixture, failureOf, petition } from '../../test/fakes/approval-fixture.ts';
 import { createPageApprovals } from '../api/console/server/page-approvals.ts';
 import { contentForApprovers } from '../keyuse/content-for-approvers.ts';
+import { ApprovalRows } from '../state/tables/approval-rows.ts';
 import { renderApprovalRequest } from './request/approval-request.ts';
 import { claimSetsOf } from './request/verified-claims.ts';
 
@@ -101,6 +102,19 @@ describe('bind', () => {
     expect((await failureOf(resumed)).message).toContain('differs from the approved one');
   });
 
+  it('shows a qualified claim only as binding', async () => {
+    const view = await fixture.seen(await fixture.ask(run({ bind: ['github:sha'] }, token())));
+    expect(renderApprovalRequest(view.act, view).match(/\S*sha = abc/g)).toEqual(['github:sha = abc']);
+  });
+
+  it('is detected in stored requests, for the rollback check', async () => {
+    const rows = new ApprovalRows(fixture.db);
+    await fixture.ask(run(GRANT, token()));
+    expect(rows.hasBoundOrManifest()).toBe(false);
+    await fixture.ask(run({ bind: ['sha'] }, token()));
+    expect(rows.hasBoundOrManifest()).toBe(true);
+  });
+
   it('opens nothing while a peer could not parse the request', async () => {
     await using cluster = await startApprovalCluster();
     const [a] = cluster.brokers;
@@ -148,6 +162,18 @@ describe('an approver who is linked to a claim', () => {
     expect((await fixture.service.take(request)).use).toBe(1);
   });
 
+  it.each([
+    ['gh', 'gh'],
+    ['old', 'github'],
+  ])('cannot vote on a token from %s once the issuer is named %s', async (from, now) => {
+    await fixture.close();
+    fixture = await ApprovalFixture.start({ hasIssuer: (name) => name === now });
+    linkAlice(fixture);
+    const id = await fixture.ask(run(GRANT, token(ALICE, from)));
+    expect((await failureOf(fixture.approve(id, 0))).message).toContain('lastmile.yaml');
+    await fixture.approve(await fixture.ask(), 0);
+  });
+
   it('loses an earlier vote when the link is added', async () => {
     const request = run(GRANT, token(ALICE));
     const id = await fixture.ask(request);
@@ -183,5 +209,27 @@ describe('an approver who is linked to a claim', () => {
     for (const who of [1, 2]) await a.approve(own, who);
     expect((await b.service.take(hers)).id).toBe(own);
     expect((await b.service.take(theirs)).id).toBe(shared);
+  });
+});
+
+describe('withdrawal', () => {
+  const operator = { spiffeId: 'spiffe://example.org/operator' };
+
+  it.each(['policy.activate', 'Admin.DestroyKey'])('of %s is for its requester alone', async (operation) => {
+    const id = await fixture.ask(petition('change', { operation }));
+    expect((await failureOf(fixture.service.withdraw(id, operator, true))).reason).toBe('POLICY_DENIED');
+  });
+
+  it.each([{}, GRANT])('of a key use is open to an operator (%j)', async (quorum) => {
+    const id = await fixture.ask(run(quorum));
+    expect((await fixture.service.withdraw(id, operator, true)).state).toBe('withdrawn');
+  });
+
+  it('keeps the released reason for programs', async () => {
+    const id = await fixture.ask();
+    expect((await fixture.service.withdraw(id, { spiffeId: petition().requester })).reason).toBe(
+      'by who asked',
+    );
+    expect((await failureOf(fixture.approve(id, 0))).message).toContain('by the requester');
   });
 });

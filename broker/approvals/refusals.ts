@@ -8,7 +8,7 @@ import { describeWriteFailure, isDiskFull } from '../common/errors/disk-full.ts'
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import type { OpenApproval } from './open-approvals.ts';
-import { contentProof } from './request/approval-request.ts';
+import { contentProof, reasonText } from './request/approval-request.ts';
 
 /** A closing reason. The closing reasons are stored in rows and compared, so their text must not change. */
 export const REASON_RULE_CHANGED = 'the rule or the key has changed';
@@ -38,7 +38,9 @@ export function approvalEndedFailure(
   const { state, reason } = ending;
   return approvalRequiredFailure(
     id,
-    reason === '' ? `the approval is ${state}` : `the approval is ${state}: ${escapeHidden(reason)}`,
+    reason === ''
+      ? `the approval is ${state}`
+      : `the approval is ${state}: ${escapeHidden(reasonText(reason))}`,
   );
 }
 
@@ -58,7 +60,7 @@ export function noSuchApproval(): Failure {
 export function alreadyClosedFailure({ state, reason }: Pick<ApprovalRow, 'state' | 'reason'>): Failure {
   return new Failure(
     'REQUEST_INVALID',
-    `the approval is already ${state}${reason === '' ? '' : `: ${escapeHidden(reason)}`}`,
+    `the approval is already ${state}${reason === '' ? '' : `: ${escapeHidden(reasonText(reason))}`}`,
   );
 }
 

@@ -24,7 +24,7 @@ import {
 import { voteFault } from './signatures/vote-fault.ts';
 import { spkiOf, type VerifiedVote, VoteFormatError, verifyVote } from './signatures/vote-signature.ts';
 
-export interface VoteCheckOptions {
+export interface VoteCheckOptions extends Pick<TallyContext, 'hasIssuer'> {
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
   /** True if a token that the broker logs in to holds this key (DER SubjectPublicKeyInfo). */
@@ -87,6 +87,7 @@ export class VoteCheck {
     return {
       policy: this.#options.policy(),
       isFrozen: this.#options.isFrozen,
+      hasIssuer: this.#options.hasIssuer,
       isBrokerHeldKey: (key) => this.#isBrokersOwn(key),
     };
   }

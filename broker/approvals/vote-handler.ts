@@ -3,6 +3,7 @@
  * then its audit entry is durable.
  */
 
+import { OPERATIONS as KEY_USES } from '../../policy/operations.ts';
 import type { Quorum } from '../../policy/quorum.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -19,7 +20,7 @@ import {
   requireFitsInEntry,
   requireReason,
 } from './refusals.ts';
-import { hasAttachment, type VoteSignature } from './request/approval-request.ts';
+import { ANY, BY_THE_REQUESTER, hasAttachment, type VoteSignature } from './request/approval-request.ts';
 import { BY_AN_OPERATOR } from './request-quota.ts';
 import {
   type CastVote,
@@ -188,15 +189,21 @@ export class VoteHandler {
     });
   }
 
-  /** Withdraws an approval. Only its requester, or an operator whose role allows it, may do this. */
+  /** Withdraws an approval. Only its requester, or for a key use an operator whose role allows it, may do this. */
   async withdraw(id: string, by: Actor, isOperator: boolean): Promise<ApprovalView> {
     const { others, requireState } = this.#options;
     requireState();
     if (others !== undefined) await others.catchUp();
     const open = this.#unsettled(id);
     if (open === undefined || (!isOperator && open.act.requester !== by.spiffeId)) throw noSuchApproval();
+    // Otherwise one operator could veto a governed change, such as their own removal.
+    if (isOperator && ![ANY, ...KEY_USES].includes(open.act.operation))
+      throw new Failure(
+        'POLICY_DENIED',
+        'only its requester can withdraw a governance or lifecycle request: ask an approver to reject it',
+      );
     // A withdrawal also starts a cooldown. Otherwise repeated requests could flood approvers with notifications.
-    return this.#end(open, 'withdrawn', isOperator ? BY_AN_OPERATOR : 'by the requester', by, undefined);
+    return this.#end(open, 'withdrawn', isOperator ? BY_AN_OPERATOR : BY_THE_REQUESTER, by, undefined);
   }
 
   #unsettled(id: string): OpenApproval | undefined {

@@ -71,3 +71,14 @@ it('counts the removal of bind or of a link as a permissive change', () => {
   expect(possibleGain(readPolicyText(policyOf({ ...QUORUM, bind: ['sha'] })), without)).toContain('`quorum`');
   expect(possibleGain(readPolicyText(linked(LINK)), without)).toContain('`approvers`');
 });
+
+it("warns of a bound or CI rule that a linked approver's run can use without its token", () => {
+  const approvers = [person('anna', ANNA, { alsoActsAs: [LINK] }), ...PEOPLE.slice(1)];
+  const of = (quorum: object, rule = {}) =>
+    warnings(policyOf({ ...QUORUM, ...quorum }, rule, { approvers }), { evidenceSources }).join();
+  expect(of({}, under('jobs/7'))).toContain('issuer: [ci]');
+  expect(of({ bind: ['sha'] })).toContain('issuer: [ci]');
+  expect(of({}, { ...under('jobs/7'), evidence: { issuer: ['ci'] } })).toBe('');
+  expect(of({ bind: ['ci:sha'] })).toBe('');
+  expect(of({})).toBe('');
+});

@@ -6,6 +6,7 @@ import type { Approver } from '../quorum.ts';
 import { parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
 import type { Report } from '../source/report.ts';
 import { quoteSource } from '../source/source-issue.ts';
+import type { ApproverDirectory } from './load-quorum.ts';
 import type { LoadedRule } from './load-rule.ts';
 
 /** The claim that identifies a run, by the usual name of its issuer. */
@@ -16,7 +17,7 @@ const RECORD_HINT = "correct the name, or add it to the issuer's `record` in las
 /** @param configured undefined if the broker's configuration is unknown */
 export function checkRunClaims(
   rules: readonly LoadedRule[],
-  approvers: readonly Approver[],
+  { approvers, groups }: ApproverDirectory,
   configured: readonly EvidenceSource[] | undefined,
   report: Report,
 ): void {
@@ -27,7 +28,7 @@ export function checkRunClaims(
   );
   for (const rule of rules) {
     if (rule.dynamic?.quorum === undefined) continue;
-    const { bind = [], covers } = rule.dynamic.quorum;
+    const { bind = [], covers, groups: of } = rule.dynamic.quorum;
     const at = ['rules', rule.index, 'quorum'];
     const binds = (claim: string): boolean => bind.some((name) => name.split(':').at(-1) === claim);
     for (const name of bind.filter((one) => recorded?.includes(one) === false))
@@ -41,8 +42,19 @@ export function checkRunClaims(
         [...at, 'bind'],
         `\`${name}\` changes with each attempt, so a retried job needs a new approval`,
       );
-    const run = covers === 'rule' ? runClaimOf(rule, sources) : undefined;
-    if (run !== undefined && ![run, 'sha', 'job_id'].some(binds))
+    const run = runClaimOf(rule, sources);
+    const linked = approvers
+      .filter(({ id }) => of.some((group) => groups.get(group)?.includes(id)))
+      .flatMap(({ alsoActsAs = [] }) => alsoActsAs.map(({ issuer }) => issuer));
+    const needsToken =
+      rule.dynamic.identity?.evidence?.issuers?.every((issuer) => linked.includes(issuer)) ||
+      linked.some((issuer) => bind.some((name) => name.startsWith(`${issuer}:`)));
+    if (linked.length > 0 && !needsToken && (run !== undefined || bind.length > 0))
+      report.warn(
+        at,
+        `\`alsoActsAs\` cannot recognise an approver's run without a token from the linked issuer: set \`evidence: { issuer: [${[...new Set(linked)].join(', ')}] }\``,
+      );
+    if (covers === 'rule' && run !== undefined && ![run, 'sha', 'job_id'].some(binds))
       report.warn(
         [...at, 'covers'],
         `another CI run, of any commit, can use a standing grant of \`${rule.id}\`: set \`bind: [${run}, sha]\``,

@@ -164,7 +164,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     checkScopes(operators, report);
     checkSeparation(roles, rules, report);
     checkDryRunOverlap(rules, report);
-    checkRunClaims(rules, people.approvers, options.evidenceSources, report);
+    checkRunClaims(rules, people, options.evidenceSources, report);
   }
   if (report.issues.length > 0) return refused(report.issues);
   warnOfUnguardedMethods(lifecycle, report);

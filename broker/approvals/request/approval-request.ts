@@ -98,6 +98,11 @@ export type VoteSignature =
 
 export type ApprovalState = 'open' | 'approved' | 'rejected' | 'withdrawn' | 'expired' | 'used';
 
+/** A closing reason. Rows and `--json` have it, so its text must not change: `reasonText` rewords it for people. */
+export const BY_THE_REQUESTER = 'by who asked';
+export const reasonText = (reason: string): string =>
+  reason === BY_THE_REQUESTER ? 'by the requester' : reason;
+
 /** Maximum JSON size of inline content. Larger content is `attached`. */
 export const MAX_SHOWN_BYTES = 16 * 1024;
 export const MAX_ATTACHMENT_BYTES = 1024 * 1024;
@@ -313,7 +318,14 @@ export function renderApprovalRequest(
   }: { readonly claims?: ApprovalRequest['bound'] | undefined; readonly digest?: string | undefined } = {},
 ): string {
   const { content, onBehalfOf, bound = {} } = act;
-  const unbound = Object.entries(claims).filter(([name]) => !Object.hasOwn(bound, name));
+  // Either name can have the form `ISSUER:CLAIM`.
+  const unbound = Object.entries(claims).filter(
+    ([name, value]) =>
+      !Object.keys(bound).some(
+        (one) =>
+          one === name || (bound[one] === value && (one.endsWith(`:${name}`) || name.endsWith(`:${one}`))),
+      ),
+  );
   const rows: (readonly [string, string])[] = [
     ['approval', approvalId(approvalDocument(act))],
     ['who asks', act.requester],

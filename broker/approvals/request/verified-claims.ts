@@ -82,12 +82,19 @@ export function boundNames(bound: ClaimValues = {}): string[] {
     .sort();
 }
 
-/** Returns why the run counts as the approver's own, if it does. Fails closed if a token lacks the linked claim. */
+/**
+ * Returns why the run counts as the approver's own, if it does. Fails closed if a token lacks the linked claim, or if
+ * the link's or the token's issuer is no longer configured: it may have been renamed.
+ */
 export function checkOwnRun(
   { alsoActsAs = [] }: Approver,
   sets: readonly ClaimSet[] = [],
+  hasIssuer: (name: string) => boolean = () => true,
 ): string | undefined {
   for (const { issuer, claim, value } of alsoActsAs) {
+    const unknown = sets.flatMap((set) => [issuer, set.issuer]).find((name) => !hasIssuer(name));
+    if (unknown !== undefined)
+      return `may have started this run: \`alsoActsAs\` cannot be checked, because lastmile.yaml has no issuer \`${unknown}\``;
     for (const { claims } of sets.filter((set) => set.issuer === issuer)) {
       const actual = claims[claim];
       if (typeof actual !== 'string' || actual === '')

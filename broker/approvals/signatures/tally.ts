@@ -33,6 +33,8 @@ export interface TallyContext {
   readonly isFrozen: IsFrozen;
   /** True if the key is in a token that the broker can log in to. The broker could forge votes with such a key. */
   readonly isBrokerHeldKey: (key: ApproverKey) => boolean;
+  /** True if lastmile.yaml has this issuer. Absent where the configuration is unknown, as in an audit. */
+  readonly hasIssuer?: ((name: string) => boolean) | undefined;
 }
 
 export function requestersOf(
@@ -47,7 +49,7 @@ export function checkApproverEligibility(
   id: string,
   quorum: Pick<Quorum, 'groups'>,
   { requester, onBehalfOf, claimSets }: Requesters,
-  { policy, isFrozen }: TallyContext,
+  { policy, isFrozen, hasIssuer }: TallyContext,
 ): string | undefined {
   const approver = policy.approvers.get(id);
   if (approver === undefined) return 'is not an enrolled approver';
@@ -55,7 +57,7 @@ export function checkApproverEligibility(
     return "is not in any of the rule's groups";
   if (isFrozen(approver)) return 'is frozen';
   if (policy.isOwnRequest(id, requester)) return 'is the requester';
-  const ownRun = checkOwnRun(approver, claimSets);
+  const ownRun = checkOwnRun(approver, claimSets, hasIssuer);
   if (ownRun !== undefined) return ownRun;
   if (onBehalfOf === undefined) return undefined;
   if (policy.isOwnRequest(id, onBehalfOf.subject)) return 'is the subject of the request';

@@ -60,6 +60,17 @@ describe('approvals', () => {
     expect((await shell.run(['approvals', 'show', ID, '--signing-input'])).out).toBe(DOCUMENT);
   });
 
+  it.each([
+    ['show', '--json'],
+    ['approve', '--signature=absent'],
+  ])('%s %s refuses a substituted digest', async (verb, flag) => {
+    const act = approvalDocument({ ...ACT, content: { kind: 'not-shown', sha256: sha256('a'), bytes: 32 } });
+    shell.answers('Get', approval({ act, digest: '00'.repeat(32) }));
+    expect((await shell.run(['approvals', verb, approvalId(act), flag])).err).toContain(
+      'does not match the digest',
+    );
+  });
+
   it('watch --json prints one valid JSON line for a text with invisible characters', async () => {
     const why = 'pay 100\u00a0EUR \u2764\ufe0f';
     shell.answers('List', { approvals: [approval({ why }).approval] });

@@ -12,6 +12,7 @@ import {
   describeRequester,
   hasAttachment,
   parseApprovalRequest,
+  reasonText,
   renderApprovalRequest,
 } from '../../approvals/request/approval-request.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -166,7 +167,7 @@ function approvalText(approval: Approval__Output): string {
   const rest = fields([
     ['justification', wrapForTerminal(approval.why, LABEL_COLUMNS)],
     ['state', approval.state],
-    ['why', wrapForTerminal(approval.reason, LABEL_COLUMNS)],
+    ['why', wrapForTerminal(reasonText(approval.reason), LABEL_COLUMNS)],
     ['by', approval.closedBy],
     ['votes', `${votesOf(approval)} of ${approval.approvalsNeeded}`],
     ['uses', `${approval.used} of ${parseDocument(approval).uses}`],
@@ -365,7 +366,7 @@ function addWait(approvals: Command, context: CliContext): void {
           if (state !== 'open')
             throw new CliError(
               EXIT.failed,
-              `the request is ${state}${reason === '' ? '' : `: ${printable(reason)}`}`,
+              `the request is ${state}${reason === '' ? '' : `: ${printable(reasonText(reason))}`}`,
             );
           if (performance.now() >= until) throw new CliError(EXIT.unreachable, 'not yet approved');
           await sleep(POLL_MS);
@@ -379,7 +380,9 @@ function addWithdraw(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('withdraw')
     .summary('withdraw a request')
-    .description('Withdraw an approval request that you created. An administrator can withdraw any request.')
+    .description(
+      'Withdraw an approval request that you created. An administrator can withdraw any request to use a key.',
+    )
     .option('--own', OWN_HELP)
     .argument('<id>', 'ID of the approval request')
     .addHelpText(
@@ -428,6 +431,8 @@ function verifiedApproval(id: string, approval: Approval__Output | null): Approv
   if (approval === null) throw new CliError(EXIT.failed, 'the broker sent no approval');
   if (approvalId(approval.act) !== id)
     throw new CliError(EXIT.unverified, 'the broker sent an approval request that does not match this ID');
+  // Rendering checks the unsigned digest against the signed hash.
+  if (approval.digest) requestText(approval);
   return approval;
 }
 

@@ -183,6 +183,10 @@ export class PolicyHolder {
     this.#listeners.push(follower);
   }
 
+  hasIssuer(name: string): boolean {
+    return this.#options.evidenceSources?.some(({ issuer }) => issuer === name) === true;
+  }
+
   /** Also retries a rejected policy file, which may have been saved just before its issuer was configured. */
   setEvidenceSources(evidenceSources: KnownNames['evidenceSources']): void {
     this.#options = { ...this.#options, evidenceSources };

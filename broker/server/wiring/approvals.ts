@@ -42,6 +42,7 @@ export function approvalService(parts: ApprovalParts): ApprovalService {
     policy: () => policy.current,
     clock,
     isFrozen: (approver) => freezes.isApproverFrozen(approver),
+    hasIssuer: (name) => policy.hasIssuer(name),
     isTokenKey: (publicKey) => isOnToken(catalog, publicKey),
     relyingParty: pagesAndCourier.party,
     get notify() {

@@ -21,16 +21,20 @@ const PREVIEWED_FILES = 3;
 
 /** Returns the rows of the claims that identify the run, and those of the others. */
 function rowsOf(claims: Claims): readonly [[string, Node][], [string, Node][]] {
-  const isTag = claims['ref_type'] ? claims['ref_type'] === 'tag' : claims['ref']?.startsWith('refs/tags/');
-  const row = (name: string): [string, Node] => [
-    name === 'ref' && isTag ? 'Tag' : (LEADING.get(name) ?? name),
-    identity(claims[name] ?? ''),
-  ];
+  const names = Object.keys(claims);
+  const bare = (name: string): string => name.slice(name.indexOf(':') + 1);
+  const row = (name: string): [string, Node] => {
+    const [value = '', type] = [claims[name], claims[`${name}_type`]];
+    const isTag = bare(name) === 'ref' && (type ? type === 'tag' : value.startsWith('refs/tags/'));
+    const label = isTag ? 'Tag' : LEADING.get(bare(name));
+    return [
+      label && name.includes(':') ? `${label} (${name.split(':')[0]})` : (label ?? name),
+      identity(value),
+    ];
+  };
   return [
-    [...LEADING.keys()].filter((name) => name in claims).map(row),
-    Object.keys(claims)
-      .filter((name) => !LEADING.has(name))
-      .map(row),
+    [...LEADING.keys()].flatMap((claim) => names.filter((name) => bare(name) === claim)).map(row),
+    names.filter((name) => !LEADING.has(bare(name))).map(row),
   ];
 }
 
@@ -41,7 +45,14 @@ export function boundPart(bound: Claims): Node[] {
 }
 
 export function unboundPart(claims: Claims, bound: Claims): Node[] {
-  const unbound = Object.entries(claims).filter(([name]) => !Object.hasOwn(bound, name));
+  // Either name can have the form `ISSUER:CLAIM`.
+  const unbound = Object.entries(claims).filter(
+    ([name, value]) =>
+      !Object.keys(bound).some(
+        (one) =>
+          one === name || (bound[one] === value && (one.endsWith(`:${name}`) || name.endsWith(`:${one}`))),
+      ),
+  );
   if (unbound.length === 0) return [];
   const [leading, others] = rowsOf(Object.fromEntries(unbound));
   const note = node('p', 'small', 'Uses of this approval may have other values.');

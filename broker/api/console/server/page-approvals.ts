@@ -2,7 +2,7 @@
 
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
-import { describeRequester, hasAttachment } from '../../../approvals/request/approval-request.ts';
+import { describeRequester, hasAttachment, reasonText } from '../../../approvals/request/approval-request.ts';
 import { checkApproverEligibility, type IsFrozen } from '../../../approvals/signatures/tally.ts';
 import type { ApprovalView } from '../../../approvals/views/approval-view.ts';
 import type { Voter } from '../../../approvals/vote-handler.ts';
@@ -83,7 +83,7 @@ export function createPageApprovals({ service, policy, isFrozen }: ApprovalDeskO
           groups: view.quorum.groups,
           votes: votesOf(view),
           closedBy: view.closedBy,
-          closeReason: view.reason,
+          closeReason: reasonText(view.reason),
           document: view.document,
           hasAttachment: hasAttachment(view.act.content),
           claims: view.claims,
