@@ -170,9 +170,11 @@ export class ApprovalRequests {
   async keepList(petition: ApprovalRequirement): Promise<void> {
     const list = listingOf(petition)?.list;
     if (list === undefined) return;
-    await this.#options.evidence.keep(petition.requester, 'manifest', list).catch((error: unknown) => {
-      throw auditFailure(error, 'no');
-    });
+    await this.#options.evidence
+      .keep(petition.requester, 'manifest', list, petition.key)
+      .catch((error: unknown) => {
+        throw auditFailure(error, 'no');
+      });
   }
 
   async ask(petition: ApprovalRequirement): Promise<{ readonly id: string; readonly isApproved: boolean }> {

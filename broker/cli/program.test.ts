@@ -81,6 +81,7 @@ describe('help', async () => {
   it('has every verb', () => {
     expect(all.map(({ path }) => path)).toEqual([
       'sign',
+      'sign-files',
       'sign-jwt',
       'sign-certificate',
       'sign-dsse',
@@ -259,6 +260,7 @@ describe('help', async () => {
 
       Workloads:
         sign                  sign a file
+        sign-files            sign several files with one approval
         sign-jwt              sign a JWT
         sign-certificate      issue an X.509 certificate
         sign-dsse             sign a DSSE envelope, such as an in-toto statement

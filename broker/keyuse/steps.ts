@@ -458,7 +458,7 @@ export class KeyUseSteps {
       }),
     };
     try {
-      for (;;) {
+      for (let hasWaited = false; ; hasWaited = true) {
         try {
           return await consumption.take(costs);
         } catch (error) {
@@ -466,6 +466,8 @@ export class KeyUseSteps {
           if (id !== undefined && id === opened) throw markOpened(error as Failure, call.waitsForApproval);
           const isOver = call.aborted || performance.now() >= call.answerBy;
           if (!call.waitsForApproval || id === undefined || isOver) throw error;
+          // The approval has its votes and still does not cover this retry, so waiting again would spin.
+          if (hasWaited && 'signed_under' in (error as Failure).metadata) throw error;
           await consumption.approved(id, call);
         }
       }

@@ -128,7 +128,7 @@ export const quorum = z
       .enum(['act', 'rule', 'manifest'])
       .default('act')
       .describe(
-        '`act` approves exactly this request. `rule` is a standing grant for any request of this workload under the rule, limited by `uses` and `within`. `manifest` approves a checksum list, with one signature for each file (`lastmile sign-files`).',
+        '`act` approves exactly this request. `rule` is a standing grant for any request of this workload under the rule, limited by `uses` and `within`. `manifest` approves a checksum list, with one signature for each file (`sign-files`).',
       ),
     bind: z
       .array(claimName)

@@ -113,7 +113,7 @@ export function listingOf({
   if (manifest === undefined)
     throw new Failure(
       'POLICY_DENIED',
-      'the rule approves lists of files: use `lastmile sign-files`, or send `manifest`',
+      'the rule approves lists of files: use the `sign-files` command, or send `manifest`',
     );
   try {
     const parsed = parseManifest(manifest.list);

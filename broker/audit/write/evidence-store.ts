@@ -35,19 +35,19 @@ export class EvidenceStore {
   }
 
   /** Stores the evidence. Resolves once the bytes and their entry are durable. @throws AuditError */
-  keep(workload: string, kind: string, bytes: Uint8Array): Promise<void> {
+  keep(workload: string, kind: string, bytes: Uint8Array, key?: string): Promise<void> {
     const digest = hash('sha256', bytes);
     if (this.#day !== today()) {
       this.#day = today();
       this.#kept.clear();
     }
-    // Two workloads can present the same bytes, and a scoped auditor sees only one's entries.
-    const name = `${digest} ${workload}`;
+    // A scoped auditor sees only the entries of some workloads or keys, so each gets its own.
+    const name = `${digest} ${workload} ${key}`;
     let kept = this.#kept.get(name);
     if (kept === undefined) {
       if (this.#kept.size >= MAX_CACHED_DIGESTS)
         for (const old of [...this.#kept.keys()].slice(0, MAX_CACHED_DIGESTS / 16)) this.#kept.delete(old);
-      kept = this.#keepNew(workload, kind, bytes, digest);
+      kept = this.#keepNew(workload, kind, bytes, digest, key);
       this.#kept.set(name, kept);
     }
     return kept;
@@ -75,18 +75,25 @@ export class EvidenceStore {
     await open?.file.close();
   }
 
-  async #keepNew(subject: string, kind: string, bytes: Uint8Array, digest: string): Promise<void> {
+  async #keepNew(
+    subject: string,
+    kind: string,
+    bytes: Uint8Array,
+    digest: string,
+    key?: string,
+  ): Promise<void> {
     try {
       const file = await this.#append(`${digest} ${Buffer.from(bytes).toString('base64url')}\n`);
       await this.#audit.append({
         ...EVIDENCE_ENTRY,
         subject,
+        ...(key && { key }),
         credential: digest,
         decision: 'allow',
         detail: { kind, file },
       });
     } catch (error) {
-      this.#kept.delete(`${digest} ${subject}`);
+      this.#kept.delete(`${digest} ${subject} ${key}`);
       throw error;
     }
   }

@@ -4,7 +4,8 @@ import { hash, randomUUID } from 'node:crypto';
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Command } from 'commander';
-import type { LastmileClient } from '../../client/client.ts';
+import type { CallOptions, LastmileClient, Signed } from '../../client/client.ts';
+import { readStatements } from '../../client/identity/statements.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { optionalVersion, positiveInteger } from '../input/arguments.ts';
@@ -78,7 +79,7 @@ export function addSignFiles(program: Command, context: CliContext): void {
         const release = { context, flags: { ...flags, requestId }, client, key, algorithm };
         const manifest = manifestOf(listed);
         await checkFiles(release, files, listed);
-        const signed = await signAll(release, files, manifest);
+        const signed = await signAll(release, await unprovenFirst(release, files), manifest);
         if (flags.json === true) await write(context.stdout, json({ key, algorithm, files: signed }));
       });
     });
@@ -116,6 +117,17 @@ async function checkFiles(
         throw new CliError(EXIT.failed, `cannot write to \`${dirname(out)}\`: ${cause.code}`, { cause });
       });
   }
+}
+
+/** Puts files that no statement lists first, so that the broker refuses them before it asks for votes. */
+async function unprovenFirst(
+  { context, flags }: Release,
+  files: readonly ReleaseFile[],
+): Promise<ReleaseFile[]> {
+  const statements = await readStatements((flags.statement ?? []).map((file) => resolve(context.cwd, file)));
+  const subjects = new Set(statements.flatMap((one) => one.subjects));
+  const rank = (file: ReleaseFile): number => Number(subjects.has(`${hashNameOf(file)}:${file.digest}`));
+  return files.toSorted((a, b) => rank(a) - rank(b));
 }
 
 /** Files whose use an earlier attempt has spent go into a list of their own, which needs a new approval. */
@@ -163,12 +175,23 @@ async function signOne(
       : { message: await readFileBytes(context, file.path, MAX_MESSAGE_BYTES) }),
   };
   let calls = 0;
-  const signed = await callWithApproval(context, flags, (options) => {
+  // Each file needs its own idempotency key, and another if an earlier attempt tied it to an approval that has ended.
+  let seed = `${flags.requestId}\n${key}\n${file.name}\n${manifest}`;
+  const sign = (options: CallOptions): Promise<Signed> => {
     calls++;
-    // Each file needs its own idempotency key.
-    const requestId = hash('sha256', `${flags.requestId}\n${key}\n${file.name}\n${manifest}`, 'buffer');
-    return client.sign(input, { ...options, requestId });
-  });
+    return client
+      .sign(input, { ...options, requestId: hash('sha256', seed, 'buffer') })
+      .catch((error: unknown) => {
+        const isTied =
+          error instanceof LastmileError &&
+          error.reason === 'APPROVAL_REQUIRED' &&
+          'signed_under' in error.metadata;
+        if (!isTied) throw error;
+        seed += '\n';
+        return sign(options);
+      });
+  };
+  const signed = await callWithApproval(context, flags, sign);
   // The file may have changed during the wait.
   if (calls > 1) await requireUnchanged(context, file);
   const out = signaturePath(file, flags);

@@ -95,7 +95,7 @@ export function artefactOf({
 const subjectsIn = (payload: Buffer): string[] => subjectDigests(JSON.parse(payload.toString()).subject);
 
 /** A file holds one JSON value, or one on each line. */
-async function readStatements(files: readonly string[]): Promise<Statement[]> {
+export async function readStatements(files: readonly string[]): Promise<Statement[]> {
   const found = new Map<string, Statement>();
   for (const file of new Set(files)) {
     const text = await readText(file, MAX_FILE_BYTES).catch((error: Error) => {

@@ -1,6 +1,8 @@
 import { hash as digestNow, randomBytes } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
 import type { Allowance, Guard, Limit } from '../../../policy/decision.ts';
+import type { Quorum } from '../../../policy/quorum.ts';
+import { ApprovalFixture, petition } from '../../../test/fakes/approval-fixture.ts';
 import { type Awkwardness, awkward } from '../../../test/fakes/awkward-store.ts';
 import { callerOf, callFor, failureOf, withoutLimits } from '../../../test/fakes/key-use-fixture.ts';
 import type { Performed } from '../../proto/reasons.ts';
@@ -249,5 +251,31 @@ describe('when the answer of the store gets lost', () => {
     expect(await failureOf(uses.sign(costs))).toMatchObject({ reason: 'BUSY' });
     await uses.sign(costs);
     expect(uses.signed).toEqual(['a']);
+  });
+});
+
+describe('the choice among approval rules', () => {
+  const refusalUnder = async (...quorums: Partial<Quorum>[]) => {
+    const fixture = await ApprovalFixture.start();
+    const enforcer = new Enforcer({ ...withoutLimits(fixture.db), approvals: fixture.service });
+    const alternatives = quorums.map((quorum) => rule(petition(undefined, {}, quorum).allowance));
+    const decision = { effect: 'allow', rule: 'r', policyHash: '', alternatives } as const;
+    const taken = enforcer.take({
+      decision,
+      identity: callerOf().identity,
+      key: 'app/k',
+      bytes: 1,
+      isEmergency: false,
+      petition,
+    });
+    return (await failureOf(Promise.resolve(taken)).finally(() => fixture.close())).message;
+  };
+
+  it('opens a request under the next rule if the first lacks a bound claim', async () => {
+    expect(await refusalUnder({ bind: ['environment'] }, { approvals: 3 })).toContain('0 of 3');
+  });
+
+  it('advises a list, and not emergency access, to a request without one', async () => {
+    expect(await refusalUnder({ covers: 'manifest' }, { emergency: true })).toContain('sign-files');
   });
 });

@@ -188,7 +188,10 @@ export class Enforcer {
     for (const allowance of suitedToList(alternatives, costs)) {
       const { quorum } = allowance;
       // Only one rule, whose emergency flag matches the caller's, may open an approval. Others use existing ones.
-      if (quorum !== undefined && (needed !== undefined || quorum.emergency !== costs.isEmergency)) {
+      // A rule that denied the request, as for a missing bound claim, has opened none.
+      const hasAsked =
+        needed !== undefined && (needed.reason !== 'POLICY_DENIED' || 'signed_under' in needed.metadata);
+      if (quorum !== undefined && (hasAsked || quorum.emergency !== costs.isEmergency)) {
         if (!(await approvals.isApproved({ ...costs.petition(), allowance }))) {
           otherKind ??= allowance;
           continue;
@@ -310,7 +313,12 @@ export class Enforcer {
   ): Promise<PriorApprovalUse> {
     // Approvers are not asked again, but their approval is verified again against this exact request.
     if (record.approval !== undefined)
-      return this.#options.approvals.revalidateUse(petition, record.approval);
+      return this.#options.approvals.revalidateUse(petition, record.approval).catch((error: unknown) => {
+        if (!(error instanceof Failure) || error.reason !== 'APPROVAL_REQUIRED') throw error;
+        // This request ID can never use another approval.
+        const metadata = { ...error.metadata, signed_under: record.approval!.id };
+        throw new Failure(error.reason, `${error.message}; to ask again, use a new request ID`, { metadata });
+      });
     // The broker stopped after the first reservation and before reserving the approval.
     const approval = await this.#options.approvals.take({
       ...petition,
@@ -331,7 +339,7 @@ function suitedToList(alternatives: readonly Allowance[], costs: ReservationRequ
   const suited = alternatives.filter(
     ({ quorum }) => quorum === undefined || quorum.emergency || (quorum.covers === 'manifest') === hasList,
   );
-  return suited.length > 0 ? suited : alternatives;
+  return suited.some(({ quorum }) => !quorum?.emergency) ? suited : alternatives;
 }
 
 function withApproval(

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import { runLastmile } from '../../fakes/instance.ts';
-import { operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
+import { entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
 import { lastmile } from '../../fakes/instance-people.ts';
-import { approver, startTreasury, type Treasury } from './treasury.ts';
+import { approver, startTreasury, type Treasury, writeProfiles } from './treasury.ts';
 
 const KEY = 'release/es256';
 const rule = (id: string, terms: string) =>
@@ -58,7 +58,10 @@ function release(directory: string) {
 
 async function approveNext(before?: () => void) {
   await using bob = await approver(treasury.instance, 'bob');
-  const open = async () => (await bob.approvals('List', {})).approvals.find(({ state }) => state === 'open');
+  const open = async () =>
+    (await bob.approvals('List', {})).approvals.find(
+      ({ state, act }) => state === 'open' && act.includes('manifest'),
+    );
   await expect.poll(open).toBeDefined();
   before?.();
   const voted = await run(
@@ -166,6 +169,7 @@ describe('lastmile sign-files', () => {
       ),
     ).toMatchObject({ code: 0 });
     await using auditor = await operator(treasury.instance, 'auditor');
+    expect((await entries(auditor, { key: KEY })).map((entry) => entry.credential)).toContain(digest);
     const { verifierKey } = await auditor.audit('GetCheckpoint', {});
     const report = JSON.parse(
       await runLastmile(['audit', 'verify', file('bundle'), '--verifier-key', verifierKey, '--json']),
@@ -175,5 +179,23 @@ describe('lastmile sign-files', () => {
     expect(String(execFileSync('grep', ['-rh', `^${digest} `, file('../backup')]))).toBe(
       `${digest} ${list.toString('base64url')}\n`,
     );
+  });
+
+  it('asks once more for the whole list if a retry finds its approval void', async () => {
+    const { paths, list } = release('voided');
+    const args = ['--list', list, '--request-id', 'release-run-67890', ...WAIT];
+    const [first] = await Promise.all([signFiles(KEY, paths[0]!, ...args), approveNext()]);
+    expect(first).toMatchObject({ code: 0 });
+    // Another group changes the rule's authority, and the restart empties the response cache.
+    writeFileSync(
+      file('policy.yaml'),
+      readFileSync(file('policy.yaml'), 'utf8').replace('[alice, bob, carol]', '[bob, carol]'),
+    );
+    await treasury.instance.end();
+    treasury.instance = await treasury.instance.serveAgain();
+    await writeProfiles(treasury.instance);
+    const [second] = await Promise.all([signFiles(KEY, ...args), approveNext()]);
+    expect(second).toMatchObject({ code: 0 });
+    expect(paths.map((path) => existsSync(`${path}.sig`))).toEqual([true, true, true]);
   });
 });
