@@ -120,6 +120,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'audit.origin': LOG,
   'audit.key': LOG,
   'audit.checkpoint_interval': LIVE,
+  'audit.create_key': LIVE,
   'audit.heads_interval': LIVE,
   'audit.public_tiles': LIVE,
   'audit.compression': LIVE,

@@ -82,6 +82,7 @@ export interface LastmileConfig {
     readonly origin: string;
     readonly key: string;
     readonly checkpointIntervalMs: number;
+    readonly createKey?: 'Ed25519' | 'ES256' | undefined;
     readonly headsIntervalMs: number;
     readonly hasPublicTiles: boolean;
     readonly compression: 'none' | 'zstd';
@@ -274,6 +275,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       origin: audit.origin,
       key: audit.key,
       checkpointIntervalMs: audit.checkpoint_interval,
+      createKey: audit.create_key,
       headsIntervalMs: audit.heads_interval,
       hasPublicTiles: audit.public_tiles,
       compression: audit.compression,

@@ -279,6 +279,12 @@ export const configSchema = z.strictObject({
         .describe(
           'The Ed25519 or ES256 key that signs checkpoints. Keys under `lastmile/` cannot be used by workloads.',
         ),
+      create_key: z
+        .enum(['Ed25519', 'ES256'])
+        .optional()
+        .describe(
+          'Create `audit.key` with this algorithm at the first start. It has no effect after a restore, in a cluster, or once the broker has had a log key.',
+        ),
       checkpoint_interval: duration({ min: '100ms', max: '1h' })
         .prefault('1s')
         .describe('How often to sign a checkpoint if the log has grown.'),
