@@ -28,6 +28,8 @@ export interface Reader {
   readonly fill?: Filling;
   /** The `lastmile` to run. By default that of this tree, and inside the test's process where a command allows it. */
   readonly program?: string;
+  /** A command that executes each shell in a working directory, such as `nsenter`. It needs `program`. */
+  readonly wrapper?: (cwd: string) => readonly string[];
   /** For what no test can run, such as `systemctl`, by how the command begins: does the same, and may say what it prints. */
   readonly instead?: Readonly<Record<string, (command: string) => unknown>>;
 }
@@ -190,7 +192,8 @@ export class Guide {
   async #inBash(lastmile: string, command: string): Promise<Ended> {
     // Descriptor 3 is closed for the command, so that nothing which it leaves running holds it.
     const script = `${lastmile}\ntrap 'env -0 >&3' EXIT\nset -aeu -o pipefail\n{\n${command}\n} 2>&1 3>&-`;
-    const child = spawn('bash', ['--norc', '-c', script], {
+    const [shell, ...words] = [...(this.#reader.wrapper?.(this.#cwd) ?? []), 'bash', '--norc', '-c', script];
+    const child = spawn(shell!, words, {
       cwd: this.#cwd,
       env: this.#env,
       stdio: ['ignore', 'pipe', 'pipe', 'pipe'],

@@ -118,6 +118,8 @@ export async function runLastmile(args: readonly string[], program: string = MAI
 }
 
 export interface ServeSettings {
+  /** A command that executes the broker, such as `nsenter`. */
+  readonly wrapper?: readonly string[];
   /** Goes away with the instance when that is stopped. */
   readonly parent: string;
   readonly directory: string;
@@ -132,7 +134,8 @@ export interface ServeSettings {
 /** A broker on an instance that is there, whoever made it. @throws Error likewise */
 export async function serveInstance(settings: ServeSettings): Promise<RunningInstance> {
   const { parent, directory, args = ['serve', '--instance', directory], program = MAIN } = settings;
-  const child = spawn(process.execPath, [program, ...args], {
+  const [command, ...words] = [...(settings.wrapper ?? []), process.execPath, program, ...args];
+  const child = spawn(command!, words, {
     stdio: ['ignore', 'pipe', 'pipe', ...(settings.inherited ?? [])],
   });
   const output = collect(child);

@@ -13,7 +13,7 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { delimiter, dirname, join } from 'node:path';
+import { delimiter, dirname, isAbsolute, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { vi } from 'vitest';
 import { parse, stringify } from 'yaml';
@@ -22,6 +22,8 @@ import { freePorts } from '../../fakes/free-port.ts';
 import { Guide, type Reader } from '../../fakes/guide.ts';
 import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
+import { type Started, start } from '../../with-tools/deploy/own-root.ts';
+import { Host } from './host.ts';
 import { installedCommands } from './packages.ts';
 import { type Token, tokenOptions } from './tokens.ts';
 
@@ -34,7 +36,7 @@ export const eventually = <T>(check: () => T | Promise<T>): Promise<T> =>
 type Yaml = ReturnType<typeof JSON.parse>;
 
 export class Site {
-  /** Commands run here. The instance is in `.lastmile`, their default. */
+  /** Commands run here. */
   readonly directory = realpathSync(mkdtempSync(join(tmpdir(), 'lastmile-journey-')));
   /** The variables of every command. Add an agent's `env` to it for the programs that use that agent. */
   readonly env: Record<string, string>;
@@ -45,6 +47,7 @@ export class Site {
   readonly #agents: { stop(): Promise<unknown> }[] = [];
   readonly #commands = new Set<ChildProcess>();
   #steps = '';
+  #host: Host | undefined;
 
   private constructor(bin: string, issuer: SvidIssuer) {
     this.#bin = bin;
@@ -64,8 +67,20 @@ export class Site {
     return new Site(await installedCommands(), peer ? peer.#issuer : await SvidIssuer.create('prod.example'));
   }
 
+  /** Creates a site that uses the system's default paths, in a mount namespace. The journey runs `init` itself. */
+  static async onOwnHost(bin: string): Promise<Site> {
+    const site = new Site(bin, await SvidIssuer.create('prod.example'));
+    site.#host = await Host.create(site.path('host'));
+    return site;
+  }
+
+  /** The instance directory that commands find by default. */
+  get instance(): string {
+    return this.#host ? '/etc/lastmile' : '.lastmile';
+  }
+
   path(name: string): string {
-    return join(this.directory, name);
+    return this.#host && isAbsolute(name) ? this.#host.path(name) : join(this.directory, name);
   }
 
   read(name: string): Buffer {
@@ -82,9 +97,17 @@ export class Site {
     return path;
   }
 
+  /** Starts one program in the background. */
+  spawn(command: string): Started {
+    const started = start(this.#shell(`exec env ${command}`), this.env, this.directory);
+    this.#commands.add(started.child);
+    return started;
+  }
+
   /** Runs a shell command that may fail. */
   async attempt(command: string) {
-    const child = spawn('bash', ['--norc', '-euo', 'pipefail', '-c', command], {
+    const [shell, ...words] = this.#shell(command);
+    const child = spawn(shell!, words, {
       cwd: this.directory,
       env: this.env,
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -122,6 +145,7 @@ export class Site {
       cwd: this.directory,
       env: this.env,
       program: join(this.#bin, 'lastmile'),
+      wrapper: (cwd) => this.#enter(cwd),
       ...reader,
     });
   }
@@ -167,20 +191,21 @@ export class Site {
 
   /** Like `editPolicy`, this only writes the file. It does not wait for a running broker to load it. */
   editConfig(edit: (config: Yaml) => void): void {
-    this.#edit('.lastmile/lastmile.yaml', edit);
+    this.#edit(`${this.instance}/lastmile.yaml`, edit);
   }
 
   editPolicy(edit: (policy: Yaml) => void): void {
-    this.#edit('.lastmile/policy.yaml', edit);
+    this.#edit(`${this.instance}/policy.yaml`, edit);
   }
 
   /** Resolves once the broker listens, whatever the state of its tokens. */
   async start(): Promise<void> {
     this.broker = await serveInstance({
       parent: this.directory,
-      directory: this.path('.lastmile'),
+      directory: this.path(this.instance),
+      wrapper: this.#enter(),
       program: join(this.#bin, 'lastmile'),
-      args: this.printedStep('serve').split(' ').slice(1),
+      args: this.#host ? ['serve'] : this.printedStep('serve').split(' ').slice(1),
     });
   }
 
@@ -207,7 +232,16 @@ export class Site {
     for (const command of this.#commands) command.kill();
     await Promise.all(this.#agents.map((agent) => agent.stop()));
     await this.stop();
+    await this.#host?.remove();
     rmSync(this.directory, { recursive: true, force: true });
+  }
+
+  #enter(cwd = this.directory): string[] {
+    return this.#host?.enter(cwd) ?? [];
+  }
+
+  #shell(command: string): string[] {
+    return [...this.#enter(), 'bash', '--norc', '-euo', 'pipefail', '-c', command];
   }
 
   #edit(file: string, edit: (document: Yaml) => void): void {
