@@ -1,7 +1,7 @@
 /** Creates files durably and replaces them atomically. Callers must first check that the file is their own. */
 
 import { randomBytes } from 'node:crypto';
-import { type FileHandle, lstat, open, readFile, realpath, rename, rm } from 'node:fs/promises';
+import { type FileHandle, link, lstat, open, readFile, realpath, rename, rm } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 
 interface ReplaceOptions {
@@ -52,6 +52,21 @@ export async function createFile(file: string, content: string | Uint8Array, mod
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'EEXIST') return false;
     throw error;
+  }
+  await syncDirectory(dirname(file));
+  return true;
+}
+
+/** Like `createFile`, but a crash leaves no incomplete file, provided that the file system has hard links. */
+export async function createFileAtomically(file: string, content: string): Promise<boolean> {
+  const temporary = temporaryFor(file);
+  await createFile(temporary, content);
+  try {
+    await link(temporary, file);
+  } catch {
+    return await createFile(file, content);
+  } finally {
+    await rm(temporary);
   }
   await syncDirectory(dirname(file));
   return true;

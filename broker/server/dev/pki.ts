@@ -1,6 +1,6 @@
 /**
- * Implements the CA that issues a development instance's X.509-SVIDs. Its key is a plain file, so a production
- * configuration rejects it by name.
+ * Issues X.509-SVIDs for a development instance and for `--own-ca`. The development CA's key is a plain file, so a
+ * production configuration rejects that CA by name.
  */
 
 import 'reflect-metadata';
@@ -15,6 +15,7 @@ import {
   type JsonGeneralName,
   KeyUsageFlags,
   KeyUsagesExtension,
+  PublicKey,
   SubjectAlternativeNameExtension,
   SubjectKeyIdentifierExtension,
   X509Certificate,
@@ -44,16 +45,21 @@ export interface SvidRequest {
   readonly spiffeId: string;
   readonly dnsNames?: readonly string[] | undefined;
   readonly ipAddresses?: readonly string[] | undefined;
+  readonly lifeMs?: number;
 }
 
-export async function createDevelopmentCa(trustDomain: string, now: number): Promise<PemPair> {
+export function createDevelopmentCa(trustDomain: string, now: number): Promise<PemPair> {
+  return createCa(DEVELOPMENT_CA_NAME, trustDomain, now);
+}
+
+export async function createCa(name: string, trustDomain: string, now: number): Promise<PemPair> {
   const uri = parseSpiffeId(`spiffe://${trustDomain}`).id;
   const crypto = provider();
   const keys = await crypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
   const certificate = await X509CertificateGenerator.createSelfSigned(
     {
       serialNumber: newSerialNumber(),
-      name: [{ CN: [DEVELOPMENT_CA_NAME] }, { O: [trustDomain] }],
+      name: [{ CN: [name] }, { O: [trustDomain] }],
       notBefore: wholeSeconds(now - BACKDATED_MS),
       notAfter: wholeSeconds(now + CA_LIFE_MS),
       signingAlgorithm: SIGNING_ALGORITHM,
@@ -72,10 +78,26 @@ export async function createDevelopmentCa(trustDomain: string, now: number): Pro
 }
 
 /**
- * Follows SPIFFE X509-SVID.md, sections 2 to 4. The SVID expires after `SVID_LIFE_MS`, or with the CA if sooner.
+ * Follows SPIFFE X509-SVID.md, sections 2 to 4. The SVID expires after `lifeMs` (default `SVID_LIFE_MS`), or with the CA if sooner.
  * @throws SpiffeIdError if `spiffeId` is malformed; Error if it has no path or is outside the CA's trust domain
  */
 export async function issueX509Svid(ca: PemPair, request: SvidRequest, now: number): Promise<PemPair> {
+  const { subtle } = provider();
+  const keys = await subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
+  const spki = new Uint8Array(await subtle.exportKey('spki', keys.publicKey));
+  return {
+    certificatePem: await certifyKey(ca, request, spki, now),
+    keyPem: await exportKey(keys.privateKey),
+  };
+}
+
+/** Like `issueX509Svid`, for an existing public key. */
+export async function certifyKey(
+  ca: PemPair,
+  request: SvidRequest,
+  spki: Uint8Array,
+  now: number,
+): Promise<string> {
   const crypto = provider();
   const issuer = new X509Certificate(ca.certificatePem);
   const spiffeId = parseSpiffeId(request.spiffeId);
@@ -91,35 +113,40 @@ export async function issueX509Svid(ca: PemPair, request: SvidRequest, now: numb
     ...(request.dnsNames ?? []).map((value): JsonGeneralName => ({ type: 'dns', value })),
     ...(request.ipAddresses ?? []).map((value): JsonGeneralName => ({ type: 'ip', value })),
   ];
-  const keys = await crypto.subtle.generateKey(ALGORITHM, true, ['sign', 'verify']);
+  const publicKey = new PublicKey(new Uint8Array(spki));
   const extensions: Extension[] = [
     new BasicConstraintsExtension(false, undefined, true),
     new KeyUsagesExtension(KeyUsageFlags.digitalSignature, true),
     new ExtendedKeyUsageExtension([ExtendedKeyUsage.serverAuth, ExtendedKeyUsage.clientAuth]),
     new SubjectAlternativeNameExtension(names),
-    await SubjectKeyIdentifierExtension.create(keys.publicKey),
+    await SubjectKeyIdentifierExtension.create(publicKey),
     await AuthorityKeyIdentifierExtension.create(issuer.publicKey),
   ];
   const certificate = await X509CertificateGenerator.create(
     {
-      ...(await issuanceParameters(ca, issuer, now)),
+      ...(await issuanceParameters(ca, issuer, now, request.lifeMs)),
       subject: [{ O: [trustDomain] }, { CN: [spiffeId.segments.at(-1) ?? trustDomain] }],
-      publicKey: keys.publicKey,
+      publicKey,
       extensions,
     },
     crypto,
   );
-  return { certificatePem: pem(certificate), keyPem: await exportKey(keys.privateKey) };
+  return pem(certificate);
 }
 
 /** Changes only the serial number and validity. The caller must check that this CA issued the certificate. */
-export async function reissueCertificate(ca: PemPair, certificatePem: string, now: number): Promise<string> {
+export async function reissueCertificate(
+  ca: PemPair,
+  certificatePem: string,
+  now: number,
+  lifeMs?: number,
+): Promise<string> {
   const crypto = provider();
   const issuer = new X509Certificate(ca.certificatePem);
   const old = new X509Certificate(certificatePem);
   const certificate = await X509CertificateGenerator.create(
     {
-      ...(await issuanceParameters(ca, issuer, now)),
+      ...(await issuanceParameters(ca, issuer, now, lifeMs)),
       subject: old.subjectName,
       publicKey: old.publicKey,
       extensions: old.extensions,
@@ -129,12 +156,12 @@ export async function reissueCertificate(ca: PemPair, certificatePem: string, no
   return pem(certificate);
 }
 
-async function issuanceParameters(ca: PemPair, issuer: X509Certificate, now: number) {
+async function issuanceParameters(ca: PemPair, issuer: X509Certificate, now: number, lifeMs = SVID_LIFE_MS) {
   return {
     serialNumber: newSerialNumber(),
     issuer: issuer.subjectName,
     notBefore: wholeSeconds(now - BACKDATED_MS),
-    notAfter: wholeSeconds(Math.min(now + SVID_LIFE_MS, issuer.notAfter.getTime())),
+    notAfter: wholeSeconds(Math.min(now + lifeMs, issuer.notAfter.getTime())),
     signingAlgorithm: SIGNING_ALGORITHM,
     signingKey: await importPrivateKey(ca.keyPem),
   };

@@ -1,0 +1,72 @@
+import { execFileSync } from 'node:child_process';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
+import { afterAll, expect, test } from 'vitest';
+import { createCa, issueX509Svid } from '../../server/dev/pki.ts';
+import { isIssuedBy, openCa } from './own-ca.ts';
+import { readPassphrase } from './passphrase.ts';
+
+const cwd = mkdtempSync(join(tmpdir(), 'own-ca-'));
+afterAll(() => rmSync(cwd, { recursive: true }));
+const PASSPHRASE = 'a long $passphrase é';
+const spiffeId = 'spiffe://example.org/orders';
+const openssl = (line: string) => execFileSync('openssl', line.split(' '), { cwd, stdio: 'pipe' });
+function typing(text: string, isTTY = true) {
+  const stdin = Object.assign(new PassThrough().end(text), { isTTY });
+  return { cwd, env: { HOME: cwd }, stdin, stdout: new PassThrough(), stderr: new PassThrough() };
+}
+const creator = typing(`${PASSPHRASE}\r${PASSPHRASE}\r`);
+const ca = await openCa(creator, {}, 'example.org');
+
+test('the prompt does not echo the passphrase', () => {
+  expect(String(creator.stderr.read())).toBe('New CA passphrase: \nRepeat it: \n');
+});
+
+test('the key is private, and only the passphrase decrypts it', async () => {
+  writeFileSync(join(cwd, 'passphrase'), `${PASSPHRASE}\n`);
+  expect(statSync(join(cwd, 'lastmile-ca/ca.key')).mode & 0o777).toBe(0o600);
+  const key = createPrivateKey(openssl('pkey -in lastmile-ca/ca.key -passin file:passphrase'));
+  expect(new X509Certificate(ca.certificate).checkPrivateKey(key)).toBe(true);
+  await expect(openCa(typing('wrong\r'), {})).rejects.toThrow('the passphrase is wrong');
+});
+
+test.each([
+  ['at least 12', typing('short\rshort\r')],
+  ['differ', typing(`${PASSPHRASE}\rother\r`)],
+  ['no passphrase', typing('\x03')],
+  ['not a terminal', typing('', false)],
+])('a new passphrase is refused: %s', async (message, context) => {
+  await expect(readPassphrase(context, undefined, true)).rejects.toThrow(message);
+});
+
+test.each(['ed25519', 'rsa:2048 -outform DER'])(
+  'a CSR supplies its key but not its names: %s',
+  async (kind) => {
+    const csr = openssl(
+      `req -new -newkey ${kind} -noenc -keyout key -subj /CN=x -addext subjectAltName=URI:spiffe://example.org/admin`,
+    );
+    const certificate = new X509Certificate((await ca.issue({ spiffeId, csr })).certificate);
+    expect(certificate.subjectAltName).toBe(`URI:${spiffeId}`);
+    expect(certificate.checkPrivateKey(createPrivateKey(readFileSync(join(cwd, 'key'))))).toBe(true);
+    expect(isIssuedBy(certificate, ca.certificate)).toBe(true);
+  },
+);
+
+test.each([
+  { spiffeId: 'spiffe://other.org/a' },
+  { spiffeId: `${spiffeId};$(id)` },
+  { dnsNames: ['a b'] },
+  { csr: 'text' },
+])('a bad request is a usage error: %j', async (change) => {
+  await expect(ca.issue({ spiffeId, ...change })).rejects.toMatchObject({ exitCode: 2 });
+});
+
+test('the CA renews neither itself nor a certificate from another CA of the same name', async () => {
+  const other = await createCa('Lastmile bootstrap CA', 'example.org', Date.now());
+  const { certificatePem } = await issueX509Svid(other, { spiffeId }, Date.now());
+  for (const pem of [certificatePem, ca.certificate])
+    expect(await ca.renew(new X509Certificate(pem))).toBeUndefined();
+});

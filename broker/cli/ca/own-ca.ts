@@ -1,0 +1,143 @@
+/** Opens the bootstrap CA of `init --production --own-ca`. Only the CLI uses it: the broker never sees its key. */
+
+import { createPrivateKey, X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { mkdir } from 'node:fs/promises';
+import { homedir } from 'node:os';
+import { dirname, join, resolve } from 'node:path';
+import type { Command } from 'commander';
+import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { createFileAtomically } from '../../common/fs/replace-file.ts';
+import { messageOf } from '../../common/unknown.ts';
+import { derItems } from '../input/der-items.ts';
+import { readTextFile } from '../input/files.ts';
+import type { CliContext } from '../shared/context.ts';
+import { encryptKey, readPassphrase } from './passphrase.ts';
+
+export interface CaFlags {
+  readonly caDir?: string | undefined;
+  readonly caPassphraseFile?: string | undefined;
+}
+
+export interface OwnCa {
+  /** The CA's certificate in PEM, which is the trust bundle. */
+  readonly certificate: string;
+  readonly trustDomain: string;
+  /** Generates a key unless `csr` (PEM or DER) is given. Takes only the public key from a CSR, never its names. */
+  issue(request: {
+    readonly spiffeId: string;
+    readonly csr?: string | Uint8Array | undefined;
+    readonly dnsNames?: readonly string[] | undefined;
+    readonly days?: number | undefined;
+  }): Promise<{ readonly certificate: string; readonly key?: string }>;
+  /** Keeps the key and names, and by default the lifetime. Returns undefined if this CA did not issue `old`. */
+  renew(old: X509Certificate, days?: number): Promise<string | undefined>;
+}
+
+const DEFAULT_DAYS = 90;
+const DAY_MS = 86_400_000;
+
+export function withCaOptions(command: Command): Command {
+  return command
+    .option('--ca-dir <dir>', 'directory of the bootstrap CA (default: $LASTMILE_CA_DIR, or ~/lastmile-ca)')
+    .option(
+      '--ca-passphrase-file <file>',
+      "file that contains the CA's passphrase (default: $LASTMILE_CA_PASSPHRASE_FILE, or a prompt)",
+    );
+}
+
+/** `keyFile` holds both the encrypted key and the certificate, so that a crash cannot leave one without the other. */
+export function caFiles(
+  { cwd, env }: CliContext,
+  flags: CaFlags,
+): { keyFile: string; passphraseFile: string | undefined } {
+  const directory = flags.caDir || env.LASTMILE_CA_DIR || join(env.HOME || homedir(), 'lastmile-ca');
+  const passphrase = flags.caPassphraseFile || env.LASTMILE_CA_PASSPHRASE_FILE;
+  return {
+    keyFile: resolve(cwd, directory, 'ca.key'),
+    passphraseFile: passphrase ? resolve(cwd, passphrase) : undefined,
+  };
+}
+
+export function isIssuedBy(certificate: X509Certificate, issuerPem: string): boolean {
+  return !certificate.ca && certificate.verify(new X509Certificate(issuerPem).publicKey);
+}
+
+/** @param createFor the trust domain for which to create the CA, if there is none */
+export async function openCa(context: CliContext, flags: CaFlags, createFor?: string): Promise<OwnCa> {
+  const { keyFile, passphraseFile } = caFiles(context, flags);
+  const isNew = !existsSync(keyFile);
+  if (isNew && createFor === undefined)
+    throw new CliError(EXIT.usage, `there is no CA in ${dirname(keyFile)}`, {
+      advice:
+        'give its directory with --ca-dir; if it is on another machine, see docs/guides/certificates-without-spire.md',
+    });
+  const passphrase = await readPassphrase(context, passphraseFile, isNew);
+  const pki = await import('../../server/dev/pki.ts');
+  if (isNew) {
+    const { keyPem, certificatePem } = await pki.createCa('Lastmile bootstrap CA', createFor!, Date.now());
+    await mkdir(dirname(keyFile), { recursive: true, mode: 0o700 });
+    await createFileAtomically(keyFile, encryptKey(keyPem, passphrase) + certificatePem);
+  }
+  const text = await readTextFile(context, keyFile, 65_536);
+  const [issuer, trustDomain] = parsed(`${keyFile} is not a bootstrap CA`, () => {
+    const certificate = new X509Certificate(text);
+    return [certificate, pki.trustDomainOf(certificate.toString())] as const;
+  });
+  const key = parsed(`cannot decrypt ${keyFile}: the passphrase is wrong, or the file is damaged`, () =>
+    createPrivateKey({ key: text, passphrase }),
+  );
+  if (!issuer.checkPrivateKey(key) || issuer.validToDate.getTime() <= Date.now())
+    throw new CliError(EXIT.failed, `the certificate in ${keyFile} has expired, or belongs to another key`);
+  const ca = {
+    certificatePem: issuer.toString(),
+    keyPem: key.export({ type: 'pkcs8', format: 'pem' }).toString(),
+  };
+  return {
+    certificate: ca.certificatePem,
+    trustDomain,
+    async issue({ spiffeId, csr, dnsNames, days = DEFAULT_DAYS }) {
+      const id = spiffeIdOrUndefined(spiffeId);
+      if (id?.trustDomain !== trustDomain || id.segments.length === 0)
+        throw new CliError(
+          EXIT.usage,
+          `the CA in ${dirname(keyFile)} issues IDs of the form spiffe://${trustDomain}/PATH, not ${JSON.stringify(spiffeId)}`,
+        );
+      const odd = dnsNames?.find((name) => !/^[a-z\d][a-z\d-]{0,62}(\.[a-z\d][a-z\d-]{0,62})*$/i.test(name));
+      if (odd !== undefined) throw new CliError(EXIT.usage, `${JSON.stringify(odd)} is not a DNS name`);
+      const request = { spiffeId, dnsNames, lifeMs: days * DAY_MS };
+      if (csr !== undefined)
+        return { certificate: await pki.certifyKey(ca, request, await publicKeyOf(csr), Date.now()) };
+      const { certificatePem, keyPem } = await pki.issueX509Svid(ca, request, Date.now());
+      return { certificate: certificatePem, key: keyPem };
+    },
+    async renew(old, days = Math.round((old.validToDate.getTime() - old.validFromDate.getTime()) / DAY_MS)) {
+      if (!isIssuedBy(old, ca.certificatePem)) return undefined;
+      return await pki.reissueCertificate(ca, old.toString(), Date.now(), Math.max(1, days) * DAY_MS);
+    },
+  };
+}
+
+/** Replaces a parser's error, which names no file, with `problem`. */
+export function parsed<T>(problem: string, parse: () => T): T {
+  try {
+    return parse();
+  } catch (cause) {
+    throw new CliError(EXIT.usage, problem, { cause });
+  }
+}
+
+async function publicKeyOf(csr: string | Uint8Array): Promise<Uint8Array> {
+  const { parseCsr } = await import('../../keyuse/certificates/issuance/csr.ts');
+  const items = derItems(Buffer.from(csr), 'the CSR').filter(
+    ({ label }) => label?.endsWith('REQUEST') ?? true,
+  );
+  if (items.length !== 1)
+    throw new CliError(EXIT.usage, '--csr needs a file with exactly one CSR, in PEM or DER');
+  try {
+    return parseCsr(items[0]!.der).key.spki;
+  } catch (cause) {
+    throw new CliError(EXIT.usage, messageOf(cause), { cause });
+  }
+}
