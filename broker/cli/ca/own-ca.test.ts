@@ -21,8 +21,8 @@ function typing(text: string, isTTY = true) {
 const creator = typing(`${PASSPHRASE}\r${PASSPHRASE}\r`);
 const ca = await openCa(creator, {}, 'example.org');
 
-test('the prompt does not echo the passphrase', () => {
-  expect(String(creator.stderr.read())).toBe('New CA passphrase: \nRepeat it: \n');
+test('the prompt does not echo the passphrase', async () => {
+  expect((await creator.stderr.end().toArray()).join('')).toBe('New CA passphrase: \nRepeat it: \n');
 });
 
 test('the key is private, and only the passphrase decrypts it', async () => {
