@@ -19,6 +19,7 @@ import type { CliContext } from '../shared/context.ts';
 import { warnAboutImport } from '../shared/import-warnings.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
+import { createKeyIfAbsent } from './create-if-absent.ts';
 import { addKeyBind } from './key-bind.ts';
 import { addKeyConsumers } from './key-consumers.ts';
 import { addKeyCsr } from './key-csr.ts';
@@ -33,6 +34,7 @@ interface CreateFlags extends ConnectionFlags {
   readonly algorithm: readonly string[];
   readonly token: readonly string[];
   readonly modulusBits?: number;
+  readonly ifAbsent?: boolean;
   readonly verify?: string;
   readonly rawSigning?: boolean;
 }
@@ -161,6 +163,7 @@ function addCreate(keys: Command, context: CliContext): void {
       [],
     )
     .option('--modulus-bits <n>', 'RSA key size: 2048 (default), 3072 or 4096', positiveInteger)
+    .option('--if-absent', 'succeed if the key exists with the same purpose, algorithms and size')
     .addOption(verifyOption())
     .addOption(rawSigningOption())
     .addHelpText(
@@ -168,20 +171,24 @@ function addCreate(keys: Command, context: CliContext): void {
       '\nExample:\n  lastmile keys create orders/receipts --purpose sign --algorithm ES256\n',
     )
     .action(async (key: string, flags: CreateFlags) => {
-      const { versions, log } = await withControlClient(context, flags, (client) =>
-        client.admin('CreateKey', {
-          key,
-          purpose: flags.purpose,
-          algorithms: [...flags.algorithm],
-          tokens: [...flags.token],
-          modulusBits: flags.modulusBits ?? 0,
-          verify: flags.verify ?? '',
-          rawSigning: flags.rawSigning === true,
-        }),
+      const wanted = {
+        key,
+        purpose: flags.purpose,
+        algorithms: [...flags.algorithm],
+        tokens: [...flags.token],
+        modulusBits: flags.modulusBits ?? 0,
+        verify: flags.verify ?? '',
+        rawSigning: flags.rawSigning === true,
+      };
+      const result = await withControlClient(context, flags, (client) =>
+        flags.ifAbsent === true ? createKeyIfAbsent(client, wanted) : client.admin('CreateKey', wanted),
       );
+      const { versions, log } = result;
+      if (log === null)
+        await write(context.stderr, `note: ${printable(key)} exists already, and is unchanged\n`);
       await write(
         context.stdout,
-        flags.json === true ? json({ versions, log }) : versions.map(keyText).join('\n'),
+        flags.json === true ? json({ ...result, versions, log }) : versions.map(keyText).join('\n'),
       );
       const [created] = versions;
       if (created !== undefined && created.publicKeys > 1)
