@@ -92,7 +92,8 @@ export class KeyAdministration {
   /** Removes the objects that interrupted operations left on tokens; `warnings` names the rest. Never rejects. */
   async removeLeftovers(): Promise<void> {
     const unfinished = this.#unfinished;
-    if (unfinished?.hasWork !== true || this.#isSweeping) return;
+    if (unfinished?.hasWork !== true) return;
+    if (this.#isSweeping) return void (await this.#work);
     this.#isSweeping = true;
     // Not `#serialize`, which needs the cluster's database.
     this.#work = this.#work.then(() => unfinished.sweep());

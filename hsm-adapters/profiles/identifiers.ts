@@ -29,3 +29,10 @@ export function newIdentifiers(
   // Key names are ASCII.
   return { ckaId, label: label.slice(-Math.min(255, ...profiles.flatMap((one) => one.maxLabelBytes ?? []))) };
 }
+
+/** True if `label` has the form that `newIdentifiers` gives to a key version. */
+export function isGeneratedLabel(label: string, profile?: Pick<Profile, 'labelFormat'>): boolean {
+  const form =
+    profile?.labelFormat === 'alphanumeric' ? /^\w+v\d+([0-9a-f]{8})?$/ : /^[\w./-]+#\d+(~[0-9a-f]{8})?$/;
+  return form.test(label);
+}

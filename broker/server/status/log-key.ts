@@ -17,6 +17,7 @@ export function logKeyWarnings(
     readonly catalog: Pick<KeyCatalog, 'versions'>;
     readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'tokens'>;
   },
+  whyNotCreated?: string,
 ): readonly string[] {
   const create = `${lastmile`keys create ${name} --purpose sign --algorithm Ed25519`} ${OR_ES256}`;
   // During a rotation, two versions are active until the older one has signed the handover.
@@ -26,6 +27,8 @@ export function logKeyWarnings(
     return [
       `the log is not signed: all versions of its key are retired, which happens if the state predates the last rotation; ${lastmile`keys import ${name} --purpose sign --algorithm Ed25519 --token NAME --label LABEL`} (ES256 if it is an ECDSA key) binds the key that signed last, whose label is ${name}#VERSION; if that key is gone, ${create} creates a new one`,
     ];
+  if (version === undefined && whyNotCreated !== undefined)
+    return [`the log is not signed: audit.create_key has not created its key: ${whyNotCreated}`];
   if (version === undefined)
     return [
       `the log is not signed: it has no key; ${create} creates one, which then signs all entries from the first`,

@@ -34,6 +34,7 @@ import { openClusterStatus, openFreezes, recordReplicaVersionInEntries } from '.
 import { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
+import { FirstLogKey } from '../first-log-key.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
 import { IssuerReloader } from '../reload/issuer-reloader.ts';
 import { StaleFileDetector } from '../reload/stale-files.ts';
@@ -255,6 +256,8 @@ export async function openCore(
   const witnessing = opened.use(await LogWitnesses.open({ config, signedLog, pagesAndCourier, log }));
   await witnessing.start(() => signedLog.connectSigner(keys), prepared?.handedOverSize !== undefined);
   await onTokens.administration.removeLeftovers();
+  const firstLogKey = opened.use(new FirstLogKey({ ...counting, policy }));
+  await firstLogKey.ensure();
   void reconciling.reconciler.schedule();
   const { rotations, plans } = opened.use(
     await openRotationComponents({
@@ -281,6 +284,7 @@ export async function openCore(
   const retryOnTokens = (): void => {
     keys.retrySelfTests();
     void onTokens.administration.removeLeftovers();
+    void firstLogKey.ensure();
   };
   opened.adopt(setInterval(retryOnTokens, SELF_TEST_RETRY_MS).unref(), clearInterval);
   const publishing = openPublishing(opened, {
@@ -316,6 +320,7 @@ export async function openCore(
     configuration,
     files: new StaleFileDetector({ config: () => configuration.current, tokens: tokens.all }),
     signedLog,
+    firstLogKey,
     witnessing,
     state,
     cluster,

@@ -26,6 +26,7 @@ import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import type { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
+import type { FirstLogKey } from '../first-log-key.ts';
 import type { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
 import type { CompiledPolicy, PolicyHolder } from '../policy/policy-holder.ts';
 import type { ConfigReloader } from '../reload/config-reloader.ts';
@@ -66,6 +67,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly issuers: IssuerReloader;
   readonly files: StaleFileDetector;
   readonly signedLog: SignedLog;
+  readonly firstLogKey: FirstLogKey;
   readonly witnessing: LogWitnesses;
   readonly state: StateRecovery;
   readonly cluster: (Cluster & ClusterRepair) | undefined;

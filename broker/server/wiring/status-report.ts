@@ -76,7 +76,7 @@ export class StatusReport {
     const [software, unknown] = [held('software'), held('unknown')];
     if (software !== '') found.push(`software token: ${software}`);
     if (unknown !== '') found.push(`cannot determine whether the keys are in hardware: ${unknown}`);
-    found.push(...logKeyWarnings(config.audit.key, { catalog, keys }));
+    found.push(...logKeyWarnings(config.audit.key, { catalog, keys }, this.#parts.firstLogKey.obstacle));
     found.push(...consumption.warnings(), ...this.#parts.state.warnings());
     found.push(...wrongHolderWarnings(this.#parts.requests));
     const { stopped } = approvals;

@@ -1,0 +1,75 @@
+import { expect, it, onTestFinished, vi } from 'vitest';
+import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { KeyRows } from '../state/tables/key-rows.ts';
+import { FirstLogKey } from './first-log-key.ts';
+
+const KEY = 'lastmile/log';
+
+function broker({ config = {}, logged = '', label = 'Key #1', quorum = false } = {}) {
+  const fixture = new KeyUseFixture();
+  onTestFinished(() => fixture.close());
+  for (const token of fixture.tokens)
+    token.administration.list = async (cursor) =>
+      cursor === ''
+        ? { objects: [], cursor: 'more' }
+        : { objects: [{ ckaId: 'ab', label } as never], cursor: '' };
+  const first = new FirstLogKey({
+    ...fixture,
+    configuration: { current: { audit: { key: KEY, createKey: 'ES256' }, ...config } },
+    policy: { current: { lifecycleQuorum: () => quorum } },
+    audit: {
+      origin: 'example.org/log',
+      append: fixture.log.append.bind(fixture.log),
+      reader: { query: async ({ operation = '' }) => (operation === logged ? [{}] : []) },
+    },
+    log: () => undefined,
+  } as never);
+  const ensure = () => first.ensure().then(() => [fixture.catalog.versions(KEY).length, first.obstacle]);
+  return { fixture, ensure };
+}
+const refused = (why: string) => [0, expect.stringContaining(why)];
+
+it('creates nothing without the setting', async () => {
+  expect(await broker({ config: { audit: { key: KEY } } }).ensure()).toEqual([0, undefined]);
+});
+
+it.each([
+  ['cluster', { config: { cluster: {} } }],
+  ['restored', { logged: 'log.restore' }],
+  ['restored', { logged: 'state.restore' }],
+  ['approval', { quorum: true }],
+  ['earlier', { label: 'lastmile/log#3~0a1b2c3d' }],
+  ['earlier', { label: 'orders/jwt#1' }],
+])('refuses with "%s" for %j', async (why, options) => {
+  expect(await broker(options).ensure()).toEqual(refused(why));
+});
+
+it('does not replace a key that the state has lost', async () => {
+  const { fixture, ensure } = broker();
+  new KeyRows(fixture.store).putLostVersion(KEY, 1);
+  expect(await ensure()).toEqual(refused('had one'));
+});
+
+it('waits for every token, and does not replace a destroyed key', async () => {
+  const { fixture, ensure } = broker();
+  fixture.tokens[1]!.setState('down');
+  expect(await ensure()).toEqual(refused('waits'));
+  fixture.tokens[1]!.setState('ready');
+  expect(await ensure()).toEqual([1, undefined]);
+  await fixture.catalog.changeStates(fixture.catalog.versions(KEY), 'destroyed');
+  for (const state of ['down', 'ready'] as const) {
+    fixture.token.setState(state);
+    expect(await ensure()).toEqual([1, undefined]);
+  }
+});
+
+it('tries once on a device that cannot generate keys, and gives the import command', async () => {
+  const { fixture, ensure } = broker();
+  const create = vi
+    .spyOn(fixture.administration, 'create')
+    .mockRejectedValue(new Failure('OPERATION_UNSUPPORTED', 'no'));
+  await ensure();
+  expect(await ensure()).toEqual(refused(`keys import ${KEY} --purpose sign --algorithm ES256 --token one`));
+  expect(create).toHaveBeenCalledOnce();
+});

@@ -1,0 +1,122 @@
+/** Creates the log key of a new broker under `audit.create_key`. Replacing a log key is always an operator's decision. */
+
+import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import { isGeneratedLabel } from '../../hsm-adapters/profiles/identifiers.ts';
+import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
+import { auditedBrokerChange } from '../audit/entry/audited-change.ts';
+import type { Sequencer } from '../audit/sequencer.ts';
+import { commandName, lastmile } from '../common/command-hint.ts';
+import { asFailure } from '../common/errors/failure.ts';
+import type { Log } from '../common/telemetry/log.ts';
+import { messageOf } from '../common/unknown.ts';
+import type { KeyAdministration } from '../keys/key-administration.ts';
+import { everyObject, type KeyCatalog, settingsOf } from '../keys/key-catalog.ts';
+import { verifierKeyOf } from '../keys/log-key/log-signers.ts';
+import type { LastmileConfig } from './config/config.ts';
+import type { PolicyHolder } from './policy/policy-holder.ts';
+import { RESTORE_ENTRY } from './recovery/restored.ts';
+
+interface FirstLogKeyOptions {
+  readonly configuration: { readonly current: LastmileConfig };
+  readonly policy: Pick<PolicyHolder, 'current'>;
+  readonly catalog: KeyCatalog;
+  readonly keys: { readonly tokens: readonly TokenAdapter[] };
+  readonly administration: KeyAdministration;
+  readonly audit: Sequencer;
+  readonly log: Log;
+}
+
+export class FirstLogKey {
+  /** Why the key was not created, and what to do about it. */
+  obstacle: string | undefined;
+  readonly #options: FirstLogKeyOptions;
+  #work = Promise.resolve();
+  #triedWith = '';
+
+  constructor(options: FirstLogKeyOptions) {
+    this.#options = options;
+  }
+
+  /** Tries again only after the setting or a token has changed, so that failures cannot fill the log. Never rejects. */
+  ensure(): Promise<void> {
+    this.#work = this.#work.then(async () => {
+      const { configuration, catalog, keys } = this.#options;
+      const { key, createKey } = configuration.current.audit;
+      const inputs = `${createKey} ${keys.tokens.map((token) => [isServing(token), token.loginGeneration])}`;
+      if (inputs === this.#triedWith || catalog.versions(key).length > 0) return;
+      this.#triedWith = inputs;
+      this.obstacle = createKey && (await this.#create(key, createKey));
+    });
+    return this.#work;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#work;
+  }
+
+  /** Returns the obstacle, if any. */
+  async #create(key: string, algorithm: string): Promise<string | undefined> {
+    const { keys, audit, administration, log } = this.#options;
+    const byHand = `${lastmile`keys create ${key} --purpose sign --algorithm ${algorithm}`} creates a new key`;
+    try {
+      const refusal = await this.#refusal(key);
+      if (refusal !== undefined) return `${refusal}; ${byHand}`;
+      const cause = { key, by: 'lastmile', reason: 'audit.create_key' };
+      const algorithms = [algorithm];
+      await auditedBrokerChange(audit, 'Admin.CreateKey', cause, { algorithms }, async (note) => {
+        const request = { key, purpose: 'sign', algorithms, tokens: [], modulusBits: 0, verify: '' };
+        const version = await administration.create(request);
+        const verifierKey = verifierKeyOf(audit.origin, version.objects[0]!);
+        note({ settings: settingsOf(version), verifierKey });
+        log('warn', 'created the log key: keep its verifier key where this machine cannot modify it', {
+          verifierKey,
+        });
+      });
+      return undefined;
+    } catch (error) {
+      if (asFailure(error).reason !== 'OPERATION_UNSUPPORTED') return `${messageOf(error)}; ${byHand}`;
+      const other =
+        algorithm === 'ES256'
+          ? ''
+          : 'if the token can generate P-256 keys, set audit.create_key to ES256; otherwise ';
+      return `${messageOf(error)}; ${other}generate a sign-only P-256 key labelled lastmile-log with the vendor's tools, then run ${lastmile`keys import ${key} --purpose sign --algorithm ES256 --token ${keys.tokens[0]!.name} --label lastmile-log`}`;
+    }
+  }
+
+  async #refusal(key: string): Promise<string | undefined> {
+    const { configuration, catalog, keys, audit, administration, policy } = this.#options;
+    if (configuration.current.cluster !== undefined) return 'the brokers of a cluster share one log key';
+    if ((await catalog.nextNumber(key)) > 1) return 'the audit log shows that this broker had one';
+    for (const operation of [RESTORE_ENTRY.operation, 'state.restore'])
+      if ((await audit.reader.query({ operation, limit: 1 })).length > 0) return 'this broker was restored';
+    if (policy.current.lifecycleQuorum('Admin.CreateKey', key)) return 'the policy requires an approval';
+    // Any token may hold an earlier key.
+    const away = keys.tokens.find((token) => !isServing(token));
+    if (away !== undefined) return `it waits until token ${away.name} is ready`;
+    await administration.removeLeftovers();
+    for (const token of keys.tokens) {
+      const label = await this.#earlierKeyOn(token);
+      if (label !== undefined)
+        return `token ${token.name} has the key ${label} of an earlier or another broker; if this broker's data is missing, mount it or see ${commandName('restore')}`;
+    }
+    return undefined;
+  }
+
+  /** Any broker-generated key that the catalog lacks counts, since the log key may be lost, renamed or imported. */
+  async #earlierKeyOn(token: TokenAdapter): Promise<string | undefined> {
+    const known = new Set(
+      this.#options.catalog
+        .all()
+        .flatMap(everyObject)
+        .map(({ ckaId }) => ckaId),
+    );
+    let cursor = '';
+    do {
+      const page = await token.administration.list(cursor);
+      for (const { ckaId, label } of page.objects)
+        if (!known.has(ckaId) && isGeneratedLabel(label, profileOf(token))) return label;
+      cursor = page.cursor;
+    } while (cursor !== '');
+    return undefined;
+  }
+}

@@ -1,0 +1,84 @@
+/** One broker through `audit.create_key` and `keys create --if-absent`. Each test continues from the previous one. */
+
+import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { StateStore } from '../../../broker/state/sqlite/database.ts';
+import { KeyRows } from '../../../broker/state/tables/key-rows.ts';
+import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+
+let instance: RunningInstance;
+const at = (...names: string[]) => join(instance.directory, ...names);
+const run = (line: string) => typeIn(at(), [...line.split(' '), '--instance', at()]);
+
+async function restart(meanwhile: () => void) {
+  await instance.end();
+  meanwhile();
+  instance = await instance.serveAgain();
+}
+
+function wipeData() {
+  for (const name of ['state', 'audit']) rmSync(at(name), { recursive: true });
+}
+
+beforeAll(async () => {
+  instance = await startInstance();
+  await restart(() => {
+    wipeData();
+    for (const file of readdirSync(at(), { recursive: true, encoding: 'utf8' }))
+      if (/-[0-9a-f]{12}\.object$/.test(file)) rmSync(at(file));
+    const yaml = readFileSync(at('lastmile.yaml'), 'utf8');
+    writeFileSync(at('lastmile.yaml'), yaml.replace(/^audit:\n/m, '$&  create_key: Ed25519\n'));
+  });
+});
+afterAll(() => instance.stop());
+
+it('the first start creates, audits and prints the log key', async () => {
+  const verifierKey = (await run('audit verifier-key')).out.trim();
+  expect(instance.output()).toContain(`"verifierKey":"${verifierKey}"`);
+  expect(await run(`audit verify --verifier-key ${verifierKey}`)).toMatchObject({ code: 0 });
+  expect((await run('audit query --operation Admin.CreateKey --json')).out).toContain(verifierKey);
+  expect(await run('audit reconcile')).toMatchObject({ code: 0 });
+});
+
+it('a start after an interrupted creation removes the unfinished key and creates one', async () => {
+  const before = (await run('audit verifier-key')).out;
+  await restart(() => {
+    const store = new StateStore(at('state', 'state.db'));
+    const { ckaId, tokenSerial: serial } = new KeyRows(store).all('lastmile/log')[0]!.objects[0]!;
+    store.close();
+    wipeData();
+    mkdirSync(at('state'), { mode: 0o700 });
+    const unfinished = [{ key: 'lastmile/log', version: 1, kind: 'private', ckaId, serial }];
+    writeFileSync(at('state', 'unfinished-objects.json'), JSON.stringify(unfinished));
+  });
+  expect(await run('audit verifier-key')).toMatchObject({
+    code: 0,
+    out: expect.not.stringContaining(before),
+  });
+});
+
+it('a wiped data directory gets no second log key', async () => {
+  await restart(wipeData);
+  expect((await run('status')).out).toContain('has the key lastmile/log#1 of an earlier');
+  expect(JSON.parse((await run('keys list --json')).out)).toEqual([]);
+});
+
+const create = (options: string) => run(`keys create orders/jwt --if-absent --json --purpose ${options}`);
+
+it('concurrent and repeated runs of --if-absent create one key', async () => {
+  const both = 'sign --algorithm RS256 --algorithm PS256';
+  const runs = await Promise.all([create(both), create(both)]);
+  runs.push(await create('sign --algorithm PS256 --algorithm RS256 --modulus-bits 2048'));
+  expect(runs.map(({ out }) => JSON.parse(out).created).sort()).toEqual([false, false, true]);
+});
+
+it.each([
+  ['mac --algorithm HS256', 'its purpose is sign, not mac'],
+  ['sign --algorithm RS256', 'its algorithm is PS256, RS256, not RS256'],
+  ['sign --algorithm RS256 --algorithm PS256 --modulus-bits 3072', 'its RSA size is 2048, not 3072'],
+])('--if-absent fails for --purpose %s', async (options, why) => {
+  const { code, out, err } = await create(options);
+  expect([code, out + err]).toEqual([1, expect.stringContaining(why)]);
+});
