@@ -53,6 +53,7 @@ interface X509SvidCredential {
   readonly authority: string;
   /** Hex SHA-256 of each CA's SubjectPublicKeyInfo, issuer first. A stolen CA key outlives its certificate. */
   readonly authorityKeys?: readonly string[];
+  readonly isFromPeopleCa?: true;
 }
 
 /** A credential issued by `Attestation.Attest` and presented with a request. */

@@ -45,6 +45,7 @@ const METHODS: ReadonlyMap<string, number> = new Map([
     (name): [string, number] => [name, 256],
   ),
   ['matches', 4096],
+  ['hasItem', 4096],
   ...['getFullYear', 'getMonth', 'getDate', 'getDayOfMonth', 'getDayOfWeek'].map((name): [string, number] => [
     name,
     4,

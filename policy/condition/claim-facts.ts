@@ -29,3 +29,13 @@ export class SubjectFacts extends WorkloadFacts {
     this.claims = claimsOf(delegation === undefined ? [] : [delegation.evidence]);
   }
 }
+
+/** Tests a list claim, which is recorded as JSON text. Some providers send a single item without a list. */
+export function hasItem(claim: string, item: string): boolean {
+  if (!claim.startsWith('[')) return claim === item;
+  try {
+    return (JSON.parse(claim) as unknown[]).some((one) => typeof one !== 'object' && String(one) === item);
+  } catch (_notJson) {
+    return claim === item;
+  }
+}

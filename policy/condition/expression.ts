@@ -14,7 +14,7 @@ import {
 import type { KeyUseQuery } from '../decision.ts';
 import type { Attested } from '../names/attested.ts';
 import { BoundsError, bindExpression, FactError, type Uses } from './bounds.ts';
-import { type Claims, claimsOf, SubjectFacts } from './claim-facts.ts';
+import { type Claims, claimsOf, hasItem, SubjectFacts } from './claim-facts.ts';
 import { checkFacts, type FactWarning } from './fact-check.ts';
 import type { FactContext, Shape } from './fact-shapes.ts';
 import { describeShape } from './fact-types.ts';
@@ -98,6 +98,7 @@ function makeEnvironment(): Environment {
     .registerVariable('key', 'Key')
     .registerVariable('connection', 'Connection')
     .registerVariable('now', 'google.protobuf.Timestamp')
+    .registerFunction('string.hasItem(string): bool', hasItem, { async: false })
     .registerFunction(
       'string.matches(Pattern): bool',
       (text: string, pattern: LinearPattern) => pattern.test(text),

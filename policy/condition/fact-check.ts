@@ -45,6 +45,7 @@ const TEXT_METHODS: { readonly [name: string]: Shape } = {
   startsWith: BOOL,
   endsWith: BOOL,
   contains: BOOL,
+  hasItem: BOOL,
   matches: BOOL,
   indexOf: INTEGER_SHAPE,
   lastIndexOf: INTEGER_SHAPE,
@@ -53,6 +54,8 @@ const TEXT_METHODS: { readonly [name: string]: Shape } = {
   trim: TEXT,
   substring: TEXT,
 };
+/** The source text of a claim that providers send as a list. */
+const LIST_CLAIM = /^(?:subject\.)?claims\b.*(?:groups|roles|entitlements|\bamr)\W*$/i;
 const CONVERSIONS: { readonly [name: string]: Shape } = {
   size: INTEGER_SHAPE,
   int: INTEGER_SHAPE,
@@ -261,8 +264,9 @@ class FactCheck {
   }
 
   #containsHint(value: ASTNode, list: ASTNode, { kind }: Shape): string {
+    const method = LIST_CLAIM.test(this.#messages.text(list)) ? 'hasItem' : 'contains';
     return kind === 'text'
-      ? `: write \`${this.#messages.text(list)}.contains(${this.#messages.text(value)})\``
+      ? `: write \`${this.#messages.text(list)}.${method}(${this.#messages.text(value)})\``
       : '';
   }
 
@@ -314,6 +318,10 @@ class FactCheck {
     if (/^get[A-Z]/.test(name)) {
       this.#mustBe(receiver, shape, ['timestamp', 'duration'], 'a timestamp');
       return INTEGER_SHAPE;
+    }
+    if (['contains', 'matches', 'indexOf'].includes(name) && LIST_CLAIM.test(this.#messages.text(receiver))) {
+      const message = `${name}() also finds a part of another item's name: test a list claim with hasItem()`;
+      this.warnings.push({ offset: receiver.start, message });
     }
     const result = Object.hasOwn(TEXT_METHODS, name) ? TEXT_METHODS[name] : undefined;
     if (result === undefined || shape.kind === 'unknown') return result ?? UNKNOWN;

@@ -22,6 +22,8 @@ export interface KnownNames {
   readonly knownWorkloads?: readonly string[] | undefined;
   /** The evidence sources in lastmile.yaml. If set, a rule that needs other evidence or claims is an error. */
   readonly evidenceSources?: readonly EvidenceSource[] | undefined;
+  /** `people_ca.prefix` in lastmile.yaml. Enables the checks of roles and approvers under it. */
+  readonly peoplePrefix?: string | undefined;
 }
 
 interface LintContext extends KnownNames {

@@ -36,6 +36,7 @@ import {
 } from './load-roles.ts';
 import { type LoadedRule, loadRule, type RuleContext } from './load-rule.ts';
 import { loadDates } from './load-schedule.ts';
+import { checkPeople } from './people.ts';
 
 export interface PolicyOptions extends KnownNames, PolicyFileNames {
   /** The administrators' SPIFFE IDs from lastmile.yaml. Each may call every Admin and Audit method. */
@@ -163,6 +164,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
   if (report.issues.length === 0) {
     checkScopes(operators, report);
     checkSeparation(roles, rules, report);
+    if (options.peoplePrefix !== undefined) checkPeople(document, options.peoplePrefix, report);
     checkDryRunOverlap(rules, report);
     checkRunClaims(rules, people, options.evidenceSources, report);
   }

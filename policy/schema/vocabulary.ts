@@ -38,3 +38,6 @@ export function roleMethodMatches(pattern: string, method: string): boolean {
   if (!ROLE_METHODS.includes(method)) return false;
   return pattern === method || (pattern.endsWith('.*') && method.startsWith(pattern.slice(0, -1)));
 }
+
+/** Its caller chooses the policy, and so can gain every other method. */
+export const POLICY_CHOOSING_METHOD = 'Admin.ActivatePolicy';

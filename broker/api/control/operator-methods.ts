@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import type { MethodDecision, PolicySet } from '../../../policy/decision.ts';
+import { POLICY_CHOOSING_METHOD } from '../../../policy/schema/vocabulary.ts';
 import { type AddAuditDetail, auditedChange } from '../../audit/entry/audited-change.ts';
 import { AuditError, type AuditLog, type EntryDraft, type EntryValue } from '../../audit/entry/entry.ts';
 import { isDiskFull } from '../../common/errors/disk-full.ts';
@@ -74,6 +75,16 @@ export function operatorMethods(
     await services.keyUse.standing.identify(caller, call, method);
     const decision = services.policy().decideMethod({ spiffeId: caller.identity.spiffeId.id, method });
     const permission = { decision, caller, method };
+    // The loader rejects such a role, but the active policy may be older than `people_ca`.
+    const query = { spiffeId: caller.identity.spiffeId.id, method: POLICY_CHOOSING_METHOD };
+    if (
+      'isFromPeopleCa' in caller.identity.credential &&
+      services.policy().decideMethod(query).effect !== 'deny'
+    )
+      return refuse(
+        permission,
+        `a login cannot hold a role with ${query.method}, which is as powerful as an administrator`,
+      );
     return decision.effect === 'deny' ? refuse(permission, denialReason(permission)) : permission;
   }
 

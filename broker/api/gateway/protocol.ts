@@ -109,6 +109,8 @@ export interface TlsMaterial {
   readonly key: string;
   /** PEM certificates of the trust domain's roots. */
   readonly trustBundle: readonly string[];
+  /** `people_ca`, for the control listener only. */
+  readonly people?: { readonly roots: readonly string[]; readonly prefix: string } | undefined;
   /** The other trust domains that this listener serves. Each of `roots` is one PEM certificate. */
   readonly federated?: readonly { readonly trustDomain: string; readonly roots: readonly string[] }[];
   /** A browser-trusted certificate and key in PEM for the approvers' pages, if they are enabled. */

@@ -42,7 +42,8 @@ async function checkFile(
   switch (kind) {
     case 'policy': {
       const { administrators, trustDomain } = config;
-      const options = { file: path, administrators, trustDomain, isInForce: true };
+      const peoplePrefix = config.peopleCa?.prefix;
+      const options = { file: path, administrators, trustDomain, peoplePrefix, isInForce: true };
       const { issues, tolerated } = loadPolicy(await readPolicyFile(path), options);
       if (issues.length > 0) throw new PolicyError(issues);
       return tolerated.map(formatSourceIssue);

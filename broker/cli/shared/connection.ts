@@ -1,7 +1,8 @@
 /** Connects a command to the broker, using a client profile or command-line options. */
 
+import { X509Certificate } from 'node:crypto';
 import { readdirSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { withdrawOnCancel } from '../../client/cancellation.ts';
 import type { LastmileClient } from '../../client/client.ts';
@@ -37,7 +38,7 @@ const DEFAULT_INSTANCE = '.lastmile';
 const OPERATOR = 'operator';
 const AUDITOR = 'auditor';
 /** Fewer retries than a service would make, because a person is waiting. */
-const CLI_ATTEMPTS = 5;
+export const CLI_ATTEMPTS = 5;
 
 export function instanceOption(context: CliContext): Option {
   return new Option('--instance <dir>', 'instance directory').default(
@@ -59,12 +60,14 @@ export function withConnection(command: Command, context: CliContext, timeoutSec
     .option('--certificate <file>', 'client X.509-SVID (PEM, leaf first)')
     .option('--private-key <file>', 'client private key (PEM)')
     .option('--trust-bundle <file>', 'CA certificates of the trust domain (PEM)')
-    .addOption(
-      new Option('--timeout <seconds>', 'how long to wait for a response')
-        .argParser(seconds)
-        .default(timeoutSeconds * 1000, String(timeoutSeconds)),
-    )
+    .addOption(timeoutOption(timeoutSeconds))
     .addOption(jsonOption());
+}
+
+export function timeoutOption(defaultSeconds: number): Option {
+  return new Option('--timeout <seconds>', 'how long to wait for a response')
+    .argParser(seconds)
+    .default(defaultSeconds * 1000, String(defaultSeconds));
 }
 
 function seconds(text: string): number {
@@ -102,7 +105,7 @@ export async function withWorkloadClient<T>(
 }
 
 /** Selects the hint for a failure. Hints about key use would mislead operators, auditors and approvers. */
-export type CliCallerType = 'workload' | 'operator' | 'operator-as-workload';
+export type CliCallerType = 'workload' | 'operator' | 'operator-as-workload' | 'login';
 
 const callerTypes = new WeakMap<LastmileError, CliCallerType>();
 
@@ -117,7 +120,7 @@ export function callerTypeOf(error: LastmileError): CliCallerType {
   return callerTypes.get(error) ?? 'workload';
 }
 
-async function withCallerType<T>(asker: CliCallerType, run: () => Promise<T>): Promise<T> {
+export async function withCallerType<T>(asker: CliCallerType, run: () => Promise<T>): Promise<T> {
   try {
     return await run();
   } catch (error) {
@@ -196,6 +199,7 @@ function connectOptions(
     ...(isComplete ? { file: 'the command line' } : readProfile(context, flags, listener)),
     ...Object.fromEntries(Object.entries(given).filter(([, value]) => value !== undefined)),
   };
+  if (profile.login !== undefined && flags.certificate === undefined) checkLogin(profile, listener);
   if (listener === 'control' && (profile.evidence ?? profile.onBehalfOf) !== undefined) {
     throw new CliError(EXIT.usage, `${profile.file}: \`evidence\` and \`onBehalfOf\` are for workloads`, {
       advice:
@@ -218,11 +222,29 @@ function connectOptions(
   };
 }
 
+function checkLogin({ file, certificate = '' }: Profile, listener: 'target' | 'control'): void {
+  if (listener === 'target')
+    throw new CliError(EXIT.usage, `${file} is a person's login: select a workload with --as`);
+  const advice = `log in with ${lastmile`login --as ${basename(file, '.json')}`}`;
+  let expiry: Date;
+  try {
+    expiry = new X509Certificate(readTextSync(certificate)).validToDate;
+  } catch (cause) {
+    throw new CliError(EXIT.failed, 'you are not logged in', { advice, cause });
+  }
+  if (expiry.getTime() <= Date.now())
+    throw new CliError(EXIT.failed, `your login expired at ${expiry.toISOString()}`, { advice });
+}
+
 function fromCwd(context: CliContext, file: string | undefined): string | undefined {
   return file === undefined ? undefined : resolve(context.cwd, file);
 }
 
-function readProfile(context: CliContext, flags: ConnectionFlags, listener: 'target' | 'control'): Profile {
+export function readProfile(
+  context: CliContext,
+  flags: ConnectionFlags,
+  listener: 'target' | 'control',
+): Profile {
   const instance = resolve(context.cwd, flags.instance);
   const name = flags.as ?? context.env.LASTMILE_AS ?? defaultProfile(instance, listener);
   if (!/^[A-Za-z0-9_-]+$/.test(name))

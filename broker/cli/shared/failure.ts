@@ -95,6 +95,7 @@ const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
   KEY_UNUSABLE: `no key was created or bound: fix the object as the message describes, or create another key with ${commandName('keys create')}`,
   OPERATION_UNSUPPORTED: `${commandName('doctor')} tests what a token supports; select another token with --token`,
   AUDIT_INCONSISTENT: INCONSISTENT_LOG_HINT,
+  SVID_UNTRUSTED: `${REASON_HINTS.SVID_UNTRUSTED}; with single sign-on, run ${commandName('login')} again, or check \`people_ca\``,
   TOKEN_UNREACHABLE: `${lastmile`tokens list`} shows which token is unreachable, and why`,
 };
 
@@ -169,6 +170,8 @@ function advise(
     return `approvers can review it with ${lastmile`approvals show ${approval}`}; once it is approved, repeat the identical request${link === undefined ? '' : `. Its page is ${link}`}`;
   if (reason === 'KEY_UNUSABLE' && profile !== undefined)
     return `the problem is in the certificate profile: an operator must add a valid issuer certificate for this key to the policy; ${lastmile`status`} shows when each one expires`;
+  if (asker === 'login' && /^(POLICY_DENIED|REQUEST_INVALID|EVIDENCE_|SVID_)/.test(reason))
+    return "the provider accepted you, but the broker did not: ask an operator to compare your groups and the profile's `login` block with the policy, and with `attestation` in lastmile.yaml";
   if (reason === 'POLICY_DENIED' && asker === 'operator-as-workload')
     return 'operators and auditors cannot use keys: select a workload with --as';
   return (asker === 'operator' ? OPERATORS_ADVICE[reason] : undefined) ?? REASON_HINTS[reason];

@@ -2,6 +2,7 @@
 
 import { resolve } from 'node:path';
 import { z } from 'zod';
+import { parseDuration } from '../../../policy/names/duration.ts';
 import {
   type EvidenceSource,
   type HardwareEvidenceSource,
@@ -9,6 +10,29 @@ import {
   PROOF_MODES,
 } from '../../client/transport/identity-options.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+
+const loginSchema = z.strictObject({
+  issuer: z
+    .url()
+    .regex(/^https:\/\/|^http:\/\/(127\.0\.0\.1|\[::1\]|localhost)(:\d+)?(\/|$)/, 'must use https'),
+  clientId: z.string().min(1),
+  clientSecret: z.string().min(1).optional(),
+  scopes: z.array(z.string()).default([]),
+  port: z.int().min(0).max(65_535).default(0),
+  key: z.string().min(1),
+  profile: z.string().min(1),
+  prefix: z
+    .string()
+    .regex(/^spiffe:\/(\/[\w.-]+){2,}$/, 'must be a SPIFFE ID with a path and no final slash'),
+  /** Seconds, after parsing. */
+  lifetime: z
+    .string()
+    .default('8h')
+    .transform((text) => (parseDuration(text) ?? 0) / 1000)
+    .pipe(z.int().min(1, 'write it as 15m or 8h')),
+});
+
+export type LoginSettings = z.output<typeof loginSchema>;
 
 function schemaIn(instance: string) {
   const text = z.string().min(1);
@@ -54,6 +78,7 @@ function schemaIn(instance: string) {
       statements: z.array(path),
       statementSubject: text,
       proof: z.enum(PROOF_MODES),
+      login: loginSchema,
     })
     .partial();
 }
@@ -72,6 +97,7 @@ export type Profile = { readonly [name in Text]?: string | undefined } & {
   readonly statements?: readonly string[] | undefined;
   readonly statementSubject?: string | undefined;
   readonly proof?: IdentityOptions['proof'];
+  readonly login?: LoginSettings | undefined;
 };
 
 /** @param instance the base directory for relative paths */
@@ -86,6 +112,14 @@ export function validateClientProfile(json: unknown, file: string, instance: str
       throw new CliError(EXIT.usage, `${file}: ${name}: write \`${meant}\``);
   }
   const parsed = schema.safeParse(json);
+  if (parsed.data?.login !== undefined) {
+    // Fixed names, so that logging in with a copy of the administrator's profile cannot overwrite that key.
+    const other = ['certificate', 'key', 'workloadApi', 'evidence'].find((name) => name in parsed.data);
+    if (other)
+      throw new CliError(EXIT.usage, `${file}: ${other}: remove it, because \`login\` supplies the identity`);
+    const stem = file.replace(/\.json$/, '.login');
+    Object.assign(parsed.data, { certificate: `${stem}.pem`, key: `${stem}.key` });
+  }
   if (parsed.success)
     return { ...(parsed.data.controls && { control: parsed.data.controls[0] }), ...parsed.data, file };
   const issue = parsed.error.issues[0]!;

@@ -8,12 +8,13 @@ import { bundleFor, hasAuthority, type TrustBundle, trustBundleOf } from './trus
 /** PEM roots of the broker's own trust domain and of federated ones. */
 interface ClientRoots {
   readonly trustBundle: readonly string[];
+  readonly people?: { readonly roots: readonly string[]; readonly prefix: string } | undefined;
   readonly federated?: readonly { readonly trustDomain: string; readonly roots: readonly string[] }[];
 }
 
 /**
  * OpenSSL has a single store and tries only the first root with a matching name, unless key identifiers distinguish
- * them. It therefore gets no federated roots, which could shadow a local root by copying its name, and no root that
+ * them. It therefore gets no federated or people roots, which could shadow a local root by copying its name, and no root that
  * shares its name with a different key. `verifyX509Svid` alone verifies chains under those roots; both verify all other
  * chains.
  */
@@ -23,13 +24,17 @@ export class ClientTrust {
   /** True if OpenSSL has every root, so that its rejection of a client is final. */
   readonly isAllInOpenSsl: boolean;
 
-  constructor(trustDomain: string, { trustBundle, federated = [] }: ClientRoots) {
-    const own = trustBundleOf(trustDomain, pemCertificates(trustBundle).blocks);
+  constructor(trustDomain: string, { trustBundle, federated = [], people }: ClientRoots) {
+    const own = {
+      ...trustBundleOf(trustDomain, pemCertificates(trustBundle).blocks),
+      people: people && { ...people, ...trustBundleOf(trustDomain, people.roots) },
+    };
     this.bundles = [own, ...federated.map((other) => trustBundleOf(other.trustDomain, other.roots))];
     const hasNameCollision = ({ subject, publicKey }: X509Certificate) =>
       own.roots.some((other) => other.subject === subject && !other.publicKey.equals(publicKey));
     this.forOpenSsl = { trustDomain, roots: own.roots.filter((root) => !hasNameCollision(root)) };
-    this.isAllInOpenSsl = federated.length === 0 && this.forOpenSsl.roots.length === own.roots.length;
+    this.isAllInOpenSsl =
+      !people && federated.length === 0 && this.forOpenSsl.roots.length === own.roots.length;
   }
 
   /** True if OpenSSL has this identity's root and must therefore also accept its chain. */

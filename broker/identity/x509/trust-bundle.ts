@@ -9,6 +9,10 @@ export interface TrustBundle {
   readonly trustDomain: string;
   /** If empty, no identity in this trust domain is accepted. */
   readonly roots: readonly X509Certificate[];
+  /** The people CA. Its keys can vouch only for IDs below `prefix`, and for none without it, even through `roots`. */
+  readonly people?:
+    | { readonly roots: readonly X509Certificate[]; readonly prefix?: string | undefined }
+    | undefined;
 }
 
 /** One bundle for each trust domain that is served. */

@@ -44,20 +44,29 @@ export function verifyX509Svid(
       `SPIFFE ID is not of the trust domain ${served.join(' or ')}`,
     );
   }
+  const { roots: peopleRoots = [], prefix } = bundle.people ?? {};
+  const anchors = prefix === undefined ? bundle : { ...bundle, roots: [...bundle.roots, ...peopleRoots] };
   let refusal: IdentityError | undefined;
   // Authorities may share a name and key but differ in dates or constraints. One valid path is enough.
-  for (const { below, root } of pathsOf(leaf, chain.slice(1), bundle)) {
+  for (const { below, root } of pathsOf(leaf, chain.slice(1), anchors)) {
     try {
       const path = [...below, parsedRoot(root)];
       checkAuthorities(path);
       const validity = checkValidity(path, now);
-      return identity(leaf, spiffeId, path, validity);
+      // Compare keys, because another authority may have certified the people CA's key.
+      const isFromPeopleCa = peopleRoots.some(({ publicKey }) =>
+        path.some((one) => one.x509.publicKey.equals(publicKey)),
+      );
+      if (!isFromPeopleCa) return identity(leaf, spiffeId, path, validity);
+      if (prefix === undefined || !spiffeId.id.startsWith(`${prefix}/`))
+        throw untrusted('the people CA is valid only on the control listener, for IDs under its prefix');
+      return identity(leaf, spiffeId, path, { ...validity, isFromPeopleCa });
     } catch (error) {
       if (!(error instanceof IdentityError)) throw error;
       refusal ??= error;
     }
   }
-  throw refusal ?? noPathError(leaf, chain.slice(1), bundle);
+  throw refusal ?? noPathError(leaf, chain.slice(1), anchors);
 }
 
 const parsedRoots = new WeakMap<X509Certificate, ParsedCertificate>();
@@ -110,7 +119,7 @@ function identity(
   leaf: ParsedCertificate,
   spiffeId: SpiffeId,
   path: readonly ParsedCertificate[],
-  validity: Validity,
+  facts: Validity & { readonly isFromPeopleCa?: true },
 ): WorkloadIdentity {
   const authority = path.at(-1)!;
   const twin = malleatedCertificate(leaf.raw, leaf.signature, path[1]!.x509.publicKey);
@@ -123,7 +132,7 @@ function identity(
       serialNumber: leaf.x509.serialNumber,
       authority: createHash('sha256').update(authority.raw).digest('hex'),
       authorityKeys: path.slice(1).map(keyDigest),
-      ...validity,
+      ...facts,
     },
   };
 }

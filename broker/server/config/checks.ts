@@ -11,6 +11,7 @@ import { checkReconciliation } from '../../incident/reconciliation/config.ts';
 import { checkAttestation } from './attestation.ts';
 import { checkCluster } from './cluster.ts';
 import { checkCourier } from './pages-and-courier.ts';
+import { checkPeopleCa } from './people-ca.ts';
 import { refinementFinding } from './profile-overrides.ts';
 import type { ConfigDocument } from './schema.ts';
 import { checkOtlp, checkSinks } from './sinks.ts';
@@ -21,6 +22,7 @@ export function checkDocument(document: ConfigDocument, findings: Findings): voi
     findings.add(['administrators', i], administratorFinding(administrator, document.trust_domain));
   }
   checkTrustDomains(document, findings);
+  checkPeopleCa(document, findings);
   checkListeners(document, findings);
   checkIsolation(document, findings);
   if (resolve('/', document.state) === resolve('/', document.audit.directory)) {

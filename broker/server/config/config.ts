@@ -43,6 +43,7 @@ export interface LastmileConfig {
   readonly region?: string | undefined;
   readonly trustDomain: string;
   readonly trustBundle: string | undefined;
+  readonly peopleCa?: { readonly file: string; readonly prefix: string } | undefined;
   /** All accepted trust domains, starting with `trustDomain`. */
   readonly trustDomains: readonly TrustDomainConfig[];
   readonly workloadApi:
@@ -245,6 +246,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     trustDomain: document.trust_domain,
     trustBundle: document.trust_bundle && at(document.trust_bundle),
     trustDomains: toTrustDomains(document, at),
+    peopleCa: document.people_ca && { ...document.people_ca, file: at(document.people_ca.file) },
     workloadApi: document.workload_api && {
       socket: document.workload_api.socket,
       spiffeId: document.workload_api.spiffe_id,

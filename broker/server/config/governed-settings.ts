@@ -28,6 +28,7 @@ export function authenticationSettings(config: LastmileConfig): AuthenticationSe
         (one) => [`attestation.${list}[${one.name}]`, { ...one }] as const,
       ),
     ),
+    ['people_ca', config.peopleCa],
     ['attestation.audience', attestation.audience],
     ['attestation.self_signed', attestation.selfSigned],
     ['attestation.jwt_svid', attestation.jwtSvid],

@@ -52,7 +52,7 @@ interface PolicyHolderOptions {
   /** Records the active policy in the state, independently of the audit log. */
   readonly store: PolicyStore;
   /** Known keys and workloads, used to warn about rules that match none of them. */
-  readonly names?: (() => Pick<KnownNames, 'trustDomains' | 'knownKeys' | 'knownWorkloads'>) | undefined;
+  readonly names?: (() => Omit<KnownNames, 'trustDomain' | 'evidenceSources'>) | undefined;
   /** A new policy that requires other evidence is rejected. An active one stays, but the affected rules do not match. */
   readonly evidenceSources?: KnownNames['evidenceSources'];
   /** Keys that have different material on each of their tokens. */
@@ -168,6 +168,7 @@ export class PolicyHolder {
       const { issues } = loadPolicy(bytes, {
         ...names,
         evidenceSources: options.evidenceSources,
+        peoplePrefix: options.names?.().peoplePrefix,
         now: Date.now(),
       });
       const profiles = await profileFindings(bytes, file, loaded, undefined);

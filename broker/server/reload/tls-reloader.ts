@@ -23,6 +23,7 @@ import {
   expiryWarning,
   rootExpiries,
 } from './expiry.ts';
+import { sharedKeyProblems } from './people-ca.ts';
 import { MAX_FILE_BYTES, NotTaken, type Outcome, type ReloadableFileSet } from './reloadable-file-set.ts';
 import { formatValidityTime } from './replacement-certificate.ts';
 import { openTlsSources, type TlsSources } from './tls-sources.ts';
@@ -74,6 +75,8 @@ export class TlsReloader {
   /** The bundles as of the last notification to followers. */
   #active: ReturnType<TrustSources['current']> = [];
   #bundles: readonly SpiffeBundle[] = [];
+  /** The prefix and digest of `people_ca` as of that notification, or empty. */
+  #peopleLine = '';
   #loggedProblems: readonly string[] = [];
   #followed: Promise<unknown> = Promise.resolve();
   readonly #followers = new Set<TlsFollower>();
@@ -130,7 +133,13 @@ export class TlsReloader {
 
   /** The control listener accepts only the broker's own trust domain, where all operators, auditors and approvers are. */
   bundlesFor(role: GatewayConfiguration['role']): readonly SpiffeBundle[] {
-    return role === 'workload' ? this.#bundles : [this.bundle];
+    if (role === 'workload') return this.#bundles;
+    const { people } = this.bundle;
+    return [people ? { ...this.bundle, people: { ...people, prefix: this.peoplePrefix } } : this.bundle];
+  }
+
+  get peoplePrefix(): string | undefined {
+    return this.#sources.config.peopleCa?.prefix;
   }
 
   /** Returns the keys that sign a trust domain's JWT-SVIDs, or none if the trust domain is not accepted. */
@@ -141,6 +150,7 @@ export class TlsReloader {
   /** The hex SHA-256 of one sorted `NAME DIGEST` line per bundle, or a single bundle's digest in `trustDomains`. */
   get bundleSha256(): string {
     const lines = this.#active.map(({ bundle, sha256 }) => `${bundle.trustDomain} ${sha256}\n`);
+    if (this.#peopleLine !== '') lines.push(this.#peopleLine);
     return lines.length === 1 ? this.#active[0]!.sha256 : hash('sha256', lines.sort().join(''));
   }
 
@@ -171,6 +181,7 @@ export class TlsReloader {
       return { certificate, key, trustBundle: [] };
     }
     const { certificate, key } = this.#own;
+    const people = this.bundlesFor(role)[0]!.people;
     const pages = role === 'control' ? this.#sources.pages?.value : undefined;
     return {
       certificate,
@@ -179,6 +190,7 @@ export class TlsReloader {
       federated: this.bundlesFor(role)
         .slice(1)
         .map(({ trustDomain, roots }) => ({ trustDomain, roots: roots.map(String) })),
+      ...(people?.prefix && { people: { prefix: people.prefix, roots: people.roots.map(String) } }),
       ...(pages === undefined ? {} : { pages: { certificate: pages.certificate, key: pages.key } }),
     };
   }
@@ -238,7 +250,8 @@ export class TlsReloader {
   /** Changed sources must pass the same checks as a replaced file. @throws NotTaken */
   async prepare(config: LastmileConfig): Promise<PreparedReload | undefined> {
     const before = this.#sources;
-    const keysOf = ({ trustDomains, workloadApi, broker, listen }: LastmileConfig) => [
+    const keysOf = ({ trustDomains, workloadApi, broker, listen, peopleCa }: LastmileConfig) => [
+      peopleCa,
       trustDomains,
       workloadApi,
       broker,
@@ -300,6 +313,7 @@ export class TlsReloader {
     return [
       ...this.refusals(),
       ...this.unusedBlocks(),
+      ...(this.#sources.people ? sharedKeyProblems(this.#sources.people.value, this.#bundles) : []),
       ...this.problems().map((problem) => `${problem} (its last valid response stays active)`),
       ...empty.map(
         ({ bundle, source }) =>
@@ -314,7 +328,7 @@ export class TlsReloader {
 
   /** Lists the certificates and roots whose expiry would affect clients. */
   endings(): readonly CertificateExpiry[] {
-    const { broker, svid, pages, publication, trust } = this.#sources;
+    const { broker, svid, pages, publication, people, trust } = this.#sources;
     const shown = [
       [broker ?? svid, 'once it has expired, clients and operators cannot connect'],
       [pages, 'once it has expired, browsers reject the approval pages'],
@@ -329,17 +343,18 @@ export class TlsReloader {
           : [],
       ),
       ...this.#active.flatMap(({ source, bundle }) => rootExpiries(source, bundle, count)),
+      ...(people ? rootExpiries(people.places[0], people.value, count) : []),
     ];
   }
 
   #all(): readonly Pick<ReloadableFileSet<unknown>, 'places' | 'sha256' | 'refusal' | 'warnings'>[] {
-    const { broker, pages, publication, trust } = this.#sources;
+    const { broker, pages, publication, people, trust } = this.#sources;
     const ofDomains = trust.domains.flatMap(({ file, ca }) => [file, ca]);
-    return [broker, pages, publication, ...ofDomains].filter((taken) => taken !== undefined);
+    return [broker, pages, publication, people, ...ofDomains].filter((taken) => taken !== undefined);
   }
 
   #offer(contents: readonly FileContent[]): void {
-    const { broker, pages, publication, trust } = this.#sources;
+    const { broker, pages, publication, people, trust } = this.#sources;
     const files = new Map(contents.map((content) => [content.path, content]));
     const lines: (() => void)[] = [];
     for (const domain of trust.domains) {
@@ -350,6 +365,7 @@ export class TlsReloader {
       if (file === 'taken') domain.startOver();
       if (file === 'taken' || ca === 'taken') void domain.endpoint?.refresh();
     }
+    if (people) this.#reloadFileSet(people, files, lines, ({ roots }) => ({ roots: roots.length }));
     for (const taken of [broker, pages, publication])
       if (taken !== undefined)
         this.#reloadFileSet(taken, files, lines, ({ notAfter }) => ({ ends: formatValidityTime(notAfter) }));
@@ -360,11 +376,15 @@ export class TlsReloader {
   #apply(lines: (() => void)[], areSourcesNew = false): void {
     if (!this.#isOpen) return;
     this.record.write();
-    const { trust, svid } = this.#sources;
+    const { trust, svid, people } = this.#sources;
     const [before, sha256Before] = [this.#active, this.bundleSha256];
     this.#active = trust.current();
+    this.#peopleLine = people ? `${this.peoplePrefix} ${people.sha256[0]}\n` : '';
     const isBundleNew = this.bundleSha256 !== sha256Before;
-    if (isBundleNew) this.#bundles = this.#active.map(({ bundle }) => bundle);
+    if (isBundleNew)
+      this.#bundles = this.#active.map(({ bundle }) =>
+        people ? { ...bundle, people: people.value } : bundle,
+      );
     for (const { bundle, source, sha256, isFile } of this.#active) {
       const { trustDomain } = bundle;
       if (isFile || before.some((old) => old.sha256 === sha256 && old.bundle.trustDomain === trustDomain))

@@ -2,8 +2,10 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
+import type { TrustBundle } from '../../identity/x509/trust-bundle.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { OwnSvid } from './own-svid.ts';
+import { openPeopleCa } from './people-ca.ts';
 import { ReloadableFileSet, readFiles } from './reloadable-file-set.ts';
 import { readReplacementCertificate } from './replacement-certificate.ts';
 import { type TrustContext, TrustSources } from './trust-sources.ts';
@@ -12,6 +14,7 @@ export interface TlsSources {
   readonly config: LastmileConfig;
   readonly isOffline: boolean;
   readonly trust: TrustSources;
+  readonly people: ReloadableFileSet<TrustBundle> | undefined;
   /** The broker's certificate files. Undefined if the Workload API supplies `svid` instead. */
   readonly broker: ReloadableFileSet<ServerCertificate> | undefined;
   readonly svid: OwnSvid | undefined;
@@ -52,10 +55,11 @@ export async function openTlsSources(
     publication: await pair('listen.publication', before?.publication),
   };
   const trust = await TrustSources.read(config, context, before?.trust);
-  const sources = { ...files, config, isOffline, trust, svid: undefined };
-  if (isOffline) return sources;
   try {
-    await trust.connect(before?.trust);
+    if (!isOffline) await trust.connect(before?.trust);
+    const people = await openPeopleCa(config, () => trust.current().map(({ bundle }) => bundle));
+    const sources = { ...files, config, isOffline, trust, people, svid: undefined };
+    if (isOffline) return sources;
     const { agent } = trust;
     if (files.broker !== undefined || agent === undefined) return sources;
     if (agent === before?.trust.agent) return { ...sources, svid: before.svid };

@@ -45,7 +45,12 @@ export class TrustedConnections {
     for (const [connection, { chain, caller }] of this.#open) {
       // There may be thousands of connections. Skip those whose authority remains, as they were already verified.
       const { spiffeId, credential } = caller.identity;
-      if (hasAuthority(bundle, spiffeId.trustDomain, credential.authority ?? '')) continue;
+      // The people CA's limits can change while the authority remains.
+      if (
+        !('isFromPeopleCa' in credential) &&
+        hasAuthority(bundle, spiffeId.trustDomain, credential.authority ?? '')
+      )
+        continue;
       try {
         // The chain may now verify under another authority, on which new credentials must then depend.
         Object.assign(caller, { identity: verifyX509Svid(chain, bundle, now) });

@@ -74,6 +74,7 @@ async function openHolder(parts: PolicyParts, shared: SharedStart | undefined): 
     severalKeys: () => perTokenKeysIn(catalog),
     names: () => ({
       trustDomains: tls.bundles.map(({ trustDomain }) => trustDomain),
+      peoplePrefix: tls.peoplePrefix,
       knownKeys: catalog.names(),
       knownWorkloads: audit.heads.workloads(),
     }),

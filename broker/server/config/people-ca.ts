@@ -1,0 +1,48 @@
+/** Defines and validates `people_ca` in lastmile.yaml. */
+
+import { z } from 'zod';
+import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
+import type { Findings } from '../../common/config/file-checks.ts';
+import { markAsPath } from '../../common/config/paths.ts';
+import type { ConfigDocument } from './schema.ts';
+
+export const peopleCaSchema = z
+  .strictObject({
+    file: markAsPath('trust-bundle', z.string().min(1).max(4096)).describe(
+      'A PEM file with the CA’s certificates. Reloaded when it changes; connections that depend on a removed one are closed.',
+    ),
+    prefix: z
+      .string()
+      .describe('The CA can name only IDs below this one, such as `spiffe://example.org/sso`.'),
+  })
+  .optional()
+  .describe(
+    'The CA of `lastmile login`, which only the control listener accepts. See [single sign-on](../guides/single-sign-on.md).',
+  );
+
+export function checkPeopleCa(document: ConfigDocument, findings: Findings): void {
+  const { people_ca: people, trust_domain: own, administrators, attestation } = document;
+  if (people === undefined) return;
+  const refuse = (message: string) => findings.add(['people_ca', 'prefix'], message);
+  const prefix = spiffeIdOrUndefined(people.prefix);
+  if (prefix?.trustDomain !== own || prefix.segments.length === 0 || prefix.id !== people.prefix) {
+    refuse(`must be a SPIFFE ID of ${own} with a path and no final slash, such as spiffe://${own}/sso`);
+    return;
+  }
+  const isUnder = (template: string): boolean => {
+    const path = template
+      .replace(/\{[^{}]+\}/g, '*')
+      .split('/')
+      .slice(3);
+    return (
+      path.length > prefix.segments.length && prefix.segments.every((one, i) => [one, '*'].includes(path[i]!))
+    );
+  };
+  for (const id of administrators.filter(isUnder))
+    refuse(
+      `the administrator ${id} is under \`people_ca.prefix\`, so a policy author could become it: choose another prefix`,
+    );
+  for (const { name, spiffe_id: template } of [...attestation.issuers, ...attestation.hardware])
+    if (template === undefined ? name === prefix.segments[0] : isUnder(template))
+      refuse(`the evidence source ${name} can name workloads under this prefix: change its \`spiffe_id\``);
+}

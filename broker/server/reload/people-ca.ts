@@ -1,0 +1,39 @@
+/** Loads the certificates of `people_ca`. */
+
+import { checkSize, emptyBundle } from '../../identity/bundles/spiffe-bundle.ts';
+import { type TrustBundle, trustBundleFromPem } from '../../identity/x509/trust-bundle.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { NotTaken, ReloadableFileSet, readFiles } from './reloadable-file-set.ts';
+import { asNotTaken } from './replacement-certificate.ts';
+
+/** Reports a key that is in both. It counts only as the people CA's, which could lock out every other client. */
+export function sharedKeyProblems(people: TrustBundle, bundles: readonly TrustBundle[]): string[] {
+  return bundles
+    .filter(({ roots }) =>
+      roots.some((root) => people.roots.some((one) => one.publicKey.equals(root.publicKey))),
+    )
+    .map(
+      ({ trustDomain }) =>
+        `a key of \`people_ca\` is also in the trust bundle of ${trustDomain}: remove it from one of them`,
+    );
+}
+
+/** @throws NotTaken */
+export async function openPeopleCa(
+  config: LastmileConfig,
+  bundles: () => readonly TrustBundle[],
+): Promise<ReloadableFileSet<TrustBundle> | undefined> {
+  const place = config.places.find(({ key }) => key === 'people_ca.file');
+  if (place === undefined) return undefined;
+  const [name, purpose] = [config.trustDomain, 'clientAuth'] as const;
+  const read = (texts: readonly string[]): TrustBundle => {
+    const people = asNotTaken(() =>
+      checkSize({ ...emptyBundle(name), ...trustBundleFromPem(name, texts, purpose) }, false),
+    );
+    if (!people.roots.every(({ ca }) => ca)) throw new NotTaken('it has a certificate that is not a CA');
+    const [problem] = sharedKeyProblems(people, bundles());
+    if (problem !== undefined) throw new NotTaken(problem);
+    return people;
+  };
+  return new ReloadableFileSet({ places: [place], judging: config, purpose, read }, await readFiles([place]));
+}
