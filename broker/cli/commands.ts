@@ -68,6 +68,7 @@ export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
     { identity: 'show how the broker identifies you', whoami: 'show your identity (same as identity show)' },
     async () => (await import('./workload/identity.ts')).addIdentity,
   ),
+  operators({ login: 'log in with single sign-on' }, async () => (await import('./login/login.ts')).addLogin),
   operators({ status: 'show broker health' }, async () => (await import('./operator/status.ts')).addStatus),
   operators(
     { keys: 'list, create, import, rotate and retire keys' },

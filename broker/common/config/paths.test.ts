@@ -9,6 +9,7 @@ const NO_PATHS = [
   'trust_domains[].name',
   'trust_domains[].endpoint.url',
   'trust_domains[].endpoint.spiffe_id',
+  'people_ca.prefix',
   'workload_api.socket',
   'workload_api.spiffe_id',
   'broker.dns_name',
@@ -106,6 +107,7 @@ describe('F4, A12: every text of lastmile.yaml', () => {
       Object.fromEntries(texts.flatMap(({ path, kind }) => (kind === undefined ? [] : [[path, kind]]))),
     ).toEqual({
       trust_bundle: 'trust-bundle',
+      'people_ca.file': 'trust-bundle',
       'trust_domains[].bundle_file': 'trust-bundle',
       'trust_domains[].endpoint.ca': 'trust-bundle',
       'broker.certificate': 'certificate',

@@ -15,6 +15,7 @@ import { attestationSchema } from './attestation.ts';
 import { clusterSchema } from './cluster.ts';
 import { egressSchema } from './egress.ts';
 import { destinationSchema, witnessesSchema } from './pages-and-courier.ts';
+import { peopleCaSchema } from './people-ca.ts';
 import { overridesSchema } from './profile-overrides.ts';
 import { otlpSchema, sinksSchema, tracesSchema } from './sinks.ts';
 import { trustDomainName, trustDomainsSchema, workloadApiSchema } from './trust-domains.ts';
@@ -204,6 +205,7 @@ export const configSchema = z.strictObject({
       'A file with the trust domain’s authorities: PEM roots, or a SPIFFE bundle (JWKS), which can also contain JWT-SVID keys. Reloaded atomically when it changes; connections that depend on a removed root are closed. Omit it to get the bundle from `workload_api`.',
     ),
   trust_domains: trustDomainsSchema,
+  people_ca: peopleCaSchema,
   workload_api: workloadApiSchema,
   broker: z
     .strictObject({

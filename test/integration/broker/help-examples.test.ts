@@ -40,6 +40,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'audit impact': 'needs an issuer, and its list of runs',
   'audit evidence': 'needs a workload that has attested',
   console: 'does not end',
+  login: 'needs an OpenID provider',
   'audit monitor': 'does not end',
   'audit origins': 'needs the logs of two brokers',
   'audit copy': 'needs the directory of a production log',
