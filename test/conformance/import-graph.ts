@@ -82,7 +82,7 @@ const IMPORTERS: Record<string, string[]> = {
   'broker/server/': [
     'broker/main.ts',
     'broker/cli/operator/cluster.ts',
-    ...['local', 'doctor', 'init', 'ca', 'demo', 'backup'].map((name) => `broker/cli/${name}/`),
+    ...['local', 'doctor', 'init', 'ca', 'demo', 'backup', 'onboarding'].map((name) => `broker/cli/${name}/`),
   ],
   // The other side of a process boundary is reached through its pipe.
   'broker/api/gateway/child/': [],

@@ -6,12 +6,13 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 const EXIT_CODES = new Map<string, 1 | 2>([
   ['ConfigError', EXIT.usage],
   ['PolicyError', EXIT.usage],
+  ['YamlEditError', EXIT.failed],
   ...['InitError', 'StateError', 'TlsError', 'GatewayError', 'AuditError', 'AcceptError', 'Failure'].map(
     (name) => [name, EXIT.failed] as const,
   ),
 ]);
 
-function lazy<Args extends unknown[], Result>(
+export function lazy<Args extends unknown[], Result>(
   load: () => Promise<(...args: Args) => Result>,
 ): (...args: Args) => Promise<Awaited<Result>> {
   return async (...args): Promise<Awaited<Result>> => {

@@ -5,6 +5,7 @@ import type { Command } from 'commander';
 import { lastmileLine } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { decodeText } from '../../common/text/decode.ts';
+import type { ProposePolicyResponse__Output } from '../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
 import { positiveInteger } from '../input/arguments.ts';
 import { readFileBytes, writeOutput } from '../input/files.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
@@ -139,22 +140,27 @@ function addPropose(policy: Command, context: CliContext): void {
         );
         return;
       }
-      const next = !possibleGain
-        ? lastmileLine`policy activate --hash ${policyHash} --reason '…'`
-        : atOnce
-          ? lastmileLine`policy activate --hash ${policyHash} --at-once --reason '…'`
-          : lastmileLine`policy activate --hash ${policyHash} --stage 1,all --hold 10m --reason '…'`;
-      const text = fields([
-        ['policy', policyHash],
-        ['approval', approval],
-        ['may grant', possibleGain],
-        ['next', `${approved ? '' : 'when it is approved: '}${next}`],
-        ['log entry', log?.leafIndex],
-      ]);
-      const lines = differences.map((line) => `  ${printable(line)}\n`).join('');
-      await write(context.stdout, `${text}${lines}`);
+      await write(context.stdout, proposalText(proposed, atOnce));
     });
   withConnection(command, context);
+}
+
+export function proposalText(proposed: ProposePolicyResponse__Output, atOnce = false): string {
+  const { policyHash, approval, approved, differences, possibleGain, log } = proposed;
+  const next = !possibleGain
+    ? lastmileLine`policy activate --hash ${policyHash} --reason '…'`
+    : atOnce
+      ? lastmileLine`policy activate --hash ${policyHash} --at-once --reason '…'`
+      : lastmileLine`policy activate --hash ${policyHash} --stage 1,all --hold 10m --reason '…'`;
+  const text = fields([
+    ['policy', policyHash],
+    ['approval', approval],
+    ['may grant', possibleGain],
+    ['next', `${approved ? '' : 'when it is approved: '}${next}`],
+    ['log entry', log?.leafIndex],
+  ]);
+  const lines = differences.map((line) => `  ${printable(line)}\n`).join('');
+  return `${text}${lines}`;
 }
 
 function addActivate(policy: Command, context: CliContext): void {

@@ -6,7 +6,8 @@ import type { Identity } from '../../client/client.ts';
 const VOLATILE_CLAIMS: readonly string[] = ['module_id', 'tcb_status'];
 
 const quoted = (value: string): string => JSON.stringify(value);
-const member = (name: string): string =>
+/** Formats a CEL member access. */
+export const member = (name: string): string =>
   /^[a-z_]\w*$/.test(name) && !RESERVED.test(name) ? `.${name}` : `[${quoted(name)}]`;
 const RESERVED = /^(in|true|false|null)$/;
 

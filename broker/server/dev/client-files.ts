@@ -87,7 +87,7 @@ async function brokerIdOf({ broker, workloadApi, trustDomain }: LastmileConfig):
 }
 
 /** Returns a relative path for a file inside the instance, so that the instance can be moved. */
-function withinInstance(directory: string, file: string): string {
+export function withinInstance(directory: string, file: string): string {
   const path = relative(directory, file);
   return path.startsWith('..') || isAbsolute(path) ? file : path;
 }

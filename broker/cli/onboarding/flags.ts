@@ -1,0 +1,18 @@
+/** The options of `lastmile workload`. */
+
+import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
+import type { CaFlags } from '../ca/own-ca.ts';
+import type { ConnectionFlags } from '../shared/connection.ts';
+
+export interface RemoveFlags extends ConnectionFlags {
+  readonly dryRun?: boolean;
+}
+
+type Identity = 'csr' | 'spiffeId' | 'kubernetes' | 'github' | 'gitlab';
+type Detail = 'ownerId' | 'repositoryId' | 'ref' | 'issuer' | 'jwksFile';
+
+export interface AddFlags extends RemoveFlags, CaFlags, Partial<Record<Identity | Detail, string>> {
+  readonly key: string;
+  readonly allow: readonly string[];
+  readonly algorithm?: Algorithm;
+}

@@ -1,0 +1,209 @@
+import { execFileSync } from 'node:child_process';
+import { appendFileSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { openCa } from '../../../broker/cli/ca/own-ca.ts';
+import type { CliContext } from '../../../broker/cli/shared/context.ts';
+import { startGitHubRunner } from '../../fakes/github-runner.ts';
+import { FakeIssuer } from '../../fakes/issuers.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { startTreasury, type Treasury } from '../approvals/treasury.ts';
+
+const CA = '--ca-dir ca --ca-passphrase-file passphrase';
+const GITHUB = '--github acme/payments --owner-id 65 --repository-id 74';
+let treasury: Treasury;
+let cwd: string;
+
+const read = (file: string) => readFileSync(join(cwd, file), 'utf8');
+const save = (file: string, text: string) => writeFileSync(join(cwd, file), text, { mode: 0o600 });
+const run = (line: string, env = {}) =>
+  typeIn(cwd, line.split(' '), 'message', { LASTMILE_INSTANCE: cwd, ...env });
+const createCa = (caDir: string) =>
+  openCa({ cwd, env: {} } as CliContext, { caDir, caPassphraseFile: 'passphrase' }, 'example.org');
+
+async function succeed(line: string, env = {}) {
+  const ended = await run(line, env);
+  expect(ended.code, ended.err).toBe(0);
+  return ended;
+}
+
+async function refuse(line: string, message: string, env = {}) {
+  const before = [read('policy.yaml'), read('lastmile.yaml')];
+  const { code, err } = await run(line, env);
+  expect(err).toContain(message);
+  expect(code).not.toBe(0);
+  expect([read('policy.yaml'), read('lastmile.yaml')]).toEqual(before);
+}
+
+beforeAll(async () => {
+  treasury = await startTreasury(async (directory) => {
+    cwd = directory;
+    save('passphrase', 'a long enough passphrase');
+    save('bundle.pem', read('pki/ca.crt') + (await createCa('ca')).certificate);
+    save('lastmile.yaml', read('lastmile.yaml').replace(/^trust_bundle:.*/m, 'trust_bundle: bundle.pem'));
+  });
+});
+afterAll(() => treasury?.instance.stop());
+
+describe('a certificate identity', () => {
+  const add = `workload add orders --key orders/jwt --allow sign ${CA}`;
+  let original: string;
+
+  it('is only planned by a dry run', async () => {
+    original = read('policy.yaml');
+    expect((await succeed(`${add} --dry-run`)).out).toContain('create orders/jwt (sign, ES256)');
+    expect([read('policy.yaml'), existsSync(join(cwd, 'client/orders.pem'))]).toEqual([original, false]);
+    expect((await succeed('keys list')).out).not.toContain('orders/');
+  });
+
+  it('can sign, and keeps its files when the command is repeated or resumed', async () => {
+    await succeed(add);
+    const files = () =>
+      ['policy.yaml', 'client/orders.pem', 'client/orders_key.pem', 'client/orders.json'].map(read);
+    const first = files();
+    await succeed(add);
+    rmSync(join(cwd, 'client/orders.json'));
+    renameSync(join(cwd, 'client/orders.pem'), join(cwd, 'client/orders.pem.new'));
+    await succeed(add);
+    expect(files()).toEqual(first);
+    await succeed('sign orders/jwt --as orders');
+  });
+
+  it('gets further keys and operations without the CA', async () => {
+    await succeed('workload add orders --key orders/data --allow encrypt');
+    await succeed('workload add orders --key orders/jwt --allow verify');
+    expect(JSON.parse((await succeed('keys mine --as orders --json')).out)).toMatchObject([
+      { key: 'orders/data', operations: ['encrypt'] },
+      { key: 'orders/jwt', operations: ['sign', 'verify'] },
+    ]);
+  });
+
+  it.each([
+    ['a:$(b) --key a/b --allow sign', 'Give a name'],
+    ['operator --key a/b --allow sign', 'Give a name'],
+    ['a --key orders/* --allow sign', '--key needs one name'],
+    ['a --key a/b --allow sign,mac', 'one purpose'],
+    ['a --key a/b --allow sign-certificate', 'write the rule yourself'],
+    ['a --key orders/jwt --allow mac', 'needs an active mac key'],
+    ['a --key orders/jwt --allow sign-jwt', 'turns sign off'],
+    ['a --key a/b --allow sign --github acme/app', 'gh api repos/acme/app'],
+    ['a --key a/b --allow sign --kubernetes a/b', '--issuer is required'],
+    ['a --key a/b --allow sign --ref refs/heads/main', '--ref'],
+    ['a --key a/b --allow sign --ca-dir nowhere', 'there is no CA'],
+    ['a --key a/b --allow sign --spiffe-id spiffe://example.org/human/operator', 'the policy is invalid'],
+    [`orders --key a/b --allow sign ${GITHUB}`, 'belongs to spiffe://example.org/workload/orders'],
+  ])('refuses %s', (line, message) => refuse(`workload add ${line}`, message));
+
+  it('refuses a CA that the instance does not trust', async () => {
+    await createCa('other');
+    await refuse(`workload add a --key a/b --allow sign ${CA} --ca-dir other`, 'does not contain this CA');
+  });
+
+  it('leaves unapplied edits alone', async () => {
+    const active = read('policy.yaml');
+    appendFileSync(join(cwd, 'policy.yaml'), 'unfinished:\n');
+    await refuse('workload add orders --key a/b --allow sign', 'edits that are not active');
+    await refuse('workload remove orders', 'edits that are not active');
+    save('policy.yaml', active);
+  });
+
+  it('loses its access on removal, which restores the file and keeps the key', async () => {
+    expect((await succeed('workload remove orders')).err).toBe('');
+    expect(read('policy.yaml')).toBe(original);
+    await refuse('sign orders/jwt --as orders', 'POLICY_DENIED');
+    await succeed('keys show orders/jwt');
+    await succeed('workload remove orders');
+    await refuse('workload remove typo', 'no rule or client profile');
+    expect((await succeed('workload remove payments')).err).toMatch(/still grant.*treasury-reads/);
+  });
+
+  it('comes from a CSR, or from the development CA', async () => {
+    const request = (key: string) =>
+      execFileSync(
+        'openssl',
+        `req -new -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=x -keyout ${key} -out x.csr`.split(
+          ' ',
+        ),
+        { cwd, stdio: 'ignore' },
+      );
+    const line = `workload add remote --key orders/jwt --allow sign --csr x.csr ${CA}`;
+    request('client/remote_key.pem');
+    await succeed(line);
+    await succeed(line);
+    request('other.key');
+    await refuse(line, 'another key');
+    await succeed('workload add local --key orders/jwt --allow sign');
+    for (const name of ['remote', 'local']) await succeed(`sign orders/jwt --as ${name}`);
+  });
+});
+
+describe('a JWT identity', () => {
+  async function addWithIssuer(name: 'github' | 'gitlab' | 'kubernetes', options: string) {
+    const issuer = new FakeIssuer(name);
+    save(`${name}.jwks`, issuer.jwks);
+    const before = read('lastmile.yaml');
+    const line = `workload add ${name} --key orders/jwt --allow sign --jwks-file ${name}.jwks ${options}`;
+    await succeed(line);
+    expect(read('lastmile.yaml').startsWith(before)).toBe(true);
+    expect(JSON.parse((await succeed(`${line} --json`)).out).configChanges).toEqual([]);
+    return issuer;
+  }
+
+  it('admits one GitHub repository on one branch, also for a second key', async () => {
+    const issuer = await addWithIssuer('github', GITHUB);
+    await succeed('workload add github --key releases/app --allow sign');
+    let claims = {};
+    using runner = await startGitHubRunner((aud) => issuer.mint({ aud, ...claims }));
+    await succeed('sign releases/app --as github', runner.env);
+    for (claims of [{ repository_id: '75' }, { ref: 'refs/heads/x' }, { event_name: 'pull_request_target' }])
+      await refuse('sign releases/app --as github', 'POLICY_DENIED', runner.env);
+    await succeed('workload remove github');
+    await refuse('workload add github --key releases/app --allow sign', 'repeat its identity options');
+  });
+
+  it('admits a GitLab project', async () => {
+    const issuer = await addWithIssuer('gitlab', '--gitlab acme/app --owner-id 72 --repository-id 20');
+    await succeed('sign orders/jwt --as gitlab', { LASTMILE_ID_TOKEN: issuer.mint() });
+  });
+
+  it('admits a Kubernetes service account', async () => {
+    const issuer = await addWithIssuer(
+      'kubernetes',
+      '--kubernetes payments/api --issuer https://kubernetes.default.svc.cluster.local',
+    );
+    save('token', issuer.mint());
+    save('client/pod.json', read('client/kubernetes.json').replace('/var/run/lastmile/', ''));
+    await succeed('sign orders/jwt --as pod');
+  });
+});
+
+describe('under governance', () => {
+  beforeAll(async () => {
+    appendFileSync(join(cwd, 'policy.yaml'), 'governance: { approvals: 1, of: treasury, within: 1d }\n');
+    await succeed('policy reload');
+  });
+
+  it('the rule is proposed once, and works after approval', async () => {
+    const line = 'workload add orders --key orders/jwt --allow sign';
+    const { approval, policyHash } = JSON.parse((await succeed(`${line} --json`)).out).proposal;
+    expect((await succeed(line)).out).toContain(approval);
+    await refuse('sign orders/jwt --as orders', 'POLICY_DENIED');
+    await succeed(`approvals approve ${approval} --as alice --ssh-key approvers/alice --yes`);
+    await succeed(`policy activate --hash ${policyHash} --reason approved`);
+    await succeed('sign orders/jwt --as orders');
+    expect((await succeed('workload remove orders')).err).toContain('keeps its access until');
+  });
+
+  it('configuration changes are only printed', async () => {
+    const before = read('lastmile.yaml');
+    const line =
+      '--key orders/jwt --allow sign --github b/c --owner-id 9 --repository-id 8 --ref refs/tags/v*';
+    const { out, err } = await succeed(`workload add tags ${line}`);
+    expect(err + out).toMatch(/restart the broker.*repository_owner_id\[1\]: "9".*policy activate/s);
+    expect(read('lastmile.yaml')).toBe(before);
+    await refuse(
+      `workload add own ${line} --issuer https://127.0.0.1 --jwks-file github.jwks`,
+      'restart the broker',
+    );
+  });
+});
