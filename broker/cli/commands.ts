@@ -107,6 +107,10 @@ export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
     async () => (await import('./policy/policy.ts')).addPolicy,
   ),
   operators(
+    { workload: "grant or remove a workload's access to keys" },
+    async () => (await import('./onboarding/commands.ts')).addWorkloadCommands,
+  ),
+  operators(
     { tenants: "manage tenants' policies and list key owners" },
     async () => (await import('./operator/tenants.ts')).addTenants,
   ),

@@ -168,6 +168,8 @@ describe('help', async () => {
       'policy stage',
       'policy abort',
       'policy reload',
+      'workload add',
+      'workload remove',
       'tenants list',
       'tenants owners',
       'tenants show',
@@ -289,6 +291,7 @@ describe('help', async () => {
         freezes               list active freezes
         findings              review and acknowledge detected anomalies
         policy                check, test, compare, simulate and activate the policy
+        workload              grant or remove a workload's access to keys
         tenants               manage tenants' policies and list key owners
         config                check, compare and reload lastmile.yaml
         clock                 show or confirm the broker's clock
