@@ -396,8 +396,8 @@ export interface TokenAdapter {
 
 export type PinReference =
   | { readonly kind: 'file'; readonly path: string }
-  /** systemd LoadCredential=: a file in $CREDENTIALS_DIRECTORY. */
-  | { readonly kind: 'credential'; readonly name: string }
+  /** systemd LoadCredential=: a file in $CREDENTIALS_DIRECTORY. Outside systemd, the file `encrypted`. */
+  | { readonly kind: 'credential'; readonly name: string; readonly encrypted?: string }
   /** Runs without a shell. The command's standard output is piped directly to the worker. */
   | { readonly kind: 'command'; readonly argv: readonly string[] };
 

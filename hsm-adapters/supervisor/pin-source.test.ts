@@ -23,6 +23,15 @@ describe('pinSource', () => {
     expect(second.reference).toBe(first.reference);
   });
 
+  test('outside systemd, an encrypted credential is piped to the worker and keeps its name in the ledger', () => {
+    const source = (encrypted: string) => pinSource({ kind: 'credential', name: 'a', encrypted }, log, '');
+    expect(source(import.meta.filename)).toMatchObject({
+      reference: 'credential:a',
+      start: { descriptor: 5 },
+    });
+    expect(() => source('/nonexistent')).toThrow(expect.objectContaining({ name: 'PinSourceError' }));
+  });
+
   test('a credential needs systemd, and stays in its directory', () => {
     expect(() => pinSource({ kind: 'credential', name: 'hsm-pin' }, log, '')).toThrow('LoadCredential=');
     for (const name of ['../shadow', 'a/b', '..', '.', '']) {

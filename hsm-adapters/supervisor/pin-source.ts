@@ -1,5 +1,6 @@
 /** Gives a worker access to its PIN file, credential or command, without reading the PIN. */
 
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import type { PinReference } from '../adapter.ts';
@@ -18,7 +19,11 @@ export interface PinSource {
   readonly wire: ((parentEnd: Duplex) => void) | undefined;
 }
 
-/** Throws if the PIN is a systemd credential and this process has no credentials directory. */
+class PinSourceError extends Error {
+  override readonly name = 'PinSourceError';
+}
+
+/** Outside systemd, decrypts a credential as the unit would. Throws if there is nothing to decrypt. */
 export function pinSource(
   reference: PinReference,
   log: (line: string) => void,
@@ -29,12 +34,17 @@ export function pinSource(
       return fromFile(pinName(reference), reference.path);
     case 'credential': {
       if (credentialsDirectory === undefined || credentialsDirectory === '') {
-        throw new Error(
-          `PIN \`${reference.name}\`: no systemd credentials are available; add LoadCredential= to the unit`,
+        const { name, encrypted } = reference;
+        if (encrypted !== undefined && existsSync(encrypted)) {
+          const argv = ['systemd-creds', 'decrypt', encrypted, '-'];
+          return { ...pinSource({ kind: 'command', argv }, log), reference: pinName(reference) };
+        }
+        throw new PinSourceError(
+          `PIN \`${name}\`: no systemd credentials are available; add LoadCredential= to the unit, encrypt the PIN with systemd-creds to credentials/${name} beside lastmile.yaml, or set \`pin: { file: FILE }\``,
         );
       }
       if (!/^[\w.-]+$/.test(reference.name) || /^\.+$/.test(reference.name)) {
-        throw new Error(`PIN \`${reference.name}\`: not the name of a systemd credential`);
+        throw new PinSourceError(`PIN \`${reference.name}\`: not the name of a systemd credential`);
       }
       return fromFile(pinName(reference), join(credentialsDirectory, reference.name));
     }

@@ -24,10 +24,11 @@ export interface OwnCa {
   /** The CA's certificate in PEM, which is the trust bundle. */
   readonly certificate: string;
   readonly trustDomain: string;
-  /** Generates a key unless `csr` (PEM or DER) is given. Takes only the public key from a CSR, never its names. */
+  /** Generates a key unless `csr` (PEM or DER) or `spki` is given. Never takes names from a CSR. */
   issue(request: {
     readonly spiffeId: string;
     readonly csr?: string | Uint8Array | undefined;
+    readonly spki?: Uint8Array | undefined;
     readonly dnsNames?: readonly string[] | undefined;
     readonly days?: number | undefined;
   }): Promise<{ readonly certificate: string; readonly key?: string }>;
@@ -64,16 +65,24 @@ export function isIssuedBy(certificate: X509Certificate, issuerPem: string): boo
   return !certificate.ca && certificate.verify(new X509Certificate(issuerPem).publicKey);
 }
 
-/** @param createFor the trust domain for which to create the CA, if there is none */
-export async function openCa(context: CliContext, flags: CaFlags, createFor?: string): Promise<OwnCa> {
+/**
+ * @param createFor the trust domain for which to create the CA, if there is none
+ * @param known the passphrase, if the caller has already read it
+ */
+export async function openCa(
+  context: CliContext,
+  flags: CaFlags,
+  createFor?: string,
+  known?: string,
+): Promise<OwnCa> {
   const { keyFile, passphraseFile } = caFiles(context, flags);
   const isNew = !existsSync(keyFile);
   if (isNew && createFor === undefined)
     throw new CliError(EXIT.usage, `there is no CA in ${dirname(keyFile)}`, {
       advice:
-        'give its directory with --ca-dir; if it is on another machine, see docs/guides/certificates-without-spire.md',
+        'give its directory with --ca-dir; if it is on another machine, use `ca issue --csr` there, or `ca renew --export` here (docs/guides/certificates-without-spire.md)',
     });
-  const passphrase = await readPassphrase(context, passphraseFile, isNew);
+  const passphrase = known ?? (await readPassphrase(context, passphraseFile, isNew));
   const pki = await import('../../server/dev/pki.ts');
   if (isNew) {
     const { keyPem, certificatePem } = await pki.createCa('Lastmile bootstrap CA', createFor!, Date.now());
@@ -97,7 +106,7 @@ export async function openCa(context: CliContext, flags: CaFlags, createFor?: st
   return {
     certificate: ca.certificatePem,
     trustDomain,
-    async issue({ spiffeId, csr, dnsNames, days = DEFAULT_DAYS }) {
+    async issue({ spiffeId, csr, spki, dnsNames, days = DEFAULT_DAYS }) {
       const id = spiffeIdOrUndefined(spiffeId);
       if (id?.trustDomain !== trustDomain || id.segments.length === 0)
         throw new CliError(
@@ -107,8 +116,9 @@ export async function openCa(context: CliContext, flags: CaFlags, createFor?: st
       const odd = dnsNames?.find((name) => !/^[a-z\d][a-z\d-]{0,62}(\.[a-z\d][a-z\d-]{0,62})*$/i.test(name));
       if (odd !== undefined) throw new CliError(EXIT.usage, `${JSON.stringify(odd)} is not a DNS name`);
       const request = { spiffeId, dnsNames, lifeMs: days * DAY_MS };
-      if (csr !== undefined)
-        return { certificate: await pki.certifyKey(ca, request, await publicKeyOf(csr), Date.now()) };
+      const publicKey = csr === undefined ? spki : await publicKeyOf(csr);
+      if (publicKey !== undefined)
+        return { certificate: await pki.certifyKey(ca, request, publicKey, Date.now()) };
       const { certificatePem, keyPem } = await pki.issueX509Svid(ca, request, Date.now());
       return { certificate: certificatePem, key: keyPem };
     },

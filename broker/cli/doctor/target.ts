@@ -56,7 +56,7 @@ async function targetFromOptions(options: DoctorOptions): Promise<DoctorTarget> 
   const target: DoctorTarget = {
     module,
     profile,
-    overrides: undefined,
+    overrides: options.overrides,
     identity: undefined,
     label: options.initialise?.label ?? label,
     serial,

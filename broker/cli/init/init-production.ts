@@ -7,7 +7,12 @@ import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import { parseYamlSource } from '../../../policy/source/source.ts';
 import { formatAddress, type ListenAddress, listenAddress } from '../../common/config/values.ts';
-import { ConfigError, MAX_CONFIG_BYTES, parseConfig } from '../../server/config/config.ts';
+import {
+  ConfigError,
+  type LastmileConfig,
+  MAX_CONFIG_BYTES,
+  parseConfig,
+} from '../../server/config/config.ts';
 import { InitError } from '../../server/dev/init-error.ts';
 import { hasGroup } from '../shared/host-groups.ts';
 import { containerPlatform } from './container.ts';
@@ -15,7 +20,14 @@ import { kubernetesPlatform, POD } from './kubernetes.ts';
 import type { Platform } from './platform.ts';
 import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionYaml } from './templates.ts';
-import { type LogKey, writeProductionFiles } from './write-files.ts';
+import {
+  type Files,
+  type LogKey,
+  manualPlatform,
+  nextSteps,
+  productionFiles,
+  writeFiles,
+} from './write-files.ts';
 
 /** The settings that `doctor` finds. */
 export interface TokenAdvice {
@@ -65,6 +77,25 @@ const CONTAINER_ADDRESSES = {
 
 /** Returns the remaining setup steps. @throws InitError for a bad option or an existing file, or ConfigError */
 export async function createProductionConfiguration(options: ProductionOptions): Promise<string> {
+  const { config, yaml, files, texts, logKey, platform } = planProduction(options);
+  await writeFiles([[config.file, yaml], ...files]);
+  return nextSteps(options.directory, texts, logKey, platform);
+}
+
+export interface ProductionPlan {
+  readonly config: LastmileConfig;
+  readonly yaml: string;
+  readonly files: Files;
+  readonly texts: ProductionSettings;
+  readonly logKey: LogKey;
+  readonly platform: Platform;
+}
+
+/** Validates the options, and writes nothing. */
+export function planProduction(
+  options: ProductionOptions,
+  more: Pick<ProductionSettings, 'dnsName' | 'createKey'> = {},
+): ProductionPlan {
   const { directory, administrator, pinFile, label, serial } = options;
   const [, trustDomain] = /^spiffe:\/\/([^/]+)\/./.exec(administrator) ?? [];
   if (trustDomain === undefined)
@@ -95,6 +126,7 @@ export async function createProductionConfiguration(options: ProductionOptions):
   const isImage = options.platform !== undefined && 'image' in options.platform;
   const hostGroups = (host?.groups ?? []).filter((group) => isImage || hasGroup(group));
   const { texts, platform } = adaptToPlatform(options, {
+    ...more,
     administrator,
     trustDomain,
     brokerId,
@@ -116,10 +148,9 @@ export async function createProductionConfiguration(options: ProductionOptions):
     },
   });
   const yaml = productionYaml(texts);
-  // Validate first, so that an invalid option leaves no files behind.
-  const { tokens } = parseConfig(Buffer.from(yaml), { file: join(directory, 'lastmile.yaml') });
-  const logKey = options.logKey ?? likelyLogKey(findProfile(options.profile, tokens[0]?.overrides)!);
-  return await writeProductionFiles(directory, yaml, texts, logKey, platform);
+  const config = parseConfig(Buffer.from(yaml), { file: join(directory, 'lastmile.yaml') });
+  const logKey = options.logKey ?? likelyLogKey(findProfile(options.profile, config.tokens[0]?.overrides)!);
+  return { config, yaml, files: productionFiles(directory, texts, platform), texts, logKey, platform };
 }
 
 function parseOverrides({ overrides }: TokenAdvice): unknown {
@@ -138,14 +169,13 @@ function likelyLogKey({ lacks, makes }: Profile): LogKey {
 function adaptToPlatform(
   { platform: wanted, directory, pinFile: givenPinFile }: ProductionOptions,
   plain: ProductionSettings,
-): { readonly texts: ProductionSettings; readonly platform?: Platform } {
-  const shipped = (path: string): string => join(treeRoot(), 'deploy', path);
+): { readonly texts: ProductionSettings; readonly platform: Platform } {
   switch (wanted?.name) {
     case undefined:
-      return { texts: plain };
+      return { texts: plain, platform: manualPlatform(directory, plain) };
     case 'systemd': {
       const texts = { ...plain, listen: { ...plain.listen, metrics: onLoopback(wanted.metricsPort) } };
-      return { texts, platform: systemdPlatform(directory, texts, shipped('systemd/lastmile.service')) };
+      return { texts, platform: systemdPlatform(directory, texts) };
     }
     case 'container': {
       const pinFile = givenPinFile ?? join(directory, 'secrets', `${PIN_CREDENTIAL}.pin`);
@@ -172,7 +202,7 @@ function adaptToPlatform(
         token: { ...plain.token, pin: { file: POD.pinFile }, directory: POD.tokenDirectory },
       };
       const overlay = {
-        base: shipped('kubernetes/base'),
+        base: join(treeRoot(), 'deploy/kubernetes/base'),
         image: wanted.image,
         hsms: wanted.hsms.map(addressOf),
         directories: moduleDirectories(texts),

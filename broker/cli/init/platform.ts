@@ -1,6 +1,8 @@
 /** Defines the extra files and setup steps that `lastmile init --production --for` generates for a platform. */
 
+import { existsSync } from 'node:fs';
 import { dirname } from 'node:path';
+import { shellWord } from '../../common/command-hint.ts';
 import { InitError } from '../../server/dev/init-error.ts';
 
 export interface Platform {
@@ -12,6 +14,8 @@ export interface Platform {
   readonly start: readonly [string, ...string[]];
   /** Shell commands that deploy an edited file, on platforms where saving it is not enough. */
   readonly afterEdit?: readonly string[];
+  /** Another way to start the broker, in the form of `start`. */
+  readonly alternative?: readonly string[];
   readonly guide: string;
 }
 
@@ -27,8 +31,10 @@ export function requireSafePaths(paths: readonly string[]): void {
 
 /** Returns commands that store the PIN as a systemd credential. The file name becomes the credential name. */
 export const encryptPin = (file: string): readonly string[] => [
-  `install -d -m 0700 ${dirname(file)}`,
-  `systemd-creds encrypt PIN-FILE ${file}`,
+  `install -d -m 0700 ${shellWord(dirname(file))}`,
+  `systemd-creds encrypt PIN-FILE ${shellWord(file)}`,
 ];
 
-export const installPin = (file: string): readonly string[] => [`install -D -m 0600 PIN-FILE ${file}`];
+export const installPin = (file: string): readonly string[] => [
+  `${existsSync(file) ? 'chmod 0600' : 'install -D -m 0600 PIN-FILE'} ${shellWord(file)}`,
+];

@@ -22,17 +22,28 @@ const TEXTS: ProductionSettings = {
   },
 };
 
-function settingsOf(changes: Partial<ProductionSettings>): readonly string[] {
-  const { files } = systemdPlatform('/etc/keys', { ...TEXTS, ...changes }, '/opt/lastmile.service');
+function settingsOf(changes: Partial<ProductionSettings>, root = '/usr/lib/lastmile'): readonly string[] {
+  const { files } = systemdPlatform('/etc/keys', { ...TEXTS, ...changes }, root);
   return files['systemd/instance.conf']!.match(/^\w+=.*$/gm) ?? [];
 }
 
 test('the drop-in has the places that were chosen', () => {
-  expect(settingsOf({})).toEqual([
+  expect(settingsOf({}).slice(-4)).toEqual([
     'Environment=LASTMILE_INSTANCE=/etc/keys',
     'ReadWritePaths=/srv/data',
     'LoadCredentialEncrypted=',
     'LoadCredentialEncrypted=token-a:/etc/keys/credentials/token-a',
+  ]);
+});
+
+test('the unit runs the installed program, also from a home directory', () => {
+  const root = '/root/.nvm/lib/node_modules/lastmile/dist';
+  expect(settingsOf({}, root).slice(0, 5)).toEqual([
+    `WorkingDirectory=${root}`,
+    'ExecStart=',
+    expect.stringMatching(`^ExecStart=/.*/node --disable-sigusr1 .* ${root}/broker/main.ts serve$`),
+    'ProtectHome=tmpfs',
+    expect.stringMatching('^BindReadOnlyPaths=/root/.nvm/lib/node_modules( |$)'),
   ]);
 });
 

@@ -7,6 +7,9 @@ export interface ProductionSettings {
   readonly administrator: string;
   readonly trustDomain: string;
   readonly brokerId: string;
+  readonly dnsName?: string | undefined;
+  /** The algorithm with which the broker creates its log key. */
+  readonly createKey?: string | undefined;
   readonly certificate: string;
   readonly key: string;
   readonly trustBundle: string;
@@ -75,7 +78,7 @@ audit:
   origin: ${quoted(`${texts.trustDomain}/lastmile/1`)}
   # Stores entries in about a fifth of the space. Hashes and proofs do not change.
   compression: zstd
-
+${texts.createKey === undefined ? '' : `  # Creates the key that signs the log, on the first start only.\n  create_key: ${texts.createKey}\n`}
 tokens:
   - name: a
     module: ${quoted(token.module)}
@@ -102,7 +105,14 @@ export function moduleDirectories({ token }: ProductionSettings): ModuleDirector
 
 export type ModuleDirectories = NonNullable<NonNullable<Profile['host']>['directories']>;
 
-function identityYaml({ workloadApi, brokerId, trustBundle, certificate, key }: ProductionSettings): string {
+function identityYaml({
+  workloadApi,
+  brokerId,
+  trustBundle,
+  certificate,
+  key,
+  dnsName,
+}: ProductionSettings): string {
   if (workloadApi !== undefined)
     return `
 # The SPIFFE agent supplies and renews the trust bundle and the broker's X.509-SVID.
@@ -116,7 +126,7 @@ broker:
   certificate: ${quoted(certificate)}
   key: ${quoted(key)}
   # For clients that verify a DNS name instead of a SPIFFE ID. Your CA must issue this name only to the broker.
-  # dns_name: lastmile.internal`;
+  ${dnsName === undefined ? '# dns_name: lastmile.internal' : `dns_name: ${quoted(dnsName)}`}`;
 }
 
 export function productionPolicyYaml({ administrator, trustDomain }: ProductionSettings): string {

@@ -1,12 +1,15 @@
 /** Writes the files of `lastmile init --production` and lists the remaining setup steps. */
 
+import { existsSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { lastmileLine } from '../../common/command-hint.ts';
-import { createFile } from '../../common/fs/replace-file.ts';
+import { createFileAtomically } from '../../common/fs/replace-file.ts';
+import { readTextSync } from '../../common/text/read-file.ts';
 import type { ClientProfile } from '../../server/dev/client-profiles.ts';
 import { InitError } from '../../server/dev/init-error.ts';
 import { encryptPin, installPin, type Platform } from './platform.ts';
+import { systemdPlatform } from './systemd.ts';
 import { moduleDirectories, type ProductionSettings, productionPolicyYaml } from './templates.ts';
 
 /** The algorithm with which the token can create the log key. */
@@ -15,61 +18,85 @@ export type LogKey = 'Ed25519' | 'ES256' | 'none';
 /** The name of the administrator's client profile. Operator commands use it when `--as` is omitted. */
 const OPERATOR = 'operator';
 
-/** Returns the remaining setup steps. Never overwrites a file (`NAME_TAKEN`), and removes its own files on failure. */
-export async function writeProductionFiles(
-  directory: string,
-  yaml: string,
-  texts: ProductionSettings,
-  logKey: LogKey,
-  platform: Platform = manualPlatform(directory, texts),
-): Promise<string> {
+/** File contents by absolute path, in the order of writing. */
+export type Files = readonly (readonly [path: string, text: string])[];
+
+/** Returns the files that accompany lastmile.yaml. */
+export function productionFiles(directory: string, texts: ProductionSettings, platform: Platform): Files {
   const { certificate, key } = administratorFiles(directory);
   const profile: ClientProfile = {
     target: dialAddress(texts.workloads),
     control: dialAddress(texts.control),
     brokerId: texts.brokerId,
+    brokerDnsName: texts.dnsName,
     trustBundle: texts.trustBundle,
     certificate,
     key,
   };
+  return Object.entries({
+    'policy.yaml': productionPolicyYaml(texts),
+    [`client/${OPERATOR}.json`]: `${JSON.stringify(profile, null, 2)}\n`,
+    ...platform.files,
+  }).map(([name, text]) => [join(directory, name), text]);
+}
+
+export function nameTaken(file: string): InitError {
+  return new InitError(
+    'NAME_TAKEN',
+    `${file} already exists with other content, so nothing was written; move it or choose another directory`,
+  );
+}
+
+/** Omits the files that an earlier run has written. @throws InitError if one has other content */
+export function missingFiles(files: Files): Files {
+  return files.filter(([file, text]) => {
+    if (!existsSync(file)) return true;
+    if (readTextSync(file) !== text) throw nameTaken(file);
+    return false;
+  });
+}
+
+/** Never overwrites a file, and removes its own files on failure. After a crash, a second call completes the set. */
+export async function writeFiles(files: Files): Promise<void> {
   const created: string[] = [];
   try {
-    for (const [name, text] of [
-      ['lastmile.yaml', yaml],
-      ['policy.yaml', productionPolicyYaml(texts)],
-      [`client/${OPERATOR}.json`, `${JSON.stringify(profile, null, 2)}\n`],
-      ...Object.entries(platform.files),
-    ] as const) {
-      const file = join(directory, name);
+    for (const [file, text] of missingFiles(files)) {
       await mkdir(dirname(file), { recursive: true, mode: 0o700 });
-      if (!(await createFile(file, text)))
-        throw new InitError(
-          'NAME_TAKEN',
-          `${file} already exists, so nothing was written; move it or choose another directory`,
-        );
+      if (!(await createFileAtomically(file, text))) throw nameTaken(file);
       created.push(file);
     }
   } catch (error) {
     for (const file of created) await rm(file);
     throw error;
   }
-  return nextSteps(directory, texts, logKey, platform);
 }
 
-function manualPlatform(directory: string, { token: { pin } }: ProductionSettings): Platform {
-  return {
+/** Also offers the systemd unit, if it can access the chosen paths. */
+export function manualPlatform(directory: string, texts: ProductionSettings): Platform {
+  const { pin } = texts.token;
+  const manual: Platform = {
     files: {},
     placePin:
       'file' in pin ? installPin(pin.file) : encryptPin(join(directory, 'credentials', pin.credential)),
     start: [
-      'Start the broker as root, with the unit deploy/systemd/lastmile.service or manually:',
+      'Start the broker as root, and continue in a second terminal:',
       lastmileLine`serve --config ${join(directory, 'lastmile.yaml')}`,
     ],
     guide: 'docs/guides/harden.md',
   };
+  try {
+    const { files, start } = systemdPlatform(directory, texts);
+    return { ...manual, files, alternative: ['To run the broker under systemd instead:', ...start.slice(1)] };
+  } catch (error) {
+    if (!(error instanceof InitError)) throw error;
+    return { ...manual, alternative: [`There is no systemd drop-in, because ${error.message}.`] };
+  }
 }
 
-function administratorFiles(directory: string): { readonly certificate: string; readonly key: string } {
+export function administratorFiles(directory: string): {
+  readonly certificate: string;
+  readonly key: string;
+} {
   const file = (name: string): string => join(directory, 'client', name);
   return { certificate: file(`${OPERATOR}.pem`), key: file(`${OPERATOR}_key.pem`) };
 }
@@ -80,16 +107,30 @@ function dialAddress(address: string): string {
 }
 
 /** If the device cannot generate keys through PKCS#11, the user imports one from the vendor's tools. */
-function newKeyCommand(name: string, algorithm: LogKey, directory: string): string {
+export function newKeyCommand(name: string, algorithm: LogKey, directory: string): string {
   return algorithm === 'none'
     ? lastmileLine`keys import ${name} --purpose sign --algorithm ES256 --token a --label EXISTING-KEY --instance ${directory}`
     : lastmileLine`keys create ${name} --purpose sign --algorithm ${algorithm} --instance ${directory}`;
 }
 
-function nextSteps(directory: string, texts: ProductionSettings, logKey: LogKey, platform: Platform): string {
+export const indented = (lines: readonly string[]): string => lines.join('\n     ');
+
+export function closingNotes(texts: ProductionSettings, { alternative }: Platform): string {
+  const directories = moduleDirectories(texts).map(
+    ({ path, holdsKeys }) =>
+      `The token's worker must be able to write to ${path}.${holdsKeys ? ' That directory holds the keys, and `backup create` omits it: back it up separately.' : ''}\n`,
+  );
+  return `${alternative ? `${indented(alternative)}\n\n` : ''}${directories.join('')}`;
+}
+
+export function nextSteps(
+  directory: string,
+  texts: ProductionSettings,
+  logKey: LogKey,
+  platform: Platform,
+): string {
   const { certificate, key } = administratorFiles(directory);
   const file = (name: string): string => join(directory, name);
-  const indented = (lines: readonly string[]): string => lines.join('\n     ');
   const written = new Set(Object.keys(platform.files).map((name) => name.replace(/^base\/.*/, 'base/')));
   const identity =
     texts.workloadApi === undefined
@@ -101,10 +142,6 @@ function nextSteps(directory: string, texts: ProductionSettings, logKey: LogKey,
       : [
           `Register the pod with your SPIFFE issuer as ${texts.brokerId}. Configure the agent on this machine to write the trust bundle:`,
         ];
-  const directories = moduleDirectories(texts).map(
-    ({ path, holdsKeys }) =>
-      `The token's worker must be able to write to ${path}.${holdsKeys ? ' That directory holds the keys, and `backup create` omits it: back it up separately.' : ''}\n`,
-  );
   return `Wrote ${['lastmile.yaml', 'policy.yaml', ...written].join(', ')} and client/${OPERATOR}.json in ${directory}. Review the first two files, then:
 
 1. ${indented([...identity, texts.trustBundle])}
@@ -131,6 +168,6 @@ function nextSteps(directory: string, texts: ProductionSettings, logKey: LogKey,
 7. Verify the audit log and its signature:
      ${lastmileLine`audit verify --verifier-key @log.vkey --instance ${directory}`}
 
-${directories.join('')}For more information, see ${platform.guide}
+${closingNotes(texts, platform)}For more information, see ${platform.guide}
 `;
 }

@@ -1,14 +1,16 @@
-/** Defines `lastmile client`, which creates identities in a development instance. */
+/** Defines `lastmile client`, which creates identities with the development CA or the bootstrap CA. */
 
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { lastmileLine } from '../../common/command-hint.ts';
+import { type CaFlags, withCaOptions } from '../ca/own-ca.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, write } from '../shared/output.ts';
 import { tasks } from './tasks.ts';
 
-interface AddFlags {
+interface AddFlags extends CaFlags {
   readonly instance: string;
   readonly spiffeId: string;
   readonly json?: boolean;
@@ -18,12 +20,11 @@ export function addClientCommands(program: Command, context: CliContext): void {
   const client = program
     .command('client')
     .description(
-      'Manage the identities of a development instance, for use with --as. In production, your SPIFFE issuer supplies identities: see docs/guides/client-profiles.md.',
+      'Manage the identities of a development or --own-ca instance, for use with --as. Otherwise, your SPIFFE issuer supplies identities: see docs/guides/client-profiles.md.',
     );
-  client
-    .command('add')
+  withCaOptions(client.command('add'))
     .description(
-      'Create an identity for a workload, operator or approver. Writes an X.509-SVID from the development CA and a client profile for --as, and never overwrites a file. Grant it permissions in policy.yaml.',
+      'Create an identity for a workload, operator or approver. Writes an X.509-SVID from the development or bootstrap CA and a client profile for --as, and never overwrites a file. Grant it permissions in policy.yaml.',
     )
     .argument('<name>', 'client profile name, for use with --as')
     .requiredOption('--spiffe-id <spiffe-id>', "SPIFFE ID in the instance's trust domain")
@@ -34,7 +35,11 @@ export function addClientCommands(program: Command, context: CliContext): void {
       '\nExamples:\n  lastmile client add shipping --spiffe-id spiffe://example.org/ns/shipping/sa/labels\n  lastmile client add erin --spiffe-id spiffe://example.org/human/erin\n',
     )
     .action(async (name: string, { instance, spiffeId, ...flags }: AddFlags) => {
-      const files = await tasks.addClient({ directory: resolve(context.cwd, instance), name, spiffeId });
+      const wanted = { directory: resolve(context.cwd, instance), name, spiffeId };
+      const isProduction = existsSync(resolve(wanted.directory, 'svid/svid_bundle.pem'));
+      const files = isProduction
+        ? await tasks.addOwnClient(context, flags, wanted)
+        : await tasks.addClient(wanted);
       await write(
         context.stdout,
         flags.json === true

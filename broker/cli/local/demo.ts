@@ -2,6 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { developmentInstance } from '../../client/default-instance.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json } from '../shared/output.ts';
@@ -19,7 +20,7 @@ export function addDemo(program: Command, context: CliContext): void {
     .description(
       'Run a demonstration on a development instance. Creates the instance if necessary and starts the broker. A workload then signs, encrypts and has one request denied, and the demo checks the audit log. The broker keeps running afterwards.',
     )
-    .addOption(instanceOption(context))
+    .addOption(instanceOption(context).default(developmentInstance(context.env)))
     .option('--once', 'exit after the demonstration, with code 0 only if every step passed')
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile demo --once\n')

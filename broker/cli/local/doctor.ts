@@ -34,10 +34,10 @@ interface Flags {
   readonly json?: boolean;
 }
 
-const DEFAULT_SESSIONS = 16;
+export const DEFAULT_SESSIONS = 16;
 const DEFAULT_MEASURE_SECONDS = 1;
 /** A slow token can take a minute to generate an RSA key pair. */
-const HANG_LIMIT_MS = 90_000;
+export const HANG_LIMIT_MS = 90_000;
 
 export function addDoctor(program: Command, context: CliContext): void {
   program
@@ -124,26 +124,26 @@ Examples:
         flags.json === true ? json(report) : text(report, flags.mechanisms === true),
       );
       await save(report);
-      const isListed = report.tokens.some(({ initialised }) => initialised);
-      if (report.closed.length > 0 && !isListed)
-        throw new CliError(
-          EXIT.failed,
-          `cannot determine whether tokens exist: ${report.closed.join('; ')}`,
-          {
-            advice:
-              'give that user read access to the files, make it their owner, or add it to their group with --group',
-          },
-        );
-      const bad = report.examined;
-      if (bad !== undefined && bad.end !== 'done')
-        throw new CliError(EXIT.failed, `the examination ${bad.end}: ${bad.endDetail ?? ''}`);
-      if (bad !== undefined && bad.login !== 'accepted')
-        throw new CliError(EXIT.failed, `login failed: ${bad.login} (${bad.loginDetail ?? 'no code'})`, {
-          advice:
-            bad.login === 'deferred'
-              ? 'the device is busy or unavailable, and did not check the PIN: try again later'
-              : 'correct the PIN before you try again: tokens lock after repeated failures',
-        });
+      requireWorkingToken(report);
+    });
+}
+
+export function requireWorkingToken(report: DoctorReport): void {
+  const isListed = report.tokens.some(({ initialised }) => initialised);
+  if (report.closed.length > 0 && !isListed)
+    throw new CliError(EXIT.failed, `cannot determine whether tokens exist: ${report.closed.join('; ')}`, {
+      advice:
+        'give that user read access to the files, make it their owner, or add it to their group with --group',
+    });
+  const bad = report.examined;
+  if (bad !== undefined && bad.end !== 'done')
+    throw new CliError(EXIT.failed, `the examination ${bad.end}: ${bad.endDetail ?? ''}`);
+  if (bad !== undefined && bad.login !== 'accepted')
+    throw new CliError(EXIT.failed, `login failed: ${bad.login} (${bad.loginDetail ?? 'no code'})`, {
+      advice:
+        bad.login === 'deferred'
+          ? 'the device is busy or unavailable, and did not check the PIN: try again later'
+          : 'correct the PIN before you try again: tokens lock after repeated failures',
     });
 }
 

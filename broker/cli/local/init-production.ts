@@ -1,8 +1,11 @@
 /** Defines and validates the options of `lastmile init --production`. */
 
-import { resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
+import { PRODUCTION_INSTANCE } from '../../client/default-instance.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { type CaFlags, withCaOptions } from '../ca/own-ca.ts';
 import type { ProductionOptions, TokenAdvice } from '../init/init-production.ts';
 import { collect, port, positiveInteger } from '../input/arguments.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -11,7 +14,8 @@ import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { parseEnvOptions } from './doctor.ts';
 import { tasks } from './tasks.ts';
 
-export interface ProductionFlags extends TokenAdvice {
+export interface ProductionFlags extends TokenAdvice, CaFlags {
+  readonly ownCa?: boolean;
   readonly production?: boolean;
   readonly json?: boolean;
   readonly for?: 'systemd' | 'container' | 'kubernetes';
@@ -38,6 +42,10 @@ export interface ProductionFlags extends TokenAdvice {
 
 const OPTIONS = [
   new Option(
+    '--own-ca',
+    "test the token, create a bootstrap CA, and issue the broker's and the administrator's certificates; requires --pin-file",
+  ),
+  new Option(
     '--for <platform>',
     'also generate a systemd drop-in, a container start script or a kustomize overlay',
   ).choices(['systemd', 'container', 'kubernetes']),
@@ -56,7 +64,9 @@ const OPTIONS = [
     "SPIFFE ID of the first administrator; also sets the broker's trust domain",
   ),
   new Option('--module <path>', "path of the HSM's PKCS#11 library"),
-  new Option('--profile <name>', 'HSM profile, as reported by `doctor`').default('generic'),
+  new Option('--profile <name>', 'HSM profile, as reported by `doctor`; --own-ca detects it').default(
+    'generic',
+  ),
   new Option('--label <label>', 'select the token by label'),
   new Option('--serial <serial>', 'select the token by serial number'),
   new Option('--identity <name>', 'permanent name for a token without a serial number; requires --label'),
@@ -75,7 +85,7 @@ const OPTIONS = [
     .default([], 'none'),
   new Option(
     '--pin-file <file>',
-    'file that will contain the user PIN (default: the systemd credential token-a, or secrets/token-a.pin in the instance directory for a container)',
+    'file that will contain the user PIN (default: the systemd credential token-a, or secrets/token-a.pin in the instance directory for a container or a host without systemd)',
   ),
   new Option(
     '--broker-id <spiffe-id>',
@@ -91,23 +101,23 @@ const OPTIONS = [
   new Option('--data <dir>', 'directory for the state and the audit log').default('/var/lib/lastmile'),
 ] as const;
 
-const DEFAULT_DIRECTORY = '/etc/lastmile';
+const CA_OPTIONS = ['caDir', 'caPassphraseFile'];
 /** Matches `[registry[:port]/]name[:tag][@digest]`, without shell metacharacters or a leading dash. */
 const IMAGE = /^[a-z0-9][\w.-]*(:\d+(?=\/))?(\/[a-z0-9][a-z0-9._-]*)*(:\w[\w.-]*)?(@sha256:[0-9a-f]{64})?$/;
 
 export function withProduction(command: Command): Command {
   command.option(
     '--production',
-    `write an initial configuration for an existing HSM and SPIFFE issuer to --directory (default: ${DEFAULT_DIRECTORY}), and print the next steps; the options below require it`,
+    `write an initial configuration for an existing HSM to --directory (default: ${PRODUCTION_INSTANCE}), and print the next steps; the options below require it`,
   );
   for (const option of OPTIONS) command.addOption(option);
-  return command;
+  return withCaOptions(command);
 }
 
 export function refuseProductionOptions(asGiven: Command): void {
   rejectUnusedOptions(
     asGiven,
-    OPTIONS.map((option) => option.attributeName()),
+    [...OPTIONS.map((option) => option.attributeName()), ...CA_OPTIONS],
     '--production is required, because a development instance generates its own settings',
   );
 }
@@ -161,9 +171,18 @@ export async function initProduction(
   const at = (path: string): string => resolve(context.cwd, path);
   const maybeAt = (path: string | undefined): string | undefined =>
     path === undefined ? undefined : at(path);
-  const steps = await tasks.initProduction({
+  if (flags.ownCa)
+    rejectUnusedOptions(
+      asGiven,
+      ['certificate', 'privateKey', 'trustBundle'],
+      '--own-ca creates these files',
+    );
+  else rejectUnusedOptions(asGiven, CA_OPTIONS, 'only --own-ca creates a CA');
+  const directory = at(given ?? PRODUCTION_INSTANCE);
+  const lacksCredentials = flags.for === undefined && !flags.ownCa && !existsSync('/usr/bin/systemd-creds');
+  const options: ProductionOptions = {
     platform: platformOf(flags, asGiven),
-    directory: at(given ?? DEFAULT_DIRECTORY),
+    directory,
     administrator,
     brokerId: flags.brokerId,
     certificate: maybeAt(flags.certificate),
@@ -177,7 +196,8 @@ export async function initProduction(
     profile: flags.profile,
     label: flags.label,
     serial: flags.serial,
-    pinFile: maybeAt(flags.pinFile),
+    pinFile:
+      maybeAt(flags.pinFile) ?? (lacksCredentials ? join(directory, 'secrets/token-a.pin') : undefined),
     environment: parseEnvOptions(flags.env),
     groups: flags.group,
     identity: flags.identity,
@@ -185,9 +205,9 @@ export async function initProduction(
     overrides: flags.overrides,
     logKey: flags.logKey,
     moduleDirectory: maybeAt(flags.moduleDirectory),
-  });
-  await write(
-    context.stdout,
-    flags.json === true ? json({ directory: at(given ?? DEFAULT_DIRECTORY), steps }) : steps,
-  );
+  };
+  const steps = flags.ownCa
+    ? await tasks.initOwnCa(context, flags, options, asGiven.getOptionValueSource('profile') === 'cli')
+    : await tasks.initProduction(options);
+  await write(context.stdout, flags.json === true ? json({ directory, steps }) : steps);
 }

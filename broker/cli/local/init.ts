@@ -2,6 +2,7 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
+import { developmentInstance } from '../../client/default-instance.ts';
 import { lastmileLine, shellWord } from '../../common/command-hint.ts';
 import { port } from '../input/arguments.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
@@ -28,9 +29,9 @@ export function addInit(program: Command, context: CliContext): void {
   const command = program
     .command('init')
     .description(
-      'Create a development instance or a production configuration. A development instance has its own CA, X.509-SVIDs, two SoftHSM2 tokens, keys, lastmile.yaml and policy.yaml. Software tokens do not protect keys, so never use it in production. With --production, the command writes a configuration and creates no keys.',
+      'Create a development instance or a production configuration. A development instance has its own CA, X.509-SVIDs, two SoftHSM2 tokens, keys, lastmile.yaml and policy.yaml. Software tokens do not protect keys, so never use it in production. With --production, the command writes a configuration, and with --own-ca also the certificates.',
     )
-    .addOption(instanceOption(context))
+    .addOption(instanceOption(context).default(developmentInstance(context.env)))
     .option('--directory <dir>', 'alias for --instance')
     .option(
       '--workloads-port <n>',

@@ -5,6 +5,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 /** Errors that an operator can fix, by name, with the exit code of each. Any other error is a bug and keeps its stack. */
 const EXIT_CODES = new Map<string, 1 | 2>([
   ['ConfigError', EXIT.usage],
+  ['PinSourceError', EXIT.usage],
   ['PolicyError', EXIT.usage],
   ['YamlEditError', EXIT.failed],
   ...['InitError', 'StateError', 'TlsError', 'GatewayError', 'AuditError', 'AcceptError', 'Failure'].map(
@@ -39,9 +40,12 @@ export const tasks = {
   initProduction: lazy(
     async () => (await import('../init/init-production.ts')).createProductionConfiguration,
   ),
+  initOwnCa: lazy(async () => (await import('../init/init-own-ca.ts')).initWithOwnCa),
   demo: lazy(async () => (await import('../demo/demo.ts')).runDemo),
   doctor: lazy(async () => (await import('../doctor/doctor.ts')).diagnose),
   addClient: lazy(async () => (await import('../../server/dev/client-files.ts')).addClientTo),
+  addOwnClient: lazy(async () => (await import('../ca/identity-files.ts')).addOwnClient),
+  renewCertificates: lazy(async () => (await import('../ca/renewal.ts')).renewInstance),
   checkConfig: lazy(async () => (await import('./check-config.ts')).checkConfig),
   profileFindings: lazy(async () => (await import('../../server/policy/profile-check.ts')).profileFindingsOf),
   acceptLog: lazy(async () => (await import('../../server/backup/accept-log.ts')).acceptLog),

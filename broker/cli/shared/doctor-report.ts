@@ -1,4 +1,7 @@
 /** Defines the options and the report of `lastmile doctor`. */
+
+import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+
 export interface DoctorReport {
   readonly module: string;
   readonly user: string;
@@ -105,6 +108,7 @@ export interface DoctorOptions {
   readonly environment: Readonly<Record<string, string>>;
   /** Supplementary groups for the module's user. */
   readonly groups?: readonly string[];
+  readonly overrides?: TokenConfig['overrides'];
   /** The path of lastmile.yaml and a token's name in it. If set, the settings above are read from that token. */
   readonly config: { readonly path: string; readonly token: string } | undefined;
   /** If set, first initialises a token with this label, using `pinFile` for its user PIN. */

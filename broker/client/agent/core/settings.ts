@@ -3,6 +3,7 @@
 import { dirname, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { readTextSync } from '../../../common/text/read-file.ts';
+import { defaultInstance } from '../../default-instance.ts';
 
 /** An option, which is both the flag `--some-name` and the YAML key `some_name`. */
 export interface OptionSpec {
@@ -81,7 +82,7 @@ export async function readSettings(
   const config = flags['config']?.at(-1) ?? env['LASTMILE_AGENT_CONFIG'];
   const given = { ...(config ? await readConfig(config, [...accepted, ...known]) : {}), ...flags };
   const name = given['as']?.at(-1) ?? env['LASTMILE_AS'];
-  const instance = given['instance']?.at(-1) ?? env['LASTMILE_INSTANCE'] ?? '.lastmile';
+  const instance = given['instance']?.at(-1) ?? defaultInstance(env, '.');
   const defaults = accepted.flatMap((spec) => (spec.default ? [[spec.name, [spec.default]]] : []));
   const profile = name ? readProfile(instance, name, accepted) : {};
   return { settings: new Settings({ ...Object.fromEntries(defaults), ...profile, ...given }), positionals };

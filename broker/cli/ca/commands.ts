@@ -1,0 +1,105 @@
+/** Defines `lastmile ca`, which issues and renews certificates with the bootstrap CA. */
+
+import { existsSync } from 'node:fs';
+import { resolve } from 'node:path';
+import { type Command, Option } from 'commander';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { collect, positiveInteger } from '../input/arguments.ts';
+import { readInput, writeOutput } from '../input/files.ts';
+import { tasks } from '../local/tasks.ts';
+import { jsonOption, withConnection } from '../shared/connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { fields, json, write } from '../shared/output.ts';
+import { type CaFlags, openCa, withCaOptions } from './own-ca.ts';
+import type { RenewFlags } from './renewal.ts';
+
+interface Flags extends CaFlags {
+  readonly out: string;
+  readonly csr?: string;
+  readonly dns?: readonly string[];
+  readonly days?: number;
+  readonly json?: boolean;
+}
+
+export function addCa(program: Command, context: CliContext): void {
+  const group = program
+    .command('ca')
+    .description(
+      'Issue and renew certificates with the bootstrap CA that `init --production --own-ca` created.',
+    );
+  const command = (name: string, example: string): Command =>
+    withCaOptions(group.command(name))
+      .option(
+        '--days <n>',
+        `lifetime in days (default: ${name === 'issue' ? 90 : 'as before'})`,
+        positiveInteger,
+      )
+      .addHelpText('after', example);
+  const requireNew = (file: string | undefined): void => {
+    if (file !== undefined && existsSync(resolve(context.cwd, file)))
+      throw new CliError(EXIT.usage, `${file} already exists: choose another --out`);
+  };
+  const save = async (flags: Flags, pem: string, key?: string): Promise<void> => {
+    await writeOutput(context, flags.out, [Buffer.from(pem)]);
+    const files = { certificate: flags.out, ...(key && { key }) };
+    if (flags.out !== '-')
+      await write(context.stdout, flags.json ? json(files) : fields(Object.entries(files)));
+  };
+
+  command(
+    'issue',
+    '\nExample:\n  lastmile ca issue spiffe://example.org/human/bob --csr bob.csr --out bob.pem\n',
+  )
+    .description('Issue an X.509-SVID. Needs only the CA directory, and never overwrites a file.')
+    .argument('<spiffe-id>', 'the identity to certify')
+    .requiredOption(
+      '--out <file>',
+      'certificate file; without --csr, the key of NAME.pem goes to NAME_key.pem',
+    )
+    .option('--csr <file>', "certify this CSR's public key; its names are ignored")
+    .option('--dns <name>', "DNS name, for a broker's certificate only (repeatable)", collect, [])
+    .addOption(jsonOption())
+    .action(async (spiffeId: string, flags: Flags) => {
+      const csr = flags.csr === undefined ? undefined : await readInput(context, flags.csr, 65_536);
+      if (!csr && flags.out === '-') throw new CliError(EXIT.usage, 'without --csr, --out must be a file');
+      const keyFile = csr ? undefined : `${flags.out.replace(/\.(pem|crt)$/, '')}_key.pem`;
+      [flags.out, keyFile].forEach(requireNew);
+      const ca = await openCa(context, flags);
+      const { certificate, key } = await ca.issue({ spiffeId, csr, dnsNames: flags.dns, days: flags.days });
+      if (key !== undefined) await writeOutput(context, keyFile, [Buffer.from(key)], 0o600);
+      await save(flags, certificate, keyFile);
+    });
+
+  withConnection(command('renew', '\nExample:\n  lastmile ca renew\n'), context)
+    .description(
+      "Renew the instance's certificates without downtime. Covers the broker and every client profile. Skips identities that are frozen or have no access, and certificates from other CAs.",
+    )
+    .addOption(
+      new Option(
+        '--export <file>',
+        'if the CA is on another machine, write the certificates for `ca sign`',
+      ).conflicts(['import', 'days']),
+    )
+    .addOption(
+      new Option('--import <file>', 'install the certificates that `ca sign` wrote').conflicts('days'),
+    )
+    .action((flags: RenewFlags) => tasks.renewCertificates(context, flags));
+
+  command('sign', '\nExample:\n  lastmile ca sign due.pem --out renewed.pem\n')
+    .description(
+      "Renew exported certificates on the CA's machine. Install the result with `ca renew --import`.",
+    )
+    .argument('<file>', 'the output of `ca renew --export`')
+    .requiredOption('--out <file>', 'new file for the renewed certificates')
+    .addOption(jsonOption())
+    .action(async (file: string, flags: Flags) => {
+      requireNew(flags.out);
+      const due = await (await import('./renewal.ts')).readCertificates(context, file);
+      const ca = await openCa(context, flags);
+      const renewed = await Promise.all(due.map((old) => ca.renew(old, flags.days)));
+      for (const old of due.filter((_, i) => !renewed[i]))
+        context.warn?.(`skipping ${old.subjectAltName}: this CA did not issue it`);
+      if (!renewed.some(Boolean)) throw new CliError(EXIT.failed, 'no certificate was renewed');
+      await save(flags, renewed.join(''));
+    });
+}

@@ -1,0 +1,70 @@
+/** Prepares the files of an identity that the bootstrap CA issues. */
+
+import { createPublicKey, X509Certificate } from 'node:crypto';
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { readTextSync } from '../../common/text/read-file.ts';
+import { type Files, nameTaken, writeFiles } from '../init/write-files.ts';
+import type { CliContext } from '../shared/context.ts';
+import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed } from './own-ca.ts';
+
+type Paths = { readonly certificate: string; readonly key: string };
+
+export const spiffeIdIn = ({ subjectAltName }: X509Certificate): string =>
+  /(?:^|, )URI:([^,]+)/.exec(subjectAltName ?? '')?.[1] ?? '';
+
+export const readCertificate = (file: string): X509Certificate =>
+  parsed(`cannot read a certificate from ${file}`, () => new X509Certificate(readTextSync(file)));
+
+/** Returns the missing files, key first. Keeps the key and the certificate of an interrupted run. */
+export async function identityFiles(
+  ca: OwnCa,
+  paths: Paths,
+  spiffeId: string,
+  dnsNames?: readonly string[],
+): Promise<Files> {
+  const publicKey = existsSync(paths.key)
+    ? parsed(`${paths.key} is not a private key`, () => createPublicKey(readTextSync(paths.key)))
+    : undefined;
+  if (existsSync(paths.certificate)) {
+    const old = readCertificate(paths.certificate);
+    if (isIssuedBy(old, ca.certificate) && spiffeIdIn(old) === spiffeId && publicKey?.equals(old.publicKey))
+      return [];
+    throw nameTaken(paths.certificate);
+  }
+  const { certificate, key } = await ca.issue({
+    spiffeId,
+    dnsNames,
+    spki: publicKey?.export({ type: 'spki', format: 'der' }),
+  });
+  return [...(key === undefined ? [] : [[paths.key, key] as const]), [paths.certificate, certificate]];
+}
+
+/** Implements `lastmile client add` in production. Copies the connection settings from the administrator's profile. */
+export async function addOwnClient(
+  context: CliContext,
+  flags: CaFlags,
+  { directory, name, spiffeId }: Record<'directory' | 'name' | 'spiffeId', string>,
+): Promise<Paths & { readonly profile: string }> {
+  if (!/^[a-z0-9][a-z0-9-]{0,63}$/.test(name))
+    throw new CliError(
+      EXIT.usage,
+      'a client name is 1 to 64 of a-z, 0-9 and dash, and does not begin with a dash',
+    );
+  const at = (file: string): string => join(directory, 'client', file);
+  const operator = parsed(`cannot read ${at('operator.json')}`, () =>
+    JSON.parse(readTextSync(at('operator.json'))),
+  );
+  if (spiffeId === operator.brokerId) throw new CliError(EXIT.usage, 'the SPIFFE ID belongs to the broker');
+  const ca = await openCa(context, flags);
+  if (!readTextSync(join(directory, 'svid/svid_bundle.pem')).includes(ca.certificate))
+    throw new CliError(EXIT.usage, `${directory} does not trust this CA: check --ca-dir`);
+  const paths = { certificate: at(`${name}.pem`), key: at(`${name}_key.pem`) };
+  const profile = at(`${name}.json`);
+  await writeFiles([
+    ...(await identityFiles(ca, paths, spiffeId)),
+    [profile, `${JSON.stringify({ ...operator, ...paths }, null, 2)}\n`],
+  ]);
+  return { ...paths, profile };
+}

@@ -1,0 +1,18 @@
+/** Selects the instance directory when `--instance` is absent. */
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+
+type Environment = Readonly<Record<string, string | undefined>>;
+
+export const PRODUCTION_INSTANCE = '/etc/lastmile';
+
+/** For commands that create a development instance, and so must never fall back to production. */
+export const developmentInstance = (env: Environment): string => env['LASTMILE_INSTANCE'] ?? '.lastmile';
+
+export function defaultInstance(env: Environment, cwd: string): string {
+  const isChosen = env['LASTMILE_INSTANCE'] !== undefined || existsSync(join(cwd, '.lastmile'));
+  return !isChosen && existsSync(join(PRODUCTION_INSTANCE, 'lastmile.yaml'))
+    ? PRODUCTION_INSTANCE
+    : developmentInstance(env);
+}
