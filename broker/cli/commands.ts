@@ -143,7 +143,11 @@ export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
     async () => (await import('./local/init.ts')).addInit,
   ),
   broker(
-    { client: 'create identities in a development instance' },
+    { ca: 'issue and renew certificates with the bootstrap CA' },
+    async () => (await import('./ca/commands.ts')).addCa,
+  ),
+  broker(
+    { client: 'create identities with the development or bootstrap CA' },
     async () => (await import('./local/client.ts')).addClientCommands,
   ),
   broker({ serve: 'run the broker' }, async () => (await import('./local/serve.ts')).addServe),

@@ -7,6 +7,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { withdrawOnCancel } from '../../client/cancellation.ts';
 import type { LastmileClient } from '../../client/client.ts';
 import type { ControlClient } from '../../client/control-client.ts';
+import { defaultInstance } from '../../client/default-instance.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { ConnectOptions } from '../../client/transport/transport.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -34,7 +35,6 @@ export interface ConnectionFlags {
   readonly json?: boolean;
 }
 
-const DEFAULT_INSTANCE = '.lastmile';
 const OPERATOR = 'operator';
 const AUDITOR = 'auditor';
 /** Fewer retries than a service would make, because a person is waiting. */
@@ -42,7 +42,7 @@ export const CLI_ATTEMPTS = 5;
 
 export function instanceOption(context: CliContext): Option {
   return new Option('--instance <dir>', 'instance directory').default(
-    context.env.LASTMILE_INSTANCE ?? DEFAULT_INSTANCE,
+    defaultInstance(context.env, context.cwd),
   );
 }
 

@@ -99,7 +99,11 @@ describe('reading', () => {
   it('takes IPv6 addresses and all three references to a PIN', () => {
     const text = `${MINIMAL.replace('{ file: pins/first }', '{ credential: hsm-pin }')}listen: { workloads: "[::1]:0", control: 127.0.0.1:0 }\n`;
     expect(parsed(text).listen.workloads).toEqual({ host: '::1', port: 0 });
-    expect(parsed(text).tokens[0]?.pin).toEqual({ kind: 'credential', name: 'hsm-pin' });
+    expect(parsed(text).tokens[0]?.pin).toEqual({
+      kind: 'credential',
+      name: 'hsm-pin',
+      encrypted: expect.stringMatching(/\/credentials\/hsm-pin$/),
+    });
     const command = MINIMAL.replace('{ file: pins/first }', '{ command: [/usr/bin/pin, --token, first] }');
     expect(parsed(command).tokens[0]?.pin).toEqual({
       kind: 'command',

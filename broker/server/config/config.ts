@@ -338,6 +338,7 @@ function pinReference(
   at: (path: string) => string,
 ): PinReference {
   if (pin.file !== undefined) return { kind: 'file', path: at(pin.file) };
-  if (pin.credential !== undefined) return { kind: 'credential', name: pin.credential };
+  if (pin.credential !== undefined)
+    return { kind: 'credential', name: pin.credential, encrypted: at(`credentials/${pin.credential}`) };
   return { kind: 'command', argv: pin.command ?? [] };
 }
