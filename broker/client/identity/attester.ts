@@ -171,9 +171,10 @@ export class Attester implements Routes {
       ({ reason, message, code, cause }: LastmileError) => {
         const before =
           this.#failure === undefined ? '' : `; the previous attempt failed: ${this.#failure.error.message}`;
+        const hasCommand = [this.#options.evidence].flat().some((source) => source?.from === 'command');
         const slow =
-          this.#hasHardware && reason === 'DEADLINE_EXCEEDED'
-            ? '; hardware evidence can take many seconds, so raise `deadlineMs` or --timeout'
+          (this.#hasHardware || hasCommand) && reason === 'DEADLINE_EXCEEDED'
+            ? `; ${this.#hasHardware ? 'hardware evidence' : 'a command'} can take many seconds, so raise \`deadlineMs\` or --timeout`
             : '';
         throw new LastmileError(reason, `${message}, while fetching evidence and attesting${slow}${before}`, {
           code,

@@ -6,6 +6,7 @@ import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transpor
 import { type CallContext, withinDeadline } from '../transport/retry.ts';
 import { WorkloadApiError } from '../workload-api/workload-api.ts';
 import { openWorkloadApi } from './agent-svid.ts';
+import { runCommand } from './command.ts';
 
 export interface Jwt extends Omit<ShownEvidence, 'of'> {
   /** Compact serialization. */
@@ -73,6 +74,12 @@ function readerOf(
             source.spiffeId,
           ),
       ];
+    case 'command': {
+      const audience = `${source.audience}#${keyThumbprint}`;
+      const command = source.command.map((word) => word.replaceAll('{audience}', () => audience));
+      const { env = process.env } = options;
+      return [`the command \`${command[0]}\``, () => runCommand(command, env, signal).then(String)];
+    }
     case 'callback':
       return ['the callback', () => source.get({ keyThumbprint, signal })];
     default:

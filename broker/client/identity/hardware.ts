@@ -1,6 +1,5 @@
 /** Produces hardware evidence, which must cover the broker's challenge, from a TPM, a callback or a command. */
 
-import { execFile } from 'node:child_process';
 import type { GetChallengeResponse__Output } from '../../proto/gen/lastmile/v1/GetChallengeResponse.ts';
 import { evidenceBinding } from '../../proto/hardware-evidence.ts';
 import { isHardware as isHardwareKind } from '../../proto/hardware-kinds.ts';
@@ -11,16 +10,14 @@ import type {
   IdentityOptions,
 } from '../transport/identity-options.ts';
 import { type CallContext, withinDeadline } from '../transport/retry.ts';
+import { MAX_BYTES, runCommand } from './command.ts';
 import { openTpm } from './tpm.ts';
-
-const MAX_BYTES = 256 * 1024;
-const MAX_STDERR_CHARS = 500;
 
 export function isHardware(
   source: EvidenceSource | HardwareEvidenceSource,
 ): source is HardwareEvidenceSource {
   if (source.from === 'callback') return isHardwareKind(source.kind ?? '');
-  return source.from === 'tpm' || source.from === 'command';
+  return source.from === 'tpm' || (source.from === 'command' && source.kind !== 'oidc');
 }
 
 export function hardwareSources({ evidence = [] }: IdentityOptions): HardwareEvidenceSource[] {
@@ -64,6 +61,7 @@ export async function answerChallenge(
       tpmSource && (await from('the TPM', () => openTpm({ tcti: tpmSource.tcti, env: options.env }, signal)));
     const response = await getChallenge(tpm?.keys);
     const binding = evidenceBinding(response.challenge, keyThumbprint);
+    const env = { ...(options.env ?? process.env), LASTMILE_BINDING: binding.toString('hex') };
     const hardware = sources.map(async (source) => {
       if (source.from === 'tpm') {
         const {
@@ -78,7 +76,7 @@ export async function answerChallenge(
       const content = await (source.from === 'callback'
         ? from('the callback', async () => checked(await source.get({ binding, signal })))
         : from(`the command \`${source.command[0]}\``, () =>
-            run(source.command, binding, options, signal).then(checked),
+            runCommand(source.command, env, signal).then(checked),
           ));
       return { kind: source.kind, content };
     });
@@ -93,34 +91,4 @@ function checked(content: unknown): Buffer {
   if (content.length === 0) throw new Error('it returned nothing');
   if (content.length > MAX_BYTES) throw new Error(`it returned more than ${MAX_BYTES} bytes`);
   return Buffer.from(content);
-}
-
-function run(
-  [program, ...args]: readonly string[],
-  binding: Buffer,
-  { env = process.env }: IdentityOptions,
-  signal: AbortSignal,
-): Promise<Buffer> {
-  const settings = { env: { ...env, LASTMILE_BINDING: binding.toString('hex') }, maxBuffer: MAX_BYTES };
-  return new Promise((resolve, reject) => {
-    const child = execFile(program!, args, { ...settings, encoding: 'buffer' }, (error, stdout, stderr) => {
-      if (error === null) return resolve(stdout);
-      const { code, signal: killedBy } = error;
-      let why = `it exited with ${code ?? killedBy}`;
-      if (code === 'ERR_CHILD_PROCESS_STDIO_MAXBUFFER') why = `it printed more than ${MAX_BYTES} bytes`;
-      else if (typeof code === 'string') why = `it cannot be started (${code})`;
-      const said = String(stderr)
-        .replace(/[\p{C}\s]+/gu, ' ')
-        .trim()
-        .slice(-MAX_STDERR_CHARS);
-      reject(new Error(said === '' ? why : `${why}: ${said}`));
-    });
-    child.stdin?.end();
-    signal.addEventListener('abort', () => {
-      child.kill('SIGKILL');
-      // The command's own children may hold the pipes open, which would keep this process alive.
-      child.stdout?.destroy();
-      child.stderr?.destroy();
-    });
-  });
 }

@@ -102,17 +102,18 @@ const REQUIRED_PROPERTY: ReadonlyMap<unknown, string> = new Map(
 
 /** Options often come from JSON. A missing subject must fail rather than fall back to the workload's identity. */
 function checkSource(source: EvidenceSource | HardwareEvidenceSource | undefined, option: string): void {
+  if (source?.from === 'command') checkCommand(source, option);
   if (source && isHardware(source)) {
     if (option !== 'evidence')
       throw invalidRequest(`${option} must be a source of JWTs, not of hardware evidence`);
     checkHardwareSource(source);
-    if (source.from !== 'callback') return;
   }
+  if (source?.from === 'command' || source?.from === 'tpm') return;
   const members: Record<string, unknown> = { ...source };
   const needed = REQUIRED_PROPERTY.get(members['from']);
   if (needed === undefined)
     throw invalidRequest(
-      `${option}.from must be one of ${[...REQUIRED_PROPERTY.keys(), ...(option === 'evidence' ? ['tpm', 'command'] : [])].join(', ')}`,
+      `${option}.from must be one of ${[...REQUIRED_PROPERTY.keys(), ...(option === 'evidence' ? ['tpm'] : []), 'command'].join(', ')}`,
     );
   if (!members[needed] || typeof members[needed] !== (needed === 'get' ? 'function' : 'string'))
     throw invalidRequest(`${option} from \`${members['from']}\` needs \`${needed}\``);
@@ -126,8 +127,17 @@ function checkHardwareSource(source: HardwareEvidenceSource): void {
     if (!tcti || typeof tcti !== 'string' || Object.keys(rest).length > 0)
       throw wrong('a `tcti` string, or no other property');
   } else if (!['nitro', 'sgx', 'tdx'].includes(source.kind)) throw wrong('`kind`: nitro, sgx or tdx');
-  if (source.from !== 'command') return;
-  const { command } = source;
+}
+
+function checkCommand(
+  { kind, command, audience }: { kind: string; command: unknown; audience?: unknown },
+  option: string,
+): void {
+  const wrong = (text: string): Error => invalidRequest(`${option} from \`command\` needs ${text}`);
+  if (!['oidc', 'nitro', 'sgx', 'tdx'].includes(kind)) throw wrong('`kind`: oidc, nitro, sgx or tdx');
   if (!Array.isArray(command) || !command[0] || command.some((word) => typeof word !== 'string'))
     throw wrong('`command`: a list of the program and its arguments');
+  const isKeyBound = kind === 'oidc' && command.some((word) => word.includes('{audience}'));
+  if (isKeyBound && (!audience || typeof audience !== 'string'))
+    throw wrong('`audience`, because an argument contains {audience}');
 }

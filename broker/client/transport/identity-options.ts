@@ -44,6 +44,16 @@ export type EvidenceSource =
       readonly address?: string | undefined;
       readonly spiffeId?: string | undefined;
     }
+  /**
+   * A program that prints a JWT, such as a cloud's CLI, run without a shell. `{audience}` in an argument becomes
+   * `AUDIENCE#THUMBPRINT`. Without that placeholder, the JWT is a bearer token.
+   */
+  | {
+      readonly from: 'command';
+      readonly kind: 'oidc';
+      readonly audience?: string | undefined;
+      readonly command: readonly string[];
+    }
   /** Your own function. Put `keyThumbprint` (RFC 7638) in `cnf.jkt`, or in the audience as `AUDIENCE#THUMBPRINT`. */
   | ({
       readonly from: 'callback';

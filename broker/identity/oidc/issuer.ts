@@ -1,11 +1,11 @@
-/** Defines an OIDC issuer's settings and the presets for GitHub Actions, GitLab CI and Kubernetes. */
+/** Defines an OIDC issuer's settings and the presets for GitHub Actions, GitLab CI, Kubernetes, AWS and Google. */
 
 import type { Egress } from '../../common/http/proxy.ts';
 
 /** Every setting, apart from the issuer's keys, that affects whether a JWT is accepted and how it is interpreted. */
 export interface Issuer {
   readonly name: string;
-  readonly type: 'github' | 'gitlab' | 'kubernetes' | 'oidc';
+  readonly type: 'github' | 'gitlab' | 'kubernetes' | 'aws' | 'google' | 'oidc';
   /** `iss`, compared exactly. */
   readonly issuer: string;
   readonly audience: string;
@@ -48,6 +48,10 @@ interface Preset {
   readonly owners?: readonly string[];
   /** Short names for nested claims, as JSON Pointers. */
   readonly nested?: ReadonlyMap<string, string>;
+  /** The only accepted form of `sub`. Its named groups become claims, and hide the JWT's claims of those names. */
+  readonly subject?: { readonly pattern: RegExp; readonly description: string };
+  /** The default of `strength`, if the issuer does not start the workload. */
+  readonly strength?: 'said';
   readonly record: readonly string[];
 }
 
@@ -59,6 +63,18 @@ const KUBERNETES = new Map([
   ['pod_uid', '/kubernetes.io/pod/uid'],
   ['node', '/kubernetes.io/node/name'],
 ]);
+
+const nestedUnder = (pointer: string, names: readonly string[]): ReadonlyMap<string, string> =>
+  new Map(names.map((name) => [name, `${pointer}/${name}`]));
+
+/** Omits `request_tags`, which the caller chooses, and `principal_tags`, which include its session tags. */
+const AWS = nestedUnder('/https:~1~1sts.amazonaws.com~1', [
+  'org_id',
+  'source_region',
+  'ec2_source_instance_arn',
+  'lambda_source_function_arn',
+]);
+const GOOGLE = nestedUnder('/google/compute_engine', ['project_number', 'instance_id']);
 
 export const PRESETS: Readonly<Record<Issuer['type'], Preset>> = {
   github: {
@@ -83,5 +99,24 @@ export const PRESETS: Readonly<Record<Issuer['type'], Preset>> = {
     nested: KUBERNETES,
     record: [...KUBERNETES.keys()],
   },
-  oidc: { path: '{sub}', record: [] },
+  aws: {
+    path: '{account}/{role}',
+    subject: {
+      pattern:
+        /^arn:aws[a-z-]*:iam::(?<account>\d{12}):role(?<role_path>\/(?:[!-~]+\/)?)(?<role>[\w+=,.@-]{1,64})$/,
+      description: 'the ARN of an IAM role',
+    },
+    nested: AWS,
+    strength: 'said',
+    record: ['account', 'role', 'role_path', ...AWS.keys()],
+  },
+  google: {
+    issuer: 'https://accounts.google.com',
+    path: '{sub}',
+    owners: ['sub', 'project_number'],
+    nested: GOOGLE,
+    strength: 'said',
+    record: ['email', ...GOOGLE.keys()],
+  },
+  oidc: { path: '{sub}', strength: 'said', record: [] },
 };

@@ -8,7 +8,14 @@ import { type Issuer, PRESETS } from './issuer.ts';
 
 /** @throws Failure EVIDENCE_UNTRUSTED if `require` is not met; EVIDENCE_INVALID if a needed claim is missing */
 export function mapClaims(claims: JsonObject, issuer: Issuer) {
-  const claim = (name: string) => claimAt(claims, PRESETS[issuer.type].nested?.get(name) ?? name);
+  const { nested, subject } = PRESETS[issuer.type];
+  const derived = subject?.pattern.exec(scalarText(claims['sub']) ?? '')?.groups;
+  if (subject !== undefined && derived === undefined)
+    throw new Failure(
+      'EVIDENCE_UNTRUSTED',
+      `the issuer ${issuer.name} needs ${subject.description} as \`sub\``,
+    );
+  const claim = (name: string) => derived?.[name] ?? claimAt(claims, nested?.get(name) ?? name);
   const needed = (name: string): string => {
     const text = scalarText(claim(name));
     if (text === undefined || text === '')

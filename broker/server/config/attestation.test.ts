@@ -4,6 +4,7 @@ import { parse as parseYaml } from 'yaml';
 import { AUDIENCE, FakeIssuer } from '../../../test/fakes/issuers.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { PRESETS } from '../../identity/oidc/issuer.ts';
+import { mapClaims } from '../../identity/oidc/mapped-claims.ts';
 import { changesBetween } from './changes.ts';
 import { parseConfig } from './config.ts';
 
@@ -81,4 +82,50 @@ test('the documented issuers load, and the documented types match the presets', 
 test('no issuer has the name of a trust domain, which rules and freezes could not tell from it', () => {
   const more = `trust_domains: [{ name: github, bundle_file: other.pem }]`;
   expect(() => parse([github.settings()], undefined, more)).toThrow('is the name of a trust domain');
+});
+
+const issuerOf = (type: string, more: object) =>
+  parse([{ name: type, type, ...more }]).attestation.issuers[0]!;
+const aws = (more = {}) => issuerOf('aws', { issuer: 'https://sts.example.org', ...more });
+
+test.each([
+  ['arn:aws:iam::123456789012:role/Signer', '/'],
+  ['arn:aws-us-gov:iam::123456789012:role/team/a/Signer', '/team/a/'],
+])('AWS takes the account and role only from %s, and records no request tags', (sub, path) => {
+  const sts = { org_id: 'o-1', request_tags: { role: 'Admin' } };
+  const claims = { sub, account: '9', role: 'Admin', 'https://sts.amazonaws.com/': sts };
+  expect(mapClaims(claims, aws({ require: { account: ['123456789012'] } }))).toEqual({
+    spiffeId: 'spiffe://example.org/aws/123456789012/Signer',
+    claims: { account: '123456789012', role: 'Signer', role_path: path, org_id: 'o-1' },
+  });
+  expect(() => mapClaims(claims, aws({ require: { role: ['Admin'] } }))).toThrow('`role`');
+});
+
+test.each([
+  'arn:aws:iam::123456789012:root',
+  'arn:aws:iam::123456789012:user/Signer',
+  'arn:aws:iam::123456789012:user/arn:aws:iam::123456789012:role/Signer',
+  'arn:aws:sts::123456789012:assumed-role/Other/Signer',
+  'arn:aws:sts::123456789012:federated-user/Signer',
+  'arn:aws:iam::123456789012:role/',
+  'arn:aws:iam::123456789012:role/Signer\n',
+])('AWS rejects %j under any template', (sub) => {
+  const issuer = aws({ spiffe_id: 'spiffe://example.org/aws/{sub}' });
+  expect(() => mapClaims({ sub }, issuer)).toThrow('the ARN of an IAM role');
+});
+
+test('Google must be restricted by a numeric ID', () => {
+  for (const require of [{}, { email: ['a@example.org'] }])
+    expect(() => issuerOf('google', { require })).toThrow('with sub or project_number');
+  const google = issuerOf('google', { require: { project_number: ['42'] } });
+  const claims = { sub: '107', google: { compute_engine: { project_number: 42 } } };
+  expect(mapClaims(claims, google).spiffeId).toBe('spiffe://example.org/google/107');
+  expect(() => mapClaims({ sub: '107', project_number: 42 }, google)).toThrow('`project_number`');
+});
+
+test('cloud identities are only asserted, because their credentials work on any machine', () => {
+  expect([aws().strength, issuerOf('google', { require: { sub: ['1'] } }).strength]).toEqual([
+    'said',
+    'said',
+  ]);
 });

@@ -33,14 +33,14 @@ const issuer = z.strictObject({
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
     .describe('The name that identifies this issuer in rules, audit entries and freezes.'),
   type: z
-    .enum(['github', 'gitlab', 'kubernetes', 'oidc'])
+    .enum(['github', 'gitlab', 'kubernetes', 'aws', 'google', 'oidc'])
     .describe(
-      'The kind of issuer, which sets the defaults of the other keys. See [workload identity](../guides/workload-identity.md).',
+      'The kind of issuer, which sets the defaults of the other keys. See [workload identity](../guides/workload-identity.md) and [cloud identity](../guides/cloud-identity.md).',
     ),
   issuer: text()
     .optional()
     .describe(
-      'The exact `iss` claim of the issuer’s JWTs. For `github` and `gitlab`, defaults to that of the public service.',
+      'The exact `iss` claim of the issuer’s JWTs. For `github`, `gitlab` and `google`, defaults to that of the public service.',
     ),
   audience: audience
     .optional()
@@ -94,7 +94,7 @@ const issuer = z.strictObject({
     .record(claim, z.array(text()).min(1).max(256))
     .default({})
     .describe(
-      'Required claims, each with a list of allowed values in quotes. `github` needs `repository_owner_id`, `repository_id` or `enterprise_id`; `gitlab` needs `namespace_id` or `project_id`.',
+      'Required claims, each with a list of allowed values in quotes. `github` needs `repository_owner_id`, `repository_id` or `enterprise_id`; `gitlab` needs `namespace_id` or `project_id`; `google` needs `sub` or `project_number`.',
     ),
   record: z
     .array(claim)
@@ -107,7 +107,7 @@ const issuer = z.strictObject({
     .enum(['said', 'observed'])
     .optional()
     .describe(
-      '`observed` means that the issuer started the workload itself; `said` means that it only asserts the identity. Defaults to `said` for `oidc`, otherwise `observed`.',
+      '`observed` means that the issuer started the workload itself; `said` means that it only asserts the identity. Defaults to `said` for `aws`, `google` and `oidc`, otherwise `observed`.',
     ),
   vouches_for: z
     .enum(['workloads', 'subjects'])
@@ -209,7 +209,7 @@ export function toAttestation(document: ConfigDocument, at: (path: string) => st
         spiffeId: written.spiffe_id ?? `spiffe://${document.trust_domain}/${name}/${preset.path}`,
         require: written.require,
         record: [...new Set([...preset.record, ...written.record])],
-        strength: written.strength ?? (type === 'oidc' ? 'said' : 'observed'),
+        strength: written.strength ?? preset.strength ?? 'observed',
         vouchesFor: written.vouches_for,
         maxLifetimeMs: written.max_lifetime,
         rebindsPerHour: written.rebind === 'same-pod' ? written.rebinds_per_hour : undefined,
