@@ -51,14 +51,15 @@ function schemaIn(instance: string) {
   ]);
   // As in a shell, a program without a slash is looked up on the PATH.
   const program = text.transform((name) => (name.includes('/') ? resolve(instance, name) : name));
+  const command = { from: z.literal('command'), command: z.tuple([program], z.string()) };
+  const jwtCommand = z.strictObject({ ...command, kind: z.literal('oidc'), audience: text.optional() });
   const ownSource = z.discriminatedUnion('from', [
     ...source.options,
     z.strictObject({ from: z.literal('tpm'), tcti: text.optional() }),
-    z.strictObject({
-      from: z.literal('command'),
-      kind: z.enum(['nitro', 'sgx', 'tdx']),
-      command: z.tuple([program], z.string()),
-    }),
+    z.discriminatedUnion('kind', [
+      jwtCommand,
+      z.strictObject({ ...command, kind: z.enum(['nitro', 'sgx', 'tdx']) }),
+    ]),
   ]);
   return z
     .object({
@@ -74,7 +75,7 @@ function schemaIn(instance: string) {
       workloadApi: z.union([z.literal(true), text]),
       spiffeId: text,
       evidence: z.preprocess((given) => [given].flat(), z.array(ownSource).min(1).max(4)),
-      onBehalfOf: source,
+      onBehalfOf: z.discriminatedUnion('from', [...source.options, jwtCommand]),
       statements: z.array(path),
       statementSubject: text,
       proof: z.enum(PROOF_MODES),
@@ -136,6 +137,11 @@ export function requireProfileField(profile: Profile, name: Text, advice?: strin
   );
 }
 
+function isBearerSource(source: EvidenceSource | HardwareEvidenceSource | undefined): boolean {
+  if (source?.from !== 'command') return source?.from === 'file' || source?.from === 'variable';
+  return source.kind === 'oidc' && !source.command.some((word) => word.includes('{audience}'));
+}
+
 /** @throws CliError if fields are missing or conflict */
 export function identityOf(profile: Profile): IdentityOptions {
   const { workloadApi, spiffeId, certificate, key, trustBundle, evidence, onBehalfOf } = profile;
@@ -165,7 +171,7 @@ export function identityOf(profile: Profile): IdentityOptions {
     };
   }
   // Without a key file, each command would generate a new key, and the broker would reject the second as a replay.
-  if ([...evidence, onBehalfOf].some((source) => source?.from === 'file' || source?.from === 'variable'))
+  if ([...evidence, onBehalfOf].some(isBearerSource))
     requireProfileField(
       profile,
       'key',
