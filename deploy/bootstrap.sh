@@ -146,6 +146,7 @@ gpgv /usr/bin/gpgv
 sqv /usr/bin/sqv
 rpm /usr/bin/rpmsign
 apt-utils /usr/bin/apt-ftparchive
+jq /usr/bin/jq
 END
 }
 
