@@ -1,6 +1,7 @@
 /** Implements `lastmile serve`: starts the broker, handles signals and shuts down gracefully. */
 
 import { realpathSync } from 'node:fs';
+import { inPlainWords } from '../audit/tlog/reconciled/record.ts';
 import { formatAddress } from '../common/config/values.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import { createLog, type Log, withMinimumLevel } from '../common/telemetry/log.ts';
@@ -64,7 +65,7 @@ export async function startService(configPath: string, log: Log): Promise<Servic
   const ended = supervisor.keep(run(serving, context).finally(() => context.metricsListener?.close()));
   return {
     addresses,
-    warnings: serving.core.warnings(),
+    warnings: serving.core.warnings().map(inPlainWords),
     ended,
     hangUp: () => supervisor.hangUp(),
     stop: async () => {
@@ -145,7 +146,7 @@ async function serveUnderSupervisor(configPath: string, start: Start, log: Log):
         ? await startServing(config, context, true)
         : await takeOver(config, offer, context);
     if (serving === undefined) return;
-    for (const warning of serving.core.warnings()) log('warn', warning);
+    for (const warning of serving.core.warnings()) log('warn', inPlainWords(warning));
     if (offer !== undefined) await Promise.race([peer.gone, link.stopped]);
     await context.control.conclude(serving.core.audit, '');
     await run(serving, context);

@@ -2,6 +2,7 @@
 
 import type { Command } from 'commander';
 import { formatDuration } from '../../../policy/names/duration.ts';
+import { inPlainWords } from '../../audit/tlog/reconciled/record.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetStatusResponse__Output } from '../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
@@ -42,7 +43,7 @@ function statusText(status: GetStatusResponse__Output): string {
   const refused = Object.entries(status.refusedHandshakes ?? {});
   const reads = Object.entries(status.reads ?? {});
   const sections = [
-    status.warnings.map((warning) => `warning: ${printable(warning)}\n`).join(''),
+    status.warnings.map((warning) => `warning: ${printable(inPlainWords(warning))}\n`).join(''),
     fields([
       ['state', status.state],
       ['not serving', status.notServing],
@@ -54,7 +55,10 @@ function statusText(status: GetStatusResponse__Output): string {
       ['cluster', clusterText(status)],
       ['log', status.origin],
       ['log entries', `${status.logSize} (${status.checkpointSize} covered by a signed checkpoint)`],
-      ['chain heads', status.headsSize === 0 ? '' : `last committed at entry ${status.headsSize}`],
+      [
+        'completeness proof',
+        status.headsSize === 0 ? '' : `for each caller, up to entry ${status.headsSize}`,
+      ],
       ['log witnessed', status.witnesses.length === 0 ? '' : `${status.witnessedSize} entries, by a quorum`],
       ...status.witnesses.map(
         ({ name, treeSize, cosignedAt }) =>
@@ -65,7 +69,7 @@ function statusText(status: GetStatusResponse__Output): string {
       ),
       ['log failure', status.auditFailure],
       ['clock', clockUncertaintyText(status.clock)],
-      ['runtime manifest', `entry ${status.softwareGeneration}`],
+      ['software and settings', `recorded in log entry ${status.softwareGeneration}`],
       ['reads', reads.map(([method, count]) => `${method} ${count}`).join(', ')],
       ['refused handshakes', refused.map(([reason, count]) => `${reason} ${count}`).join(', ')],
     ]),

@@ -110,16 +110,16 @@ it('has the workers count what entries and the broker’s own uses add up to, fo
 
 it('detects broker bypass from the token log and counter, and reports it to operators and auditors', async () => {
   await underLoad(() => Promise.all(TOKENS.map(signAround)));
-  const text = 'broker bypass: payments/jwt#1 on token a: 1 call counted by the token';
+  const text = 'payments/jwt#1 on token a: 1 call counted by the token';
   await expect(lastmile('auditor', 'audit', 'reconcile')).rejects.toThrow(
-    new RegExp(`ended with 4:.*finding: ${text}`, 's'),
+    new RegExp(`ended with 4:.*finding: direct HSM access: ${text}`, 's'),
   );
-  expect((await status(admin)).warnings).toContainEqual(expect.stringContaining(text));
+  expect((await status(admin)).warnings).toContainEqual(expect.stringContaining(`broker bypass: ${text}`));
   expect(await entries(auditor, { key: JWT.key, operation: 'reconcile-finding' })).toHaveLength(2);
   const denied = await refusal(auditor.admin('AcknowledgeFindings', { token: 'a', reason: 'mine' }));
   expect(denied.reason).toBe('POLICY_DENIED');
   expect(await lastmile('operator', 'audit', 'acknowledge', 'a', '--reason', 'a test')).toContain(
-    `acknowledged: ${text}`,
+    `acknowledged: direct HSM access: ${text}`,
   );
   expect(await found()).toEqual(['around-the-broker b payments/jwt#1 1']);
 });
@@ -161,14 +161,14 @@ it('finds what was signed while the broker was stopped', async () => {
   expect(await found()).toEqual(TOKENS.map((token) => `around-the-broker ${token} payments/jwt#1 1`));
 });
 
-it('says `not observable` of a token without a count, in status and in audit verify', async () => {
+it('names a token without a count, in status and in audit verify', async () => {
   await editYaml(instance, (yaml) => yaml.deleteIn(['reconciliation', 'tokens', 1]));
   await reload(admin);
   expect(await found()).toEqual([]);
   const text = 'broker bypass: not observable on token b';
   expect((await status(admin)).warnings).toContain(text);
   const verified = await lastmile('auditor', 'audit', 'verify');
-  expect(verified).toContain(text);
+  expect(verified).toMatch(/^cannot detect direct HSM access: .* token b$/m);
   expect(verified).toContain(`token a was compared with its log ${shim.log}`);
-  expect(verified.match(/^finding: broker bypass/gm)).toHaveLength(5);
+  expect(verified.match(/^finding: direct HSM access/gm)).toHaveLength(5);
 });

@@ -26,3 +26,17 @@ export function describeFinding(kind: FindingKind, count: number, token: string,
   const unit = `${kind === 'count-broken' ? 'break' : 'call'}${count === 1 ? '' : 's'}`;
   return `${comparison}: ${key === '' ? '' : `${key} on `}token ${token}: ${count} ${unit} ${what}`;
 }
+
+/** Rewords a reconciliation line for people. JSON output and notifications keep the text that programs may match. */
+export function inPlainWords(line: string): string {
+  return line
+    .replace(
+      /^broker bypass: not observable(?: on (token [^;]+))?/,
+      (_, tokens = 'the tokens') =>
+        `cannot detect direct HSM access: the broker has read no usage log or counter of ${tokens}`,
+    )
+    .replace(`${BROKER_BYPASS}:`, 'direct HSM access:')
+    .replace(`${WORKER_FAULTS}: no reconciliation recorded`, `${WORKER_FAULTS}: not compared yet`)
+    .replace(`${WORKER_FAULTS}:`, 'HSM calls and audit entries:')
+    .replace('not observable for keys', 'cannot be detected for keys');
+}

@@ -5,6 +5,7 @@ import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
 import { TlogError } from '../../../audit/tlog/hash.ts';
 import { parseNote } from '../../../audit/tlog/note.ts';
 import type { PublishedLog } from '../../../audit/tlog/published.ts';
+import { inPlainWords } from '../../../audit/tlog/reconciled/record.ts';
 import {
   type LogReport,
   type Verdict,
@@ -207,8 +208,9 @@ const RESULTS: Readonly<Record<Verdict, string>> = {
 };
 
 function commitmentsText({ count, newest }: LogReport['commitments']): string {
-  if (newest === undefined) return 'no per-workload completeness checkpoint (log.heads) yet';
-  return `${count} log.heads confirmed, the last at entry ${newest.leaf}`;
+  if (newest === undefined)
+    return 'none yet; the broker writes one periodically, so that each caller can check its own entries';
+  return `${count} verified, the last at entry ${newest.leaf}`;
 }
 
 function reportText({ report, isKeyFromBroker }: Verification): string {
@@ -218,8 +220,8 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
   const summary = fields([
     ['log', report.origin],
     ['entries', report.entries],
-    ['subjects', report.subjects],
-    ['heads', commitmentsText(report.commitments)],
+    ['callers', report.subjects],
+    ['completeness proofs', commitmentsText(report.commitments)],
     ['checkpoint', `over ${report.checkpointSize} entries, signature ${signature}`],
     ['root hash', report.rootHash],
     ...report.cosigners.map(
@@ -236,6 +238,6 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
   const leftOut = Object.entries(report.leftOut).map(
     ([kind, count]) => `${count} more findings of the kind ${kind} are not shown\n`,
   );
-  const reconciled = report.reconciliation.lines.map((line) => `${printable(line)}\n`);
+  const reconciled = report.reconciliation.lines.map((line) => `${printable(inPlainWords(line))}\n`);
   return summary + reconciled.join('') + findings.join('') + leftOut.join('');
 }

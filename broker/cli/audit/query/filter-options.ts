@@ -48,14 +48,14 @@ const OPTIONS: Readonly<Record<Field | DigestDimension, Row>> = {
   approval: ['--approval <id>', 'entries that concern or use this approval'],
   vote: ['--vote <leaf>', 'operations that used this vote'],
   artifact: [
-    '--artifact <digest>',
+    '--file-digest, --artifact <digest>',
     "digest of a DSSE envelope's payload or subject, or of a file signed with OpenPGP; see also --artefact",
     asHex,
   ],
   contextTool: ['--tool, --context-tool <text>', 'tool that the caller named; * matches any characters'],
   contextArtefact: [
     '--artefact, --context-artefact <text>',
-    'artefact that the caller named; * matches any characters; for a DSSE digest, see --artifact',
+    'artefact that the caller named; * matches any characters; for a DSSE digest, see --file-digest',
   ],
   contextReason: ['--context-reason <text>', 'reason that the caller gave; * matches any characters'],
   contextTicket: [
@@ -136,7 +136,7 @@ export function filterFromOptions(command: Command): Filter {
 export function spellingHint(filter: Filter): string {
   const isUsed = conditionsOf(filter).some(({ dimension }) => /^(artifact|contextArtefact)$/.test(dimension));
   return isUsed
-    ? "--artefact matches the caller's context, and --artifact a digest in a DSSE envelope\n"
+    ? "--artefact matches the caller's context, and --file-digest (also --artifact) a digest in a DSSE envelope\n"
     : '';
 }
 

@@ -5,6 +5,7 @@ import {
   BROKER_BYPASS,
   FINDINGS,
   type FindingKind,
+  inPlainWords,
   WORKER_FAULTS,
 } from '../../../audit/tlog/reconciled/record.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -98,5 +99,5 @@ function reportText({ tokens, findings, problems }: ReconcileResponse__Output): 
 }
 
 function lines(texts: readonly string[]): string {
-  return texts.map((text) => `${printable(text)}\n`).join('');
+  return texts.map((text) => `${printable(inPlainWords(text))}\n`).join('');
 }
