@@ -39,6 +39,7 @@ import { DormantRules } from '../policy/dormant-rules.ts';
 import { IssuerReloader } from '../reload/issuer-reloader.ts';
 import { StaleFileDetector } from '../reload/stale-files.ts';
 import { TlsReloader } from '../reload/tls-reloader.ts';
+import { ClientCertificates } from '../status/client-certificates.ts';
 import { graceExceededMessage } from '../status/cluster-status.ts';
 import { RefusedHandshakeLogger } from '../status/handshake-logger.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
@@ -309,6 +310,16 @@ export async function openCore(
       generation: () => generation.current,
     }),
   );
+  const hasAccess = (spiffeId: string): boolean => {
+    if (configuration.current.administrators.includes(spiffeId)) return true;
+    if (freezes.isFrozen('workload', spiffeId)) return false;
+    const { effect, isMember } = policy.current.decideMethod({ spiffeId, method: 'Admin.GetStatus' });
+    const rules = policy.current.ownRules(spiffeId, { evidence: [], now: clock.now(), clockDoubtMs: 0 });
+    return effect === 'allow' || isMember === true || rules.length > 0;
+  };
+  const clientCertificates = opened.use(
+    await ClientCertificates.open({ directory: config.state, hasAccess, now: Date.now, log }),
+  );
 
   const parts: BrokerComponents = {
     ...onTokens,
@@ -321,6 +332,7 @@ export async function openCore(
     files: new StaleFileDetector({ config: () => configuration.current, tokens: tokens.all }),
     signedLog,
     firstLogKey,
+    clientCertificates,
     witnessing,
     state,
     cluster,

@@ -17,6 +17,7 @@ import type { Sockets } from '../process/sockets.ts';
 import { waitAtMost } from '../process/timeout.ts';
 import type { TlsChange, TlsReloader } from '../reload/tls-reloader.ts';
 import { TrustedConnections } from '../reload/trusted-connections.ts';
+import type { ClientCertificates } from '../status/client-certificates.ts';
 import type { PagesAndEgress, PagesWiring } from './pages-and-egress.ts';
 import type { PublicationService } from './publication.ts';
 
@@ -31,6 +32,7 @@ export interface GatewayBackend {
   readonly tls: TlsReloader;
   readonly router: (connections: ConnectionControl) => Router;
   readonly refused: (reason: Refusal, count: number) => void;
+  readonly clientCertificates: ClientCertificates;
   readonly refusedPeer: (peer: RefusedPeer) => void;
   /** Counts requests that a gateway rejects itself. The router counts all others. */
   readonly requests: Pick<RequestCounter, 'count'>;
@@ -165,7 +167,10 @@ async function startGroup(
     onOpen: (connection, seen) => {
       try {
         // Verify the chain again, because gateways are not trusted.
-        router.opened(connection, connections.opened(connection, seen));
+        const caller = connections.opened(connection, seen);
+        router.opened(connection, caller);
+        const { spiffeId, credential } = caller.identity;
+        void answering.promise.then(({ core }) => core.clientCertificates.connected(spiffeId.id, credential));
       } catch (error) {
         if (!(error instanceof IdentityError)) throw error;
         // The router rejects this peer's requests if `attestation.self_signed` is off.

@@ -160,11 +160,16 @@ function courierProblems(status: EgressProcessStatus | undefined): number {
 
 /** Returns the first certificate to expire from each source that `status` monitors. */
 function firstToExpire({
+  clientCertificates,
   tls,
   policy,
   consumption,
 }: BrokerComponents): ReturnType<MetricSources['certificates']> {
   const all = [
+    ...clientCertificates
+      .due()
+      .slice(0, 1)
+      .map((one) => ({ ...one, source: 'clients' })),
     ...tls.endings().map(({ key, notBefore, notAfter }) => ({ source: key, notBefore, notAfter })),
     ...policy.current.certificateProfiles.flatMap((profile) =>
       issuerValidityPeriods(profile, consumption.clock.now()).map((term) => ({

@@ -33,6 +33,7 @@ import type { ConfigReloader } from '../reload/config-reloader.ts';
 import type { IssuerReloader } from '../reload/issuer-reloader.ts';
 import type { StaleFileDetector } from '../reload/stale-files.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
+import type { ClientCertificates } from '../status/client-certificates.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import type { AttestationComponents } from './attestation.ts';
 import type { KeysOnTokens, SelfTestedKeys } from './keys-on-tokens.ts';
@@ -68,6 +69,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly files: StaleFileDetector;
   readonly signedLog: SignedLog;
   readonly firstLogKey: FirstLogKey;
+  readonly clientCertificates: ClientCertificates;
   readonly witnessing: LogWitnesses;
   readonly state: StateRecovery;
   readonly cluster: (Cluster & ClusterRepair) | undefined;

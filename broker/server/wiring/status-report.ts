@@ -63,6 +63,7 @@ export class StatusReport {
       );
     found.push(...(clusterPolicy?.warnings() ?? []), ...(sameSoftware?.warnings() ?? []));
     found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));
+    found.push(...this.#parts.clientCertificates.warnings());
     found.push(...this.#parts.configuration.warnings(), ...pagesAndCourier.inForce.refusals());
     if (config.profile === 'development') found.push('development instance: its CA and PINs are files');
     if (!users.isIsolated(this.#parts.tokens.users)) {

@@ -1,13 +1,16 @@
-/** One broker through `audit.create_key` and `keys create --if-absent`. Each test continues from the previous one. */
+/** One broker through its log key, its first key and its first renewal. Each test continues from the previous one. */
 
+import { X509Certificate } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { createCa, issueX509Svid } from '../../../broker/server/dev/pki.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { KeyRows } from '../../../broker/state/tables/key-rows.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
+const TELEMETRY = '\ntelemetry: { metrics_file: lastmile.prom, interval: 1h }\n';
 let instance: RunningInstance;
 const at = (...names: string[]) => join(instance.directory, ...names);
 const run = (line: string) => typeIn(at(), [...line.split(' '), '--instance', at()]);
@@ -29,7 +32,7 @@ beforeAll(async () => {
     for (const file of readdirSync(at(), { recursive: true, encoding: 'utf8' }))
       if (/-[0-9a-f]{12}\.object$/.test(file)) rmSync(at(file));
     const yaml = readFileSync(at('lastmile.yaml'), 'utf8');
-    writeFileSync(at('lastmile.yaml'), yaml.replace(/^audit:\n/m, '$&  create_key: Ed25519\n'));
+    writeFileSync(at('lastmile.yaml'), yaml.replace(/^audit:\n/m, '$&  create_key: Ed25519\n') + TELEMETRY);
   });
 });
 afterAll(() => instance.stop());
@@ -40,6 +43,15 @@ it('the first start creates, audits and prints the log key', async () => {
   expect(await run(`audit verify --verifier-key ${verifierKey}`)).toMatchObject({ code: 0 });
   expect((await run('audit query --operation Admin.CreateKey --json')).out).toContain(verifierKey);
   expect(await run('audit reconcile')).toMatchObject({ code: 0 });
+});
+
+it('status and audit verify use plain words, and their JSON keeps its text', async () => {
+  for (const command of ['status', 'audit verify']) {
+    const { out } = await run(command);
+    expect(out).toContain('cannot detect direct HSM access');
+    expect(out).not.toMatch(/bypass|observable|heads|broker and worker|manifest/);
+    expect((await run(`${command} --json`)).out).toContain('broker bypass: not observable');
+  }
 });
 
 it('a start after an interrupted creation removes the unfinished key and creates one', async () => {
@@ -81,4 +93,26 @@ it.each([
 ])('--if-absent fails for --purpose %s', async (options, why) => {
   const { code, out, err } = await create(options);
   expect([code, out + err]).toEqual([1, expect.stringContaining(why)]);
+});
+
+it('status and the metrics report client certificates that are due, until they are replaced', async () => {
+  const longAgo = Date.now() - 25 * 86_400_000;
+  const ca = await createCa('Old CA', 'example.org', longAgo);
+  writeFileSync(at('pki/ca.crt'), `\n${ca.certificatePem}`, { flag: 'a' });
+  await run('config reload');
+  const idOf = (name: string) =>
+    /URI:([^,]+)/.exec(new X509Certificate(readFileSync(at(`pki/${name}.crt`))).subjectAltName!)![1]!;
+  const ids = ['auditor', 'payments'].map(idOf);
+  for (const spiffeId of [...ids, 'spiffe://example.org/removed']) {
+    const { certificatePem, keyPem } = await issueX509Svid(ca, { spiffeId }, longAgo);
+    writeFileSync(at('old.pem'), `${certificatePem}\n${keyPem}`, { mode: 0o600 });
+    expect(await run('keys mine --as payments --certificate old.pem --private-key old.pem')).toMatchObject({
+      code: 0,
+    });
+  }
+  await restart(() => expect(readFileSync(at('lastmile.prom'), 'utf8')).toContain('source="clients"'));
+  const due = async () => (await run('status')).out.match(/(?<=the certificate of )\S+/g);
+  expect(await due()).toEqual(ids);
+  await run('keys mine --as payments');
+  expect(await due()).toEqual([ids[0]]);
 });
