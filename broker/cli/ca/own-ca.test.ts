@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { afterAll, expect, test } from 'vitest';
+import { findDevelopmentRoot } from '../../common/config/file-checks.ts';
 import { createCa, issueX509Svid } from '../../server/dev/pki.ts';
 import { isIssuedBy, openCa } from './own-ca.ts';
 import { readPassphrase } from './passphrase.ts';
@@ -62,6 +63,12 @@ test.each([
   { csr: 'text' },
 ])('a bad request is a usage error: %j', async (change) => {
   await expect(ca.issue({ spiffeId, ...change })).rejects.toMatchObject({ exitCode: 2 });
+});
+
+test('production accepts the CA of a trust domain that is named development', async () => {
+  const { certificate } = await openCa(creator, { caDir: 'other' }, 'development.example.org', PASSPHRASE);
+  writeFileSync(join(cwd, 'root.pem'), certificate);
+  expect(findDevelopmentRoot(join(cwd, 'root.pem'))).toBeUndefined();
 });
 
 test('the CA renews neither itself nor a certificate from another CA of the same name', async () => {

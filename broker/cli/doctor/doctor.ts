@@ -184,7 +184,7 @@ async function takeInventory(target: DoctorTarget, options: DoctorOptions): Prom
   throw new CliError(EXIT.failed, `${target.module}: ${why.join('; ')}`, {
     advice: obstacles.some(({ is }) => is === 'closed')
       ? FILE_ACCESS_HINT
-      : 'check the path, --env and --directory, and that the worker’s user can read the module’s files',
+      : 'check the path, --env and --directory (for init, --module-directory), and that the worker’s user can read the module’s files',
   });
 }
 

@@ -59,7 +59,8 @@ export async function createCa(name: string, trustDomain: string, now: number): 
   const certificate = await X509CertificateGenerator.createSelfSigned(
     {
       serialNumber: newSerialNumber(),
-      name: [{ CN: [name] }, { O: [trustDomain] }],
+      // Production would mistake a root whose subject has `development.example.org` for a development root.
+      name: [{ CN: [name] }, ...(name === DEVELOPMENT_CA_NAME ? [{ O: [trustDomain] }] : [])],
       notBefore: wholeSeconds(now - BACKDATED_MS),
       notAfter: wholeSeconds(now + CA_LIFE_MS),
       signingAlgorithm: SIGNING_ALGORITHM,

@@ -47,5 +47,7 @@ it('a frozen certificate is rejected, and its replacement signs', async () => {
 it('only the step-ca and cert-manager examples are not run', () => {
   expect(guide.take('step-ca')).toMatch(/^step ca certificate /);
   expect(guide.take('cert-manager')).toContain('kind: Certificate');
+  // own-ca.test.ts runs these commands on a production instance.
+  guide.without('Issue from a CSR').without('Renew');
   expect(guide.left()).toEqual([]);
 });
