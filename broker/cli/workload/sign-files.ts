@@ -70,13 +70,16 @@ export function addSignFiles(program: Command, context: CliContext): void {
         throw new CliError(EXIT.usage, 'name the files to sign, or give --list');
       const given = flags.list === undefined ? undefined : await readList(context, flags.list);
       await withWorkloadClient(context, flags, async (client) => {
-        const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
+        // An approval covers one version, and a rotation during the job must not split the release between two.
+        const keyVersion =
+          flags.keyVersion ?? (await client.getPublicKey({ key, all: true, passive: true })).version;
+        const algorithm = await soleAlgorithm(client, key, keyVersion, flags.algorithm);
         // `dist/*` also matches the signatures of an earlier attempt.
         const inputs = names.filter((name) => !(name.endsWith('.sig') && names.includes(name.slice(0, -4))));
         const listed = given ?? (await hashFiles(context, inputs, hashOf(algorithm) ?? 'sha256'));
         const files = given && inputs.length > 0 ? selectFiles(context, given, inputs) : listed;
         const requestId = flags.requestId ?? randomUUID();
-        const release = { context, flags: { ...flags, requestId }, client, key, algorithm };
+        const release = { context, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
         const manifest = manifestOf(listed);
         await checkFiles(release, files, listed);
         const signed = await signAll(release, await unprovenFirst(release, files), manifest);
@@ -176,7 +179,7 @@ async function signOne(
   };
   let calls = 0;
   // Each file needs its own idempotency key, and another if an earlier attempt tied it to an approval that has ended.
-  let seed = `${flags.requestId}\n${key}\n${file.name}\n${manifest}`;
+  let seed = `${flags.requestId}\n${key}@${flags.keyVersion}\n${file.name}\n${manifest}`;
   const sign = (options: CallOptions): Promise<Signed> => {
     calls++;
     return client
