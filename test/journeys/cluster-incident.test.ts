@@ -1,11 +1,9 @@
 /** A security team investigates a stolen identity in a cluster of three production brokers, through one client profile. */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { parse } from 'yaml';
-import { PASSWORD, Postgres } from '../fakes/postgres.ts';
 import { openConsole } from '../with-tools/console/console-fixture.ts';
-import { eventually, Site, spiffeId } from './harness/site.ts';
-import { softHsmToken } from './harness/tokens.ts';
+import { createCluster } from './harness/cluster.ts';
+import { eventually, type Site, spiffeId } from './harness/site.ts';
 
 const WEB = spiffeId('web');
 const ORIGINS = [1, 2, 3].map((n) => `prod.example/lastmile/${n}`);
@@ -24,7 +22,7 @@ const READS = [
   'inventory',
 ];
 const opened = new AsyncDisposableStack();
-const sites: Site[] = [];
+let sites: Site[];
 let home: Site;
 let operator: ReturnType<Site['as']>;
 let browser: Awaited<ReturnType<typeof openConsole>>;
@@ -43,18 +41,8 @@ function sign(as, key, content, at?) {
 }
 
 beforeAll(async () => {
-  const postgres = opened.use(await Postgres.start());
-  while (sites.length < ORIGINS.length)
-    sites.push(opened.adopt(await Site.create(sites[0]), (site) => site.remove()));
+  sites = await createCluster(opened, ORIGINS);
   home = sites[0];
-  const token = softHsmToken(home, 'hsm', 0);
-  const members = [];
-  for (const [i, site] of sites.entries()) {
-    await site.init(token);
-    members.push(
-      ...parse(await site.run(`lastmile cluster key .lastmile/cluster.key --origin ${ORIGINS[i]}`)),
-    );
-  }
   await home.addWorkload('web', ['sign']);
   await home.addWorkload('release', ['sign'], { quorum: { approvals: 1, of: 'leads', within: '1h' } });
   const publicKey = (await home.run("ssh-keygen -q -t ed25519 -N '' -C lead -f lead && cat lead.pub")).trim();
@@ -63,18 +51,9 @@ beforeAll(async () => {
     policy.approvers = [{ id: 'lead', spiffeId: spiffeId('lead'), keys: [{ method: 'sshsig', publicKey }] }];
     policy.keys = [{ id: 'decoys', keys: ['root/master'], canary: true }];
   });
-  for (const [i, site] of sites.entries()) {
+  for (const site of sites) {
     site.write('.lastmile/policy.yaml', home.read('.lastmile/policy.yaml'));
     site.editConfig((config) => {
-      const password = { file: site.write('database.password', PASSWORD) };
-      const database = {
-        hosts: [`127.0.0.1:${postgres.primary.port}`],
-        password,
-        tls: 'none',
-        timeout: '10s',
-      };
-      config.audit.origin = ORIGINS[i];
-      config.cluster = { name: 'production', key: 'cluster.key', members, database };
       config.anomaly_detection = { signals: { 'first-use': 'freeze' } };
     });
   }

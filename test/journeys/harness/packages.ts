@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { done } from '../../with-tools/deploy/own-root.ts';
 import { REPOSITORY, sharedRelease } from '../../with-tools/deploy/releases.ts';
 
-/** Returns the directory with `lastmile` and `lastmile-agent`. The first caller of a run installs them, and the others wait. */
+/** Returns the directory with the packages' commands. The first caller of a run installs them, and the others wait. */
 export async function installedCommands(): Promise<string> {
   // To skip the build while you edit only a journey, name a directory that outlives the run.
   const prefix = process.env['LASTMILE_JOURNEY_PREFIX'] ?? join(process.env['RUN_CACHE']!, 'installed');
@@ -34,6 +34,7 @@ if (import.meta.main) {
     await Promise.all([installBroker(at('broker')), installClient(at('client'))]);
     mkdirSync(at('bin'));
     symlinkSync(at('broker/broker/main.js'), at('bin/lastmile'));
-    symlinkSync(at('client/node_modules/.bin/lastmile-agent'), at('bin/lastmile-agent'));
+    for (const name of ['lastmile-agent', 'lastmile-gpg'])
+      symlinkSync(at(`client/node_modules/.bin/${name}`), at(`bin/${name}`));
   }
 }

@@ -172,11 +172,16 @@ export class Site {
     return step.trim();
   }
 
-  /** Creates an identity for `--as NAME`, and a rule that allows the operations on the keys `NAME/*`. `rule` amends it. */
-  async addWorkload(name: string, operations: readonly string[], rule: object = {}) {
+  /** Creates an identity for `--as NAME`. */
+  async addIdentity(name: string): Promise<void> {
     const operator = JSON.parse(this.read('.lastmile/client/operator.json').toString());
     const svid = await this.#issue(name, `client/${name}`);
     this.write(`.lastmile/client/${name}.json`, JSON.stringify({ ...operator, ...svid }));
+  }
+
+  /** Creates an identity, and a rule that allows the operations on the keys `NAME/*`. `rule` amends it. */
+  async addWorkload(name: string, operations: readonly string[], rule: object = {}) {
+    await this.addIdentity(name);
     this.editPolicy((policy) => {
       policy.rules ??= [];
       policy.rules.push({ id: name, workloads: [spiffeId(name)], keys: [`${name}/*`], operations, ...rule });

@@ -1,0 +1,249 @@
+/** A team follows "Sign a release in CI" on two production brokers, with GitHub Actions and with GitLab. */
+
+import { createPublicKey, hash, verify } from 'node:crypto';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { overflowing } from '../with-tools/console/request-page.ts';
+import { eventually } from './harness/site.ts';
+import { type Job, Run } from './release/ci.ts';
+import { CREDENTIAL_SECONDS, openTutorial, setUp } from './release/set-up.ts';
+
+const opened = new AsyncDisposableStack();
+let team: Awaited<ReturnType<typeof setUp>>;
+/** What the auditor must find for GitHub's runs. */
+const approved = [];
+let first: Run;
+let expiring: { run: Run; job: Job; request: { id: string; link: string } };
+
+const before = (command) => ({ edit: (script) => script.replace(/^exec /, `${command}; exec `) });
+const show = (id) => team.home.as('bob').json(`approvals show ${id}`);
+
+async function build(service, tag, files = 2) {
+  const run = opened.use(new Run(team.home, service, tag, { FILES: String(files) }));
+  await (await run.start('build')).succeeds();
+  return run;
+}
+
+async function openOnPhone(link) {
+  const { page, context } = team.phone;
+  await context.clearCookies();
+  await page.goto('about:blank');
+  await page.goto(link);
+  await page.getByRole('button', { name: 'Sign in with a passkey' }).click();
+  await page.getByRole('button', { name: 'Approve with your passkey' }).waitFor();
+  return page;
+}
+
+/** Votes as bob with the tutorial's command, and then as alice on her phone, after `look` has seen the page. */
+async function approve({ id, link }, look?) {
+  await openTutorial(team.home).next('6.', { ID: `${id} --yes` });
+  const page = await openOnPhone(link);
+  await look?.(page);
+  await page.getByRole('button', { name: 'Approve with your passkey' }).click();
+  await page.getByText('The request is approved.').waitFor();
+}
+
+async function expectFirstScreen(page, name, run, content) {
+  const pictures = process.env['LASTMILE_TEST_PICTURES'];
+  if (pictures) await page.screenshot({ path: `${pictures}/release-${name}.png`, scale: 'css' });
+  const button = await page.getByRole('button', { name: 'Approve with your passkey' }).boundingBox();
+  expect(button.y + button.height).toBeLessThanOrEqual(page.viewportSize().height);
+  for (const text of ['acme/payments', run.tag, run.commit, content]) {
+    const { y, height } = await page.getByText(text).filter({ visible: true }).first().boundingBox();
+    expect(y + height, String(text)).toBeLessThanOrEqual(button.y);
+  }
+  expect(await overflowing(page)).toEqual([]);
+}
+
+async function expectSignedFiles(run, count, key = 'files.pem') {
+  await run.download('files');
+  const printed = await openTutorial(team.home).next('Files', { 'files.pem': key });
+  expect(printed).toBe('Verified OK\n'.repeat(count));
+}
+
+async function expectRefusal(run, options, message) {
+  const job = await run.start('files', options);
+  await expect(job.waiting()).rejects.toThrow(message);
+  expect(await job.ended).toBeGreaterThan(0);
+}
+
+beforeAll(async () => {
+  team = await setUp(opened);
+  const certify = async () => {
+    const [link, id] = await eventually(
+      () => /https:[^"]+#(\w{32})/.exec(team.notices[0]) ?? expect.fail('no notice'),
+    );
+    await approve({ link, id });
+  };
+  await Promise.all([team.guide.next('4.', { '--user-id': '--timeout 100s --user-id' }), certify()]);
+
+  // This job's token expires while the first tests run.
+  const run = await build('gitlab', 'v1.3.0');
+  const job = await run.start('files', { tokenSeconds: 45 });
+  expiring = { run, job, request: await job.waiting() };
+});
+afterAll(() => opened.disposeAsync());
+
+it('signs twenty files after two votes, neither of them by the actor', async () => {
+  first = await build('github', 'v1.4.0', 20);
+  const job = await first.start('files');
+  const request = await job.waiting();
+  await eventually(() =>
+    expect(team.notices.find((body) => body.includes(request.link))).toContain('release/files'),
+  );
+  expect(
+    await team.home.as('carol').attempt(`approvals approve ${request.id} --ssh-key carol.key --yes`),
+  ).toMatchObject({ code: 1, err: expect.stringMatching(/^error: .*actor_id/m) });
+  await approve(request, async (page) => {
+    await expectFirstScreen(page, 'files', first, '20 files');
+    expect(await page.textContent('main')).toContain(hash('sha256', 'v1.4.0 part 20\n'));
+  });
+  await job.succeeds();
+  await expectSignedFiles(first, 20);
+  expect(team.phone.complaints).toEqual([]);
+  approved.push({ id: request.id, run: first, uses: 20 });
+});
+
+it('refuses an unlisted file, and a file without provenance, before anyone is asked', async () => {
+  const extra = before('echo malware > dist/extra').edit;
+  await expectRefusal(
+    first,
+    { edit: (script) => extra(script).replace('--list', 'dist/extra --list') },
+    '`dist/extra` is not in the list',
+  );
+  await expectRefusal(
+    first,
+    before('echo malware > dist/extra; sha256sum dist/* > SHA256SUMS'),
+    /dist\/extra.*POLICY_DENIED/s,
+  );
+  await expectRefusal(
+    first,
+    { edit: (script) => script.replace('--statement provenance.json', '') },
+    /POLICY_DENIED.*statement/s,
+  );
+});
+
+it.each(['github', 'gitlab'])(
+  'signs a JAR, a blob, an apt repository and an rpm after two votes on %s',
+  async (service) => {
+    const run = service === 'github' ? first : expiring.run;
+    const job = await run.start('packages');
+    const request = await job.waiting();
+    await approve(request, (page) => expectFirstScreen(page, `packages-${service}`, run, /not shown/));
+    await job.succeeds();
+    await run.download('packages');
+    await openTutorial(team.home).next('Packages');
+    expect(await show(request.id)).toMatchObject({ state: 'approved', used: 4 });
+    if (service === 'github') approved.push({ id: request.id, run, uses: 4 });
+  },
+);
+
+it("keeps a grant's remaining uses from a second run, whose cancelled jobs withdraw their requests", async () => {
+  const second = await build('github', 'v1.4.0-<i>x</i>');
+  const jobs = [await second.start('packages'), await second.start('files')];
+  const requests = await Promise.all(jobs.map((job) => job.waiting()));
+  expect(await (await openOnPhone(requests[0].link)).textContent('main')).toContain(second.tag);
+  await Promise.all([jobs[0].cancel('SIGTERM'), jobs[1].cancel('SIGINT')]);
+  for (const { id } of requests)
+    await eventually(async () => expect(await show(id)).toMatchObject({ state: 'withdrawn', used: 0 }));
+  expect(await show(approved.at(-1).id)).toMatchObject({ state: 'approved', used: 4 });
+});
+
+it("says that a job's token expired, and lets only a retry in that pipeline use the approval", async () => {
+  const { run, job, request } = expiring;
+  expect(await job.ended).toBe(1);
+  expect(job.log).toMatch(/EVIDENCE_EXPIRED.*token/s);
+  await approve(request);
+
+  const sameCommit = await (await build('gitlab', run.tag)).start('files');
+  expect((await sameCommit.waiting()).id).not.toBe(request.id);
+  await sameCommit.cancel('SIGTERM');
+  await expectRefusal(run, before('echo changed >> dist/app-2.bin'), '`dist/app-2.bin` has changed');
+
+  await (await run.start('files')).succeeds();
+  await expectSignedFiles(run, 2);
+});
+
+it('needs no new votes for a job that is retried after it has signed', async () => {
+  const job = await expiring.run.start('files', {
+    edit: (script) => script.replace('--wait-for-approval 50m', ''),
+  });
+  await job.succeeds();
+  await expectSignedFiles(expiring.run, 2);
+});
+
+it('waits through a failover and beyond its credential, and then signs 1,000 files', async () => {
+  const { home, standby } = team;
+  const run = await build('github', 'v2.0.0', 1000);
+  await home.stop();
+  const job = await run.start('files');
+  const request = await job.waiting();
+  const credentialEnds = Date.now() + CREDENTIAL_SECONDS * 1000;
+  await home.start();
+  await eventually(() => expect(Date.now()).toBeGreaterThan(credentialEnds));
+  await standby.stop('SIGKILL');
+  await approve(request, (page) => expectFirstScreen(page, 'thousand', run, /1,?000 files/));
+  await job.succeeds();
+  await Promise.all([run.download('files'), standby.start()]);
+  const key = createPublicKey(home.read('ci/files.pem'));
+  for (let n = 1; n <= 1000; n++)
+    expect(verify('sha256', home.read(`dist/app-${n}.bin`), key, home.read(`dist/app-${n}.bin.sig`))).toBe(
+      true,
+    );
+  expect(await show(request.id)).toMatchObject({ state: 'used', used: 1000 });
+  approved.push({ id: request.id, run, uses: 1000 });
+});
+
+it('signs each release with one key version through a rotation and a roll-back', async () => {
+  const { home, guide } = team;
+  const switchTo = async (version) => {
+    await guide.next('Rotate');
+    for (const { broker } of [home, team.standby])
+      await eventually(async () =>
+        expect(
+          await home
+            .as('publisher')
+            .json(`public-key release/files --target 127.0.0.1:${broker.workloadsPort}`),
+        ).toMatchObject({ version }),
+      );
+  };
+  const release = async (tag, key, whileWaiting?) => {
+    const run = await build('github', tag);
+    const job = await run.start('files');
+    const request = await job.waiting();
+    await whileWaiting?.();
+    await approve(request);
+    await job.succeeds();
+    await expectSignedFiles(run, 2, key);
+    approved.push({ id: request.id, run, uses: 2 });
+  };
+  await guide.next('Rotate', { '--overlap 1d': '--overlap 1s' });
+  await eventually(async () =>
+    expect((await home.as('operator').attempt('status')).out).toContain('keys confirm'),
+  );
+  await release('v2.0.1', 'files.pem', () => switchTo(2));
+  await release('v2.1.0', 'files-2.pem');
+  await switchTo(1);
+  await release('v2.1.1', 'files.pem');
+});
+
+it('proves offline who approved each signature, and for which commit', async () => {
+  const { home, standby, guide } = team;
+  await guide.next('Approvals');
+  await standby.as('operator').run('audit verifier-key --out log.vkey');
+  await Promise.all([home.stop(), standby.stop()]);
+  const keys = `@log.vkey --verifier-key @${standby.path('log.vkey')}`;
+  const printed = await guide.next('Approvals', { '@log.vkey': keys });
+  expect(new Set(printed.match(/^approval: .*/gm)).size).toBe(approved.length);
+  for (const { id, run, uses } of approved) {
+    // An approval has a section for each broker that used it.
+    const sections = printed.split(/^approval: +/m).filter((section) => section.startsWith(id));
+    for (const section of sections)
+      expect(section).toMatch(
+        new RegExp(`approved by: bob, alice\n.*run_id = ${run.id}\\s+sha = ${run.commit}`, 's'),
+      );
+    expect(sections.join('').match(/^\d+ /gm)).toHaveLength(uses);
+  }
+  expect(printed).toContain(`${hash('sha256', 'v2.0.0 part 1000\n')}  dist/app-1000.bin`);
+
+  expect(guide.without('6.').without('Files').without('Packages').left()).toEqual([]);
+});
