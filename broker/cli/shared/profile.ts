@@ -113,7 +113,7 @@ export function validateClientProfile(json: unknown, file: string, instance: str
       throw new CliError(EXIT.usage, `${file}: ${name}: write \`${meant}\``);
   }
   const parsed = schema.safeParse(json);
-  if (parsed.data?.login !== undefined) {
+  if (parsed.success && parsed.data.login !== undefined) {
     // Fixed names, so that logging in with a copy of the administrator's profile cannot overwrite that key.
     const other = ['certificate', 'key', 'workloadApi', 'evidence'].find((name) => name in parsed.data);
     if (other)
