@@ -97,6 +97,7 @@ describe('help', async () => {
       'attest',
       'identity show',
       'whoami',
+      'login',
       'status',
       'keys list',
       'keys mine',

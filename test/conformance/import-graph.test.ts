@@ -53,6 +53,8 @@ describe('the import graph', () => {
       'broker/cli/demo/demo-client.ts',
       // A command runs cp on two of the user's own files.
       'broker/cli/input/file-attributes.ts',
+      // Opens the user's browser.
+      'broker/cli/login/provider.ts',
       // The agent runs chgrp and the user's command, in the workload's own environment.
       'broker/client/agent/core/sockets.ts',
       'broker/client/agent/pkcs11/current-files.ts',

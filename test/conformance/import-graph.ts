@@ -121,6 +121,7 @@ const IMPORTERS: Record<string, string[]> = {
   commander: ['broker/cli/'],
   'graphene-pk11': ['hsm-adapters/pkcs11/doctor/', 'hsm-adapters/pkcs11/worker/object-walk.ts'],
   jose: ['broker/identity/verifier/', 'broker/identity/proof/', 'broker/approvals/signatures/'],
+  'openid-client': ['broker/cli/login/'],
   pg: ['broker/state/cluster/postgres/'],
   pino: ['broker/common/telemetry/'],
   pkcs11js: ['hsm-adapters/pkcs11/cryptoki/'],
