@@ -1,0 +1,113 @@
+import { spawn } from 'node:child_process';
+import { verify } from 'node:crypto';
+import { cp } from 'node:fs/promises';
+import { join } from 'node:path';
+import { createInterface } from 'node:readline';
+import { afterAll, beforeAll, expect, onTestFinished, test } from 'vitest';
+import { startAgent } from '../fakes/agent.ts';
+import { Guide } from '../fakes/guide.ts';
+import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { allowPayments } from '../fakes/instance-clients.ts';
+import { built, counterpart, GO, HERE, must, PYTHON, put, ROOT } from './support.ts';
+
+counterpart('the Go and Python adapters', [GO, PYTHON], () => {
+  let instance: RunningInstance;
+  let agent: Awaited<ReturnType<typeof startAgent>>;
+  let guide: Guide;
+  let place: string;
+  beforeAll(async () => {
+    const [adapter, program] = [join(ROOT, 'deploy/examples/go/signer'), join(HERE, 'signer')];
+    place = await built('go-signer', [adapter, program], async (cwd) => {
+      await cp(adapter, join(cwd, 'signer'), { recursive: true });
+      await cp(program, cwd, { recursive: true });
+      await put(join(cwd, 'go.mod'), 'module lastmile.example/client\ngo 1.26\n');
+      await must('go', ['build', '-trimpath', '-buildvcs=false', '.'], { cwd });
+    });
+    instance = await startInstance({ prepare: (directory) => allowPayments(directory, 'go', 'go/*') });
+    const cwd = instance.directory;
+    agent = await startAgent(['transit', '--instance', cwd, '--as', 'payments', '--timeout', '60s']);
+    guide = new Guide('docs/integrations/go-and-python.md', { cwd, env: { LASTMILE_INSTANCE: cwd } });
+  });
+  afterAll(async () => {
+    await agent?.stop();
+    await instance?.stop();
+  });
+
+  async function keys(command: string) {
+    const { code, printed } = await guide.run(`lastmile keys ${command} --timeout 60`);
+    expect(code, printed).toBe(0);
+  }
+  async function rotate(key: string) {
+    await keys(`prepare ${key} --reason test`);
+    await keys(`activate ${key}@2 --reason test`);
+  }
+  async function goWithKey(key: string, algorithm: string) {
+    await keys(`create ${key} --purpose sign --algorithm ${algorithm}`);
+    const child = spawn(join(place, 'client'), { env: agent.env, stdio: ['pipe', 'pipe', 'inherit'] });
+    onTestFinished(() => void child.kill());
+    const lines = createInterface({ input: child.stdout })[Symbol.asyncIterator]();
+    return async (step: string) => {
+      child.stdin.write(`${step} ${key}\n`);
+      return (await lines.next()).value;
+    };
+  }
+  async function python(script: string) {
+    const env = { ...agent.env, PYTHONPATH: join(ROOT, 'deploy/examples/python') };
+    return JSON.parse(await must('python3', ['-BS', '-c', `import json\n${script}`], { env }));
+  }
+
+  test.each([
+    ['go/p384', 'ES384', 'sha3', 'must be SHA-256'],
+    ['go/rsa', 'RS256 --algorithm PS256', 'salt', 'salt_length'],
+    ['go/none', 'Ed25519 --token a', 'sha3', 'Ed25519ph'],
+  ])(
+    'Go issues a certificate and serves TLS with %s (%s), and rejects other options',
+    async (key, algorithm, step, error) => {
+      const go = await goWithKey(key, algorithm);
+      expect(await go('first')).toBe('signed');
+      expect(await go(step)).toContain(error);
+    },
+  );
+
+  test('a Go signer keeps its version through a rotation, and reports refusals', async () => {
+    const go = await goWithKey('go/tls', 'ES256');
+    expect(await go('denied')).toBe('POLICY_DENIED no');
+    expect(await go('foreign')).toContain('no usable version of payments/jwt has this public key');
+    await keys('prepare go/tls --reason test');
+    expect(await go('active')).toBe('signed');
+    await keys('activate go/tls@2 --reason test');
+    expect(await go('first')).toBe('signed');
+    expect(await go('same')).toBe('signed');
+    expect(await go('active')).toBe('signed with another version');
+    await keys('deactivate go/tls@1 --reason test');
+    expect(await go('first')).toBe('KEY_UNUSABLE no');
+  });
+
+  test('Python follows its page before and after a rotation, and reports refusals', async () => {
+    const page = guide.take('Python');
+    const [pem1, old] = await python(`${page}\nprint(json.dumps([pem, ciphertext]))`);
+    await rotate('payments/jwt');
+    await rotate('payments/data');
+    const [pem2, active, pinned, ...rest] = await python(`${page}
+def reason(*args):
+    try: client.decrypt(*args)
+    except Exception as error: return error.reason
+pinned = client.sign("payments/jwt", b"order 4711", 1, marshaling_algorithm="jws")
+print(json.dumps([pem, signature.hex(), pinned.signature.hex(), version, ciphertext[:9], plaintext.decode(),
+    client.decrypt("payments/data", "${old}", b"order 4711").decode(),
+    reason("payments/data", ciphertext), reason("billing/invoices", ciphertext)]))`);
+    const message = Buffer.from('order 4711');
+    expect(verify('sha256', message, pem2, Buffer.from(active, 'hex'))).toBe(true);
+    expect(
+      verify('sha256', message, { key: pem1, dsaEncoding: 'ieee-p1363' }, Buffer.from(pinned, 'hex')),
+    ).toBe(true);
+    expect(rest).toEqual([
+      2,
+      'vault:v2:',
+      'card number',
+      'card number',
+      'CIPHERTEXT_REJECTED',
+      'POLICY_DENIED',
+    ]);
+  });
+});
