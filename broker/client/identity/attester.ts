@@ -27,8 +27,8 @@ interface HeldCredential {
 
 /** Includes fetching evidence. Calls share an attestation, so their deadlines do not apply. */
 const ATTEST_TIMEOUT_MS = 15_000;
-/** A TPM can take many seconds. The broker's challenge lasts this long. */
-const HARDWARE_TIMEOUT_MS = 60_000;
+/** A TPM or a cloud's CLI can take many seconds. The broker's challenge lasts this long. */
+const SLOW_TIMEOUT_MS = 60_000;
 /** A shorter `max_age` counts as this long, so that it causes at most one attestation a second. */
 const SHORTEST_MAX_AGE_MS = 2000;
 const UNIT_MS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
@@ -54,6 +54,7 @@ export class Attester implements Routes {
   readonly #options: IdentityOptions;
   readonly #clocks: SvidClocks;
   readonly #hasHardware: boolean;
+  readonly #isSlow: boolean;
   readonly #statements: StatementGroup | undefined;
   #maxAgeMs = Number.POSITIVE_INFINITY;
   #held: HeldCredential | undefined;
@@ -75,6 +76,8 @@ export class Attester implements Routes {
     this.#connection = connection;
     this.#options = options;
     this.#hasHardware = hardwareSources(options).length > 0;
+    const sources = [options.evidence, options.onBehalfOf].flat();
+    this.#isSlow = this.#hasHardware || sources.some((source) => source?.from === 'command');
     this.#clocks = { ...CLOCKS, ...clocks };
   }
 
@@ -171,9 +174,8 @@ export class Attester implements Routes {
       ({ reason, message, code, cause }: LastmileError) => {
         const before =
           this.#failure === undefined ? '' : `; the previous attempt failed: ${this.#failure.error.message}`;
-        const hasCommand = [this.#options.evidence].flat().some((source) => source?.from === 'command');
         const slow =
-          (this.#hasHardware || hasCommand) && reason === 'DEADLINE_EXCEEDED'
+          this.#isSlow && reason === 'DEADLINE_EXCEEDED'
             ? `; ${this.#hasHardware ? 'hardware evidence' : 'a command'} can take many seconds, so raise \`deadlineMs\` or --timeout`
             : '';
         throw new LastmileError(reason, `${message}, while fetching evidence and attesting${slow}${before}`, {
@@ -206,7 +208,7 @@ export class Attester implements Routes {
 
   async #exchange(newest: Channel): Promise<void> {
     const { signal } = this.#abandoned;
-    const timeoutMs = this.#hasHardware ? HARDWARE_TIMEOUT_MS : ATTEST_TIMEOUT_MS;
+    const timeoutMs = this.#isSlow ? SLOW_TIMEOUT_MS : ATTEST_TIMEOUT_MS;
     const context = { deadlineAt: performance.now() + timeoutMs, signal };
     const before = this.#held;
     const old = before?.channel ?? newest;
