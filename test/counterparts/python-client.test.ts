@@ -1,7 +1,9 @@
+import { globSync, mkdirSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { ownProtoFiles } from '../conformance/contract.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
+import { productionProfileTests } from './production-profile.ts';
 import { built, counterpart, HERE, must, PYTHON, put, ROOT, run } from './support.ts';
 
 const PROTO = join(ROOT, 'broker/proto');
@@ -48,6 +50,19 @@ counterpart('C2, N19: a client in Python, with gRPC of PyPI', [PYTHON], () => {
       },
       refused: [3, 50, 77, 199],
       signed: 196,
+    });
+  });
+
+  // The example sees only grpcio-tools and its dependencies, and no protoc.
+  productionProfileTests((directory, address) => {
+    const [installed] = globSync(join(python, '../../lib/*/site-packages'));
+    mkdirSync(join(directory, 'google'));
+    for (const name of ['grpc', 'grpc_tools', 'google/protobuf', 'google/_upb', 'typing_extensions.py'])
+      symlinkSync(join(installed!, name), join(directory, name));
+    const args = ['-S', join(ROOT, 'deploy/examples/python/sign.py'), '--deadline', '60'];
+    return run(python, [...args, '--instance', directory, '--target', address], {
+      input: 'message',
+      env: { PYTHONPATH: directory, PATH: directory },
     });
   });
 

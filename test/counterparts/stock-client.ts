@@ -8,6 +8,7 @@ import { FakeBroker } from '../fakes/fake-broker.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { workload } from '../fakes/instance-clients.ts';
 import { SvidIssuer, writeSvidFiles } from '../fakes/svid-files.ts';
+import { productionProfileTests } from './production-profile.ts';
 import { put, type Ran, ROOT, run } from './support.ts';
 
 /** An example of deploy/examples: `sign` and `stream` as it says of itself. */
@@ -52,6 +53,10 @@ export function stockClientTests(make: () => Promise<StockClient>): void {
     expect({ code, stderr }).toEqual({ code: 0, stderr: expect.stringMatching(/^version 1, entry \d+ of /) });
     expect(await verifies(stdout.trim(), MESSAGE)).toBe(true);
   });
+
+  productionProfileTests((directory, target) =>
+    run(client.program, client.arguments(directory, target, 'payments/jwt'), { input: MESSAGE }),
+  );
 
   test('unpacks ErrorInfo with the stock library', async () => {
     const foreign = await call(MESSAGE, 'billing/invoices');

@@ -31,9 +31,10 @@ final class Broker {
   static ManagedChannel connect(Path instance, String name, String target)
       throws IOException, GeneralSecurityException {
     String profile = Files.readString(instance.resolve("client").resolve(name + ".json"));
-    return NettyChannelBuilder.forTarget(target == null ? text(profile, "target") : target)
-        // This must be a DNS name, because a SPIFFE ID is not a valid :authority.
-        .overrideAuthority(text(profile, "brokerDnsName"))
+    var builder = NettyChannelBuilder.forTarget((target == null ? text(profile, "target") : target).split(",")[0]);
+    // The server name is optional. It must be a DNS name, because a SPIFFE ID is not a valid :authority.
+    if (profile.contains("\"brokerDnsName\"")) builder.overrideAuthority(text(profile, "brokerDnsName"));
+    return builder
         .sslContext(
             GrpcSslContexts.forClient()
                 .protocols("TLSv1.3")
@@ -68,7 +69,7 @@ final class Broker {
   }
 
   /**
-   * Verifies the chain and DNS name as usual, then requires the broker's SPIFFE ID. The DNS name is not enough, because
+   * Verifies the chain, then requires the broker's SPIFFE ID. A DNS name is not enough, because
    * other workloads in the trust domain can have DNS names too.
    */
   private static final class BrokerTrust extends X509ExtendedTrustManager {
@@ -83,7 +84,8 @@ final class Broker {
     @Override
     public void checkServerTrusted(X509Certificate[] chain, String type, SSLEngine engine)
         throws CertificateException {
-      usual.checkServerTrusted(chain, type, engine);
+      // Without the engine, this checks no host name, which an SVID need not have.
+      usual.checkServerTrusted(chain, type);
       var names = chain[0].getSubjectAlternativeNames();
       List<?> uris =
           names == null

@@ -38,7 +38,8 @@ import lastmile.v1.SignatureFormat;
  * java -jar target/client.jar INSTANCE TARGET stream &lt; lines      each line: KEY MESSAGE
  * </pre>
  *
- * It uses the instance's `payments` client profile. `sign` verifies the DER signature with the public key and prints it
+ * It uses the client profile that LASTMILE_AS names, by default `payments`.
+ * `sign` verifies the DER signature with the public key and prints it
  * in hex. `stream` signs all lines over one SignStream and prints each outcome. A refusal is printed with its reason and
  * whether the key was used, and makes `sign` exit with code 1.
  */
@@ -48,7 +49,8 @@ public final class Client {
   private Client() {}
 
   public static void main(String[] args) throws Exception {
-    ManagedChannel channel = Broker.connect(Path.of(args[0]), "payments", args[1]);
+    String profile = System.getenv().getOrDefault("LASTMILE_AS", "payments");
+    ManagedChannel channel = Broker.connect(Path.of(args[0]), profile, args[1]);
     int code = 0;
     try {
       if (args[2].equals("stream")) stream(KeyUseGrpc.newStub(channel));
