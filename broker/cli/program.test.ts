@@ -281,6 +281,7 @@ describe('help', async () => {
         whoami                show your identity (same as identity show)
 
       Operators and auditors:
+        login                 log in with single sign-on
         status                show broker health
         keys                  list, create, import, rotate and retire keys
         rotate                rotate all keys that an incident or advisory affects
