@@ -95,6 +95,13 @@ describe('an approval of a checksum list', () => {
     expect((await failureOf(vote)).message).toMatch(/content|attach/);
   });
 
+  test('tells a waiting job that a rejected request is closed', async () => {
+    const id = await fixture.ask(request('a'));
+    await fixture.service.reject(id, 'wrong tag', fixture.people[0].voter);
+    const { metadata } = await failureOf(fixture.service.approved(id, new AbortController().signal));
+    expect(metadata).toEqual({ approval: id, state: 'rejected' });
+  });
+
   test('gives no use while the list cannot be stored', async () => {
     await approved();
     await fixture.service.close();

@@ -36,11 +36,13 @@ export function approvalEndedFailure(
 ): Failure {
   if (ending === undefined) return approvalRequiredFailure(id, 'the approval does not exist');
   const { state, reason } = ending;
-  return approvalRequiredFailure(
-    id,
+  const isFinal = state === 'rejected' || state === 'withdrawn' || state === 'expired';
+  return new Failure(
+    'APPROVAL_REQUIRED',
     reason === ''
       ? `the approval is ${state}`
       : `the approval is ${state}: ${escapeHidden(reasonText(reason))}`,
+    { metadata: { approval: id, ...(isFinal && { state }) } },
   );
 }
 

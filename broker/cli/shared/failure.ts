@@ -163,9 +163,11 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
 function advise(
   reason: LastmileReason,
   asker: CliCallerType,
-  { retry_after: retryAfter, approval, link, profile }: LastmileError['metadata'],
+  { retry_after: retryAfter, approval, link, profile, state = 'open' }: LastmileError['metadata'],
 ): string {
   if (retryAfter !== undefined) return `try again in ${retryAfter}`;
+  if (reason === 'APPROVAL_REQUIRED' && state !== 'open')
+    return 'this request is closed: repeating the command asks the approvers again';
   if (reason === 'APPROVAL_REQUIRED' && approval !== undefined)
     return `approvers can review it with ${lastmile`approvals show ${approval}`}; once it is approved, repeat the identical request${link === undefined ? '' : `. Its page is ${link}`}`;
   if (reason === 'KEY_UNUSABLE' && profile !== undefined)
