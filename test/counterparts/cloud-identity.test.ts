@@ -16,6 +16,7 @@ import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { built, counterpart, HERE, must, PYTHON, put, ROOT } from './support.ts';
 
 const REQUIREMENTS = join(HERE, 'aws/requirements.txt');
+const GOOGLE = { iss: 'https://accounts.google.com', sub: '107517467455664443765' };
 const KEYS = {
   RS256: generateKeyPairSync('rsa', { modulusLength: 2048 }),
   ES384: generateKeyPairSync('ec', { namedCurve: 'P-384' }),
@@ -30,6 +31,8 @@ const mint = (claims: object, alg: keyof typeof KEYS = 'RS256', lifetime = '5m')
 counterpart('cloud identities, with the AWS CLI and a mock of STS', [PYTHON], () => {
   const algorithms: string[] = [];
   const sts = createServer(async (request, response) => {
+    const aud = new URL(request.url!, url).searchParams.get('audience');
+    if (aud !== null) return void response.end(await mint({ ...GOOGLE, aud }));
     const form = new URLSearchParams(await text(request));
     if (form.get('Action') !== 'GetWebIdentityToken') return void response.writeHead(400).end();
     const alg = form.get('SigningAlgorithm') as keyof typeof KEYS;
@@ -122,7 +125,7 @@ exec /usr/bin/env -i HOME='${cwd}' AWS_EC2_METADATA_DISABLED=true AWS_DEFAULT_RE
   });
 
   test('the SDK signs only as the required Google account, and only with a key-bound JWT', async () => {
-    const google = { iss: 'https://accounts.google.com', sub: '107517467455664443765', aud: url };
+    const google = { ...GOOGLE, aud: url };
     const sign = async (evidence: Parameters<typeof connect>[0]['evidence']) => {
       const selfSigned = { trustBundleFile: join(cwd, 'cloud/bundle.pem') };
       const { target, brokerId } = profile;
@@ -136,6 +139,23 @@ exec /usr/bin/env -i HOME='${cwd}' AWS_EC2_METADATA_DISABLED=true AWS_DEFAULT_RE
       sign({ from: 'command', kind: 'oidc', command: ['echo', await mint(claims)] });
     await expect(asBearer(google)).rejects.toMatchObject({ code: 'PERMISSION_DENIED' });
     await expect(asBearer({ ...google, sub: '1' })).rejects.toMatchObject({ reason: 'EVIDENCE_UNTRUSTED' });
+  });
+
+  test("the guide's Google command keeps the key binding when the audience is copied into a URL", async () => {
+    await put(
+      join(cwd, 'cloud/mock-gcloud.mjs'),
+      `const audience = process.argv.at(-1).replace('--audiences=', '');
+console.log(await (await fetch('${url}/identity?audience=' + audience)).text());`,
+    );
+    const [, ...args] = JSON.parse(guide.take('Google Cloud'));
+    const command = [process.execPath, join(cwd, 'cloud/mock-gcloud.mjs'), ...args];
+    const evidence = { from: 'command', kind: 'oidc', audience: url, command };
+    await put(join(cwd, 'cloud/client/google.json'), JSON.stringify({ ...profile, evidence }));
+    expect(
+      await guide.run(
+        'lastmile sign payments/jwt order.txt --json --instance cloud --as google --timeout 60',
+      ),
+    ).toMatchObject({ code: 0 });
   });
 
   test('a cached Azure JWT needs a key file, and works only with that key', async () => {

@@ -3,6 +3,7 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import { parseDuration } from '../../../policy/names/duration.ts';
+import { takesAudience } from '../../client/identity/audience.ts';
 import {
   type EvidenceSource,
   type HardwareEvidenceSource,
@@ -139,7 +140,7 @@ export function requireProfileField(profile: Profile, name: Text, advice?: strin
 
 function isBearerSource(source: EvidenceSource | HardwareEvidenceSource | undefined): boolean {
   if (source?.from !== 'command') return source?.from === 'file' || source?.from === 'variable';
-  return source.kind === 'oidc' && !source.command.some((word) => word.includes('{audience}'));
+  return source.kind === 'oidc' && !takesAudience(source.command);
 }
 
 /** @throws CliError if fields are missing or conflict */

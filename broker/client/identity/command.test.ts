@@ -26,6 +26,11 @@ test('puts the key-bound audience into the arguments as plain text', async () =>
   await expect(fetchWith(command, 'a$&;b')).rejects.toThrow(': a$&;b#THUMB --audiences=a$&;b#THUMB');
 });
 
+test('encodes the key-bound audience for a command that puts it into a URL', async () => {
+  const command = ['sh', '-c', 'echo "$@" >&2; exit 1', 'sh', '--audiences={audience_urlencoded}'];
+  await expect(fetchWith(command, 'https://a?b&c')).rejects.toThrow('=https%3A%2F%2Fa%3Fb%26c%23THUMB');
+});
+
 test.each([
   ['echo secret', 'the value is not a JWT in compact form'],
   ['echo "$JWT"; echo AccessDenied >&2; exit 3', 'it exited with 3: AccessDenied'],
@@ -41,6 +46,7 @@ test.each([
 test.each([
   [{ command: ['true', '{audience}'] }, 'needs `audience`'],
   [{ command: ['true', '{audience}'], audience: 7 }, 'needs `audience`'],
+  [{ command: ['true', '{audience_urlencoded}'] }, 'needs `audience`'],
   [{ command: 'true' }, '`command`: a list'],
   [{ command: ['true'], kind: 'jwt' }, '`kind`: oidc, nitro, sgx or tdx'],
 ])('rejects the source %j before connecting', async (more, message) => {

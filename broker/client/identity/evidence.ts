@@ -6,6 +6,7 @@ import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transpor
 import { type CallContext, withinDeadline } from '../transport/retry.ts';
 import { WorkloadApiError } from '../workload-api/workload-api.ts';
 import { openWorkloadApi } from './agent-svid.ts';
+import { withAudience } from './audience.ts';
 import { runCommand } from './command.ts';
 
 export interface Jwt extends Omit<ShownEvidence, 'of'> {
@@ -75,8 +76,7 @@ function readerOf(
           ),
       ];
     case 'command': {
-      const audience = `${source.audience}#${keyThumbprint}`;
-      const command = source.command.map((word) => word.replaceAll('{audience}', () => audience));
+      const command = withAudience(source.command, `${source.audience}#${keyThumbprint}`);
       const { env = process.env } = options;
       return [`the command \`${command[0]}\``, () => runCommand(command, env, signal).then(String)];
     }

@@ -19,6 +19,7 @@ import {
   type TransportTestHooks,
 } from '../transport/transport.ts';
 import { agentOrigin, openWorkloadApi } from './agent-svid.ts';
+import { takesAudience } from './audience.ts';
 import { isHardware } from './hardware.ts';
 import { selfSignedOrigin } from './self-signed.ts';
 import { StatementRoutes } from './statement-routes.ts';
@@ -137,7 +138,7 @@ function checkCommand(
   if (!['oidc', 'nitro', 'sgx', 'tdx'].includes(kind)) throw wrong('`kind`: oidc, nitro, sgx or tdx');
   if (!Array.isArray(command) || !command[0] || command.some((word) => typeof word !== 'string'))
     throw wrong('`command`: a list of the program and its arguments');
-  const isKeyBound = kind === 'oidc' && command.some((word) => word.includes('{audience}'));
+  const isKeyBound = kind === 'oidc' && takesAudience(command);
   if (isKeyBound && (!audience || typeof audience !== 'string'))
-    throw wrong('`audience`, because an argument contains {audience}');
+    throw wrong('`audience`, because an argument contains {audience} or {audience_urlencoded}');
 }

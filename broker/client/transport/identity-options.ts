@@ -46,7 +46,8 @@ export type EvidenceSource =
     }
   /**
    * A program that prints a JWT, such as a cloud's CLI, run without a shell. `{audience}` in an argument becomes
-   * `AUDIENCE#THUMBPRINT`. Without that placeholder, the JWT is a bearer token.
+   * `AUDIENCE#THUMBPRINT`, and `{audience_urlencoded}` the same, percent-encoded. With neither, the JWT is a
+   * bearer token.
    */
   | {
       readonly from: 'command';
