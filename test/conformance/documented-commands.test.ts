@@ -15,7 +15,7 @@ const CODE_BLOCK = /^```\w*\n([\s\S]*?)^```/gm;
 function commandsIn(markdown: string): readonly string[] {
   const blocks = [...markdown.matchAll(CODE_BLOCK)].map((match) => match[1] ?? '');
   return blocks
-    .flatMap((block) => block.split('\n'))
+    .flatMap((block) => block.replaceAll('\\\n', ' ').split('\n'))
     .map((line) => line.replace(/^\$ npx /, ''))
     .filter((line) => line.startsWith('lastmile '));
 }

@@ -6,13 +6,15 @@
  * - A `text` block right below it quotes what they print, on either stream: see {@link missingFrom}. Where its last line is
  *   `[exit code 3]`, the last command has to end so.
  * - Any other block is the test's to use, by {@link Guide.take} or {@link Guide.shows}.
+ * - If the reader's directory has an instance in `.lastmile`, it replaces `/etc/lastmile`, as docs/guides/example-identities.md says.
  *
  * A test ends with `expect(guide.left()).toEqual([])`.
  */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
+import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { text as textOf } from 'node:stream/consumers';
 import { MAIN } from './instance.ts';
@@ -221,7 +223,8 @@ export class Guide {
 
   /** In one pass and the longest first, so that what was filled in is not replaced again. */
   #filled(text: string, fill: Filling): string {
-    const all = { ...this.#reader.fill, ...fill };
+    const local = existsSync(join(this.#reader.cwd, '.lastmile')) ? { '/etc/lastmile': '.lastmile' } : {};
+    const all: Filling = { ...local, ...this.#reader.fill, ...fill };
     const names = Object.keys(all).sort((a, b) => b.length - a.length);
     if (names.length === 0) return text;
     return text.replaceAll(new RegExp(names.map(literal).join('|'), 'g'), (name) => all[name]!);

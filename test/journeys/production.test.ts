@@ -1,0 +1,171 @@
+/** From the npm package to a production signature, and the operator's first weeks. Each test builds on those before it. */
+
+import { X509Certificate } from 'node:crypto';
+import { once } from 'node:events';
+import { existsSync, realpathSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { connect } from 'node:tls';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
+import type { LastmileClient } from '../../broker/client/client.ts';
+import { Guide } from '../fakes/guide.ts';
+import { YubiHsm } from './devices/yubihsm.ts';
+import { eventually, type Site, spiffeId } from './harness/site.ts';
+import { softHsmToken, vendorToken } from './harness/tokens.ts';
+import { singleSignOn } from './production/login.ts';
+import { installGlobally } from './production/package.ts';
+import { createHost, DOMAIN, followTutorial, openTutorial, TUTORIAL } from './production/tutorial.ts';
+
+const BROKER = '/etc/lastmile/svid/svid.pem';
+const BUNDLE = '/etc/lastmile/svid/svid_bundle.pem';
+const OPERATOR = '/etc/lastmile/client/operator.pem';
+const ORDERS = '/etc/lastmile/client/orders.pem';
+const ORDERS_KEY = '/etc/lastmile/client/orders_key.pem';
+const SIGN = 'sign orders/jwt /etc/os-release --algorithm ES256';
+
+let bin: string;
+beforeAll(async () => {
+  bin = await installGlobally(new Guide(TUTORIAL, { cwd: '/' }).take('1.'));
+});
+
+it("follows the tutorial on Yubico's module, after trying a wrong PIN once", async () => {
+  const [site, device] = [await createHost(bin), new YubiHsm()];
+  onTestFinished(() => site.remove().finally(() => device.stop()));
+  await device.start();
+  const token = vendorToken(site, device);
+  const mistyped = await openTutorial(site, {
+    ...token,
+    pin: { file: site.write('wrong.pin', `${device.pin}x`) },
+  });
+  await expect(mistyped.next('2.')).rejects.toThrow(/error: .*PIN/);
+  expect(existsSync(site.path('/etc/lastmile/lastmile.yaml'))).toBe(false);
+
+  await followTutorial(site, token);
+  expect(device.failedLogins).toBe(1);
+});
+
+describe('on SoftHSM2', () => {
+  let site: Site;
+  let person: Awaited<ReturnType<typeof singleSignOn>>;
+  const serialOf = (file: string) => new X509Certificate(site.read(file)).serialNumber;
+  const guide = (page: string) => site.guide(`docs/guides/${page}.md`, { fill: DOMAIN });
+
+  /** Connects as `orders`, with the installed package's SDK. */
+  function connectOrders(): Promise<LastmileClient> {
+    return createRequire(realpathSync(join(bin, 'lastmile')))('lastmile/client').connect({
+      target: `127.0.0.1:${site.broker!.workloadsPort}`,
+      brokerId: spiffeId('lastmile/broker'),
+      svid: {
+        certificateFile: site.path(ORDERS),
+        keyFile: site.path(ORDERS_KEY),
+        trustBundleFile: site.path(BUNDLE),
+      },
+      deadlineMs: 100_000,
+    });
+  }
+
+  async function servedSerial() {
+    const socket = connect(site.broker!.workloadsPort, '127.0.0.1', {
+      servername: 'lastmile.internal',
+      ALPNProtocols: ['h2'],
+      ca: site.read(BUNDLE),
+      cert: site.read(ORDERS),
+      key: site.read(ORDERS_KEY),
+    });
+    await once(socket, 'secureConnect');
+    const { serialNumber } = socket.getPeerX509Certificate()!;
+    socket.destroy();
+    return serialNumber;
+  }
+
+  beforeAll(async () => {
+    site = await createHost(bin);
+  });
+  afterAll(async () => {
+    await person?.close();
+    await site?.remove();
+  });
+
+  it('follows the tutorial', () => followTutorial(site, softHsmToken(site, 'payments', 0)));
+
+  it('renews every certificate under load with no failed request, while the CA is off the host', async () => {
+    expect((await site.attempt('lastmile ca renew')).err).toContain('there is no CA');
+    const before = [BROKER, OPERATOR, ORDERS].map(serialOf);
+    const steady = await connectOrders();
+    const sign = (client: LastmileClient) => client.sign({ key: 'orders/jwt', message: 'an order' });
+    const signOnNewConnection = async () => {
+      const client = await connectOrders();
+      await sign(client).finally(() => client.close());
+    };
+    const round = () => Promise.all([sign(steady), sign(steady), sign(steady), signOnNewConnection()]);
+    let isRenewing = true;
+    const load = async () => {
+      while (isRenewing) await round().then(() => delay(20));
+      await round();
+    };
+    const renew = async () => {
+      await site.run(`lastmile ca renew --export old.pem
+        lastmile ca sign old.pem --out new.pem --ca-dir offline/lastmile-ca
+        lastmile ca renew --import new.pem`);
+      await eventually(async () => expect(await servedSerial()).toBe(serialOf(BROKER)));
+    };
+    onTestFinished(() => steady.close());
+    await Promise.all([load(), renew().finally(() => (isRenewing = false))]);
+
+    for (const file of [BROKER, OPERATOR, ORDERS]) expect(before).not.toContain(serialOf(file));
+  });
+
+  it('creates the example workloads with the CA attached, and follows a guide with them', async () => {
+    site.env['LASTMILE_CA_DIR'] = site.path('offline/lastmile-ca');
+    await guide('example-identities').follow();
+    await guide('issue-ssh-certificates').follow('1.');
+    expect(await site.run('ssh-keygen -lf ca.pub')).toContain('(ECDSA)');
+  });
+
+  it('logs a person in with Chromium', async () => {
+    person = await singleSignOn(site);
+    expect(await site.as(person.profile).run('audit query --key orders/jwt')).toContain(
+      spiffeId('workload/orders'),
+    );
+  });
+
+  it('restarts with the same log key, workload and login', async () => {
+    await site.restart();
+    await site.as('orders').run(SIGN);
+    expect(await site.as(person.profile).run('audit verify --verifier-key @root/log.vkey')).toMatch(
+      /result: +valid/,
+    );
+    expect(site.broker!.output()).not.toContain('created the log key');
+  });
+
+  it("keeps the CA's key and passphrase out of a backup and of the broker's directories", async () => {
+    await site.run(
+      'lastmile backup create backup && lastmile backup verify backup --verifier-key @root/log.vkey',
+    );
+    const file = 'offline/lastmile-ca/ca.key';
+    const plain = await site.run(`openssl pkey -in ${file} -passin file:root/passphrase`);
+    // Each of these lines of base64 holds secret or random bytes.
+    const lines = [plain, site.read(file).toString()].map((pem) => pem.split('\n')[2]);
+    site.write('secrets', [...lines, site.read('root/passphrase')].join('\n'));
+    expect(await site.run('grep -rlFf secrets offline backup /etc/lastmile /var/lib/lastmile')).toBe(
+      `${file}\n`,
+    );
+    expect(await site.run("grep -rl 'PRIVATE KEY' offline backup")).toBe(`${file}\n`);
+  });
+
+  it('removes a workload, keeps its key, and stops renewing its certificate', async () => {
+    await guide('remove-access').follow('A workload');
+    expect((await site.as('orders').attempt(SIGN)).err).toContain('POLICY_DENIED');
+    expect(await site.run('lastmile keys show orders/jwt')).toContain('active');
+    expect(await site.run('lastmile ca renew')).toMatch(/orders\.pem .*skipped/);
+    await site.as('payments').run('sign payments/jwt /etc/os-release');
+  });
+
+  it("ends a removed person's session, and refuses another login", async () => {
+    await guide('remove-access').follow('A person who uses single sign-on');
+    const refused = { code: 1, err: expect.stringContaining('FROZEN') };
+    expect(await site.as(person.profile).attempt('audit query')).toMatchObject(refused);
+    expect(await person.logIn()).toMatchObject(refused);
+  });
+});

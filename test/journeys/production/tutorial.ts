@@ -1,0 +1,50 @@
+/** Follows "Go to production" on a host of its own. Only the token, the trust domain and the listeners differ from the page. */
+
+import { verify } from 'node:crypto';
+import { existsSync, mkdirSync } from 'node:fs';
+import { expect } from 'vitest';
+import { freePorts } from '../../fakes/free-port.ts';
+import { Site } from '../harness/site.ts';
+import type { Token } from '../harness/tokens.ts';
+
+export const TUTORIAL = 'docs/tutorials/go-to-production.md';
+export const DOMAIN = { 'spiffe://example.org': 'spiffe://prod.example' };
+
+export async function createHost(bin: string): Promise<Site> {
+  const site = await Site.onOwnHost(bin);
+  // As with /root, the token worker cannot enter it.
+  for (const name of ['root', 'offline']) mkdirSync(site.path(name), 0o700);
+  site.env['HOME'] = site.path('root');
+  site.env['LASTMILE_CA_PASSPHRASE_FILE'] = site.write('root/passphrase', 'the passphrase of the CA\n');
+  return site;
+}
+
+/** Opens the tutorial after its first step, in root's home directory. */
+export async function openTutorial(site: Site, { module, label, pin, environment }: Token) {
+  const port = await freePorts();
+  const variables = Object.entries(environment).map(([name, value]) => `--env ${name}=${value}`);
+  site.write('root/token.pin', site.read(pin.file));
+  const fill = {
+    ...DOMAIN,
+    '/opt/hsm/lib/libpkcs11.so': module,
+    '--label payments': `--label ${label} ${variables.join(' ')}`,
+    '--own-ca': `--own-ca --listen 127.0.0.1 --workloads-port ${port} --control-port ${port + 1}`,
+    '/media/offline': site.path('offline'),
+  };
+  const instead = { 'lastmile serve': () => site.start() };
+  return site.guide(TUTORIAL, { cwd: site.path('root'), fill, instead }).without('1.');
+}
+
+export async function followTutorial(site: Site, token: Token): Promise<void> {
+  const tutorial = await openTutorial(site, token);
+  expect(await tutorial.next('2.')).toContain(`HSM profile ${token.profile}.`);
+  await site.run('rm ~/token.pin');
+  await tutorial.follow();
+  expect(tutorial.left()).toEqual([]);
+
+  expect(existsSync(site.path('root/lastmile-ca'))).toBe(false);
+  expect(site.broker!.output()).toContain(site.read('root/log.vkey').toString().trim());
+  const key = await site.as('orders').run('public-key orders/jwt');
+  const [message, signature] = [site.read('/etc/os-release'), site.read('root/first.sig')];
+  expect(verify('sha256', message, { key, dsaEncoding: 'ieee-p1363' }, signature)).toBe(true);
+}
