@@ -15,6 +15,7 @@ const [diff, propose, activate, show, approve] = readFileSync(
   new URL('../../../docs/guides/rotate-credentials.md', import.meta.url),
   'utf8',
 )
+  .replaceAll('/etc/lastmile', '.lastmile')
   .split('\n## ')
   .find((section) => section.startsWith('Approver keys'))!
   .match(/(?<=^lastmile ).*/gm)!;

@@ -24,7 +24,8 @@ import { typeIn } from '../../fakes/terminal.ts';
 
 const GUIDE = ['reload-configuration', 'maintain-tokens']
   .map((page) => readFileSync(new URL(`../../../docs/guides/${page}.md`, import.meta.url), 'utf8'))
-  .join('\n');
+  .join('\n')
+  .replaceAll('/etc/lastmile', '.lastmile');
 const blocksOf = (section: string) =>
   GUIDE.split('\n## ')
     .find((text) => text.startsWith(section))!

@@ -66,6 +66,7 @@ export const getQuote = (binding) =>
   guide = new Guide('docs/guides/attest-an-enclave.md', {
     cwd,
     fill: {
+      '/etc/lastmile/svid/svid_bundle.pem': '.lastmile/pki/ca.crt',
       ':7443': `:${instance.workloadsPort}`,
       ...Object.fromEntries(
         Object.keys(IDS).map((kind) => [`type: ${kind}`, `type: ${kind}\n      roots: ${kind}.pem`]),

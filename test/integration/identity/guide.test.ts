@@ -58,6 +58,8 @@ afterAll(async () => {
 const nextBlock = (): string =>
   blocks
     .shift()!
+    .replace('svid/svid_bundle.pem', 'pki/ca.crt')
+    .replaceAll('/etc/lastmile', '.lastmile')
     .replace(':7443', `:${instance.workloadsPort}`)
     .replace(':7444', `:${instance.controlPort}`)
     .replaceAll('unix:///tmp/spire-agent/public/api.sock', agent.address)

@@ -34,7 +34,7 @@ async function run(line: string): Promise<string> {
   const words = [...line.matchAll(/"([^"]*)"|(\S+)/g)].map(([, quoted, plain]) => quoted ?? plain ?? '');
   const args = words
     .slice(1)
-    .map((word) => word.replace(/^\.lastmile\//, ''))
+    .map((word) => word.replace('/etc/lastmile/', ''))
     .map((word) => (/\.(yaml|json)$/.test(word) ? join(instance.directory, word) : word));
   return runLastmile(OFFLINE.test(line) ? args : [...args, '--instance', instance.directory]);
 }

@@ -41,7 +41,7 @@ it('the guide works as it is written', async () => {
   const guide = new Guide('docs/guides/tenants.md', {
     cwd: dirname(instance.directory),
     env: { LASTMILE_INSTANCE: instance.directory },
-    fill: { '.lastmile': instance.directory },
+    fill: { '/etc/lastmile': instance.directory },
   });
   const printed = await guide.follow();
   expect(guide.left()).toEqual([]);
