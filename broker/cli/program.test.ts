@@ -218,6 +218,9 @@ describe('help', async () => {
       'approvals withdraw',
       'approvals accept-state',
       'init',
+      'ca issue',
+      'ca renew',
+      'ca sign',
       'client add',
       'serve',
       'upgrade',
@@ -306,7 +309,8 @@ describe('help', async () => {
 
       Broker:
         init                  create a development instance or a production configuration
-        client                create identities in a development instance
+        ca                    issue and renew certificates with the bootstrap CA
+        client                create identities with the development or bootstrap CA
         serve                 run the broker
         upgrade               upgrade or roll back the running broker
         drain                 shut down the broker gracefully

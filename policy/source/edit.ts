@@ -1,6 +1,5 @@
 /** Edits YAML by splicing its text, so that comments and formatting elsewhere stay byte for byte. */
 
-import { isDeepStrictEqual } from 'node:util';
 import {
   Document,
   isCollection,
@@ -9,6 +8,7 @@ import {
   type Node,
   parse,
   parseDocument,
+  stringify,
   visit,
   type YAMLMap,
   type YAMLSeq,
@@ -70,6 +70,9 @@ export function removeYamlItem(text: string, key: string, index: number): string
   });
 }
 
+const sorted = (value: unknown): string =>
+  stringify(value, { sortMapEntries: true, aliasDuplicateObjects: false });
+
 /** `edit` makes the same change to the text and to `expected`, a copy without aliases. The two must agree. */
 function verified(
   text: string,
@@ -81,7 +84,7 @@ function verified(
     const document = parseDocument(text, { keepSourceTokens: true });
     const expected = new Document(document.toJS(), { aliasDuplicateObjects: false });
     const edited = edit(document, expected);
-    if (isDeepStrictEqual(parse(edited), expected.toJS())) return edited;
+    if (sorted(parse(edited)) === sorted(expected.toJS())) return edited;
   } catch (error) {
     cause = error;
   }

@@ -20,6 +20,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/init/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
   'broker/cli/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
+  'broker/cli/onboarding/jwt-identity.ts': /^--raw$/,
   'broker/cli/init/systemd.ts': /^--now$/,
   // pkcs11-tool.
   'broker/keys/existing-object.ts': /^--set-id$/,

@@ -60,7 +60,7 @@ describe('the import graph', () => {
       'broker/client/agent/pkcs11/current-files.ts',
       'broker/client/agent/run-services.ts',
       // The SDK runs the user's evidence command and tpm2-tools, likewise.
-      'broker/client/identity/hardware.ts',
+      'broker/client/identity/command.ts',
       'broker/client/identity/tpm2-tools.ts',
       // Asks git for `lastmile version`, never in a broker.
       'broker/common/telemetry/version.ts',

@@ -37,7 +37,7 @@ export const VERBS: readonly Verb[] = verbsOf(await program());
 export const OPTIONS: ReadonlySet<string> = new Set([
   '--help',
   '--version',
-  ...VERBS.flatMap(({ command }) => command.options.map(({ long }) => long ?? '')),
+  ...VERBS.flatMap(({ command }) => command.options.flatMap(({ flags }) => flags.match(/--[\w-]+/g) ?? [])),
 ]);
 
 /** Words as a shell makes them of plain words and quoted ones, up to where the output goes. */

@@ -17,7 +17,7 @@ export const peopleCaSchema = z
   })
   .optional()
   .describe(
-    'The CA of `lastmile login`, which only the control listener accepts. See [single sign-on](../guides/single-sign-on.md).',
+    'The CA of the `login` command, which only the control listener accepts. See [single sign-on](../guides/single-sign-on.md).',
   );
 
 export function checkPeopleCa(document: ConfigDocument, findings: Findings): void {

@@ -34,7 +34,6 @@ import { openClusterStatus, openFreezes, recordReplicaVersionInEntries } from '.
 import { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
-import { FirstLogKey } from '../first-log-key.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
 import { IssuerReloader } from '../reload/issuer-reloader.ts';
 import { StaleFileDetector } from '../reload/stale-files.ts';
@@ -49,6 +48,7 @@ import { openAnomalyMonitor } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
 import { openAttestation } from './attestation.ts';
 import { type Core, createCore } from './core.ts';
+import { FirstLogKey } from './first-log-key.ts';
 import { createSelfTestedKeys, keysOnTokens } from './keys-on-tokens.ts';
 import { openMetrics } from './metrics.ts';
 import { requireState } from './missing-data.ts';

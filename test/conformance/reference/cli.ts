@@ -15,7 +15,7 @@ const optionRow = (command: Command, option: Option) => [
 
 export function cliPage(): string {
   const verbs = VERBS.filter(({ path, command }) => path.split(' ').at(-1) === command.name());
-  const connected = withConnection(new Command(), { env: {} });
+  const connected = withConnection(new Command(), { env: {}, cwd: '/' });
   const common = new Set(optionsOf(connected).map(idOf));
   const section = (verb: Verb) => {
     const { path, command } = verb;

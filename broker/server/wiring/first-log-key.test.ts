@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest';
-import { KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
-import { Failure } from '../common/errors/failure.ts';
-import { KeyRows } from '../state/tables/key-rows.ts';
+import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
 import { FirstLogKey } from './first-log-key.ts';
 
 const KEY = 'lastmile/log';

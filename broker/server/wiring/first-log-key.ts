@@ -1,20 +1,20 @@
 /** Creates the log key of a new broker under `audit.create_key`. Replacing a log key is always an operator's decision. */
 
-import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
-import { isGeneratedLabel } from '../../hsm-adapters/profiles/identifiers.ts';
-import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
-import { auditedBrokerChange } from '../audit/entry/audited-change.ts';
-import type { Sequencer } from '../audit/sequencer.ts';
-import { commandName, lastmile } from '../common/command-hint.ts';
-import { asFailure } from '../common/errors/failure.ts';
-import type { Log } from '../common/telemetry/log.ts';
-import { messageOf } from '../common/unknown.ts';
-import type { KeyAdministration } from '../keys/key-administration.ts';
-import { everyObject, type KeyCatalog, settingsOf } from '../keys/key-catalog.ts';
-import { verifierKeyOf } from '../keys/log-key/log-signers.ts';
-import type { LastmileConfig } from './config/config.ts';
-import type { PolicyHolder } from './policy/policy-holder.ts';
-import { RESTORE_ENTRY } from './recovery/restored.ts';
+import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { isGeneratedLabel } from '../../../hsm-adapters/profiles/identifiers.ts';
+import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
+import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
+import { asFailure } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
+import type { KeyAdministration } from '../../keys/key-administration.ts';
+import { everyObject, type KeyCatalog, settingsOf } from '../../keys/key-catalog.ts';
+import { verifierKeyOf } from '../../keys/log-key/log-signers.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import type { PolicyHolder } from '../policy/policy-holder.ts';
+import { RESTORE_ENTRY } from '../recovery/restored.ts';
 
 interface FirstLogKeyOptions {
   readonly configuration: { readonly current: LastmileConfig };
