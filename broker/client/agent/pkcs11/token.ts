@@ -30,7 +30,7 @@ interface Entry {
 export class Token {
   readonly #agent: Agent;
   readonly #folder: string | undefined;
-  readonly #current: CurrentFiles | undefined;
+  #current: CurrentFiles | undefined;
   /** Handles are shared by all connections, so they survive a fork. They never expire: the broker decides each use. */
   readonly #handles = new Map<string, number>();
   readonly #objects = new Map<number, TokenObject>();
@@ -94,6 +94,8 @@ export class Token {
 
   close(): void {
     clearInterval(this.#timer);
+    // A poll in flight must not switch or reload the application: the next agent may already have done so.
+    this.#current = undefined;
   }
 
   async #loadForSearch(): Promise<void> {
