@@ -107,7 +107,7 @@ describe('links between documents', () => {
       expect(paths.filter((path) => !sources.some((source) => `/${source}`.endsWith(`/${path}`)))).toEqual(
         [],
       );
-      const methods = names.flatMap((name) => [...name.matchAll(/^([A-Z]\w+)\.([a-z]\w+)$/g)]);
+      const methods = names.flatMap((name) => [...name.matchAll(/^([A-Z]+[a-z0-9]\w*)\.([a-z]\w+)$/g)]);
       const isDeclared = ([, owner, method]: RegExpExecArray) =>
         sources.some((source) =>
           new RegExp(
