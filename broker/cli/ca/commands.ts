@@ -5,7 +5,7 @@ import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { collect, positiveInteger } from '../input/arguments.ts';
-import { readInput, writeOutput } from '../input/files.ts';
+import { readInput } from '../input/files.ts';
 import { tasks } from '../local/tasks.ts';
 import { jsonOption, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -39,11 +39,13 @@ export function addCa(program: Command, context: CliContext): void {
     if (file !== undefined && existsSync(resolve(context.cwd, file)))
       throw new CliError(EXIT.usage, `${file} already exists: choose another --out`);
   };
-  const save = async (flags: Flags, pem: string, key?: string): Promise<void> => {
-    await writeOutput(context, flags.out, [Buffer.from(pem)]);
+  const save = async (flags: Flags, pem: string, key?: string, keyPem?: string): Promise<void> => {
+    if (flags.out === '-') return write(context.stdout, pem);
+    const { writeFiles } = await import('../init/write-files.ts');
+    const out = resolve(context.cwd, flags.out);
+    await writeFiles([...(key && keyPem ? [[resolve(context.cwd, key), keyPem] as const] : []), [out, pem]]);
     const files = { certificate: flags.out, ...(key && { key }) };
-    if (flags.out !== '-')
-      await write(context.stdout, flags.json ? json(files) : fields(Object.entries(files)));
+    await write(context.stdout, flags.json ? json(files) : fields(Object.entries(files)));
   };
 
   command(
@@ -66,8 +68,7 @@ export function addCa(program: Command, context: CliContext): void {
       [flags.out, keyFile].forEach(requireNew);
       const ca = await openCa(context, flags);
       const { certificate, key } = await ca.issue({ spiffeId, csr, dnsNames: flags.dns, days: flags.days });
-      if (key !== undefined) await writeOutput(context, keyFile, [Buffer.from(key)], 0o600);
-      await save(flags, certificate, keyFile);
+      await save(flags, certificate, keyFile, key);
     });
 
   withConnection(command('renew', '\nExample:\n  lastmile ca renew\n'), context)
@@ -91,15 +92,10 @@ export function addCa(program: Command, context: CliContext): void {
     )
     .argument('<file>', 'the output of `ca renew --export`')
     .requiredOption('--out <file>', 'new file for the renewed certificates')
+    .option('--allow-expired', 'also renew certificates that have expired')
     .addOption(jsonOption())
     .action(async (file: string, flags: Flags) => {
       requireNew(flags.out);
-      const due = await (await import('./renewal.ts')).readCertificates(context, file);
-      const ca = await openCa(context, flags);
-      const renewed = await Promise.all(due.map((old) => ca.renew(old, flags.days)));
-      for (const old of due.filter((_, i) => !renewed[i]))
-        context.warn?.(`skipping ${old.subjectAltName}: this CA did not issue it`);
-      if (!renewed.some(Boolean)) throw new CliError(EXIT.failed, 'no certificate was renewed');
-      await save(flags, renewed.join(''));
+      await save(flags, await (await import('./renewal.ts')).signExported(context, file, flags));
     });
 }

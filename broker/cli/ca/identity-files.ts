@@ -41,6 +41,22 @@ export async function identityFiles(
   return [...(key === undefined ? [] : [[paths.key, key] as const]), [paths.certificate, certificate]];
 }
 
+/** Like `identityFiles`, with a CA that must be in `bundle`. With a CSR, returns only the certificate. */
+export async function clientIdentityFiles(
+  context: CliContext,
+  flags: CaFlags,
+  bundle: string,
+  paths: Paths,
+  spiffeId: string,
+  csr?: Buffer,
+): Promise<Files> {
+  const ca = await openCa(context, flags);
+  if (!readTextSync(bundle).replace(/\s/g, '').includes(ca.certificate.replace(/\s/g, '')))
+    throw new CliError(EXIT.usage, `${bundle} does not contain this CA: select the right one with --ca-dir`);
+  if (csr) return [[paths.certificate, (await ca.issue({ spiffeId, csr })).certificate]];
+  return identityFiles(ca, paths, spiffeId);
+}
+
 /** Implements `lastmile client add` in production. Copies the connection settings from the administrator's profile. */
 export async function addOwnClient(
   context: CliContext,
@@ -57,13 +73,10 @@ export async function addOwnClient(
     JSON.parse(readTextSync(at('operator.json'))),
   );
   if (spiffeId === operator.brokerId) throw new CliError(EXIT.usage, 'the SPIFFE ID belongs to the broker');
-  const ca = await openCa(context, flags);
-  if (!readTextSync(join(directory, 'svid/svid_bundle.pem')).includes(ca.certificate))
-    throw new CliError(EXIT.usage, `${directory} does not trust this CA: check --ca-dir`);
   const paths = { certificate: at(`${name}.pem`), key: at(`${name}_key.pem`) };
   const profile = at(`${name}.json`);
   await writeFiles([
-    ...(await identityFiles(ca, paths, spiffeId)),
+    ...(await clientIdentityFiles(context, flags, join(directory, 'svid/svid_bundle.pem'), paths, spiffeId)),
     [profile, `${JSON.stringify({ ...operator, ...paths }, null, 2)}\n`],
   ]);
   return { ...paths, profile };

@@ -4,6 +4,7 @@ import { X509Certificate } from 'node:crypto';
 import { globSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
+import { hasPolicyAccess } from '../../../policy/decide/has-access.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
@@ -26,13 +27,40 @@ export interface RenewFlags extends ConnectionFlags, CaFlags {
   readonly import?: string;
 }
 
-export async function readCertificates(context: CliContext, file: string): Promise<X509Certificate[]> {
+async function readCertificates(context: CliContext, file: string): Promise<X509Certificate[]> {
   const { blocks, isCutOff } = pemCertificates([await readTextInput(context, file, 64 << 20)]);
   if (isCutOff || blocks.length === 0)
     throw new CliError(EXIT.usage, `${file} has no PEM certificates, or is cut off`);
   return blocks.map((block) =>
     parsed(`${file} has a malformed certificate`, () => new X509Certificate(block)),
   );
+}
+
+/** Implements `ca sign`. Lists the certificates before the passphrase prompt, because the broker's host chose them. */
+export async function signExported(
+  context: CliContext,
+  file: string,
+  flags: CaFlags & { readonly days?: number; readonly allowExpired?: boolean },
+): Promise<string> {
+  const due = await readCertificates(context, file);
+  await write(
+    context.stderr,
+    table(
+      ['TO RENEW', 'EXPIRES'],
+      due.map((old) => [spiffeIdIn(old), old.validToDate.toISOString()]),
+    ),
+  );
+  const expired = due.filter((old) => old.validToDate < new Date()).map(spiffeIdIn);
+  if (expired.length > 0 && !flags.allowExpired)
+    throw new CliError(EXIT.failed, `${file} has expired certificates: ${expired.join(', ')}`, {
+      advice: 'if their holders should regain access, add --allow-expired',
+    });
+  const ca = await openCa(context, flags);
+  const renewed = await Promise.all(due.map((old) => ca.renew(old, flags.days)));
+  for (const old of due.filter((_, i) => !renewed[i]))
+    context.warn?.(`skipping ${old.subjectAltName}: this CA did not issue it`);
+  if (!renewed.some(Boolean)) throw new CliError(EXIT.failed, 'no certificate was renewed');
+  return renewed.join('');
 }
 
 /** Keeps every key and replaces each certificate atomically, so that no reader sees a mismatched pair. */
@@ -122,6 +150,8 @@ function instanceCertificates(
   return found;
 }
 
+/** The failures that a stopped broker or an expired certificate causes. Any other failure stops the renewal. */
+const CANNOT_ASK = ['BROKER_UNREACHABLE', 'BROKER_UNTRUSTED', 'SVID_EXPIRED'];
 const UNCHECKED = 'the broker must confirm its access';
 
 /** Asks the broker who still has access. Renewal changes a certificate's fingerprint, so it would evade a freeze. */
@@ -133,7 +163,9 @@ async function eligibility(
   const answer = await withControlClient(context, flags, async (client) => ({
     ...(await client.admin('GetPolicy', {})),
     ...(await client.admin('ListFreezes', {})),
-  })).catch((error: unknown) => (error instanceof LastmileError ? error : Promise.reject(error)));
+  })).catch((error: unknown) =>
+    error instanceof LastmileError && CANNOT_ASK.includes(error.reason) ? error : Promise.reject(error),
+  );
   if (answer instanceof LastmileError)
     return {
       failure: answer.message,
@@ -151,13 +183,7 @@ async function eligibility(
         : suspectsIn('credential', certificate.raw).flatMap(({ name, aliases = [] }) => [name, ...aliases]);
       if (answer.freezes.some(({ subject }) => subject === spiffeId || digests.includes(subject)))
         return 'it is frozen';
-      const role = policy.decideMethod({ spiffeId, method: 'Admin.Status' });
-      const hasAccess =
-        administrators.includes(spiffeId) ||
-        role.effect === 'allow' ||
-        role.isMember ||
-        loaded.approvers.some((approver) => approver.spiffeId === spiffeId) ||
-        policy.ownRules(spiffeId, { now: 0, clockDoubtMs: 0, evidence: [] }).length > 0;
+      const hasAccess = administrators.includes(spiffeId) || hasPolicyAccess(policy, spiffeId, Date.now());
       return hasAccess ? undefined : 'the policy gives it no access';
     },
   };

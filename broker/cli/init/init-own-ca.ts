@@ -1,6 +1,8 @@
 /** Implements `lastmile init --production --own-ca`: tests the token, then writes the certificates and configuration. */
 
+import { spawnSync } from 'node:child_process';
 import { existsSync, realpathSync } from 'node:fs';
+import { copyFile, mkdir, open, rename } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { parse } from 'yaml';
@@ -11,7 +13,7 @@ import {
   missingFilesOf,
 } from '../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { readBytesSync } from '../../common/text/read-file.ts';
+import { syncDirectory } from '../../common/fs/replace-file.ts';
 import { MANIFEST } from '../../server/backup/manifest.ts';
 import { type LastmileConfig, loadConfig } from '../../server/config/config.ts';
 import { BROKER_DNS_NAME } from '../../server/dev/demo-identities.ts';
@@ -76,18 +78,34 @@ export async function initWithOwnCa(
   const { texts } = plan;
   requireOutsideBroker([keyFile], plan);
   const ca = await openCa(context, flags, texts.trustDomain, passphrase);
-  await writeFiles([
+  const files = missingFiles([
     [texts.trustBundle, ca.certificate],
     ...(await identityFiles(ca, texts, texts.brokerId, [BROKER_DNS_NAME])),
     ...(await identityFiles(ca, administratorFiles(directory), texts.administrator)),
-    ...(pinCopy === undefined ? [] : [[pinCopy, readBytesSync(pinFile).toString()] as const]),
     ...plan.files,
     [file, plan.yaml],
   ]);
+  if (pinCopy !== undefined) await copyPin(pinFile, pinCopy);
+  await writeFiles(files);
   return `The token works, with the HSM profile ${texts.token.profile}.
 Wrote the configuration, the policy and the certificates of the broker and the administrator in ${directory}.
 ${pinCopy === undefined ? '' : `Copied the PIN to ${pinCopy}. The broker does not need ${pinFile}.\n`}
 ${nextSteps(context, flags, plan)}`;
+}
+
+/** Keeps the PIN out of this process's memory. Accepts the copy of an interrupted run. */
+async function copyPin(from: string, to: string): Promise<void> {
+  if (existsSync(to)) {
+    if (spawnSync('/usr/bin/cmp', ['-s', from, to]).status !== 0) throw nameTaken(to);
+    return;
+  }
+  await mkdir(dirname(to), { recursive: true, mode: 0o700 });
+  await copyFile(from, `${to}.new`);
+  await using copy = await open(`${to}.new`);
+  await copy.chmod(0o600);
+  await copy.sync();
+  await rename(`${to}.new`, to);
+  await syncDirectory(dirname(to));
 }
 
 /** The settings that a repeated run must agree with. */

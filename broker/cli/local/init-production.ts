@@ -3,7 +3,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { type Command, Option } from 'commander';
-import { PRODUCTION_INSTANCE } from '../../client/default-instance.ts';
+import { developmentInstance, PRODUCTION_INSTANCE } from '../../client/default-instance.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type CaFlags, withCaOptions } from '../ca/own-ca.ts';
 import type { ProductionOptions, TokenAdvice } from '../init/init-production.ts';
@@ -210,4 +210,13 @@ export async function initProduction(
     ? await tasks.initOwnCa(context, flags, options, asGiven.getOptionValueSource('profile') === 'cli')
     : await tasks.initProduction(options);
   await write(context.stdout, flags.json === true ? json({ directory, steps }) : steps);
+  if (lacksCredentials && flags.pinFile === undefined)
+    context.warn?.(
+      `this machine has no systemd-creds, so the broker will read the PIN from ${options.pinFile}; for an encrypted credential, use --for systemd`,
+    );
+  const other = at(developmentInstance(context.env));
+  if (other !== directory && existsSync(other))
+    context.warn?.(
+      `commands run here use the instance ${other} by default: keep the printed --instance and --config options, or set LASTMILE_INSTANCE to ${directory}`,
+    );
 }

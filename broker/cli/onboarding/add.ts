@@ -7,7 +7,7 @@ import { type KeyPurpose, purposeOf } from '../../../hsm-adapters/algorithms.ts'
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import { isKeyName, isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { FACTS_TYPE, OPERATIONS, type Operation, PURPOSE_OF } from '../../../policy/operations.ts';
-import { matchesPattern } from '../../../policy/rule/pattern.ts';
+import { matchesPattern, patternsOverlap } from '../../../policy/rule/pattern.ts';
 import { formatYaml, setYamlValue } from '../../../policy/source/edit.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { lastmile, lastmileLine } from '../../common/command-hint.ts';
@@ -19,11 +19,11 @@ import { fields, json, write } from '../shared/output.ts';
 import { findProfile, planClientFiles, profileIdentity } from './client-files.ts';
 import type { AddFlags } from './flags.ts';
 import {
+  applyConfig,
   type CallerTerms,
   type Instance,
   openInstance,
   planPolicy,
-  replaceUnchanged,
   rulePrefix,
 } from './instance.ts';
 import { planJwtIdentity } from './jwt-identity.ts';
@@ -58,6 +58,15 @@ export async function addWorkload(
   const spiffeId = workloads[0]!;
   const kept = old?.operations ?? [];
   const added = [...new Set(flags.allow)].filter((one) => !kept.includes(one));
+  const ids = old?.workloads ?? workloads;
+  if (
+    added.length > 0 &&
+    ((old?.keys?.length ?? 1) > 1 || ids.some((one) => one !== spiffeId || one.includes('*')))
+  )
+    throw new CliError(
+      EXIT.failed,
+      `a rule of ${name} now covers other keys or workloads too: edit the policy by hand`,
+    );
   const operations = [...kept, ...added];
   const rule = old ? { ...old, operations } : { id, workloads, keys: [key], operations, ...terms };
   const at = ['rules', old ? rules.indexOf(old) : rules.length];
@@ -69,6 +78,24 @@ export async function addWorkload(
         )
       : setYamlValue(text, at, rule),
   );
+  // A generated rule pins every claim, even if workloads share an ID.
+  const wider = change.loaded.rules.find(
+    (one) =>
+      one.effect === 'allow' &&
+      one.workloads.some(
+        (pattern) =>
+          !(pattern.exact && one.id.startsWith('workload.')) &&
+          jwt?.admitted.some((newIds) => patternsOverlap(pattern, newIds)),
+      ),
+  );
+  if (wider)
+    throw new CliError(
+      EXIT.failed,
+      `adding ${name} admits ${jwt?.admitted.map(({ text }) => text).join(', ')}, to which the rule ${wider.id} would grant access too`,
+      {
+        advice: `narrow that rule; or, if you intend this, set these in ${config.file} and reload it first: ${jwt?.changes.join('; ')}`,
+      },
+    );
   const newKey = await planKey(client, flags, purpose, change.loaded, added);
   const files = await planClientFiles(
     context,
@@ -124,15 +151,7 @@ export async function addWorkload(
         advice: `${manual}\nThen repeat this command.`,
       });
     context.warn?.(`before ${name} can connect, ${manual}`);
-  } else if (jwt && configChanges.length > 0) {
-    await replaceUnchanged(config.file, instance.configBytes, jwt.content);
-    await client.admin('ReloadConfiguration', {}).catch(async (error) => {
-      // A rejected file would block every later reload.
-      if (error.reason === 'REQUEST_INVALID')
-        await replaceUnchanged(config.file, jwt.content, instance.configBytes);
-      throw error;
-    });
-  }
+  } else if (jwt && configChanges.length > 0) await applyConfig(instance, jwt.active, jwt.content);
   const proposal = await change.apply(`allow the workload ${name} to use ${key}`);
   const next = `Done. To check it, run this as the workload: ${lastmileLine`keys mine --as ${name} --instance ${flags.instance}`}\n`;
   await write(

@@ -1,14 +1,13 @@
 /** Plans a workload's client profile and certificate. Existing files are never replaced. */
 
-import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir, rename } from 'node:fs/promises';
-import { dirname, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { createFileAtomically, replaceFile } from '../../common/fs/replace-file.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
 import { addClientTo, withinInstance } from '../../server/dev/client-files.ts';
-import { openCa, parsed } from '../ca/own-ca.ts';
+import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/identity-files.ts';
+import { parsed } from '../ca/own-ca.ts';
+import { type Files, writeFiles } from '../init/write-files.ts';
 import { derItems } from '../input/der-items.ts';
 import { readFileBytes } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -24,8 +23,6 @@ interface ClientFiles {
 }
 
 const clientFile = ({ config }: Instance, name: string): string => join(config.directory, 'client', name);
-const readCertificate = (file: string): X509Certificate =>
-  parsed(`${file} is not a PEM certificate`, () => new X509Certificate(readTextSync(file)));
 
 export function findProfile(instance: Instance, name: string): Profile | undefined {
   const file = clientFile(instance, `${name}.json`);
@@ -39,7 +36,7 @@ export function profileIdentity(instance: Instance, name: string): string | unde
   const profile = findProfile(instance, name);
   const file = profile ? profile.certificate : clientFile(instance, `${name}.pem`);
   if (file === undefined || !existsSync(file)) return profile && (profile.spiffeId ?? '');
-  return /(?:^|, )URI:(spiffe:[\w./-]+)(?:,|$)/.exec(readCertificate(file).subjectAltName ?? '')?.[1] ?? '';
+  return spiffeIdIn(readCertificate(file));
 }
 
 /** @param external the profile's identity fields, if the workload needs no certificate */
@@ -60,11 +57,28 @@ export async function planClientFiles(
   const brokerId = flags.brokerId ?? requireProfileField(operator, 'brokerId');
   if (spiffeId === brokerId) throw new CliError(EXIT.usage, `${spiffeId} is the broker's own identity`);
   const certificate = existing?.certificate ?? clientFile(instance, `${name}.pem`);
-  const key = clientFile(instance, `${name}_key.pem`);
+  const key = existing?.key ?? clientFile(instance, `${name}_key.pem`);
   const csr = flags.csr === undefined ? undefined : await readFileBytes(context, flags.csr, 65_536);
-  if (csr && (existing || existsSync(certificate)) && !certifies(certificate, csr))
+  if (csr && ((existing && !existing.certificate) || existsSync(certificate)) && !certifies(certificate, csr))
     throw new CliError(EXIT.failed, `${name} already has a credential for another key: choose another name`);
-  if (existing) return { profile, certificate: existing.certificate, create: async () => undefined };
+  const trustBundle = (): string =>
+    resolve(context.cwd, flags.trustBundle ?? requireProfileField(operator, 'trustBundle'));
+  const needsCertificate = (existing ? existing.certificate : !external) && !existsSync(certificate);
+  const create = async (...others: Files): Promise<void> =>
+    writeFiles([
+      ...(needsCertificate
+        ? await clientIdentityFiles(context, flags, trustBundle(), { certificate, key }, spiffeId, csr)
+        : []),
+      ...others,
+    ]);
+  if (existing) {
+    if (flags.target !== undefined && flags.target !== String(existing.target))
+      throw new CliError(EXIT.failed, `${profile} has another target: edit it there, or omit --target`);
+    // An interrupted run leaves no profile, so this key may belong to a frozen certificate.
+    if (needsCertificate && !csr && existsSync(key))
+      throw new CliError(EXIT.failed, `${key} has no certificate: move it, or give its CSR with --csr`);
+    return { profile, certificate: existing.certificate, create };
+  }
   if (
     instance.config.profile === 'development' &&
     !(external ?? csr ?? flags.caDir ?? flags.target ?? existsSync(certificate))
@@ -76,9 +90,11 @@ export async function planClientFiles(
     };
 
   const target = flags.target ?? requireProfileField(operator, 'target', 'give it with --target');
-  const bundle = flags.spiffeId
-    ? ''
-    : resolve(context.cwd, flags.trustBundle ?? requireProfileField(operator, 'trustBundle'));
+  if ((external ?? csr) && !flags.target && /^(127\.|localhost:|\[::1\])/.test(String(target)))
+    context.warn?.(
+      `${target} works only on this host: give --target HOST:PORT, or edit \`target\` in ${profile}`,
+    );
+  const bundle = flags.spiffeId ? '' : trustBundle();
   const content = json({
     target,
     brokerId,
@@ -90,33 +106,11 @@ export async function planClientFiles(
       key: withinInstance(directory, key),
     }),
   });
-  // The certificate is staged before its key is written, so a repeated run can complete the pair.
-  const staged = `${certificate}.new`;
-  const issue = async (): Promise<void> => {
-    const ca = await openCa(context, flags);
-    if (!readTextSync(bundle).replace(/\s/g, '').includes(ca.certificate.replace(/\s/g, '')))
-      throw new CliError(
-        EXIT.failed,
-        `${bundle} does not contain this CA: select the right one with --ca-dir`,
-      );
-    const issued = await ca.issue({ spiffeId, csr });
-    await replaceFile(staged, issued.certificate);
-    if (issued.key) await createFileAtomically(key, issued.key);
+  return {
+    profile,
+    certificate: external ? undefined : certificate,
+    create: () => create([profile, content]),
   };
-  const create = async (): Promise<void> => {
-    await mkdir(dirname(profile), { recursive: true, mode: 0o700 });
-    if (!external && !existsSync(certificate)) {
-      if (csr || !existsSync(key)) await issue();
-      if (
-        !csr &&
-        !(existsSync(staged) && readCertificate(staged).checkPrivateKey(createPrivateKey(readTextSync(key))))
-      )
-        throw new CliError(EXIT.failed, `${key} has no certificate: move it, or give its CSR with --csr`);
-      await rename(staged, certificate);
-    }
-    await createFileAtomically(profile, content);
-  };
-  return { profile, certificate: external ? undefined : certificate, create };
 }
 
 function certifies(certificate: string, csr: Buffer): boolean {

@@ -1,10 +1,12 @@
 /** Reads the instance that `workload add` and `workload remove` change, and applies or proposes their policy. */
 
+import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import { readPolicyText } from '../../../policy/load/policy-text.ts';
 import { joinPolicy, splitPolicy } from '../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../client/control-client.ts';
+import type { LastmileError } from '../../client/transport/errors.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { replaceFile } from '../../common/fs/replace-file.ts';
@@ -74,9 +76,13 @@ export async function planPolicy(
   const edited = Buffer.from(edit(Buffer.from(platform).toString()));
   const content = edited.equals(platform) ? policy : Buffer.from(joinPolicy({ platform: edited, files }));
   const { loaded } = loadedPolicy(content, { file, administrators, trustDomain });
-  if (content === policy) return { content, loaded, apply: async () => undefined };
   if (mustPropose)
-    return { content, loaded, apply: (reason) => client.admin('ProposePolicy', { content, reason }) };
+    return {
+      content,
+      loaded,
+      apply: async (reason) =>
+        content === policy ? undefined : client.admin('ProposePolicy', { content, reason }),
+    };
   const current = await readPolicyFile(file);
   // An interrupted run may have written the file already.
   if (!current.equals(policy) && !current.equals(content))
@@ -84,8 +90,10 @@ export async function planPolicy(
       advice: `apply them with ${lastmile`policy reload`}, or discard them with ${lastmile`policy show --out ${file}`}`,
     });
   const apply = async (): Promise<undefined> => {
+    if (content === policy) return;
     await replaceUnchanged(file, current, content);
-    if ((await client.admin('ReloadPolicy', {})).policyHash !== policyHash(content))
+    const reloaded = await client.admin('ReloadPolicy', {}).catch(restoring(file, content, policy));
+    if (reloaded.policyHash !== policyHash(content))
       throw new CliError(EXIT.failed, `${file} was updated, but the broker loaded a different policy`, {
         advice: 'if the broker reads a copy, such as a ConfigMap, deploy the file; then repeat this command',
       });
@@ -93,7 +101,29 @@ export async function planPolicy(
   return { content, loaded, apply };
 }
 
-export async function replaceUnchanged(file: string, expected: Buffer, content: Buffer): Promise<void> {
+/** Holds the active configuration until the reload, so that a repeated run can recognise its own edit. */
+export const previousConfigFile = (file: string): string => `${file}.before-workload-add`;
+
+export async function applyConfig(
+  { client, config: { file }, configBytes }: Instance,
+  active: Buffer,
+  content: Buffer,
+): Promise<void> {
+  await replaceFile(previousConfigFile(file), active);
+  await replaceUnchanged(file, configBytes, content);
+  await client.admin('ReloadConfiguration', {}).catch(restoring(file, content, active));
+  await rm(previousConfigFile(file), { force: true });
+}
+
+/** Undoes a rejected edit, which a later reload would activate or fail on. Keeps an edit that may be active. */
+function restoring(file: string, content: Buffer, active: Buffer): (error: LastmileError) => Promise<never> {
+  return async (error) => {
+    if (error.performed === 'no') await replaceUnchanged(file, content, active);
+    throw error;
+  };
+}
+
+async function replaceUnchanged(file: string, expected: Buffer, content: Buffer): Promise<void> {
   if (!(await replaceFile(file, content, { expected })))
     throw new CliError(EXIT.failed, `${file} changed while this command ran: repeat the command`);
 }

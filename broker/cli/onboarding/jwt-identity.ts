@@ -1,17 +1,20 @@
 /** Plans a Kubernetes, GitHub or GitLab identity: its issuer in lastmile.yaml, its rule terms and its evidence. */
 
+import { existsSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { type Pattern, parseSpiffeIdPattern } from '../../../policy/rule/pattern.ts';
 import { setYamlValue, type YamlPath } from '../../../policy/source/edit.ts';
 import { splitPolicy } from '../../../policy/tenants/parts.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { readBytesSync } from '../../common/text/read-file.ts';
 import { fillTemplate } from '../../identity/oidc/id-template.ts';
 import { PRESETS } from '../../identity/oidc/issuer.ts';
 import { loadConfig, parseConfig } from '../../server/config/config.ts';
 import type { CliContext } from '../shared/context.ts';
 import { member } from '../workload/suggested-rule.ts';
 import type { AddFlags } from './flags.ts';
-import type { CallerTerms, Instance } from './instance.ts';
+import { type CallerTerms, type Instance, previousConfigFile } from './instance.ts';
 
 /** `claims` identify the owner and the workload. */
 const PLATFORMS = {
@@ -31,6 +34,10 @@ interface JwtIdentity {
   /** The settings that lastmile.yaml lacks, and its content with them. */
   readonly changes: readonly string[];
   readonly content: Buffer;
+  /** The content of lastmile.yaml without the changes. */
+  readonly active: Buffer;
+  /** The IDs that can authenticate only after the changes. */
+  readonly admitted: readonly Pattern[];
 }
 
 /** Returns undefined if the flags select no such identity. */
@@ -42,12 +49,22 @@ export async function planJwtIdentity(
 ): Promise<JwtIdentity | undefined> {
   const type = (Object.keys(PLATFORMS) as Platform[]).find((one) => flags[one] !== undefined);
   if (type === undefined) return undefined;
-  const { file, attestation } = config;
+  const { file } = config;
   const claims = claimsOf(type, flags);
-  if ((await client.admin('DiffConfiguration', { file, content: configBytes })).changes.length > 0)
-    throw new CliError(EXIT.failed, `${file} has edits that are not active, so nothing was changed`, {
+  const isActive = async (content: Buffer): Promise<boolean> =>
+    (await client.admin('DiffConfiguration', { file, content })).changes.length === 0;
+  const notActive = new CliError(
+    EXIT.failed,
+    `${file} has edits that are not active, so nothing was changed`,
+    {
       advice: `review them with ${lastmile`config diff`}, then reload or restart the broker`,
-    });
+    },
+  );
+  const previous = previousConfigFile(file);
+  const isResumed = existsSync(previous) && !(await isActive(configBytes));
+  const active = isResumed ? readBytesSync(previous) : configBytes;
+  if (!(await isActive(active))) throw notActive;
+  const { attestation } = parseConfig(active, { file });
   const [known, another] = attestation.issuers.filter(
     (one) =>
       one.type === type && one.vouchesFor === 'workloads' && one.issuer === (flags.issuer ?? one.issuer),
@@ -65,7 +82,7 @@ export async function planJwtIdentity(
   if (known && jwksFile && jwksFile !== known.jwks.file)
     throw new CliError(EXIT.usage, `the issuer ${known.name} gets its keys elsewhere: omit --jwks-file`);
 
-  let text = Buffer.from(splitPolicy(configBytes).platform).toString();
+  let text = Buffer.from(splitPolicy(active).platform).toString();
   const changes: string[] = [];
   const set = (path: YamlPath, value: unknown): void => {
     text = setYamlValue(text, ['attestation', ...path], value);
@@ -83,10 +100,13 @@ export async function planJwtIdentity(
       ...(jwksFile && { jwks_file: jwksFile }),
       ...(type !== 'kubernetes' && { require: { [owner]: [claims.get(owner)] } }),
     });
-  for (const [claim, allowed] of Object.entries(known?.require ?? {}))
-    if (claims.has(claim) && !allowed.includes(claims.get(claim)!))
-      set(['issuers', index, 'require', claim, allowed.length], claims.get(claim));
+  const widened = Object.entries(known?.require ?? {}).filter(
+    ([claim, allowed]) => claims.has(claim) && !allowed.includes(claims.get(claim)!),
+  );
+  for (const [claim, allowed] of widened)
+    set(['issuers', index, 'require', claim, allowed.length], claims.get(claim));
   const content = Buffer.from(text);
+  if (isResumed && !content.equals(configBytes)) throw notActive;
   const edited = jwksFile ? loadConfig(file, content) : parseConfig(content, { file });
   const { audience, ...issuer } = edited.attestation.issuers[index]!;
 
@@ -97,6 +117,16 @@ export async function planJwtIdentity(
       `the issuer ${issuer.name} builds IDs from ${claim}: write the rule by hand`,
     );
   });
+  const idsWith = (claim: string): Pattern =>
+    parseSpiffeIdPattern(
+      issuer.spiffeId
+        .split('/')
+        .map((part, i) => (part.replaceAll(`{${claim}}`, '').includes('{') ? '*' : spiffeId.split('/')[i]))
+        .join('/'),
+    );
+  const admitted = known
+    ? widened.map(([claim]) => idsWith(claim))
+    : [idsWith(type === 'kubernetes' ? '' : owner)];
   // A custom ID template may omit a claim, and several workloads then share the ID.
   const pins = [...claims].filter(([claim]) => !issuer.spiffeId.includes(`{${claim}}`));
   const when = [...pins.map(([claim, value]) => test(claim, value)), ...refTests(type, flags.ref)]
@@ -114,7 +144,7 @@ export async function planJwtIdentity(
   const profile = isBound
     ? { evidence: { ...source, audience }, proof: 'always' }
     : { evidence: source, key: `${name}.key` };
-  return { terms, profile, audience, changes, content };
+  return { terms, profile, audience, changes, content, active, admitted };
 }
 
 function claimsOf(type: Platform, flags: AddFlags): ReadonlyMap<string, string> {

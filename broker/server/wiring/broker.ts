@@ -1,6 +1,7 @@
 /** Assembles the broker. This folder and main.ts are the composition root, which alone depends on every module. */
 
 import { mkdir } from 'node:fs/promises';
+import { hasPolicyAccess } from '../../../policy/decide/has-access.ts';
 import { KeyUse } from '../../api/workload/key-use.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import { systemClock } from '../../audit/write/clock.ts';
@@ -313,9 +314,7 @@ export async function openCore(
   const hasAccess = (spiffeId: string): boolean => {
     if (configuration.current.administrators.includes(spiffeId)) return true;
     if (freezes.isFrozen('workload', spiffeId)) return false;
-    const { effect, isMember } = policy.current.decideMethod({ spiffeId, method: 'Admin.GetStatus' });
-    const rules = policy.current.ownRules(spiffeId, { evidence: [], now: clock.now(), clockDoubtMs: 0 });
-    return effect === 'allow' || isMember === true || rules.length > 0;
+    return hasPolicyAccess(policy.current, spiffeId, clock.now());
   };
   const clientCertificates = opened.use(
     await ClientCertificates.open({ directory: config.state, hasAccess, now: Date.now, log }),

@@ -112,9 +112,19 @@ describe.runIf(process.getuid?.() === 0)('a production broker with its own CA', 
   it('renews an administrator’s expired certificate without a broker', async () => {
     const past = vi.spyOn(Date, 'now').mockReturnValue(Date.now() - 100 * 86_400_000);
     await run(`ca issue ${ADMINISTRATOR} --out operator.pem`).finally(() => past.mockRestore());
+    sh('cp operator.pem expired.pem');
     for (const name of ['operator.pem', 'operator_key.pem'])
       renameSync(join(cwd, name), at(`client/${name}`));
     expect(await renew()).toEqual({ broker: 'renewed', alice: 'renewed' });
+  });
+
+  it('signs an expired certificate only on request, and lists it', async () => {
+    const sign = 'ca sign expired.pem --out revived.pem';
+    expect(await attempt(sign)).toMatchObject({ code: 1, err: expect.stringContaining('--allow-expired') });
+    expect(await attempt(`${sign} --allow-expired`)).toMatchObject({
+      code: 0,
+      err: expect.stringContaining(ADMINISTRATOR),
+    });
   });
 
   it('prints commands that lead to a signature', async () => {
@@ -146,6 +156,12 @@ describe.runIf(process.getuid?.() === 0)('a production broker with its own CA', 
       foreign: 'this CA did not issue it',
     });
     expect(read('client/gone.pem')).toBe(gone);
+  });
+
+  it('renews nothing if the broker refuses the caller', async () => {
+    const before = read('svid/svid.pem');
+    expect((await attempt('ca renew --as bob')).err).toContain('POLICY_DENIED');
+    expect(read('svid/svid.pem')).toBe(before);
   });
 
   it('renews and issues after the CA has left the host', async () => {

@@ -1,9 +1,12 @@
 import { execFileSync } from 'node:child_process';
-import { appendFileSync, existsSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'vitest';
+import { parse } from 'yaml';
 import { openCa } from '../../../broker/cli/ca/own-ca.ts';
 import type { CliContext } from '../../../broker/cli/shared/context.ts';
+import { ControlClient } from '../../../broker/client/control-client.ts';
+import { setYamlValue } from '../../../policy/source/edit.ts';
 import { startGitHubRunner } from '../../fakes/github-runner.ts';
 import { FakeIssuer } from '../../fakes/issuers.ts';
 import { typeIn } from '../../fakes/terminal.ts';
@@ -35,6 +38,19 @@ async function refuse(line: string, message: string, env = {}) {
   expect([read('policy.yaml'), read('lastmile.yaml')]).toEqual(before);
 }
 
+const appending = (list: string, item: object) => (text: string) =>
+  setYamlValue(text, [list, parse(text)[list].length], item);
+
+async function editPolicyForTest(edit: (text: string) => string) {
+  const activate = async (text: string) => {
+    save('policy.yaml', text);
+    await succeed('policy reload');
+  };
+  const before = read('policy.yaml');
+  onTestFinished(() => activate(before));
+  await activate(edit(before));
+}
+
 beforeAll(async () => {
   treasury = await startTreasury(async (directory) => {
     cwd = directory;
@@ -62,10 +78,12 @@ describe('a certificate identity', () => {
       ['policy.yaml', 'client/orders.pem', 'client/orders_key.pem', 'client/orders.json'].map(read);
     const first = files();
     await succeed(add);
-    rmSync(join(cwd, 'client/orders.json'));
-    renameSync(join(cwd, 'client/orders.pem'), join(cwd, 'client/orders.pem.new'));
-    await succeed(add);
     expect(files()).toEqual(first);
+    rmSync(join(cwd, 'client/orders.pem'));
+    await refuse(add, 'has no certificate');
+    rmSync(join(cwd, 'client/orders.json'));
+    await succeed(add);
+    expect(files()).toEqual(first.with(1, expect.any(String)));
     await succeed('sign orders/jwt --as orders');
   });
 
@@ -82,6 +100,7 @@ describe('a certificate identity', () => {
     ['a:$(b) --key a/b --allow sign', 'Give a name'],
     ['operator --key a/b --allow sign', 'Give a name'],
     ['a --key orders/* --allow sign', '--key needs one name'],
+    ['orders --key orders/jwt --allow sign --target 127.0.0.1:1', 'has another target'],
     ['a --key a/b --allow sign,mac', 'one purpose'],
     ['a --key a/b --allow sign-certificate', 'write the rule yourself'],
     ['a --key orders/jwt --allow mac', 'needs an active mac key'],
@@ -97,6 +116,30 @@ describe('a certificate identity', () => {
   it('refuses a CA that the instance does not trust', async () => {
     await createCa('other');
     await refuse(`workload add a --key a/b --allow sign ${CA} --ca-dir other`, 'does not contain this CA');
+  });
+
+  it.each([['keys', 'orders/other'], ['workloads', 'spiffe://example.org/other']])('adds no operation to a rule with further %s', async (list, item) => {
+await editPolicyForTest((text) => setYamlValue(text, ['rules', parse(text).rules.length - 1, list, 1], item));
+await refuse('workload add orders --key orders/data --allow decrypt', 'other keys or workloads');
+});
+
+  it('restores the policy file if the reload is rejected', async () => {
+    const id = 'spiffe://example.org/human/viewer';
+    await succeed(`client add viewer --spiffe-id ${id}`);
+    await editPolicyForTest(
+      appending('roles', {
+        id: 'viewer',
+        members: [id],
+        allow: { methods: ['Admin.GetPolicy', 'Admin.ListKeyVersions'] },
+      }),
+    );
+    await refuse('workload add orders --key orders/data --allow decrypt --as viewer', 'ReloadPolicy');
+  });
+
+  it('replaces a deleted certificate and key', async () => {
+    for (const file of ['orders.pem', 'orders_key.pem']) rmSync(join(cwd, 'client', file));
+    await succeed(add);
+    await succeed('sign orders/jwt --as orders');
   });
 
   it('leaves unapplied edits alone', async () => {
@@ -161,6 +204,41 @@ describe('a JWT identity', () => {
     await refuse('workload add github --key releases/app --allow sign', 'repeat its identity options');
   });
 
+  it('admits no owner whose repositories an existing rule would cover', async () => {
+    await editPolicyForTest(
+      appending('rules', {
+        id: 'all-ci',
+        workloads: ['spiffe://example.org/github/**'],
+        keys: ['orders/jwt'],
+        operations: ['sign'],
+      }),
+    );
+    await refuse(
+      'workload add b --key orders/jwt --allow sign --github b/c --owner-id 5 --repository-id 6',
+      'all-ci',
+    );
+  });
+
+  it('resumes before the configuration reload, unless the file has other edits', async () => {
+    const line = 'workload add c --key orders/jwt --allow sign --github c/d --owner-id 3 --repository-id 4';
+    const { admin } = ControlClient.prototype;
+    const interrupted = vi.spyOn(ControlClient.prototype, 'admin').mockImplementation(function (
+      this: ControlClient,
+      ...call
+    ) {
+      return call[0] === 'ReloadConfiguration'
+        ? Promise.reject(new Error('killed'))
+        : admin.apply(this, call);
+    });
+    await expect(run(line).finally(() => interrupted.mockRestore())).rejects.toThrow('killed');
+    const written = read('lastmile.yaml');
+    save('lastmile.yaml', written.replace('"3"', '"3", "33"'));
+    await refuse(line, 'not active');
+    save('lastmile.yaml', written);
+    expect((await succeed(line)).err).toContain('--target');
+    expect(JSON.parse((await succeed('config diff --json')).out).changes).toEqual([]);
+  });
+
   it('admits a GitLab project', async () => {
     const issuer = await addWithIssuer('gitlab', '--gitlab acme/app --owner-id 72 --repository-id 20');
     await succeed('sign orders/jwt --as gitlab', { LASTMILE_ID_TOKEN: issuer.mint() });
@@ -199,7 +277,7 @@ describe('under governance', () => {
     const line =
       '--key orders/jwt --allow sign --github b/c --owner-id 9 --repository-id 8 --ref refs/tags/v*';
     const { out, err } = await succeed(`workload add tags ${line}`);
-    expect(err + out).toMatch(/restart the broker.*repository_owner_id\[1\]: "9".*policy activate/s);
+    expect(err + out).toMatch(/restart the broker.*repository_owner_id\[2\]: "9".*policy activate/s);
     expect(read('lastmile.yaml')).toBe(before);
     await refuse(
       `workload add own ${line} --issuer https://127.0.0.1 --jwks-file github.jwks`,
