@@ -6,12 +6,16 @@ import { type Command, Option } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { collect, positiveInteger } from '../input/arguments.ts';
 import { readInput } from '../input/files.ts';
-import { tasks } from '../local/tasks.ts';
 import { jsonOption, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { lazy } from '../shared/lazy.ts';
 import { fields, json, write } from '../shared/output.ts';
 import { type CaFlags, openCa, withCaOptions } from './own-ca.ts';
 import type { RenewFlags } from './renewal.ts';
+
+const renewInstance = lazy(async () => (await import('./renewal.ts')).renewInstance);
+const signExported = lazy(async () => (await import('./renewal.ts')).signExported);
+const writeFiles = lazy(async () => (await import('../init/write-files.ts')).writeFiles);
 
 interface Flags extends CaFlags {
   readonly out: string;
@@ -41,9 +45,13 @@ export function addCa(program: Command, context: CliContext): void {
   };
   const save = async (flags: Flags, pem: string, key?: string, keyPem?: string): Promise<void> => {
     if (flags.out === '-') return write(context.stdout, pem);
-    const { writeFiles } = await import('../init/write-files.ts');
     const out = resolve(context.cwd, flags.out);
-    await writeFiles([...(key && keyPem ? [[resolve(context.cwd, key), keyPem] as const] : []), [out, pem]]);
+    await writeFiles([
+      ...(key && keyPem ? [[resolve(context.cwd, key), keyPem] as const] : []),
+      [out, pem],
+    ]).catch((cause) => {
+      throw new CliError(EXIT.failed, `cannot write ${flags.out}: ${cause.code ?? cause.message}`, { cause });
+    });
     const files = { certificate: flags.out, ...(key && { key }) };
     await write(context.stdout, flags.json ? json(files) : fields(Object.entries(files)));
   };
@@ -84,7 +92,7 @@ export function addCa(program: Command, context: CliContext): void {
     .addOption(
       new Option('--import <file>', 'install the certificates that `ca sign` wrote').conflicts('days'),
     )
-    .action((flags: RenewFlags) => tasks.renewCertificates(context, flags));
+    .action((flags: RenewFlags) => renewInstance(context, flags));
 
   command('sign', '\nExample:\n  lastmile ca sign due.pem --out renewed.pem\n')
     .description(
@@ -96,6 +104,6 @@ export function addCa(program: Command, context: CliContext): void {
     .addOption(jsonOption())
     .action(async (file: string, flags: Flags) => {
       requireNew(flags.out);
-      await save(flags, await (await import('./renewal.ts')).signExported(context, file, flags));
+      await save(flags, await signExported(context, file, flags));
     });
 }

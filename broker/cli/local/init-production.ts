@@ -9,10 +9,13 @@ import { type CaFlags, withCaOptions } from '../ca/own-ca.ts';
 import type { ProductionOptions, TokenAdvice } from '../init/init-production.ts';
 import { collect, port, positiveInteger } from '../input/arguments.ts';
 import type { CliContext } from '../shared/context.ts';
+import { lazy } from '../shared/lazy.ts';
 import { json, write } from '../shared/output.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { parseEnvOptions } from './doctor.ts';
 import { tasks } from './tasks.ts';
+
+const initOwnCa = lazy(async () => (await import('./init-own-ca.ts')).initWithOwnCa);
 
 export interface ProductionFlags extends TokenAdvice, CaFlags {
   readonly ownCa?: boolean;
@@ -207,7 +210,7 @@ export async function initProduction(
     moduleDirectory: maybeAt(flags.moduleDirectory),
   };
   const steps = flags.ownCa
-    ? await tasks.initOwnCa(context, flags, options, asGiven.getOptionValueSource('profile') === 'cli')
+    ? await initOwnCa(context, flags, options, asGiven.getOptionValueSource('profile') === 'cli')
     : await tasks.initProduction(options);
   await write(context.stdout, flags.json === true ? json({ directory, steps }) : steps);
   if (lacksCredentials && flags.pinFile === undefined)

@@ -3,9 +3,9 @@
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
 import { withCaOptions } from '../ca/own-ca.ts';
-import { lazy } from '../local/tasks.ts';
 import { withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
+import { lazy } from '../shared/lazy.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import type { AddFlags, RemoveFlags } from './flags.ts';
 

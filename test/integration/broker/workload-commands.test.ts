@@ -118,10 +118,15 @@ describe('a certificate identity', () => {
     await refuse(`workload add a --key a/b --allow sign ${CA} --ca-dir other`, 'does not contain this CA');
   });
 
-  it.each([['keys', 'orders/other'], ['workloads', 'spiffe://example.org/other']])('adds no operation to a rule with further %s', async (list, item) => {
-await editPolicyForTest((text) => setYamlValue(text, ['rules', parse(text).rules.length - 1, list, 1], item));
-await refuse('workload add orders --key orders/data --allow decrypt', 'other keys or workloads');
-});
+  it.each([
+    ['keys', 'orders/other'],
+    ['workloads', 'spiffe://example.org/other'],
+  ])('adds no operation to a rule with further %s', async (list, item) => {
+    await editPolicyForTest((text) =>
+      setYamlValue(text, ['rules', parse(text).rules.length - 1, list, 1], item),
+    );
+    await refuse('workload add orders --key orders/data --allow decrypt', 'other keys or workloads');
+  });
 
   it('restores the policy file if the reload is rejected', async () => {
     const id = 'spiffe://example.org/human/viewer';
@@ -222,21 +227,27 @@ describe('a JWT identity', () => {
   it('resumes before the configuration reload, unless the file has other edits', async () => {
     const line = 'workload add c --key orders/jwt --allow sign --github c/d --owner-id 3 --repository-id 4';
     const { admin } = ControlClient.prototype;
-    const interrupted = vi.spyOn(ControlClient.prototype, 'admin').mockImplementation(function (
+    const active = Buffer.from(read('lastmile.yaml'));
+    let reloads = 0;
+    const spy = vi.spyOn(ControlClient.prototype, 'admin').mockImplementation(async function (
       this: ControlClient,
-      ...call
+      method,
+      request,
     ) {
-      return call[0] === 'ReloadConfiguration'
-        ? Promise.reject(new Error('killed'))
-        : admin.apply(this, call);
+      if (method === 'ReloadConfiguration' && reloads++ === 0) throw new Error('killed');
+      // Answer as a broker whose file watcher has not yet seen the edit.
+      if (method === 'DiffConfiguration')
+        return { changes: active.equals((request as { content: Buffer }).content) ? [] : [{}] } as never;
+      return admin.call(this, method, request);
     });
-    await expect(run(line).finally(() => interrupted.mockRestore())).rejects.toThrow('killed');
+    onTestFinished(() => spy.mockRestore());
+    await expect(run(line)).rejects.toThrow('killed');
     const written = read('lastmile.yaml');
-    save('lastmile.yaml', written.replace('"3"', '"3", "33"'));
+    save('lastmile.yaml', `${written}# another edit\n`);
     await refuse(line, 'not active');
     save('lastmile.yaml', written);
     expect((await succeed(line)).err).toContain('--target');
-    expect(JSON.parse((await succeed('config diff --json')).out).changes).toEqual([]);
+    expect(reloads).toBe(2);
   });
 
   it('admits a GitLab project', async () => {

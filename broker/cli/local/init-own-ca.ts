@@ -5,7 +5,7 @@ import { existsSync, realpathSync } from 'node:fs';
 import { copyFile, mkdir, open, rename } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { parse } from 'yaml';
+import { parseYamlSource } from '../../../policy/source/source.ts';
 import { lastmileLine, shellWord } from '../../common/command-hint.ts';
 import {
   configuredPathProblem,
@@ -20,13 +20,9 @@ import { BROKER_DNS_NAME } from '../../server/dev/demo-identities.ts';
 import { identityFiles } from '../ca/identity-files.ts';
 import { type CaFlags, caFiles, openCa } from '../ca/own-ca.ts';
 import { readPassphrase } from '../ca/passphrase.ts';
-import { DEFAULT_SESSIONS, HANG_LIMIT_MS, requireWorkingToken } from '../local/doctor.ts';
-import { tasks } from '../local/tasks.ts';
-import type { CliContext } from '../shared/context.ts';
-import { printable } from '../shared/output.ts';
-import { type ProductionOptions, type ProductionPlan, planProduction } from './init-production.ts';
-import { HIDDEN } from './systemd.ts';
-import { moduleDirectories } from './templates.ts';
+import { type ProductionOptions, type ProductionPlan, planProduction } from '../init/init-production.ts';
+import { HIDDEN } from '../init/systemd.ts';
+import { moduleDirectories } from '../init/templates.ts';
 import {
   administratorFiles,
   closingNotes,
@@ -35,7 +31,11 @@ import {
   nameTaken,
   newKeyCommand,
   writeFiles,
-} from './write-files.ts';
+} from '../init/write-files.ts';
+import type { CliContext } from '../shared/context.ts';
+import { printable } from '../shared/output.ts';
+import { DEFAULT_SESSIONS, HANG_LIMIT_MS, requireWorkingToken } from './doctor.ts';
+import { tasks } from './tasks.ts';
 
 /** Returns the remaining steps. Writes lastmile.yaml last, so that its presence marks a finished run. */
 export async function initWithOwnCa(
@@ -166,7 +166,11 @@ async function withDoctorsAdvice(
   requireWorkingToken(report);
   if (report.recommended === undefined || report.examined?.loads.every(({ wrong }) => wrong === 0) !== true)
     throw new CliError(EXIT.failed, 'the token is not usable in production: see the warnings');
-  const [token] = parse(report.recommended).tokens;
+  const advice = parseYamlSource(report.recommended);
+  if (!advice.ok)
+    throw new CliError(EXIT.failed, `cannot parse doctor's settings: ${advice.issues[0]?.message}`);
+  const [token] = (advice.source.value as { tokens: [Partial<ProductionOptions> & { sessions: number }] })
+    .tokens;
   // So short a measurement can underrate a token. Use up to 8 sessions if they all work, and leave the worker two.
   const { loads, sessions } = report.examined;
   const usable = loads.some(({ failed }) => failed > 0) ? 0 : Math.min(8, (sessions?.opened ?? 0) - 2);
