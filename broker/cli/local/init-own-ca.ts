@@ -1,8 +1,7 @@
 /** Implements `lastmile init --production --own-ca`: tests the token, then writes the certificates and configuration. */
 
-import { spawnSync } from 'node:child_process';
 import { existsSync, realpathSync } from 'node:fs';
-import { copyFile, mkdir, open, rename } from 'node:fs/promises';
+import { copyFile, mkdir, open, rename, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { parseYamlSource } from '../../../policy/source/source.ts';
@@ -93,16 +92,19 @@ ${pinCopy === undefined ? '' : `Copied the PIN to ${pinCopy}. The broker does no
 ${nextSteps(context, flags, plan)}`;
 }
 
-/** Keeps the PIN out of this process's memory. Accepts the copy of an interrupted run. */
+/** Keeps the PIN out of this process's memory. Recognises an interrupted run's copy by its size and time. */
 async function copyPin(from: string, to: string): Promise<void> {
+  const { size, mtime } = await stat(from);
   if (existsSync(to)) {
-    if (spawnSync('/usr/bin/cmp', ['-s', from, to]).status !== 0) throw nameTaken(to);
+    const old = await stat(to);
+    if (old.size !== size || old.mtime.getTime() !== mtime.getTime()) throw nameTaken(to);
     return;
   }
   await mkdir(dirname(to), { recursive: true, mode: 0o700 });
   await copyFile(from, `${to}.new`);
   await using copy = await open(`${to}.new`);
   await copy.chmod(0o600);
+  await copy.utimes(mtime, mtime);
   await copy.sync();
   await rename(`${to}.new`, to);
   await syncDirectory(dirname(to));

@@ -191,7 +191,7 @@ describe('a JWT identity', () => {
     save(`${name}.jwks`, issuer.jwks);
     const before = read('lastmile.yaml');
     const line = `workload add ${name} --key orders/jwt --allow sign --jwks-file ${name}.jwks ${options}`;
-    await succeed(line);
+    expect((await succeed(line)).err).toContain('--target');
     expect(read('lastmile.yaml').startsWith(before)).toBe(true);
     expect(JSON.parse((await succeed(`${line} --json`)).out).configChanges).toEqual([]);
     return issuer;
@@ -246,7 +246,7 @@ describe('a JWT identity', () => {
     save('lastmile.yaml', `${written}# another edit\n`);
     await refuse(line, 'not active');
     save('lastmile.yaml', written);
-    expect((await succeed(line)).err).toContain('--target');
+    await succeed(line);
     expect(reloads).toBe(2);
   });
 
