@@ -24,7 +24,10 @@ interface JsonBounds {
 export function parseStrictJson(bytes: Uint8Array, bounds: JsonBounds): JsonValue {
   const encoding = wrongEncoding(bytes);
   if (encoding !== undefined)
-    throw new Failure('REQUEST_INVALID', `${bounds.what}: found ${encoding}; save it as UTF-8 without a byte-order mark`);
+    throw new Failure(
+      'REQUEST_INVALID',
+      `${bounds.what}: found ${encoding}; save it as UTF-8 without a byte-order mark`,
+    );
   let text: string;
   try {
     text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
