@@ -741,7 +741,7 @@ export class KeyUseSteps {
     const { caller, key, version } = permitted;
     if (version === undefined) return;
     const { id } = caller.identity.spiffeId;
-    const isPinned = isVersionPinned(permitted);
+    const isPinned = isVersionPinned(permitted) && !permitted.call.isOfList;
     // With `needs`, a caller that pins a version delays its deactivation, and not the activation of the next.
     const holds = isPinned && this.#options.policy().keyTerms(key)?.rotation.needs === undefined;
     this.#options.consumers.used(id, caller, key, version.version, isPinned, holds);

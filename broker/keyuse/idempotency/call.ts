@@ -22,6 +22,8 @@ export class Call implements CancelSignal, OperationContext {
   waitsForApproval = false;
   /** True if the caller requests emergency access, which has its own quorum and is flagged in the audit log. */
   isEmergency = false;
+  /** True if the request is one of a checksum list, whose job pins a key version only while it runs. */
+  isOfList = false;
   /** The request's context, if it has a valid one. Otherwise `contextProblem` may say why it must be refused. */
   context: RequestContext | undefined;
   contextProblem: string | undefined;

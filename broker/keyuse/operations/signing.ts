@@ -43,6 +43,7 @@ export class Signing {
 
   sign(caller: Caller, call: Call, request: SignRequest): Promise<Signed> {
     return this.#steps.audited(async () => {
+      call.isOfList = (request.manifest?.length ?? 0) > 0;
       const anyDigest = this.#steps.anyDigestCheck(caller, request);
       const digest = request.content && requestDigest(request.content.kind, request.content.bytes);
       const use = this.#steps.use(caller, call, {
@@ -76,7 +77,7 @@ export class Signing {
         (signature, token) => this.#check.findFault(permitted, content, data, signature, token),
         () => ({
           ...contentForApprovers(content),
-          manifest: request.manifest?.length ? { list: request.manifest, input } : undefined,
+          manifest: call.isOfList ? { list: request.manifest!, input } : undefined,
         }),
       );
       const signature = performed.value;

@@ -109,6 +109,18 @@ describe('lastmile sign-files', () => {
     });
   });
 
+  it("does not make the key's next rotation wait for the job", async () => {
+    const key = 'release/rotated';
+    await using admin = await operator(treasury.instance);
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+    const [signed] = await Promise.all([signFiles(key, file('policy.yaml'), ...WAIT), approveNext()]);
+    expect(signed).toMatchObject({ code: 0 });
+    expect(await run('operator', 'keys', 'rotate', key, '--reason', 'old', '--overlap', '1s')).toMatchObject({
+      code: 0,
+    });
+    await expect.poll(async () => (await client.getPublicKey({ key, passive: true })).version).toBe(2);
+  });
+
   it('names a file that changed during the wait, and a retry asks again only for that file', async () => {
     const { paths, list } = release('changed');
     const [first] = await Promise.all([
@@ -174,7 +186,7 @@ describe('lastmile sign-files', () => {
     const report = JSON.parse(
       await runLastmile(['audit', 'verify', file('bundle'), '--verifier-key', verifierKey, '--json']),
     );
-    expect(report.logs[0]).toMatchObject({ approved: 16, lacking: { approval: 0, evidence: 0 } });
+    expect(report.logs[0]).toMatchObject({ approved: 17, lacking: { approval: 0, evidence: 0 } });
     expect(await run('operator', 'backup', 'create', file('../backup'))).toMatchObject({ code: 0 });
     expect(String(execFileSync('grep', ['-rh', `^${digest} `, file('../backup')]))).toBe(
       `${digest} ${list.toString('base64url')}\n`,
