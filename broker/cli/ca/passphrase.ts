@@ -20,7 +20,8 @@ export async function readPassphrase(
     file === undefined
       ? await prompt(context, isNew ? ['New CA passphrase', 'Repeat it'] : ['CA passphrase'])
       : (await readTextFile(context, file, 4096)).split(/\r?\n/, 1);
-  if (passphrase !== repeated) throw new CliError(EXIT.usage, 'the passphrases differ');
+  if (passphrase !== repeated)
+    throw new CliError(EXIT.usage, 'the passphrases differ: run the command again');
   if (isNew && (passphrase.length < MIN_LENGTH || Buffer.byteLength(passphrase) > MAX_BYTES))
     throw new CliError(
       EXIT.usage,

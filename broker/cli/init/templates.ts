@@ -140,7 +140,7 @@ roles:
     members: [${quoted(administrator)}]
     allow: { methods: ["Admin.*", "Audit.*"] }
 
-# To allow your first workload, uncomment these lines and enter its SPIFFE ID.
+# An example rule. To use it, enter your workload's SPIFFE ID and put it in the list of rules.
 # rules:
 #   - id: first-workload-signs
 #     workloads: ["spiffe://${trustDomain}/ns/default/sa/first"]

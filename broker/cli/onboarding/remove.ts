@@ -38,7 +38,7 @@ export async function removeWorkload(
   const text = fields([
     ['identity', spiffeId],
     [dryRun || proposal ? 'rules to remove' : 'removed rules', rules.join(', ') || 'none'],
-    ['kept', `its keys and credentials; adding ${name} again gives the same credentials access`],
+    ['kept', `its keys and credentials; if you add ${name} again, its old credentials work again`],
   ]);
   await write(
     context.stdout,

@@ -82,7 +82,8 @@ async function readEntry({ brokers, missing }: Cluster, leaf: number, origin: st
   const page = await client.audit('Query', { fromLeaf: leaf, before: leaf + 1, explain: true });
   if (origin !== undefined && page.origin !== origin)
     throw new CliError(EXIT.incomplete, [`the log ${origin} was not read`, ...missing].join('; '), {
-      advice: "add its broker to the client profile's `controls`, or select it with --control",
+      advice:
+        "add its broker to the client profile's `controls`, or select it with --control; if a restore replaced that log, repeat the request",
     });
   if (leaf < page.prunedBefore) throw new CliError(EXIT.incomplete, `entry ${leaf} was pruned from the log`);
   if (page.entries.length > 0) return page;

@@ -153,7 +153,7 @@ export function failureReportOf(error: unknown): FailureReport | undefined {
     explain: asker === 'workload' ? explainCommand(error) : undefined,
     advice:
       keyOf === 'log'
-        ? `keys still work, and no audit entry is missing: ${lastmile`status`} shows the problem with the log key and how to fix it`
+        ? `a problem with the log key stops neither key use nor auditing: ${lastmile`status`} shows its cause and how to fix it`
         : requestId === undefined
           ? (ofSignature ?? advise(reason, asker, error.metadata))
           : `repeat the command with \`--request-id ${requestId}\` to get its result without being charged twice`,

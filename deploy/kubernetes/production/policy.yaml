@@ -8,7 +8,7 @@ roles:
     members: ["spiffe://example.org/human/alice"]
     allow: { methods: ["Admin.*", "Audit.*"] }
 
-# To allow your first workload, uncomment these lines and enter its SPIFFE ID.
+# An example rule. To use it, enter your workload's SPIFFE ID and put it in the list of rules.
 # rules:
 #   - id: first-workload-signs
 #     workloads: ["spiffe://example.org/ns/default/sa/first"]
