@@ -82,7 +82,12 @@ export function addSignFiles(program: Command, context: CliContext): void {
         const release = { context, flags: { ...flags, requestId, keyVersion }, client, key, algorithm };
         const manifest = manifestOf(listed);
         await checkFiles(release, files, listed);
-        const signed = await signAll(release, await unprovenFirst(release, files), manifest);
+        const signed = await signAll(
+          release,
+          await unprovenFirst(release, files),
+          manifest,
+          files.length === listed.length,
+        );
         if (flags.json === true) await write(context.stdout, json({ key, algorithm, files: signed }));
       });
     });
@@ -133,8 +138,16 @@ async function unprovenFirst(
   return files.toSorted((a, b) => rank(a) - rank(b));
 }
 
-/** Files whose use an earlier attempt has spent go into a list of their own, which needs a new approval. */
-async function signAll(release: Release, files: readonly ReleaseFile[], manifest: Buffer): Promise<object[]> {
+/**
+ * Files whose use an earlier attempt has spent need a new approval. A pass over the whole list exhausts the old one, so
+ * the same list is sent again, and a later retry finds its approval. Otherwise those files get a list of their own.
+ */
+async function signAll(
+  release: Release,
+  files: readonly ReleaseFile[],
+  manifest: Buffer,
+  isWhole = false,
+): Promise<object[]> {
   const { stderr } = release.context;
   const signed: object[] = [];
   const spent: ReleaseFile[] = [];
@@ -156,9 +169,9 @@ async function signAll(release: Release, files: readonly ReleaseFile[], manifest
   if (spent.length === 0) return signed;
   await write(
     stderr,
-    `an earlier attempt used the approval for ${spent.length} of the files: asking again for those\n`,
+    `an earlier attempt used the approval for ${spent.length} of the files: asking again\n`,
   );
-  return [...signed, ...(await signAll(release, spent, manifestOf(spent)))];
+  return [...signed, ...(await signAll(release, spent, isWhole ? manifest : manifestOf(spent)))];
 }
 
 async function signOne(

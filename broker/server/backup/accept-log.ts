@@ -23,7 +23,7 @@ import { requireState } from '../wiring/missing-data.ts';
 import { verifierKeysIn } from '../wiring/signed-log.ts';
 
 /** The log cannot be continued, or does not need accepting. */
-export class AcceptError extends Error {
+class AcceptError extends Error {
   override readonly name = 'AcceptError';
 }
 

@@ -121,7 +121,7 @@ describe('lastmile sign-files', () => {
     await expect.poll(async () => (await client.getPublicKey({ key, passive: true })).version).toBe(2);
   });
 
-  it('names a file that changed during the wait, and a retry asks again only for that file', async () => {
+  it('names a file that changed during the wait, and retries finish with one more vote', async () => {
     const { paths, list } = release('changed');
     const [first] = await Promise.all([
       signFiles(KEY, '--list', list, ...WAIT),
@@ -130,9 +130,9 @@ describe('lastmile sign-files', () => {
     expect(first).toMatchObject({ code: 4, err: expect.stringContaining('a.tar` has changed') });
     expect(existsSync(`${paths[0]}.sig`)).toBe(false);
     writeFileSync(paths[0]!, paths[0]!);
-    const [second, shown] = await Promise.all([signFiles(KEY, '--list', list, ...WAIT), approveNext()]);
-    expect(second).toMatchObject({ code: 0 });
-    expect(shown).not.toContain('c.rpm');
+    expect((await signFiles(KEY, '--list', list)).err).toMatch(/1 of the files[\s\S]*APPROVAL_REQUIRED/);
+    await approveNext();
+    expect(await signFiles(KEY, '--list', list)).toMatchObject({ code: 0 });
     expect(paths.map((path) => existsSync(`${path}.sig`))).toEqual([true, true, true]);
   });
 
@@ -186,7 +186,7 @@ describe('lastmile sign-files', () => {
     const report = JSON.parse(
       await runLastmile(['audit', 'verify', file('bundle'), '--verifier-key', verifierKey, '--json']),
     );
-    expect(report.logs[0]).toMatchObject({ approved: 17, lacking: { approval: 0, evidence: 0 } });
+    expect(report.logs[0]).toMatchObject({ approved: 19, lacking: { approval: 0, evidence: 0 } });
     expect(await run('operator', 'backup', 'create', file('../backup'))).toMatchObject({ code: 0 });
     expect(String(execFileSync('grep', ['-rh', `^${digest} `, file('../backup')]))).toBe(
       `${digest} ${list.toString('base64url')}\n`,
