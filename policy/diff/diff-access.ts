@@ -7,6 +7,7 @@ import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, TYPED_OPERATIONS } fr
 import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import { canonical, listOf, type PartChange } from './diff-parts.ts';
+import { admitsOtherEvidence } from './restrictive-change.ts';
 import { sampleNames, sharedSampleName } from './sample-names.ts';
 import { resolvedTerms, widerTerms } from './wider-terms.ts';
 
@@ -177,12 +178,13 @@ function termComparer(
     return { allow: [], deny: [], ...Object.groupBy(all, ({ effect }) => effect) };
   };
   const gained = (from: ReturnType<typeof resolve>, to: typeof from): string[] => [
-    ...to.allow.flatMap(({ id, terms }) => {
-      const own = from.allow.find((one) => one.id === id) ?? from.allow[0];
-      const wider = widerTerms(own?.terms, terms);
-      return wider.length > 0 && from.allow.every((one) => widerTerms(one.terms, terms).length > 0)
-        ? wider
-        : [];
+    ...to.allow.flatMap((rule) => {
+      const widerThan = (old: typeof rule | undefined): string[] => [
+        ...widerTerms(old?.terms, rule.terms),
+        ...(old && admitsOtherEvidence(old, rule) ? ['evidence'] : []),
+      ];
+      const wider = widerThan(from.allow.find(({ id }) => id === rule.id) ?? from.allow[0]);
+      return wider.length > 0 && from.allow.every((one) => widerThan(one).length > 0) ? wider : [];
     }),
     ...from.deny
       .filter(({ terms }) => !to.deny.some((one) => one.terms === terms))

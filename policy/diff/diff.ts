@@ -1,8 +1,10 @@
 /** Compares two policies, reporting both the changes to their text and the resulting changes in access. */
 
+import { namesHeirOf } from '../load/lifecycle-guards.ts';
 import type { PolicyOptions } from '../load/load.ts';
 import { type PolicyText, readPolicyText } from '../load/policy-text.ts';
 import type { SourceIssue } from '../source/source-issue.ts';
+import { isIdOf } from '../tenant.ts';
 import { type AccessChange, accessChanges } from './diff-access.ts';
 import { type PartChange, partChanges } from './diff-parts.ts';
 import { isRoleWithin } from './restrictive-change.ts';
@@ -59,8 +61,16 @@ function mayGrant({ part, id, change, fields }: PartChange, before: PolicyText, 
       return next !== undefined && (old === undefined || !isRoleWithin(next, old));
     }
     case 'governance':
-    case 'lifecycle':
       return change !== 'added';
+    case 'lifecycle': {
+      const added = lifecycle.find((rule) => rule.id === id);
+      if (change !== 'added' || added === undefined) return true;
+      const isOfTenant = (rule: string) => after.loaded.tenants.some((tenant) => isIdOf(tenant, rule));
+      // A named rule replaces an inherited one, and an inherited rule of the platform replaces a tenant's.
+      return before.loaded.lifecycle.some(
+        (old) => namesHeirOf(added, old) || (isOfTenant(old.id) && namesHeirOf(old, added)),
+      );
+    }
     case 'group':
       return governing.includes(id);
     case 'approver':

@@ -7,6 +7,7 @@ import type { PolicyDocument, PolicyText } from '../load/policy-text.ts';
 import { TYPED_OPERATIONS } from '../operations.ts';
 import { isContextWithin } from '../rule/context-terms.ts';
 import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
+import { readSources } from '../rule/read-sources.ts';
 import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
 import { canonical, listOf } from './diff-parts.ts';
 
@@ -84,6 +85,7 @@ function gainByRules(before: PolicyText, after: PolicyText): string | undefined 
           : !isStricter(field, was.source[field], now.source[field]),
       );
       if (loose !== undefined) return `\`${loose}\` of the rule \`${id}\` changes`;
+      if (admitsOtherEvidence(was.rule, now.rule)) return `the rule \`${id}\` may accept other evidence`;
     }
     const shadowed = findShadowedRule(was.rule, allows);
     if (shadowed)
@@ -117,6 +119,26 @@ export function isStricter(field: string, before: unknown, after: unknown): bool
     const { max: lower, ...same } = next[i] ?? {};
     return Number(lower) <= Number(max) && canonical(same) === canonical(counter);
   });
+}
+
+/** An added term can widen a rule, by changing which evidence has to meet `evidence`. See `factorsOf`. */
+export function admitsOtherEvidence({ dynamic: old }: LoadedRule, { dynamic: next }: LoadedRule): boolean {
+  const [was, now] = [old?.identity?.evidence, next?.identity?.evidence];
+  if (!old || !next || !was || !now) return false;
+  const named = ({ when = '', guards, identity }: typeof old) =>
+    readSources([
+      when,
+      ...guards.map(({ expression }) => expression),
+      ...(identity?.statements ?? []).map(({ subject }) => subject),
+    ]).named;
+  // Only lastmile.yaml says which sources are hardware, so any of them may be.
+  const namesMore = !named(next).isSubsetOf(named(old));
+  if (namesMore && was.isOfEveryIssuer) return true;
+  if (old.evidence.length > 0) return false;
+  if (next.evidence.length > 0) return true;
+  const asksForHardware = ({ issuers, strength }: typeof was) =>
+    issuers !== undefined || strength === 'hardware-signed';
+  return !asksForHardware(was) && (namesMore || asksForHardware(now));
 }
 
 function isWithin(narrow: LoadedRule, wide: LoadedRule): boolean {

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { createTestPki } from '../../test/fakes/pki.ts';
 import { diffPolicies } from './diff.ts';
 import { diffLines } from './format-diff.ts';
 
@@ -24,6 +25,8 @@ const profile = (terms = {}, ...others) => ({
   ...rule({ operations: ['sign-certificate'] }),
   certificateProfiles: [{ ...WEB, ...terms }, ...others],
 });
+const { rootPem } = await createTestPki({ trustDomain: 'example.org' });
+const crl = (terms) => profile({ issuer: rootPem, crl: terms });
 const keyTerms = (terms) => ({ ...rule(), keys: [{ id: 'e', keys: ['k/one'], ...terms }] });
 const limit = (max) => rule({ limits: [{ max, per: '1d', by: 'key' }] });
 const jwt = (terms) => rule({ operations: ['sign-jwt'], jwt: terms });
@@ -40,6 +43,10 @@ it.each([
   ['profiles.web.names.dns', profile(), profile({ names: { dns: ['**.example.org'] } })],
   ['profiles.web.validity.max', profile(), profile({ validity: { max: '90d' } })],
   ['profiles.web.wildcards', profile({ wildcards: false }), profile({ wildcards: true })],
+  ['profiles.web.extKeyUsage', profile({ extKeyUsage: ['clientAuth'] }), profile()],
+  ['profiles.web.crl', crl({}), crl(undefined)],
+  ['profiles.web.crl.baseUrl', crl({ baseUrl: 'http://pki.example.org' }), crl({})],
+  ['profiles.web.crl.validity', crl({}), crl({ validity: '30d' })],
   ['profiles.more', profile(), profile({}, { ...WEB, id: 'more' })],
   ['quorum', quorum(), rule()],
   ['quorum.approvals', quorum({ approvals: 2 }), quorum()],
@@ -67,6 +74,30 @@ it('does not conclude that nobody gains when a role grows', () => {
   const [narrow, wide] = [role('Audit.*'), role('Audit.*', 'Admin.GetStatus')];
   expect(diffLines(diff(narrow, wide)).slice(2)).toEqual(['somebody may gain by the change to role a']);
   expect(diff(wide, narrow).otherGains).toEqual([]);
+});
+
+it.each([
+  ['Admin.ImportKey', 'k/one', ['lifecycle new']],
+  ['Admin.RotateKey', 'k/one', ['lifecycle new']],
+  ['Admin.ImportKey', 'other', []],
+  ['Admin.ActivateKeyVersion', 'k/one', []],
+])('says whether a new lifecycle rule for %s on %s replaces an inherited quorum', (method, key, gains) => {
+  const of = (approvals) => ({ approvals, of: 'g', within: '1h' });
+  const old = { id: 'old', methods: ['Admin.CreateKey'], keys: ['k/*'], quorum: of(2) };
+  const added = { id: 'new', methods: [method], keys: [key], quorum: of(1) };
+  expect(diff({ lifecycle: [old] }, { lifecycle: [old, added] }).otherGains).toEqual(gains);
+});
+
+it.each([
+  ['gains', {}, { when: 'claims.box.pcr0 == "a"' }],
+  ['gains', {}, { statements: [{ issuer: 'build', subject: 'claims.box.image' }] }],
+  ['gains', { strength: 'hardware-signed' }, {}],
+  ['gains', { issuer: ['box'] }, {}],
+  ['gains', { has: ['tpm'] }, {}],
+  ['conditions', { max_age: '5m' }, { when: 'request.bytes < 9' }],
+])('reports %s when %j and %j join `bearer: false`', (change, evidence, terms) => {
+  const after = rule({ evidence: { bearer: false, ...evidence }, ...terms });
+  expect(diff(rule({ evidence: { bearer: false } }), after).access).toMatchObject([{ change }]);
 });
 
 it('ignores a profile that the rule does not allow', () => {

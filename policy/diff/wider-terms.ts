@@ -35,11 +35,11 @@ const addedOr =
 const RESTRICTIONS: readonly (readonly [RegExp, Restricts])[] = [
   [/^(profiles|quorum of) \S+$|^profiles \S+ ca$|^until$/, (_old, next) => next === undefined],
   [/ names dns$/, fewerHosts],
-  [/ names \w+$| (keyUsage|extKeyUsage|keys)$|^other-regions$|^ssh (keyIds|extensions)$/, fewer],
+  [/ names \w+$| (keyUsage|keys)$|^other-regions$|^ssh (keyIds|extensions)$/, fewer],
   [/ (bind|alsoActsAs|alsoRequestsAs|has|require)$|^(statements|guards)$/, (old, next) => fewer(next, old)],
   [/^jwt (issuers|subjects|audiences)$|^(dsse|context) |^ssh principals$/, addedOr(fewerGlobs)],
-  [/^(windows|quorum methods|evidence issuer|jwt (types|claims))$/, addedOr(fewer)],
-  [/ (max|maxLifetime|max_age|within|pathLength)$|^(freshness|dormant-after)$/, addedOr(lower)],
+  [/^(windows|quorum methods|evidence issuer|jwt (types|claims))$| extKeyUsage$/, addedOr(fewer)],
+  [/ (max|maxLifetime|max_age|within|pathLength|crl validity)$|^(freshness|dormant-after)$/, addedOr(lower)],
   [/^not-after$/, addedOr((old, next) => Date.parse(String(next)) <= Date.parse(String(old)))],
   [/^quorum uses$/, (old = 1, next = 1) => lower(old, next)],
   [/^quorum approvals$/, (old, next) => lower(next, old)],
@@ -47,8 +47,8 @@ const RESTRICTIONS: readonly (readonly [RegExp, Restricts])[] = [
   [/^quorum presence$| possession$/, (_old, next) => next !== 'none'],
   [/^mode$/, (_old, next) => next !== 'observe'],
   [/ (blind|wildcards|finishedPayload)$|^anyDigest$/, (_old, next) => next !== true],
-  [/^(residency|counters|evidence \w+)$| spiffeId$/, (old) => old === undefined],
-  [/ (crl|validity default)$/, () => true],
+  [/^(residency|counters|evidence \w+)$| (spiffeId|crl|crl baseUrl)$/, (old) => old === undefined],
+  [/ validity default$/, () => true],
 ];
 
 /** Returns the dotted paths of the terms that may allow more in `next`. Both come from `resolvedTerms`. */

@@ -1,6 +1,6 @@
 /** Defines how methods inherit `lifecycle` rules, and warns about methods that remain unguarded. */
 
-import { patternCovers } from '../rule/pattern.ts';
+import { patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { LIFECYCLE_METHODS } from '../schema/quorum-schema.ts';
 import type { Report } from '../source/report.ts';
 import type { LoadedLifecycleRule } from './load-quorum.ts';
@@ -17,13 +17,22 @@ export const INHERITS_FROM: Readonly<Record<string, readonly string[]>> = {
 
 const CREATING = ['Admin.CreateKey', 'Admin.ImportKey', 'Admin.PrepareKeyVersion', 'Admin.RotateKey'];
 
+const guards = (rule: LoadedLifecycleRule, method: string): boolean =>
+  rule.methods.some((named) => named === method) ||
+  (INHERITS_FROM[method] ?? []).some((parent) => guards(rule, parent));
+
+/** True if `rule` names a method that would otherwise inherit `parent` on some key. */
+export function namesHeirOf({ methods, keys }: LoadedLifecycleRule, parent: LoadedLifecycleRule): boolean {
+  return (
+    methods.some((method) => guards(parent, method)) &&
+    (keys?.some((key) => parent.keys?.some((other) => patternsOverlap(key, other)) ?? true) ?? true)
+  );
+}
+
 /** Warns, for each rule that guards new key material, about the methods that need no approval on some of its keys. */
 export function warnOfUnguardedMethods(rules: readonly LoadedLifecycleRule[], report: Report): void {
   for (const [i, { id, methods, keys }] of rules.entries()) {
     if (!methods.some((method) => CREATING.includes(method))) continue;
-    const guards = (rule: LoadedLifecycleRule, method: string): boolean =>
-      rule.methods.some((named) => named === method) ||
-      (INHERITS_FROM[method] ?? []).some((parent) => guards(rule, parent));
     const unguarded = LIFECYCLE_METHODS.filter((method) => {
       const guarding = rules.filter((rule) => guards(rule, method));
       if (guarding.some((rule) => rule.keys === undefined)) return false;
