@@ -1,4 +1,4 @@
-/** Under `governance`, neither a reload nor an upgrade may widen who can authenticate. Removing a setting is always allowed. */
+/** Under `governance`, neither a reload nor an upgrade may widen who can authenticate. */
 
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { LastmileConfig } from './config.ts';
@@ -36,14 +36,20 @@ export function authenticationSettings(config: LastmileConfig): AuthenticationSe
   return Object.fromEntries(entries.flatMap(([key, value]) => (value ? [[key, canonicalize(value)]] : [])));
 }
 
-/** One rejection reason for each setting that `next` adds or changes. */
+/** One rejection reason for each setting that `next` adds or changes. Any setting but `people_ca` may be removed. */
 export function checkGovernedSettings(active: AuthenticationSettings, next: LastmileConfig): string[] {
-  return Object.entries(authenticationSettings(next))
+  const reasons = Object.entries(authenticationSettings(next))
     .filter(([key, value]) => active[key] !== value)
     .map(
       ([key]) =>
         `${key} decides who can authenticate, and the policy has \`governance\`, so a reload or an upgrade cannot add or change it: undo the change, or restart the broker`,
     );
+  // A trusted CA may have certified the people CA's key in a certificate that the broker has not seen.
+  if (active['people_ca'] !== undefined && next.peopleCa === undefined)
+    reasons.push(
+      'people_ca limits the IDs that its CA can name, and the policy has `governance`, so a reload or an upgrade cannot remove it: undo the change, or restart the broker',
+    );
+  return reasons;
 }
 
 export function governedSettings(

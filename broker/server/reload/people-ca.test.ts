@@ -82,6 +82,18 @@ test("rejects the trust domain's own CA as the people CA", async () => {
   await expect(open()).rejects.toThrow('is also in the trust bundle');
 });
 
+test('accepts a people CA that a throwaway key certified, but not one that the trust bundle certified', async () => {
+  const throwaway = await createTestPki({ trustDomain: 'example.org', key: 'Ed25519' });
+  const rotated = await throwaway.intermediate();
+  await put('people.pem', rotated.certificatePem);
+  await tls.look();
+  await verify('control', rotated, 'sso/u1');
+  await put('people.pem', (await own.intermediate()).certificatePem);
+  await tls.look();
+  expect(tls.refusals().join()).toContain('chains to the trust bundle');
+  await expect(open()).rejects.toThrow('chains to the trust bundle');
+});
+
 test.each([
   [setting(id('staff')), 'is under `people_ca.prefix`'],
   [setting('spiffe://example.org'), 'with a path'],
@@ -111,10 +123,11 @@ test.each([
   expect(caller.isDistrusted).toBe(true);
 });
 
-test('under governance, a reload or an upgrade may only keep or remove the setting', () => {
+test('under governance, a reload or an upgrade may only keep the setting', () => {
   const reasons = (from: string, to: string) =>
     checkGovernedSettings(authenticationSettings(configOf(from)), configOf(to));
   expect(reasons('', setting())).toEqual([expect.stringContaining('people_ca')]);
   expect(reasons(setting(), setting(id('other')))).toHaveLength(1);
-  expect([...reasons(setting(), setting()), ...reasons(setting(), '')]).toEqual([]);
+  expect(reasons(setting(), '')).toEqual([expect.stringContaining('cannot remove it')]);
+  expect([...reasons(setting(), setting()), ...reasons('', '')]).toEqual([]);
 });

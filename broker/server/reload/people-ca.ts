@@ -6,16 +6,18 @@ import type { LastmileConfig } from '../config/config.ts';
 import { NotTaken, ReloadableFileSet, readFiles } from './reloadable-file-set.ts';
 import { asNotTaken } from './replacement-certificate.ts';
 
-/** Reports a key that is in both. It counts only as the people CA's, which could lock out every other client. */
+/**
+ * Reports a key that is in both: it counts only as the people CA's, which could lock out every other client.
+ * Also reports a people CA that a root has certified: it could name any ID once it left `people_ca`.
+ */
 export function sharedKeyProblems(people: TrustBundle, bundles: readonly TrustBundle[]): string[] {
-  return bundles
-    .filter(({ roots }) =>
-      roots.some((root) => people.roots.some((one) => one.publicKey.equals(root.publicKey))),
-    )
-    .map(
-      ({ trustDomain }) =>
-        `a key of \`people_ca\` is also in the trust bundle of ${trustDomain}: remove it from one of them`,
-    );
+  return bundles.flatMap(({ roots, trustDomain }) => {
+    if (roots.some((root) => people.roots.some((one) => one.publicKey.equals(root.publicKey))))
+      return `a key of \`people_ca\` is also in the trust bundle of ${trustDomain}: remove it from one of them`;
+    if (roots.some((root) => people.roots.some((one) => one.verify(root.publicKey))))
+      return `a certificate of \`people_ca\` chains to the trust bundle of ${trustDomain}, so its key can name any ID there: use a new key with a self-signed certificate`;
+    return [];
+  });
 }
 
 /** @throws NotTaken */
