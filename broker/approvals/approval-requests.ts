@@ -13,6 +13,7 @@ import type { EvidenceStore } from '../audit/write/evidence-store.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalCloser, ApprovalCloserOptions } from './approval-closer.ts';
 import { openDraft } from './audit/approval-entries.ts';
+import type { OpenApproval } from './open-approvals.ts';
 import { approvalOf } from './open-approvals.ts';
 import {
   appendApprovalEntry,
@@ -188,9 +189,19 @@ export class ApprovalRequests {
   }
 
   async isApproved(petition: ApprovalRequirement): Promise<boolean> {
-    const { approvals, endings, validity, votes } = this.#options;
     const { quorum } = petition.allowance;
     if (quorum === undefined) return false;
+    return this.isOpen(petition, (open) =>
+      meetsQuorum(this.#options.votes.counting(open, quorum, petition.claimSets), quorum),
+    );
+  }
+
+  /** True if a pending or approved request exists and `matches`. Opens none. */
+  async isOpen(
+    petition: ApprovalRequirement,
+    matches: (open: OpenApproval) => boolean = () => true,
+  ): Promise<boolean> {
+    const { approvals, endings, validity } = this.#options;
     await endings.followPolicy();
     let terms: ApprovalTerms;
     try {
@@ -201,12 +212,7 @@ export class ApprovalRequests {
       throw error;
     }
     const open = approvals.findByRequest(this.#requestKey(terms, petition));
-    return (
-      open !== undefined &&
-      approvals.stands(open) &&
-      validity.due(open) === undefined &&
-      meetsQuorum(votes.counting(open, quorum, petition.claimSets), quorum)
-    );
+    return open !== undefined && approvals.stands(open) && validity.due(open) === undefined && matches(open);
   }
 
   async approved(id: string, signal: AbortSignal): Promise<void> {

@@ -8,6 +8,14 @@ beforeEach(async () => {
 });
 afterEach(() => fixture.close());
 
+it('reports a partly approved request as open until it expires', async () => {
+  expect(await fixture.service.isOpen(petition())).toBe(false);
+  await fixture.approve(await fixture.ask(), 0);
+  expect(await fixture.service.isOpen(petition())).toBe(true);
+  fixture.now += QUORUM.withinMs;
+  expect(await fixture.service.isOpen(petition())).toBe(false);
+});
+
 describe('what people have agreed to', () => {
   const agreed = (asked = petition()): Promise<boolean> => fixture.service.isApproved(asked);
 

@@ -186,6 +186,10 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     return this.#asking.ask(petition);
   }
 
+  async isOpen(petition: ApprovalRequirement): Promise<boolean> {
+    return this.#stopped === undefined && (await this.#asking.isOpen(petition));
+  }
+
   async isApproved(petition: ApprovalRequirement): Promise<boolean> {
     return this.#stopped === undefined && (await this.#asking.isApproved(petition));
   }

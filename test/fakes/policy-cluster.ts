@@ -71,6 +71,10 @@ class Signers implements ProposalApprovals {
     return { id, isApproved: this.unused.has(id) };
   }
 
+  async isOpen({ content }: ApprovalRequirement) {
+    return this.#ids.has(JSON.stringify(content));
+  }
+
   async isApproved({ content }: ApprovalRequirement) {
     return this.unused.has(this.#ids.get(JSON.stringify(content)) ?? '');
   }

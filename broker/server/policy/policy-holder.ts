@@ -40,7 +40,7 @@ import {
   writePolicyFile,
 } from './history.ts';
 import { profileFindings } from './profile-check.ts';
-import { type PolicyApprovals, preferApprovedWording } from './proposal.ts';
+import { chooseWording, type PolicyApprovals } from './proposal.ts';
 import { compileInSlices, compileWhileServing, type PolicyReadResult, readPolicy } from './reader.ts';
 
 interface PolicyHolderOptions {
@@ -576,7 +576,7 @@ export class PolicyHolder {
     const approvals = this.#options.approvals?.();
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
     const change = { by, before: this.#policy.hash, after: policy.hash, differences, allowance };
-    const petition = await preferApprovedWording(change, formerDifferences, approvals);
+    const petition = await chooseWording(change, formerDifferences, approvals);
     return { petition, approvals };
   }
 

@@ -29,30 +29,34 @@ test('N16: who is to agree to another policy is told why it is proposed', async 
   expect(fixture.people.asked).toMatchObject([{ why: 'payments verifies its own signatures' }]);
 });
 
-test('shows approvers a widened term, and still activates a change approved in the words of 0.2.0', async () => {
-  const held = await fixture.open();
-  const wider = `${ONE}keys: [{ id: any, keys: ["k"], anyDigest: true }]\n`;
-  await propose(held, wider);
-  const [{ content, allowance }] = fixture.people.asked;
-  expect(content.text).toContain('gains wider sign');
-  const differences = [
-    'key any added',
-    '  keys: ["k"]',
-    '  anyDigest: true',
-    'nobody gains or loses anything',
-  ];
-  const { id } = await fixture.people.ask(
-    policyApprovalRequirement({
-      by: ALICE,
-      before: hashOf(ONE),
-      after: hashOf(wider),
-      differences,
-      allowance,
-    }),
-  );
-  fixture.people.approve(id);
-  expect((await held.activate(hashOf(wider), ALICE)).hash).toBe(hashOf(wider));
-});
+test.each(['0.2.0', 'this release'])(
+  'continues a request that 0.2.0 opened, and activates a change approved in the words of %s',
+  async (release) => {
+    const held = await fixture.open();
+    const wider = `${ONE}keys: [{ id: any, keys: ["k"], anyDigest: true }]\n`;
+    const { approval } = await propose(held, wider);
+    const [{ content, allowance }] = fixture.people.asked;
+    expect(content.text).toContain('gains wider sign');
+    const differences = [
+      'key any added',
+      '  keys: ["k"]',
+      '  anyDigest: true',
+      'nobody gains or loses anything',
+    ];
+    const { id } = await fixture.people.ask(
+      policyApprovalRequirement({
+        by: ALICE,
+        before: hashOf(ONE),
+        after: hashOf(wider),
+        differences,
+        allowance,
+      }),
+    );
+    expect(await propose(held, wider)).toMatchObject({ approval: id, isApproved: false });
+    fixture.people.approve(release === '0.2.0' ? id : approval);
+    expect((await held.activate(hashOf(wider), ALICE)).hash).toBe(hashOf(wider));
+  },
+);
 
 test('still knows at a reload what the last change voided', async () => {
   const held = await fixture.open();

@@ -14,7 +14,9 @@ const MAX_ATTACHED_BYTES = 1024 * 1024;
 export const POLICY_ACTIVATE = 'policy.activate';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
 
-export type PolicyApprovals = ProposalApprovals & Pick<Approvals, 'isApproved'>;
+export interface PolicyApprovals extends ProposalApprovals, Pick<Approvals, 'isApproved'> {
+  isOpen(petition: ApprovalRequirement): Promise<boolean>;
+}
 
 export function policyApprovalRequirement(change: {
   /** SPIFFE ID of the proposer. */
@@ -38,14 +40,18 @@ export function policyApprovalRequirement(change: {
 }
 
 /** Keeps an approval usable that was requested from release 0.2.0, which words the same change differently. */
-export async function preferApprovedWording(
+export async function chooseWording(
   change: Parameters<typeof policyApprovalRequirement>[0],
   formerDifferences: readonly string[] | undefined,
   approvals: PolicyApprovals,
 ): Promise<ApprovalRequirement> {
   const former =
     formerDifferences && policyApprovalRequirement({ ...change, differences: formerDifferences });
-  return former && (await approvals.isApproved(former)) ? former : policyApprovalRequirement(change);
+  const current = policyApprovalRequirement(change);
+  // In a mixed cluster, both can be open.
+  return former && (await approvals.isOpen(former)) && !(await approvals.isApproved(current))
+    ? former
+    : current;
 }
 
 export function changeHeading(before: string, after: string): string {

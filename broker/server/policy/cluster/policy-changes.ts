@@ -19,7 +19,7 @@ import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { firstDifferences } from '../activations.ts';
 import { policyHash } from '../history.ts';
 import { type PolicyProposal, rethrowAsInvalidRequest } from '../policy-holder.ts';
-import { type PolicyApprovals, preferApprovedWording } from '../proposal.ts';
+import { chooseWording, type PolicyApprovals } from '../proposal.ts';
 import { compileInSlices } from '../reader.ts';
 import type { VerifiedActivations } from './chain.ts';
 import { activeStage, type PolicyFollower, type PolicyFollowerOptions } from './policy-follower.ts';
@@ -169,7 +169,7 @@ export class ClusterPolicyChanges {
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
     const heading = isAtOnce && gain !== undefined ? [AT_ONCE] : [];
     const shown = [...heading, ...differences];
-    const petition = await preferApprovedWording(
+    const petition = await chooseWording(
       { by, before: inForce.hash, after: hash, differences: shown, allowance },
       reading.formerDifferences && [...heading, ...reading.formerDifferences],
       approvals,
