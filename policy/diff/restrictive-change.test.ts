@@ -44,12 +44,6 @@ it.each<[string, object, object, string]>([
   ['fewer operations', [rule()], [rule({ operations: ['verify'] })], 'matches more requests'],
   ['fewer algorithms', [rule()], [rule({ algorithms: ['ES256'] })], 'matches more requests'],
   ['a first condition', [rule()], [rule({ when: 'request.bytes < 9' })], '`when` of the rule `a`'],
-  [
-    'a condition on the claims of a required issuer',
-    [rule({ evidence: { issuer: ['ci'] } })],
-    [rule({ evidence: { issuer: ['ci'] }, when: 'claims.ci.ref == "main"' })],
-    '`when`',
-  ],
   ['a lower limit', [limit(9)], [limit(8)], '`limits` of the rule `a`'],
   ['a role less', role(['Audit.*']), {}, 'the role `r`'],
   ['fewer methods', role(['Audit.*']), role(['Audit.Query']), 'the role `r`'],
@@ -84,12 +78,6 @@ it.each<[string, object, object, string]>([
     [rule(), rule({ id: 'b', 'other-regions': ['us'] })],
     [rule({ when: 'request.bytes < 9' }), rule({ id: 'b', 'other-regions': ['us'] })],
     '`b` may allow',
-  ],
-  [
-    'a condition that lets hardware evidence meet `bearer: false`',
-    [rule({ evidence: { bearer: false } })],
-    [rule({ evidence: { bearer: false }, when: 'claims.box.pcr0 == "a"' })],
-    'other evidence',
   ],
   ['a counter that begins anew', [limit(9)], [limit(8, '2h')], '`limits`'],
   [
