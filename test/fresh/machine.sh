@@ -142,7 +142,7 @@ main() {
     step 'npm install -g TARBALL' install_and_demonstrate '-g /root/packed/lastmile-*.tgz' lastmile
     step 'npm install git+file://CLONE' install_and_demonstrate git+file:///root/lastmile node_modules/.bin/lastmile
   fi
-  step 'npm start -- --once, as an ordinary user' demonstrate_to_user
+  if [[ "$parts" = *user* ]]; then step 'npm start -- --once, as an ordinary user' demonstrate_to_user; fi
 }
 
 main

@@ -4,7 +4,7 @@
 # package sources, proxies, CA certificates, npm's registry.
 #
 # Usage: npm run test:fresh [-- [--short] SUITE ...]     needs root; bookworm and trixie side by side if none is named
-#   --short   only the first machine runs the smoke tests, and only the last one the npm installs
+#   --short   no smoke tests; only the first machine starts as an ordinary user, and only the last one runs the npm installs
 #
 # Mounts and processes of a fresh machine are in namespaces of its own, which end with their first process, however that
 # ends. Its files go at the end, or with the next run after a kill. What apt has installed is kept for a week, below
@@ -59,7 +59,8 @@ trap 'exit 129' HUP
 if [ -n "$(git status --porcelain)" ]; then echo 'fresh: what is not committed is not tried' >&2; fi
 for suite in "${suites[@]}"; do
   parts=
-  if ! "$is_short" || [ "$suite" = "${suites[0]}" ]; then parts+=' smoke'; fi
+  if ! "$is_short"; then parts+=' smoke'; fi
+  if ! "$is_short" || [ "$suite" = "${suites[0]}" ]; then parts+=' user'; fi
   if ! "$is_short" || [ "$suite" = "${suites[-1]}" ]; then parts+=' installs'; fi
   # Killed with this script, whatever kills that.
   setpriv --pdeathsig=KILL "${alone[@]}" bash test/fresh/machine.sh "$suite" "$parts" </dev/null &
