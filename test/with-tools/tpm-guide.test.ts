@@ -91,7 +91,9 @@ it("a client outlives a rule's max_age, and is denied once a PCR has changed", a
     await signOnce();
     await pause(4100);
     await signOnce();
-    expect(retried).toContainEqual(expect.objectContaining({ metadata: { max_age: '4s' } }));
+    expect(retried).toContainEqual(
+      expect.objectContaining({ metadata: { max_age: '4s', entry: expect.any(String) } }),
+    );
     return signOnce;
   }, 120_000);
   await tpm.extend(7, 'another boot loader');
