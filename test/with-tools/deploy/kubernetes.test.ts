@@ -45,8 +45,8 @@ const edited = (manifests: readonly Manifest[], from: string | RegExp, to: strin
 
 describe.each([
   ['development', 'lastmile-development', 'lastmile:softhsm', 1],
-  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.3.0', 1],
-  ['cluster', 'lastmile', 'registry.example.org/lastmile-hsm:0.3.0', 3],
+  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.4.0', 1],
+  ['cluster', 'lastmile', 'registry.example.org/lastmile-hsm:0.4.0', 3],
 ])('the Kubernetes manifests built from the Kustomize overlay %s', (overlay, namespace, image, replicas) => {
   let manifests: readonly Manifest[];
   beforeAll(() => {
