@@ -58,6 +58,7 @@ export interface IssueOptions extends Common {
   readonly uris?: readonly string[] | undefined;
   readonly dnsNames?: readonly string[] | undefined;
   readonly emails?: readonly string[] | undefined;
+  readonly ipAddresses?: readonly string[] | undefined;
   /** A DER SubjectPublicKeyInfo of a type that `key` cannot generate. `keyPem` will not match it. */
   readonly publicKey?: Uint8Array<ArrayBuffer> | undefined;
   readonly isCa?: boolean | undefined;
@@ -163,6 +164,7 @@ function leafExtensions(options: IssueOptions): x509.Extension[] {
     ...uris.map((uniformResourceIdentifier) => new GeneralName({ uniformResourceIdentifier })),
     ...(options.dnsNames ?? []).map((dNSName) => new GeneralName({ dNSName })),
     ...(options.emails ?? []).map((rfc822Name) => new GeneralName({ rfc822Name })),
+    ...(options.ipAddresses ?? []).map((iPAddress) => new GeneralName({ iPAddress })),
   ];
   return [
     ...usageExtensions(options, digitalSignature, BOTH_USAGES),

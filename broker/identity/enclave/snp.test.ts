@@ -85,6 +85,11 @@ describe('the SEV-SNP verifier, under a test root,', () => {
 
   it.each([
     ['a P-256 key', { namedCurve: 'P-256' }, /INVALID.*P-384/],
+    [
+      'a control character in its product',
+      { extensions: { 2: [0x16, 2, 0x41, 0x1b] } },
+      /INVALID.*valid product/,
+    ],
     ['an unknown TCB layout', { extensions: { 1: [2, 1, 2] } }, /INVALID.*unsupported/],
   ])('rejects a certificate with %s', async (_, options, refusal) => {
     const odd = await createSnp(options);

@@ -79,6 +79,18 @@ describe('name constraints', () => {
     ]);
   });
 
+  it('rejects an IP address if a subnet of its CA has a mask that is not a prefix', async () => {
+    // NameConstraints that exclude 10.0.0.0 with this mask.
+    const excluding = (mask: string) => {
+      const der = Buffer.from(`300ea10c300a87080a000000${mask}`, 'hex');
+      return pki.intermediate({ extraExtensions: [new Extension('2.5.29.30', true, der)] });
+    };
+    const options = { ipAddresses: ['10.1.0.1'] };
+    expect(await verified(options, await excluding('ffff0000'))).toBe(WORKLOAD);
+    await expect(verified(options, await excluding('ff000000'))).rejects.toThrow('is excluded');
+    await expect(verified(options, await excluding('ff00ff00'))).rejects.toThrow('cannot be checked');
+  });
+
   it('enforces constraints through subordinate intermediates', async () => {
     const middle = await (await pki.intermediate({ excludedUris: ['example.org'] })).intermediate();
     expect(await refusal({}, middle)).toMatchObject(['SVID_UNTRUSTED', expect.stringMatching(/excluded/)]);

@@ -53,6 +53,38 @@ test.each([
   expect(() => appraise(text, more)).toThrow(message);
 });
 
+const invalid = (why: RegExp) =>
+  expect.objectContaining({ reason: 'EVIDENCE_INVALID', message: expect.stringMatching(why) });
+
+test('accepts one valid signature among four, and does not try a fifth', () => {
+  const { signatures } = JSON.parse(signer.about(['a']));
+  const withInvalid = (count) => altered({ signatures: [...Array(count).fill(null), ...signatures] });
+  expect(appraise(withInvalid(3)).signer).toBe('s');
+  expect(() => appraise(withInvalid(4))).toThrow(invalid(/more than 4 signatures/));
+});
+
+test('a statement may be dated at most a minute ahead', () => {
+  const dated = (at) => appraise(signer.about(['a'], { at }), { issuedAt: '/at' });
+  expect(dated('2026-06-01T00:01:00Z').issuedAt).toBe(now + 60_000);
+  expect(() => dated('2026-06-01T00:01:01Z')).toThrow(invalid(/future, 61 s ahead/));
+});
+
+test('records no claim for a field that the predicate lacks', () => {
+  expect(appraise(signer.about(['a']), { record: { reviewer: '/reviewer' } }).claims).toEqual({});
+});
+
+test.each([
+  [{ subject: [{ name: 'a', digest: { sha1: hash('sha1', 'a') } }] }, /no subject has a SHA-256/],
+  [{ _type: 'urn:other' }, /not an in-toto statement/],
+])('rejects a correctly signed statement with %j', (change, why) => {
+  const statement = JSON.parse(atob(JSON.parse(signer.about(['a'])).payload));
+  expect(() => appraise(signer.envelope({ ...statement, ...change }))).toThrow(invalid(why));
+});
+
+test.each([{ payload: [123, 125] }, { signatures: {} }])('rejects an envelope with %j', (change) => {
+  expect(() => appraise(altered(change))).toThrow(invalid(/not a DSSE envelope/));
+});
+
 test('rejects a key file that is empty, truncated or contains a private key', () => {
   const secret = generateKeyPairSync('ed25519').privateKey.export({ format: 'pem', type: 'pkcs8' });
   for (const pem of ['', signer.pem + signer.pem.slice(0, 60), secret])
@@ -136,7 +168,12 @@ describe.skipIf(!existsSync(vectors))(
         },
         ({ verificationMaterial }) => verificationMaterial.tlogEntries.pop(),
       ];
-      for (const edit of edits) expect(() => check({}, edit)).toThrow(/not trusted: build/);
+      const reasons = [
+        /payload hash mismatch/,
+        /inclusion promise could not be verified/,
+        /expected 1 timestamps/,
+      ];
+      for (const [i, edit] of edits.entries()) expect(() => check({}, edit)).toThrow(reasons[i]);
     });
   },
 );
