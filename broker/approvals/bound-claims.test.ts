@@ -197,6 +197,16 @@ describe('an approver linked to a CI account by a token claim (`alsoActsAs`)', (
     expect((await failureOf(fixture.service.revalidateUse(request, use))).reason).toBe('APPROVAL_REQUIRED');
   });
 
+  it("cannot resume another run's use of a grant that relies on their own vote", async () => {
+    linkAlice(fixture);
+    await fixture.approve(await fixture.ask(run(GRANT, token())), 0, 1);
+    const use = await fixture.service.take(run(GRANT, token()));
+    expect(await failureOf(fixture.service.revalidateUse(run(GRANT, token(ALICE)), use))).toMatchObject({
+      reason: 'APPROVAL_REQUIRED',
+      message: expect.stringContaining('1 of 2'),
+    });
+  });
+
   it('can use a standing grant that another user requested only if it has a quorum without their own vote', async () => {
     linkAlice(fixture);
     const id = await fixture.ask(run(GRANT, token()));
@@ -224,6 +234,14 @@ describe('an approver linked to a CI account by a token claim (`alsoActsAs`)', (
   });
 });
 
+it.each([false, true])("a job's list has only the requests that it may see (all: %s)", async (all) => {
+  const own = await fixture.ask(run(BOUND, token()));
+  await fixture.ask(run(BOUND, token({ run_id: '2' })));
+  expect(await fixture.service.list(({ bound }) => bound.run_id === '1', { all })).toMatchObject([
+    { id: own },
+  ]);
+});
+
 describe('withdrawal', () => {
   const operator = { spiffeId: 'spiffe://example.org/operator' };
 
@@ -231,7 +249,10 @@ describe('withdrawal', () => {
     'only the requester can withdraw a %s request',
     async (operation) => {
       const id = await fixture.ask(approvalRequirement('change', { operation }));
-      expect((await failureOf(fixture.service.withdraw(id, operator, true))).reason).toBe('POLICY_DENIED');
+      expect(await failureOf(fixture.service.withdraw(id, operator, true))).toMatchObject({
+        reason: 'POLICY_DENIED',
+        message: expect.stringContaining('only its requester'),
+      });
     },
   );
 

@@ -138,6 +138,8 @@ describe('an approval of a checksum list', () => {
     ['a bidirectional override', LIST.replace('file-1', 'a\u202eb'), 'line 2'],
     ['a line separator', LIST.replace('file-1', 'a\u2028b'), 'line 2'],
     ['no final line feed', LIST.trim(), 'line feed'],
+    ['over 512 KiB', LIST.replace('file-1', 'x'.repeat(512 * 1024)), 'over 512 KiB'],
+    ['invalid UTF-8', Buffer.from(LIST.replace('file-1', 'é'), 'latin1'), 'must be UTF-8'],
     ['2,001 files', numbered(2001), 'the limit is 2000'],
   ])('refuses a list with %s', async (_what, list, message) => {
     expect(await failureOf(sign('a', list))).toMatchObject({

@@ -37,6 +37,7 @@ export function passkeyAssertion(
     counter?: number;
     type?: string;
     crossOrigin?: boolean;
+    topOrigin?: string;
   },
 ): Assertion {
   const { challenge = Buffer.alloc(32), rpId = '', origin = '', flags = 5, counter = 0 } = of;
@@ -46,6 +47,7 @@ export function passkeyAssertion(
       challenge: Buffer.from(challenge).toString('base64url'),
       origin,
       crossOrigin: of.crossOrigin ?? false,
+      topOrigin: of.topOrigin,
     }),
   );
   const tail = Buffer.alloc(5);

@@ -122,6 +122,11 @@ describe('verifyApprovalUse', () => {
       ]);
   });
 
+  it('rejects an audit entry with an encryption context that was not approved', async () => {
+    const change: Change = ({ use }) => Object.assign(use['inputs'], { encryption: { customer: 'acme' } });
+    expect(await check(await pay(), { change })).toEqual(['the approval request differs in: context']);
+  });
+
   const ALTERED: readonly (readonly [string, Change, string])[] = [
     ['requester', ({ use }) => (use['subject'] = `${SETTLE}2`), 'differs in: requester'],
     ['key', ({ use }) => (use['key'] = 'treasury/other'), 'differs in: key'],
@@ -471,5 +476,39 @@ describe('verifyApprovalUse by content type', () => {
     expect(
       (await check(leafIndex, { change: ({ use }) => (use['key'] = 'treasury/other') })).join(),
     ).toContain('key');
+  });
+});
+
+describe('verifyApprovalUse with verified claims', () => {
+  const token = (sha: string) => ({ kind: 'oidc', issuer: 'github', claims: { sha, actor_id: '12' } });
+  let leaf: number;
+  beforeEach(async () => {
+    quorum = { ...QUORUM, bind: ['sha'] };
+    const evidence = [token('abc')];
+    leaf = await used(approvalRequirement('pay 100', { claimSets: evidence }, quorum), {
+      input: inputOf('pay 100'),
+    });
+  });
+  const checkAt = (sha: string) =>
+    check(leaf, { change: ({ use }) => Object.assign(use, { attested: { evidence: [token(sha)] } }) });
+
+  it('rejects a use with another value of a bound claim', async () => {
+    expect(await checkAt('abc')).toEqual([]);
+    expect(await checkAt('def')).toEqual(['the approval request differs in: bound']);
+  });
+
+  it.each([
+    [{ bind: ['run_id', 'sha'] }, 'bound different claims'],
+    [{ covers: 'manifest' }, 'did not accept this kind of approval request'],
+  ])('rejects the use if the rule required %j', async (terms, why) => {
+    quorum = { ...quorum, ...terms };
+    expect(await checkAt('abc')).toEqual([`the rule at the time ${why}`]);
+  });
+
+  it('rejects the vote of the approver who started the run', async () => {
+    const alsoActsAs = [{ issuer: 'github', claim: 'actor_id', value: '12' }];
+    fixture.approvers.set('alice', { ...fixture.people[0].approver, alsoActsAs });
+    fixture.reload();
+    expect(await checkAt('abc')).toContainEqual(expect.stringContaining('`alice` started this run'));
   });
 });

@@ -46,6 +46,16 @@ describe('the approval document', () => {
     expect(parseApprovalRequest(document)).toEqual(ACT);
   });
 
+  it.each([
+    [{ bound: { sha: 'abc' } }, { bound: {} }],
+    [{ bound: { sha: 'abc' } }, { bound: { sha: 1 } }],
+    [1, -1].map((files) => ({ content: { kind: 'manifest', files, bytes: 1, sha256: sha256('') } })),
+  ])('accepts %j, but not %j', (valid, invalid) => {
+    const parse = (members) => parseApprovalRequest(approvalDocument({ ...ACT, ...members }));
+    expect(parse(valid)).toMatchObject(valid);
+    expect(() => parse(invalid)).toThrow(/is not an? .*approval request/);
+  });
+
   it('rejects non-canonical JSON and unknown or invalid members', () => {
     const document = approvalDocument(ACT);
     for (const bad of [
