@@ -433,3 +433,25 @@ describe('passcode recovery', () => {
       await expect(client.recover({ ...input, ...bad })).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
   });
 });
+
+it.each([
+  ['Encrypt', 'encrypt', { algorithm: 'A256GCM', plaintext: BYTES }],
+  ['Decrypt', 'decrypt', { ciphertext: BYTES }],
+  ['ReEncrypt', 'reEncrypt', { ciphertext: BYTES }],
+  ['GenerateDataKey', 'generateDataKey', {}],
+])(
+  'rejects the result of %s from a broker that ignored the encryption context',
+  async (rpc, method, input) => {
+    answers(rpc, { version: 1, log: LOG });
+    await expect(
+      client[method]({ key: 'k', ...input, encryptionContext: { customer: 'acme' } }),
+    ).rejects.toThrow('ignored the encryption context');
+  },
+);
+
+it('rejects an encryption context in a Map, which would be sent as an empty one', async () => {
+  const encryptionContext = new Map([['customer', 'acme']]);
+  await expect(client.decrypt({ key: 'k', ciphertext: BYTES, encryptionContext })).rejects.toThrow(
+    'a plain object of strings',
+  );
+});

@@ -1,12 +1,13 @@
 import { execFileSync } from 'node:child_process';
 import { createPrivateKey, X509Certificate } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { afterAll, expect, test } from 'vitest';
 import { findDevelopmentRoot } from '../../common/config/file-checks.ts';
 import { createCa, issueX509Svid } from '../../server/dev/pki.ts';
+import { addOwnClient, identityFiles } from './identity-files.ts';
 import { isIssuedBy, openCa } from './own-ca.ts';
 import { readPassphrase } from './passphrase.ts';
 
@@ -57,13 +58,20 @@ test.each(['ed25519', 'rsa:2048 -outform DER'])(
 );
 
 test.each([
-  { spiffeId: 'spiffe://other.org/a' },
-  { spiffeId: `${spiffeId};$(id)` },
-  { dnsNames: ['a b'] },
-  { csr: 'text' },
-])('the bootstrap CA rejects the invalid certificate request %j with a usage error', async (change) => {
-  await expect(ca.issue({ spiffeId, ...change })).rejects.toMatchObject({ exitCode: 2 });
-});
+  [{ spiffeId: 'spiffe://other.org/a' }, 'issues IDs of the form'],
+  [{ spiffeId: 'spiffe://example.org' }, 'issues IDs of the form'],
+  [{ spiffeId: `${spiffeId};$(id)` }, 'issues IDs of the form'],
+  [{ dnsNames: ['a b'] }, 'is not a DNS name'],
+  [{ csr: 'text' }, 'CSR'],
+])(
+  'the bootstrap CA rejects the invalid certificate request %j with a usage error',
+  async (change, message) => {
+    await expect(ca.issue({ spiffeId, ...change })).rejects.toMatchObject({
+      message: expect.stringContaining(message),
+      exitCode: 2,
+    });
+  },
+);
 
 test('does not mistake the CA of the trust domain development.example.org for a development-only root', async () => {
   const { certificate } = await openCa(creator, { caDir: 'other' }, 'development.example.org', PASSPHRASE);
@@ -76,4 +84,56 @@ test('the CA renews neither itself nor a certificate from another CA of the same
   const { certificatePem } = await issueX509Svid(other, { spiffeId }, Date.now());
   for (const pem of [certificatePem, ca.certificate])
     expect(await ca.renew(new X509Certificate(pem))).toBeUndefined();
+});
+
+test('rejects a CSR whose signature is invalid, and a file with two CSRs', async () => {
+  const request = 'req -new -newkey ed25519 -noenc -keyout key -subj /CN=x';
+  const csr = openssl(`${request} -outform DER`);
+  csr[csr.length - 10] ^= 1;
+  await expect(ca.issue({ spiffeId, csr })).rejects.toThrow('signature');
+  await expect(ca.issue({ spiffeId, csr: `${openssl(request)}${openssl(request)}` })).rejects.toThrow(
+    'exactly one CSR',
+  );
+});
+
+test('does not open a CA whose certificate has expired or is for another key', async () => {
+  const expired = await createCa('Lastmile bootstrap CA', 'example.org', Date.UTC(2001, 0));
+  for (const certificate of [expired.certificatePem, ca.certificate]) {
+    writeFileSync(join(cwd, 'ca.key'), `${expired.keyPem}\n${certificate}`);
+    await expect(openCa(creator, { caDir: '.' }, undefined, PASSPHRASE)).rejects.toThrow(
+      'has expired, or belongs to another key',
+    );
+  }
+});
+
+test('keeps an existing certificate only if its CA, SPIFFE ID and key are the expected ones', async () => {
+  const paths = { certificate: join(cwd, 'kept.pem'), key: join(cwd, 'kept_key.pem') };
+  function keep({ certificate, key }) {
+    writeFileSync(paths.certificate, certificate);
+    writeFileSync(paths.key, key);
+    return identityFiles(ca, paths, spiffeId);
+  }
+  const own = await ca.issue({ spiffeId });
+  const renamed = await ca.issue({ spiffeId: `${spiffeId}-2` });
+  const foreign = await issueX509Svid(
+    await createCa('Other', 'example.org', Date.now()),
+    { spiffeId },
+    Date.now(),
+  );
+  expect(await keep(own)).toEqual([]);
+  for (const files of [
+    renamed,
+    { ...own, key: renamed.key },
+    { certificate: foreign.certificatePem, key: foreign.keyPem },
+  ])
+    await expect(keep(files)).rejects.toThrow('nothing was written');
+});
+
+test.each([
+  ['../outside', spiffeId, 'a client name is'],
+  ['twin', 'spiffe://example.org/broker', 'belongs to the broker'],
+])('does not add the client %s as %s', async (name, id, message) => {
+  mkdirSync(join(cwd, 'client'), { recursive: true });
+  writeFileSync(join(cwd, 'client/operator.json'), '{"brokerId":"spiffe://example.org/broker"}');
+  await expect(addOwnClient(creator, {}, { directory: cwd, name, spiffeId: id })).rejects.toThrow(message);
 });

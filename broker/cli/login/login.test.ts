@@ -47,3 +47,8 @@ test('advises logging in if the certificate is missing or has expired', async ()
     /expired at 2020-01-02.*\nnext: .*lastmile login --as sso/,
   );
 });
+
+test("does not use a person's login as a workload", async () => {
+  writeFileSync(join(profiles, 'sso.json'), JSON.stringify({ login }));
+  expect((await typeIn(cwd, ['keys', 'mine', '--as', 'sso'])).err).toContain("is a person's login");
+});

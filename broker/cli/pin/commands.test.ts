@@ -1,5 +1,7 @@
 import {
+  chmodSync,
   existsSync,
+  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
@@ -17,7 +19,7 @@ import { runsOf } from '../../../test/fakes/property-runs.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { typeIn } from '../../../test/fakes/terminal.ts';
 import { readSealedFile } from '../../keys/tokens/sealed-file.ts';
-import { backUpSealedPins } from '../../server/backup/sealed-pins.ts';
+import { backUpSealedPins, restoreSealedPins } from '../../server/backup/sealed-pins.ts';
 import { generatePin } from './pin-format.ts';
 import { custodianOf, parseShare, recoverPin, splitPin } from './shares.ts';
 
@@ -184,4 +186,58 @@ it('random edits to a share or a sealed file never yield another share or PIN', 
     }),
     { seed: 1, numRuns: runsOf(1000) },
   );
+});
+
+it("does not count a copy of one share as another custodian's", async () => {
+  await give(shares[0]);
+  expect(statSync(at('run/a.share-c0')).mode & 0o777).toBe(0o400);
+  writeFileSync(at('run/a.share-c2'), readFileSync(at('run/a.share-c0')));
+  expect((await give(shares[1])).out).toContain('(c0, c1)');
+});
+
+it('does not recover the PIN if the custodians in the sealed file were renamed', async () => {
+  writeFileSync(at('one/pin.sealed'), readFileSync(at('one/pin.sealed'), 'utf8').replace('"c0"', '"other"'));
+  await give(shares[0]);
+  expect((await give(shares[1])).err).toContain('is damaged');
+});
+
+it('stores no share in production if other users can write to the directory', async () => {
+  writeFileSync(
+    at('lastmile.yaml'),
+    readFileSync(at('lastmile.yaml'), 'utf8').replace('development', 'production'),
+  );
+  mkdirSync(at('run'), { recursive: true });
+  chmodSync(at('run'), 0o777);
+  expect((await give(shares[0])).err).toContain('/run can be changed by others');
+  expect(readdirSync(at('run'))).toEqual([]);
+});
+
+it.each([
+  ['../d', 'must be ID=KEY'],
+  ['c0', 'its own ID'],
+])('`pin seal` refuses a further custodian named %s', async (id, message) => {
+  const key = await identityToRecipient(await generateIdentity());
+  expect(
+    (await run(`pin seal ${CUSTODIANS} --custodian ${id}=${key} --threshold 2 --out two`, 'PIN')).err,
+  ).toContain(message);
+});
+
+it('a restore replaces a missing sealed PIN, but never a newer one', async () => {
+  const path = at('one/pin.sealed');
+  const original = readFileSync(path, 'utf8');
+  const config = { directory, places: [{ kind: 'sealed-pin', path }] };
+  const files = {};
+  mkdirSync(at('state/sealed-pins'), { recursive: true });
+  await backUpSealedPins(config, {
+    put: async (name, bytes) => {
+      files[name] = {};
+      writeFileSync(at(name), bytes);
+    },
+  });
+  writeFileSync(path, 'newer');
+  await restoreSealedPins(config, directory, { files });
+  expect(readFileSync(path, 'utf8')).toBe('newer');
+  rmSync(path);
+  await restoreSealedPins(config, directory, { files });
+  expect(readFileSync(path, 'utf8')).toBe(original);
 });

@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { ANNA, actingFor, withCredential } from '../../../test/fakes/attested.ts';
 import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
 import { rotationWarnings } from '../../server/status/rotations.ts';
@@ -235,4 +236,25 @@ describe('a rolled-back version', () => {
     await expect(sign(2)).rejects.toMatchObject(UNUSABLE);
     await expect(admin('ResumeKeyVersion', { version: 2 })).rejects.toMatchObject({ reason: 'CONFLICT' });
   });
+});
+
+it('a listed workload cannot confirm a version while it acts for a user', async () => {
+  await admin('RotateKey');
+  const delegate = withCredential(callerOf(), actingFor(ANNA));
+  await expect(
+    broker.keys.keyUse.confirmation.confirm(delegate, callFor(), { key, version: 2 }),
+  ).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+});
+
+it('a frozen workload cannot confirm a version', async () => {
+  await admin('RotateKey');
+  await admin('Freeze', { kind: 'workload', subject: API });
+  await expect(confirm()).rejects.toThrow('frozen');
+});
+
+it('a rolled-back version stops signing once its key has no active version', async () => {
+  await rotateAndConfirm();
+  await admin('RollBackRotation');
+  await admin('SuspendKeyVersion', { version: 1 });
+  await expect(sign(2)).rejects.toMatchObject(UNUSABLE);
 });

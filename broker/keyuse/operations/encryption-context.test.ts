@@ -9,7 +9,7 @@ import {
   KeyUseFixture,
   policyOf,
 } from '../../../test/fakes/key-use-fixture.ts';
-import { parseCiphertext } from '../../keys/ciphertext.ts';
+import { associatedDataFor, parseCiphertext } from '../../keys/ciphertext.ts';
 
 const NONE = new Uint8Array();
 const plaintext = Buffer.from('the plaintext');
@@ -161,4 +161,59 @@ it('does not quarantine a token that cannot decrypt an empty plaintext', async (
     );
   expect(await reasonOf('encrypt', { plaintext: NONE })).toBe('REQUEST_INVALID');
   expect(fixture.tokens.map(({ state }) => state)).toEqual(['ready', 'ready']);
+});
+
+describe('raw decryption with an adopted AES key', () => {
+  function adopt(decryptOnly = true) {
+    fixture.policy = policyWith(BOTH);
+    const adopted = { ...fixture.catalog.find('app/box', 1), provenance: 'bound', decryptOnly };
+    vi.spyOn(fixture.catalog, 'find').mockReturnValue(adopted);
+    fixture.forgetWhatWas();
+  }
+
+  async function expectRejection(request, why: string) {
+    expect(await reasonOf('decrypt', { raw, ciphertext: Buffer.alloc(40), ...request })).toBe(
+      'CIPHERTEXT_REJECTED',
+    );
+    expect(JSON.stringify(fixture.log.refusals)).toContain(why);
+    expect(fixture.tokens.flatMap(({ calls }) => calls)).toEqual([]);
+  }
+
+  it.each([undefined, encryptionContext])(
+    "does not open the broker's own ciphertext with the context %j",
+    async (context) => {
+      const { header, iv, sealed } = parseCiphertext(
+        (await call('encrypt', { encryptionContext: context })).ciphertext,
+      );
+      adopt();
+      await expectRejection(
+        { ciphertext: Buffer.concat([iv, sealed]), associatedData: associatedDataFor(header, NONE, context) },
+        'own format',
+      );
+    },
+  );
+
+  it.each([
+    ['a short IV', { raw: { ...raw, iv: Buffer.alloc(11) } }],
+    ['a long IV', { raw: { ...raw, iv: Buffer.alloc(17) } }],
+    ['a short tag', { ciphertext: Buffer.alloc(27) }],
+  ])('rejects %s', async (_what, request) => {
+    adopt();
+    await expectRejection(request, 'does not fit the key');
+  });
+
+  it('is rejected if the version also encrypts', async () => {
+    adopt(false);
+    await expectRejection({}, 'needs an adopted key version');
+  });
+});
+
+it('rejects associated data with a raw RSA ciphertext, which cannot authenticate it', async () => {
+  const key = 'app/rsa';
+  await fixture.create(key, 'RSA-OAEP-256');
+  const { sealed } = parseCiphertext((await call('encrypt', { key })).ciphertext);
+  fixture.policy = policyWith(BOTH);
+  expect(await reasonOf('decrypt', { key, raw, ciphertext: sealed, associatedData: plaintext })).toBe(
+    'CIPHERTEXT_REJECTED',
+  );
 });

@@ -137,3 +137,11 @@ test('under policy governance, a reload or upgrade may not add, change or remove
   expect(reasons(setting(), '')).toEqual([expect.stringContaining('cannot remove it')]);
   expect([...reasons(setting(), setting()), ...reasons('', '')]).toEqual([]);
 });
+
+test('rejects a `people_ca` file with a certificate that is not a CA', async () => {
+  await put(
+    'people.pem',
+    `${people.rootPem}\n${(await people.issue({ spiffeId: id('sso/u1') })).certificatePem}`,
+  );
+  await expect(open()).rejects.toThrow('not a CA');
+});

@@ -1,6 +1,7 @@
 import { once } from 'node:events';
-import { chmodSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { chmodSync, chownSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { request } from 'node:http';
+import { Server } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
@@ -96,4 +97,25 @@ it('with --transit-port, leaves VAULT_AGENT_ADDR unset and adds 127.0.0.1 to no_
     VAULT_AGENT_ADDR: undefined,
     no_proxy: 'example.org,127.0.0.1',
   });
+});
+
+it('listens only on loopback', async () => {
+  using listen = vi.spyOn(Server.prototype, 'listen');
+  await start();
+  expect(listen.mock.contexts.at(-1).address()).toMatchObject({ address: '127.0.0.1' });
+});
+
+it('rejects a token file that its group can write', async () => {
+  const file = tokenFile();
+  writeFileSync(file, 'x'.repeat(32));
+  chmodSync(file, 0o660);
+  await expect(start('--transit-token-file', file)).rejects.toThrow('mode 0600 or 0640');
+});
+
+it("rejects another user's token file", async () => {
+  const file = tokenFile();
+  writeFileSync(file, 'x'.repeat(32), { mode: 0o600 });
+  if (process.getuid() === 0) chownSync(file, 64_001, 64_001);
+  using _uid = vi.spyOn(process, 'getuid').mockReturnValue(64_002);
+  await expect(start('--transit-token-file', file)).rejects.toThrow('a file of this user or root');
 });

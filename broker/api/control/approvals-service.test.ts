@@ -1,0 +1,42 @@
+import { expect, it, vi } from 'vitest';
+import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
+import { codec } from '../../proto/codec.ts';
+import { approvalsHandlers } from './approvals-service.ts';
+
+function serve({ methods = [], approver = undefined, view = { act: { requester: API } } }) {
+  const approvals = {
+    approverOf: () => approver,
+    cursor: async () => 0,
+    get: async () => view,
+    list: vi.fn(async () => []),
+    withdraw: vi.fn().mockRejectedValue(new Error('reached the store')),
+  };
+  const handlers = approvalsHandlers({
+    approvals,
+    callerValidator: { identify: vi.fn() },
+    audit: { appendRefusal: vi.fn() },
+    decideMethod: ({ method }) => ({ effect: methods.includes(method) ? 'allow' : 'deny' }),
+  });
+  const call = (method: string, id: string, payload = Buffer.alloc(0)) =>
+    handlers.get(`/lastmile.v1.Approvals/${method}`)(callerOf(id), callFor(), payload);
+  return { approvals, call };
+}
+const ALL = codec('lastmile.v1.ListApprovalsRequest').encode({ all: true });
+const DENIED = { reason: 'POLICY_DENIED' };
+
+it("withdrawing another's request needs Approvals.Withdraw, even for an approver who can see it", async () => {
+  await expect(
+    serve({ approver: 'bob', methods: ['Approvals.List'] }).call('Withdraw', OTHER),
+  ).rejects.toMatchObject(DENIED);
+  await expect(serve({ methods: ['Approvals.Withdraw'] }).call('Withdraw', OTHER)).rejects.toThrow(
+    'reached the store',
+  );
+  await expect(serve({}).call('Withdraw', API)).rejects.toThrow('reached the store');
+});
+
+it("listing everyone's requests needs Approvals.List", async () => {
+  await expect(serve({}).call('List', OTHER, ALL)).rejects.toMatchObject(DENIED);
+  const { approvals, call } = serve({ approver: 'bob' });
+  await call('List', OTHER, ALL);
+  expect(approvals.list.mock.lastCall[0]).toBe('bob');
+});
