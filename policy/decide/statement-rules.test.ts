@@ -82,6 +82,7 @@ test.each([
   ['statements: [{issuer: build, subject: claims.build.by}]', /cannot read the claims/],
   ['statements: [{issuer: build, subject: request.dsse.subject}]', /only for `sign-dsse`/],
   ['evidence: {issuer: [build]}', /has no issuer/],
+  [BUILT.replace(']', ', {issuer: build, subject: request.digest}]'), /each issuer only once/],
   [BUILT, /no verified time/],
 ])(
   'rejects a policy rule with an invalid requirement for signed in-toto statements: %s',
@@ -90,5 +91,43 @@ test.each([
       { kind: 'statement', issuer: 'build', strength: 'said', claims: ['by'], isUndated: true },
     ];
     expect(refusals(text(terms), { evidenceSources })).toMatch(message);
+  },
+);
+
+test.each([
+  ['another source', { statements: [{ ...built, issuer: 'scan' }] }, 'no statement from build lists'],
+  ['another artefact', { digest: `sha256:${'cd'.repeat(32)}` }, 'no statement from build lists'],
+  [
+    'an empty subject',
+    { statements: [{ ...built, subject: '' }] },
+    'the subject for a statement from build is not',
+  ],
+  [
+    'a SHA-1 subject',
+    { statements: [{ ...built, subject: `sha1:${'ab'.repeat(20)}` }] },
+    'is not one artefact',
+  ],
+  ['an age over `max_age`', { statements: [{ ...built, age: '2h' }] }, 'is too old'],
+])('denies a request whose statement has %s', (_, identity, why) => {
+  expect(decide(BUILT, identity)).toMatchObject({ effect: 'deny', missing: [expect.stringContaining(why)] });
+});
+
+test('denies if the expression for the subject fails', () => {
+  expect(decide('statements: [{issuer: build, subject: claims.github.image}]', {})).toMatchObject({
+    effect: 'deny',
+    missing: [expect.stringContaining('is not known')],
+  });
+});
+
+test.each(['oidc', 'nitro'])(
+  "the %s evidence that supplies a statement's subject must itself meet the rule's `evidence`",
+  (kind) => {
+    const terms = 'evidence: {max_age: 10m}, statements: [{issuer: build, subject: claims.runner.image}]';
+    const withAge = (age) =>
+      decide(terms, {
+        evidence: [{ issuer: 'gitlab' }, { kind, issuer: 'runner', age, claims: { image: subject } }],
+      });
+    expect(withAge('1m').effect).toBe('allow');
+    expect(withAge('1h')).toMatchObject({ effect: 'deny', missing: [expect.stringContaining('is too old')] });
   },
 );

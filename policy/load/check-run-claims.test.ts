@@ -82,3 +82,9 @@ it("warns if an approver's own CI run could use a quorum rule without presenting
   expect(of({ bind: ['ci:sha'] })).toBe('');
   expect(of({})).toBe('');
 });
+
+it('rejects two approvers whose linked accounts differ only in case', () => {
+  expect(refusals(linked({ ...LINK, value: 'anna' }, { ...LINK, value: 'Anna' }))).toContain(
+    'the same person twice',
+  );
+});

@@ -226,3 +226,12 @@ describe('operations whose content approvers cannot inspect', () => {
     },
   );
 });
+
+it.each([
+  [{ uses: 2 }, ['sign']],
+  [{ blind: true }, ['sign']],
+  [{}, ['sign', 'sign-jwt']],
+])('rejects `covers: manifest` with %j for the operations %j', (terms, operations) => {
+  const policy = policyOf({ ...QUORUM, covers: 'manifest', ...terms }, { operations });
+  expect(refusals(policy)).toContain('allows one `sign` for each listed file');
+});
