@@ -105,6 +105,22 @@ export async function currentCommandResults(): Promise<readonly string[]> {
   await run('findings show', `findings show ${id} --as auditor`);
   await run('findings acknowledge', `findings acknowledge ${id} --reason test --as operator`);
 
+  await run('sign-files', 'sign-files payments/jwt message claims --as payments');
+  await run(
+    'policy explain, logged request',
+    `policy explain --entry ${signed?.log?.leafIndex} --as operator`,
+  );
+  await putFile(
+    instance,
+    'posture.json',
+    JSON.stringify(await run('audit posture', 'audit posture --as auditor')),
+  );
+  await run(
+    'keys create, if absent',
+    'keys create mint/later --purpose sign --algorithm ES256 --if-absent --as operator',
+  );
+  await run('audit posture, new failure', 'audit posture --baseline posture.json --as auditor');
+
   await instance.end();
   const { code } = await lastmile(instance, ['status', '--as', 'operator', '--timeout', '1']);
   return [...items, `run status, broker stopped: exit=${code}`];

@@ -41,6 +41,19 @@ describe('the public interface', () => {
     const remaining = current.filter((item) => item !== removed);
     expect(missingItems(releasedItems('0.2.0').surface, remaining)).toEqual([removed]);
   });
+
+  test.each([
+    'usage lastmile pin: unseal',
+    'usage lastmile ca: renew',
+    'usage lastmile audit posture: --baseline=',
+    'keys lastmile.yaml .audit: compression',
+    'keys policy .rules[].quorum: bind',
+    'values policy .rules[].quorum.covers: manifest',
+    'sdk LastmileClient: recover',
+  ])('the compatibility check against 0.3.0 reports the removal of "%s"', (removed) => {
+    const remaining = current.filter((item) => item !== removed);
+    expect(missingItems(releasedItems('0.3.0').surface, remaining)).toEqual([removed]);
+  });
 });
 
 describe('the compatibility check', () => {
