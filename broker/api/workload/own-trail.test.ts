@@ -62,3 +62,10 @@ it("limits concurrent requests for a workload's own audit entries (GetTrail) to 
   );
   expect(await Promise.all(outcomes)).toEqual(['ok', 'BUSY', 'ok', 'ok', 'ok', 'BUSY']);
 });
+
+it('revalidates the caller before it reads the trail', async () => {
+  handler = ownTrailHandler({
+    callerValidator: { identify: () => Promise.reject(new Error('the caller is frozen')) },
+  });
+  await expect(ask()).rejects.toThrow('the caller is frozen');
+});

@@ -99,3 +99,19 @@ it('`ca sign` does not revive an expired certificate by default', async () => {
     'has expired certificates',
   );
 });
+
+it.each([
+  [`issue ${ORDERS} --out .lastmile/orders.pem`, 'already exists'],
+  ['sign .lastmile/broker.pem --out .lastmile/orders.pem', 'already exists'],
+  [`issue ${ORDERS} --out -`, '--out must be a file'],
+])('`ca %s` is refused', async (line, message) => {
+  expect((await cli.run(['ca', ...line.split(' '), '--ca-dir', 'absent'])).err).toContain(message);
+});
+
+it('exits 1 if it could not check for freezes', async () => {
+  cli.broker.answers.set('ListFreezes', () => Promise.reject(refusal('SVID_EXPIRED', 'no')));
+  expect(await cli.run(['ca', 'renew', '--export', 'due.pem'])).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('cannot check which identities'),
+  });
+});

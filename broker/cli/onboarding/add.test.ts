@@ -1,5 +1,5 @@
-import { readFileSync, writeFileSync } from 'node:fs';
-import { afterAll, beforeEach, expect, it } from 'vitest';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 
@@ -123,4 +123,64 @@ it('removal fails if the broker loaded another policy', async () => {
     code: 1,
     err: expect.stringContaining('loaded a different policy'),
   });
+});
+
+it('does not add an issuer whose other workloads an existing rule would admit', async () => {
+  activate({ ...RULE, id: 'all-ci', workloads: ['spiffe://example.org/github/**'] });
+  expect((await plan(`--github acme/app ${IDS}`)).err).toContain('the rule all-ci would grant access too');
+});
+
+it("does not give a workload's name to another identity", async () => {
+  activate(RULE);
+  expect((await plan(`--key a/c --spiffe-id ${APP}-3`)).err).toContain(`belongs to ${APP}`);
+});
+
+it('does not allow raw signing with a key that signs JWTs', async () => {
+  activate({ ...RULE, operations: ['sign-jwt'] });
+  expect((await plan()).err).toContain('both sign and typed signing');
+});
+
+it.each([{ state: 'compromised' }, { purpose: 'mac' }, { algorithms: ['ES384'] }])(
+  'does not reuse a key with %j',
+  async (difference) => {
+    cli.answers('ListKeyVersions', {
+      keys: [{ key: 'a/b', state: 'active', purpose: 'sign', algorithms: ['ES256'], ...difference }],
+    });
+    expect((await plan('--algorithm ES256')).err).toContain('needs an active ES256 key');
+  },
+);
+
+it('neither guesses the issuer nor ignores --jwks-file', async () => {
+  const issuers = ['one', 'two'].map((name) => ({
+    name,
+    type: 'kubernetes',
+    issuer: `https://${name}.invalid`,
+  }));
+  writeFileSync(
+    cli.path('.lastmile/lastmile.yaml'),
+    `attestation: ${JSON.stringify({ audience: 'https://a.example', self_signed: true, issuers })}\n`,
+    { flag: 'a' },
+  );
+  const flags = '--kubernetes a/b --issuer https://two.invalid';
+  expect((await plan('--kubernetes a/b')).err).toContain('several kubernetes issuers');
+  expect(JSON.parse((await plan(flags)).out).rule.evidence).toEqual({ issuer: ['two'] });
+  expect((await plan(`${flags} --jwks-file keys.json`)).err).toContain('gets its keys elsewhere');
+});
+
+it("does not overwrite someone else's edits of the policy", async () => {
+  writeFileSync(POLICY, '# an edit\n', { flag: 'a' });
+  expect((await plan()).err).toContain('edits that are not active');
+});
+
+it('does not overwrite a policy that is edited while the command runs', async () => {
+  activate(RULE);
+  writeFileSync(cli.path('.lastmile/client/app.json'), JSON.stringify({ spiffeId: APP, workloadApi: true }));
+  onTestFinished(() => rmSync(cli.path('.lastmile/client/app.json')));
+  cli.broker.answers.set('ListKeyVersions', () => {
+    writeFileSync(POLICY, '# an edit\n', { flag: 'a' });
+    return { keys: [{ key: 'a/b', state: 'active', purpose: 'sign', algorithms: ['ES256'] }] };
+  });
+  expect((await run('workload add app --key a/b --allow sign')).err).toContain(
+    'changed while this command ran',
+  );
 });

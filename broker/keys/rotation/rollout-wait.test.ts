@@ -258,3 +258,18 @@ it('a rolled-back version stops signing once its key has no active version', asy
   await admin('SuspendKeyVersion', { version: 1 });
   await expect(sign(2)).rejects.toMatchObject(UNUSABLE);
 });
+
+it("a confirmation of a rolled-back version does not confirm the next rotation's", async () => {
+  await rotateAndConfirm();
+  await admin('RollBackRotation');
+  await admin('RotateKey');
+  await expect(confirm(API, 2)).rejects.toThrow('no rotation waits for version 2');
+  await expect(confirm(API, 0)).rejects.toThrow('a version number is required');
+  await expect(admin('ConfirmRotation', { version: 3, reason: '' })).rejects.toThrow('reason');
+});
+
+it('rejects a confirmation that the policy does not ask for', async () => {
+  settings('');
+  await admin('RotateKey');
+  await expect(admin('ConfirmRotation', { version: 2 })).rejects.toThrow('needs no confirmation');
+});

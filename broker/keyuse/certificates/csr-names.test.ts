@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
 import { ROOT } from '../../../test/fakes/certificate-fixture.ts';
@@ -58,18 +59,22 @@ it('builds a CSR with a subject, DNS names or both', async () => {
 });
 
 it('refuses to create a CSR if the subject or SANs are missing or malformed, or the key lacks `rotation.needs: certificate`', async () => {
-  for (const names of [
-    {},
-    { like: Buffer.from('hello') },
-    await like('otherName:1.2.3;OCT:bytes'),
-    { ...(await like('DNS:web')), dnsNames: ['api'] },
-    { subject: ['CN=a\0b'] },
-    { subject: ['web'] },
-    { dnsNames: ['a b'] },
-    { dnsNames: [''] },
-    { dnsNames: Array(251).fill('web') },
+  for (const [names, message] of [
+    [{}, 'needs names'],
+    [{ like: Buffer.from('hello') }, 'needs an X.509 certificate'],
+    [{ like: Buffer.alloc(65_537) }, 'over 64 KiB'],
+    [await like('otherName:1.2.3;OCT:bytes'), 'can be copied'],
+    [{ ...(await like('DNS:web')), dnsNames: ['api'] }, 'copies all names'],
+    [{ subject: ['CN=a\0b'] }, 'CN'],
+    [{ subject: ['web'] }, 'TYPE=value'],
+    [{ dnsNames: ['a b'] }, 'is malformed'],
+    [{ dnsNames: [''] }, 'is malformed'],
+    [{ dnsNames: Array(251).fill('web') }, '1 to 250 names'],
   ])
-    await expect(csr(names)).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
+    await expect(csr(names)).rejects.toMatchObject({
+      message: expect.stringContaining(message),
+      reason: 'REQUEST_INVALID',
+    });
   await expect(csr({ dnsNames: ['web'] }, false)).rejects.toThrow('rotation.needs: certificate');
   expect(broker.keys.log.uses).toEqual([]);
 });
@@ -83,3 +88,15 @@ it('rotating a CA key warns that the new version needs a certificate, and caller
   await expect(csr({ dnsNames: ['web'] })).rejects.toThrow('is an issuer');
   expect(await printed({})).toContain('CA:TRUE');
 });
+
+it.each(['/CN=web/unstructuredName=data', '/CN=a\tb'])(
+  'does not copy the subject %j into a CSR',
+  async (subject) => {
+    const pem = execFileSync(
+      'openssl',
+      ['req', '-x509', '-newkey', 'ed25519', '-noenc', '-keyout', '-', '-subj', subject],
+      { stdio: 'pipe' },
+    );
+    await expect(csr({ like: new X509Certificate(pem).raw })).rejects.toThrow('cannot be copied');
+  },
+);

@@ -511,3 +511,22 @@ test('after a restart, a retry gets the stored certificate only if it comes from
   await later.close();
   await first.close();
 });
+
+test('a retry gets the cached signature only if it comes from the CI run that was approved', async () => {
+  const broker = await fixture.restartedAt((people) =>
+    policyText(people).replace(
+      '[sign, verify]',
+      '[sign]\n    quorum: {approvals: 2, of: treasury, within: 15m, blind: true, bind: [run_id]}',
+    ),
+  );
+  const request = { key: PLAIN, algorithm: 'ES256', message: Buffer.from('release'), requestId: ID };
+  const signIn = (run: string) => {
+    const evidence = [{ kind: 'oidc', issuer: 'github', claims: { run_id: run } }];
+    return broker.call('Sign', request, { as: withCredential(callerOf(SETTLE), { evidence } as never) });
+  };
+  await broker.approve((await failureOf(signIn('1'))).metadata['approval']!);
+  const { signature } = await signIn('1');
+  expect((await failureOf(signIn('2'))).message).toContain('belongs to another run');
+  expect(await signIn('1')).toMatchObject({ signature });
+  await broker.close();
+});

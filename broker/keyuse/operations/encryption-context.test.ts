@@ -217,3 +217,9 @@ it('rejects associated data with a raw RSA ciphertext, which cannot authenticate
     'CIPHERTEXT_REJECTED',
   );
 });
+
+it("a rule that allows one customer's context does not allow the next request with another", async () => {
+  fixture.policy = policyWith({ operations: ['encrypt'], when: 'request.encryption.customer == "acme"' });
+  await call('encrypt', { encryptionContext });
+  expect(await reasonOf('encrypt', { encryptionContext: { customer: 'other' } })).toBe('POLICY_DENIED');
+});

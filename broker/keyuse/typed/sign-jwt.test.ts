@@ -225,3 +225,11 @@ describe('headers that identify the key', () => {
     await expect(async () => text(jwtRequest(input({}, { certificate }), NOW))).rejects.toThrow(message);
   });
 });
+
+test.each([{ spkiKid: true }, { embedJwk: true }])(
+  'rejects %j for a key without a public key',
+  async (more) => {
+    const key = { algorithm: 'HS256', kid: 'k', publicKey: Buffer.alloc(0) };
+    await expect(jwtRequest(input({ aud: 'a' }, more), NOW).build(key)).rejects.toThrow('an asymmetric key');
+  },
+);

@@ -30,3 +30,20 @@ test('under policy governance, a reload can remove an `attestation.statements` s
   expect(reasons(parse(KEYS), parse(keyless({})))).toContain('attestation.statements[build]');
   expect(reasons(parse(KEYS), parse())).toBe('');
 });
+
+test.each([
+  { issuers: [{ name: 'build', type: 'oidc', issuer: 'https://ci.example' }] },
+  { hardware: [{ name: 'build', type: 'nitro' }] },
+])('a statement source cannot take the name, and so the claims, of %j', (others) => {
+  const text = `${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]
+attestation: ${JSON.stringify({ audience: 'https://a.example', statements: [KEYS], ...others })}`;
+  expect(() => parseConfig(Buffer.from(text), { file: '/nowhere/lastmile.yaml' })).toThrow(
+    'is the name of another',
+  );
+});
+
+test('a statement cannot record its own `sub`, or more than 16 claims', () => {
+  expect(() => parse({ ...KEYS, record: { sub: '/a' } })).toThrow('built-in claim');
+  const record = Object.fromEntries(Array.from({ length: 17 }, (_, i) => [`c${i}`, '/a']));
+  expect(() => parse({ ...KEYS, record })).toThrow('at most 16 claims');
+});
