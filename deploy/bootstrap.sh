@@ -238,8 +238,9 @@ install_packages() {
     fi
   fi
   apt() { "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Lock::Timeout=300 "$@" </dev/null >&2; }
-  # Do not register the two vendors' modules with p11-kit: every program that uses it would load them and look for a device.
-  local unregistered=(-oDPkg::Options::=--path-exclude=/usr/share/p11-kit/modules/{yubihsm,nethsm}_pkcs11.module)
+  # Do not register the vendors', the TPM's and OpenSC's modules with p11-kit: every program that uses it would load
+  # them and look for a device.
+  local unregistered=(-oDPkg::Options::=--path-exclude=/usr/share/p11-kit/modules/{yubihsm_,nethsm_,tpm2_,opensc-}pkcs11.module)
   install() { apt "${unregistered[@]}" install -y --no-install-recommends "${packages[@]}" 2>"$1"; }
 
   say "installing ${packages[*]}"
