@@ -1,7 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Sequencer } from '../../../broker/audit/sequencer.ts';
 import { FakeStorage, type Fault, type Step, type Survival } from '../../fakes/fake-storage.ts';
-import { sampleOf } from '../../fakes/property-runs.ts';
 import { Trial } from './harness.ts';
 
 /** Exercises every storage operation: two publications, a full tile, a new segment and a close. */
@@ -57,7 +56,7 @@ it('the fault-injection scenario exercises every kind of audit storage operation
 describe('power loss at each storage step', () => {
   it.each(named)('keeps every acknowledged audit entry if power fails at step $name', async ({ step }) => {
     for (const fault of ['crash-before', 'crash-after'] satisfies Fault[]) {
-      for (const survival of sampleOf<Survival>(['promised', 'all', 'torn', 'scattered'], 4, step.index)) {
+      for (const survival of ['promised', 'all', 'torn', 'scattered'] satisfies Survival[]) {
         const trial = new Trial();
         const first = new FakeStorage();
         first.fault = ({ index }) => (index === step.index ? fault : undefined);
@@ -82,7 +81,7 @@ describe('a transient failure at each storage step', () => {
   it.each(named)(
     'recovers and keeps every acknowledged audit entry after an I/O error at step $name',
     async ({ step }) => {
-      for (const fault of sampleOf<Fault>(['refuse', 'half', 'report-failed', 'no-space'], 4, step.index)) {
+      for (const fault of ['refuse', 'half', 'report-failed', 'no-space'] satisfies Fault[]) {
         const trial = new Trial();
         const storage = new FakeStorage();
         storage.fault = ({ index }) => (index === step.index ? fault : undefined);

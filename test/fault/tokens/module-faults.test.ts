@@ -2,7 +2,6 @@ import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { ALWAYS, type Call } from '../../fakes/faulty-cryptoki.ts';
 import { callerOf, callFor } from '../../fakes/key-use-fixture.ts';
-import { sampleOf } from '../../fakes/property-runs.ts';
 import { FaultyTokens, type Outcome } from './harness.ts';
 
 /** Injects each error code at each call, between two real workers and SoftHSM2. */
@@ -59,46 +58,43 @@ const failed = (outcomes: readonly Outcome[]) => outcomes.flatMap(({ failure }) 
 
 describe.each(CODES)('recovery after a PKCS#11 module returns the error %s', (code) => {
   // Calls of a millisecond run on threads of the worker, shorter ones on its own (cryptoki/call-placement.ts).
-  describe.each(sampleOf([0, 1], 2, CODES.indexOf(code)))(
-    'PKCS#11 errors under load, when each C_Sign call is delayed by %d ms',
-    (delayMs) => {
-      it.each(['C_SignInit', 'C_Sign'] as const)(
-        'audits and retries a failure in %s, so that no call fails',
-        async (call) => {
-          const { module, adapter } = all.tokens[0]!;
-          module.delay('C_Sign', delayMs);
-          const before = module.fired(call);
-          const outcomes = await underLoad(
-            () => module.fail(call, code),
-            () => module.fired(call) > before,
-          );
-          const attempts = all.uses.flatMap((use) => use.attempts ?? []);
-          const [told, ...more] = attempts.filter(({ ckr }) => ckr === code);
-          expect(told).toMatchObject({ token: adapter.info!.serial, outcome: 'failed' });
-          // A code from *Init came before the key was used.
-          if (call === 'C_SignInit') expect(told!.performed).toBe('no');
-          expect(more).toEqual([]);
-          expect(failed(outcomes)).toEqual([]);
-          await all.recovered();
-        },
-      );
-
-      it('retries when C_Sign fails after signing, and audits exactly the released signatures', async () => {
-        const { module } = all.tokens[0]!;
+  describe.each([0, 1])('PKCS#11 errors under load, when each C_Sign call is delayed by %d ms', (delayMs) => {
+    it.each(['C_SignInit', 'C_Sign'] as const)(
+      'audits and retries a failure in %s, so that no call fails',
+      async (call) => {
+        const { module, adapter } = all.tokens[0]!;
         module.delay('C_Sign', delayMs);
-        const before = module.fired('C_Sign');
+        const before = module.fired(call);
         const outcomes = await underLoad(
-          () => module.fail('C_Sign', code, 2, 'after'),
-          () => module.fired('C_Sign') > before,
+          () => module.fail(call, code),
+          () => module.fired(call) > before,
         );
+        const attempts = all.uses.flatMap((use) => use.attempts ?? []);
+        const [told, ...more] = attempts.filter(({ ckr }) => ckr === code);
+        expect(told).toMatchObject({ token: adapter.info!.serial, outcome: 'failed' });
+        // A code from *Init came before the key was used.
+        if (call === 'C_SignInit') expect(told!.performed).toBe('no');
+        expect(more).toEqual([]);
         expect(failed(outcomes)).toEqual([]);
-        module.heal();
         await all.recovered();
-        // Two failures can open the circuit breaker, whose probe would then take the next case's fault.
-        await serves(0);
-      });
-    },
-  );
+      },
+    );
+
+    it('retries when C_Sign fails after signing, and audits exactly the released signatures', async () => {
+      const { module } = all.tokens[0]!;
+      module.delay('C_Sign', delayMs);
+      const before = module.fired('C_Sign');
+      const outcomes = await underLoad(
+        () => module.fail('C_Sign', code, 2, 'after'),
+        () => module.fired('C_Sign') > before,
+      );
+      expect(failed(outcomes)).toEqual([]);
+      module.heal();
+      await all.recovered();
+      // Two failures can open the circuit breaker, whose probe would then take the next case's fault.
+      await serves(0);
+    });
+  });
 
   it('fails over while one token fails every signature, and recovers that token', async () => {
     const { module, adapter } = all.tokens[0]!;

@@ -18,7 +18,6 @@ import {
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { allowPayments, operator, status, workload } from '../../fakes/instance-clients.ts';
-import { sampleOf } from '../../fakes/property-runs.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 import { edit, verifyAudit } from '../../fault/broker/harness.ts';
 import { MODULE } from '../../integration/pkcs11/soft-token.ts';
@@ -88,7 +87,7 @@ describe.each([
   });
   afterAll(() => opened.disposeAsync());
 
-  it.each([...sampleOf(PIN_LINES, 2, start === startTpm2 ? 1 : 0), IN_THE_CALL])(
+  it.each([...PIN_LINES, IN_THE_CALL])(
     'a token\'s PIN is changed exactly once, with no failed login, if the broker is killed at the PIN change step "%s"',
     async (at) => {
       const { directory } = instance;

@@ -6,7 +6,6 @@ import { type Step, upgrade } from '../../fakes/builds.ts';
 import { freePort } from '../../fakes/free-port.ts';
 import { entries } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
-import { sampleOf } from '../../fakes/property-runs.ts';
 import { probe } from '../../fakes/scraper.ts';
 import { descendants, isRunning, until } from '../../fault/broker/harness.ts';
 import { startUnderLoad, type UnderLoad } from './under-load.ts';
@@ -41,7 +40,7 @@ describe('SIGKILL during an upgrade', () => {
       }),
   );
 
-  it.each(sampleOf(ALL, 2))('killing the new broker at %s leaves the old one serving', async (step) => {
+  it.each(ALL)('killing the new broker at %s leaves the old one serving', async (step) => {
     const { code, err } = await at.survives(() =>
       at.builds.upgradeHalting(at.instance, step, () => process.kill(at.brokers()[0]!, 'SIGKILL')),
     );
@@ -53,20 +52,17 @@ describe('SIGKILL during an upgrade', () => {
     expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);
   });
 
-  it.each(sampleOf(ALL, 2, 1))(
-    'the new broker takes over if the old one is killed at the upgrade step %s',
-    async (step) => {
-      if (at.brokers().length === 0) expect(await upgrade(at.instance)).toMatchObject({ code: 0 });
-      const { pid } = await at.serving();
-      const program = at.builds.install(step);
-      const ended = await at.survives(() =>
-        at.builds.upgradeHalting(at.instance, step, () => process.kill(pid, 'SIGKILL')),
-      );
-      expect(ended).toMatchObject({ code: 0 });
-      expect(await at.serving()).toMatchObject({ program, state: 'done' });
-      expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);
-    },
-  );
+  it.each(ALL)('the new broker takes over if the old one is killed at the upgrade step %s', async (step) => {
+    if (at.brokers().length === 0) expect(await upgrade(at.instance)).toMatchObject({ code: 0 });
+    const { pid } = await at.serving();
+    const program = at.builds.install(step);
+    const ended = await at.survives(() =>
+      at.builds.upgradeHalting(at.instance, step, () => process.kill(pid, 'SIGKILL')),
+    );
+    expect(ended).toMatchObject({ code: 0 });
+    expect(await at.serving()).toMatchObject({ program, state: 'done' });
+    expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);
+  });
 
   it('the audit log stays valid, records every signature, and shows no rejected HSM login', async () => {
     await at.expectSoundLog();
