@@ -11,13 +11,21 @@ import type { Service } from '../../broker/client/agent/core/service.ts';
 import { readSettings } from '../../broker/client/agent/core/settings.ts';
 import { SOCKET_OPTIONS, serve } from '../../broker/client/agent/core/sockets.ts';
 import type { LastmileClient } from '../../broker/client/client.ts';
+import { builtAgentFolder } from './test-build.ts';
 
-export const AGENT: string = fileURLToPath(new URL('../../broker/client/agent/main.ts', import.meta.url));
+const BUILT = builtAgentFolder();
+
+/** The bundled agent in integration tests, and otherwise its sources. */
+export const AGENT: string = BUILT
+  ? join(BUILT, 'lastmile-agent')
+  : fileURLToPath(new URL('../../broker/client/agent/main.ts', import.meta.url));
 
 /** A PATH with `lastmile-agent`, this Node and the given folders. */
 export function pathWithAgent(...folders: string[]): string {
   const bin = fileURLToPath(new URL('./bin', import.meta.url));
-  return [bin, dirname(process.execPath), ...folders, process.env['PATH']].join(delimiter);
+  return [...(BUILT ? [BUILT] : []), bin, dirname(process.execPath), ...folders, process.env['PATH']].join(
+    delimiter,
+  );
 }
 
 /** Starts services as a process, for example `['pkcs11', '--instance', directory, '--as', 'payments']`. */

@@ -1,6 +1,4 @@
-import { spawn } from 'node:child_process';
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
-import { once } from 'node:events';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { addClient } from '../../broker/server/dev/add-client.ts';
@@ -8,6 +6,7 @@ import { loopbackConnectionSettings } from '../../broker/server/dev/client-profi
 import { ADMINISTRATOR } from '../../broker/server/dev/demo-identities.ts';
 import { MAIN } from './instance.ts';
 import type { At } from './instance-clients.ts';
+import { runAsProcess, tryInProcess } from './run-command.ts';
 
 /** An approver of a running instance, who uses their own key and the `lastmile` CLI. */
 
@@ -53,18 +52,9 @@ export interface Outcome {
 
 /** Runs one `lastmile` command on the instance, and accepts any exit code. */
 export async function lastmile(at: At, args: readonly string[]): Promise<Outcome> {
-  const child = spawn(process.execPath, [MAIN, ...args, '--instance', at.directory], {
-    stdio: ['ignore', 'pipe', 'pipe'],
-  });
-  const text = { out: '', err: '' };
-  child.stdout.setEncoding('utf8').on('data', (chunk: string) => {
-    text.out += chunk;
-  });
-  child.stderr.setEncoding('utf8').on('data', (chunk: string) => {
-    text.err += chunk;
-  });
-  const [code] = (await once(child, 'close')) as [number | null];
-  return { code, ...text };
+  const argv = [...args, '--instance', at.directory];
+  const { code, out, err } = await (tryInProcess(argv) ?? runAsProcess(MAIN, argv));
+  return { code, out, err };
 }
 
 /** `lastmile … --json`. @throws Error with stderr if the exit code is not 0 */

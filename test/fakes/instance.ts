@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { freePort } from './free-port.ts';
+import { runAsProcess, tryInProcess } from './run-command.ts';
 
 /**
  * A complete instance: `lastmile init` and `lastmile serve` run as child processes, on ephemeral ports, with SoftHSM2
@@ -108,13 +109,15 @@ async function initialise(directory: string, program: string): Promise<void> {
 
 const initialised = new Map<string, Promise<string>>();
 
-/** Runs one `lastmile` command. @throws Error with its output if the exit code is not 0 */
-export async function runLastmile(args: readonly string[], program: string = MAIN): Promise<string> {
-  const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
-  const output = collect(child);
-  const [code] = (await once(child, 'close')) as [number | null];
-  if (code !== 0) throw new Error(`lastmile ${args.join(' ')} ended with ${code}:\n${output()}`);
-  return output();
+/**
+ * Runs one `lastmile` command, in-process where possible. Pass `program` to force a child process.
+ * @throws Error with its output if the exit code is not 0
+ */
+export async function runLastmile(args: readonly string[], program?: string): Promise<string> {
+  const inProcess = program === undefined ? tryInProcess(args) : undefined;
+  const { code, printed } = await (inProcess ?? runAsProcess(program ?? MAIN, args));
+  if (code !== 0) throw new Error(`lastmile ${args.join(' ')} ended with ${code}:\n${printed}`);
+  return printed;
 }
 
 export interface ServeSettings {

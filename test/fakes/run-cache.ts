@@ -1,6 +1,6 @@
 /** vitest's `globalSetup`: a directory that the tests of one run share, for a build of this tree and instances to copy. */
 
-import { chmodSync, cpSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
+import { chmodSync, cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -22,10 +22,22 @@ export async function setup(): Promise<() => void> {
   ensureShim(process.execPath, ROOT);
   await buildTree(ROOT, join(directory, 'build'), sourceCommit());
   buildKillSafeSoftHsm(directory);
+  await bundleAgent(join(directory, 'agent'));
   // Commands, agents and demos reuse each other's compiled code. Benchmarks must measure what users run.
   if (process.env['VITEST'] !== undefined) process.env['NODE_COMPILE_CACHE'] = join(directory, 'compiled');
   cpSync(join(ROOT, 'node_modules/pkcs11js'), join(directory, 'node_modules/pkcs11js'), { recursive: true });
   return () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
+}
+
+/** Bundles `lastmile-agent` into a tree of its own, because the broker's build does not ship it. */
+async function bundleAgent(out: string): Promise<void> {
+  await bundleProgram(ROOT, out, 'broker/client/agent/main', 'broker/client/agent', {});
+  cpSync(join(ROOT, 'broker/client/package.json'), join(out, 'broker/package.json'));
+  symlinkSync('../../build/broker/proto', join(out, 'broker/proto'));
+  const main = join(out, 'broker/client/agent/main.js');
+  chmodSync(main, 0o755);
+  mkdirSync(join(out, 'bin'));
+  symlinkSync(main, join(out, 'bin/lastmile-agent'));
 }
 
 /** Bundles a test's own entry point into a copy of the run's build, where it starts several times faster. */

@@ -1,8 +1,17 @@
 /** vitest's `setupFiles` for every project. */
 
+import { join, relative } from 'node:path';
 import fc from 'fast-check';
+import { expect } from 'vitest';
 import { preloadKillSafeSoftHsm } from './kill-safe-softhsm.ts';
 import { SEED } from './seed.ts';
+import { useBuild } from './test-build.ts';
 
 fc.configureGlobal({ seed: SEED });
 preloadKillSafeSoftHsm(process.env['RUN_CACHE']!);
+
+/** Integration tests that spy on a module that the CLI uses, and so need the CLI's sources. */
+const SPY_ON_CLI = ['integration/broker/workload-commands.test.ts'];
+
+const file = relative(join(import.meta.dirname, '..'), expect.getState().testPath ?? '');
+if (file.startsWith('integration/') && !SPY_ON_CLI.includes(file)) useBuild(process.env['RUN_CACHE']);

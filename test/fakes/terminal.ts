@@ -1,8 +1,10 @@
 /** The `lastmile` command inside the test's own process, against a real instance: no process is started for each line. */
 
 import { Readable, Writable } from 'node:stream';
-import { runCli } from '../../broker/cli/program.ts';
 import type { CliContext } from '../../broker/cli/shared/context.ts';
+import { builtCli } from './test-build.ts';
+
+const runCli = builtCli() ?? (await import('../../broker/cli/program.ts')).runCli;
 
 export interface Ended {
   readonly code: number;

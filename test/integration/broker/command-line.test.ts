@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
-import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
+import { MAIN, type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { PAYMENTS } from '../../fakes/instance-clients.ts';
 
 /** Runs the `lastmile` CLI against a live broker. */
@@ -19,7 +19,7 @@ beforeAll(async () => {
 afterAll(() => instance?.stop());
 
 function lastmile(...args: string[]): Promise<string> {
-  return runLastmile([...args, '--instance', instance.directory]);
+  return runLastmile([...args, '--instance', instance.directory], MAIN);
 }
 
 function asPayments(...args: string[]): Promise<string> {

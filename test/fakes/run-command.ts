@@ -1,0 +1,62 @@
+/** Runs one `lastmile` command to its end, as a child process or inside the test's process. */
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { Readable, Writable } from 'node:stream';
+import { builtCli } from './test-build.ts';
+
+/** Commands that only call the broker or use files. Others may load a PKCS#11 module, set the umask or handle signals. */
+const PLAIN_COMMAND =
+  /^(approvals|audit (bundle|export|search|show|verify)|client|config|decrypt|encrypt|freezes?|keys|policy|public-key|sign|status|tokens list|unfreeze|verify)( |$)/;
+
+export interface CommandResult {
+  readonly code: number | null;
+  readonly out: string;
+  readonly err: string;
+  /** Both streams, in the order of their arrival. */
+  readonly printed: string;
+}
+
+/** Runs the command as a child process. */
+export function runAsProcess(program: string, args: readonly string[]): Promise<CommandResult> {
+  return capture(async (stdout, stderr) => {
+    const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
+    child.stdout.on('data', (chunk) => stdout.write(chunk));
+    child.stderr.on('data', (chunk) => stderr.write(chunk));
+    const [code] = await once(child, 'close');
+    return code;
+  });
+}
+
+/** Runs the command with the environment that a child would inherit. Returns undefined if it needs a process. */
+export function tryInProcess(args: readonly string[]): Promise<CommandResult> | undefined {
+  if (!PLAIN_COMMAND.test(args.join(' '))) return undefined;
+  // A waiting command installs signal handlers.
+  if (args.some((word) => word.startsWith('--wait'))) return undefined;
+  const runCli = builtCli();
+  if (runCli === undefined) return undefined;
+  return capture((stdout, stderr) =>
+    runCli({ stdout, stderr, stdin: Readable.from([]), env: { ...process.env }, cwd: process.cwd() }, args),
+  );
+}
+
+async function capture(
+  run: (stdout: Writable, stderr: Writable) => Promise<number | null>,
+): Promise<CommandResult> {
+  const out: Buffer[] = [];
+  const err: Buffer[] = [];
+  const printed: Buffer[] = [];
+  const into = (chunks: Buffer[]): Writable =>
+    new Writable({
+      write(chunk: Buffer, _encoding, done) {
+        // The writer may reuse its buffer.
+        const copy = Buffer.from(chunk);
+        chunks.push(copy);
+        printed.push(copy);
+        done();
+      },
+    });
+  const code = await run(into(out), into(err));
+  const text = (chunks: Buffer[]): string => Buffer.concat(chunks).toString('utf8');
+  return { code, out: text(out), err: text(err), printed: text(printed) };
+}

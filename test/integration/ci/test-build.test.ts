@@ -1,0 +1,28 @@
+/** Checks that integration tests get the bundled CLI and agent, and that these behave like the real commands. */
+
+import { execFileSync } from 'node:child_process';
+import { realpathSync } from 'node:fs';
+import { expect, test } from 'vitest';
+import manifest from '../../../broker/client/package.json' with { type: 'json' };
+import { AGENT, pathWithAgent } from '../../fakes/agent.ts';
+import { MAIN } from '../../fakes/instance.ts';
+import { runAsProcess, tryInProcess } from '../../fakes/run-command.ts';
+
+test.each(['keys --help', 'policy check missing-é.yaml'])(
+  '`%s` gives the same result in-process',
+  async (line) => {
+    const args = line.split(' ');
+    expect(await tryInProcess(args)).toEqual(await runAsProcess(MAIN, args));
+  },
+);
+
+test.each(['serve', 'audit accept', 'sign --wait-for-approval 1m'])('`%s` needs a process', (line) => {
+  expect(tryInProcess([...line.split(' '), '--help'])).toBeUndefined();
+});
+
+test('the agent on the PATH is the bundled one', () => {
+  const script = 'command -v lastmile-agent && lastmile-agent --version';
+  const printed = execFileSync('sh', ['-c', script], { env: { PATH: pathWithAgent() }, encoding: 'utf8' });
+  expect(printed).toBe(`${AGENT}\n${manifest.version}\n`);
+  expect(realpathSync(AGENT)).toMatch(/main\.js$/);
+});
