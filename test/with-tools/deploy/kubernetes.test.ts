@@ -1,7 +1,5 @@
-// Builds deploy/kubernetes and the output of `lastmile init --production --for kubernetes` with kustomize, validates
-// them against the API schemas, and runs them.
+// Runs pods from deploy/kubernetes and from the output of `lastmile init --production --for kubernetes`.
 
-import { execFileSync } from 'node:child_process';
 import {
   chmodSync,
   chownSync,
@@ -18,110 +16,20 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { parseAllDocuments } from 'yaml';
 import { Guide } from '../../fakes/guide.ts';
 import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
-import { violations } from './json-schema.ts';
+import { edited, kubectl, SHIPPED } from './kustomize.ts';
 import { done, IS_ROOT, put, start } from './own-root.ts';
 import { type Manifest, Pod } from './pod.ts';
 import { commandsOf, FIRST, withFirstRule } from './printed-steps.ts';
 import { REPOSITORY, sharedRelease } from './releases.ts';
 
-const SHIPPED = join(REPOSITORY, 'deploy/kubernetes');
 const parent = mkdtempSync(join(tmpdir(), 'lastmile-kubernetes-'));
 afterAll(() => rmSync(parent, { recursive: true }));
 
-/** Runs kubectl with an empty configuration, so that it contacts no cluster. */
-function kubectl(args: readonly string[]): readonly Manifest[] {
-  const env = { PATH: process.env['PATH'], HOME: parent, KUBECONFIG: '/dev/null' };
-  const printed = execFileSync('kubectl', args, { cwd: parent, env, encoding: 'utf8', stdio: 'pipe' });
-  return parseAllDocuments(printed).map((document) => document.toJS() as Manifest);
-}
-const built = (directory: string): readonly Manifest[] => kubectl(['kustomize', directory]);
-const edited = (manifests: readonly Manifest[], from: string | RegExp, to: string): readonly Manifest[] =>
-  JSON.parse(JSON.stringify(manifests).replace(from, to));
-
-describe.each([
-  ['development', 'lastmile-development', 'lastmile:softhsm', 1],
-  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.4.0', 1],
-  ['cluster', 'lastmile', 'registry.example.org/lastmile-hsm:0.4.0', 3],
-])('the Kubernetes manifests built from the Kustomize overlay %s', (overlay, namespace, image, replicas) => {
-  let manifests: readonly Manifest[];
-  beforeAll(() => {
-    manifests = built(join(SHIPPED, overlay));
-  });
-  const named = (kind: string, name = 'lastmile') =>
-    manifests.find((each) => each.kind === kind && each.metadata.name === name);
-
-  test('passes the API schemas, which reject a misspelt field and a wrong type', () => {
-    const set = [named('StatefulSet')!];
-    const wrong = [
-      ...edited(set, 'readinessProbe', 'readynessProbe'),
-      ...edited(set, /"replicas":\d/, '"replicas":"1"'),
-    ];
-    expect(violations('kubernetes.json', [...manifests, ...wrong])).toEqual([
-      expect.stringContaining('readynessProbe'),
-      expect.stringMatching(/^spec.replicas: /),
-    ]);
-  });
-
-  test('uses one namespace, and every selector matches its pods', () => {
-    expect(new Set(manifests.map(({ metadata }) => metadata.namespace))).toEqual(new Set([namespace]));
-    const labels = { 'app.kubernetes.io/name': 'lastmile' };
-    expect(named('StatefulSet')?.spec).toMatchObject({
-      replicas,
-      serviceName: 'lastmile-pods',
-      template: { metadata: { labels } },
-    });
-    for (const name of ['lastmile', 'lastmile-pods'])
-      expect(named('Service', name)?.spec).toMatchObject({ selector: labels });
-    expect(named('PodDisruptionBudget')?.spec).toMatchObject({ selector: { matchLabels: labels } });
-    expect(named('NetworkPolicy')?.spec).toMatchObject({
-      podSelector: { matchLabels: labels },
-      policyTypes: ['Ingress', 'Egress'],
-      ingress: [{ ports: [{ port: 7443 }] }, { ports: [{ port: 9464 }] }],
-    });
-  });
-
-  test('runs one image with a restricted security context in every container', () => {
-    const { initContainers, containers } = named('StatefulSet')!.spec!.template!.spec;
-    const securityContext = {
-      allowPrivilegeEscalation: false,
-      readOnlyRootFilesystem: true,
-      capabilities: { drop: ['ALL'] },
-    };
-    for (const each of [...initContainers, ...containers])
-      expect(each).toMatchObject({ image, securityContext });
-  });
-});
-
-test('the production overlay matches the output of the guide’s command', async () => {
-  await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).next('Production');
-  expect(built('lastmile-production')).toEqual(built(join(SHIPPED, 'production')));
-});
-
-test('the cluster manifests give three brokers the same settings but for the log name, separate nodes, and one eviction at a time', () => {
-  const manifests = built(join(SHIPPED, 'cluster'));
-  const ofKind = (wanted: string) => manifests.find(({ kind }) => kind === wanted)!;
-  const files = ofKind('ConfigMap').data!;
-  for (const n of [1, 2])
-    expect(files[`lastmile-${n}.yaml`]).toBe(
-      files['lastmile-0.yaml']!.replace(
-        'origin: example.org/lastmile/0',
-        `origin: example.org/lastmile/${n}`,
-      ),
-    );
-  expect(ofKind('PodDisruptionBudget').spec).toMatchObject({ maxUnavailable: 1 });
-  const apart = [{ topologyKey: 'kubernetes.io/hostname' }];
-  expect(ofKind('StatefulSet').spec!.template!.spec).toMatchObject({
-    affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: apart } },
-  });
-  expect(manifests.find(({ metadata }) => metadata.name === 'lastmile-egress')?.spec).toMatchObject({
-    egress: [{ ports: [{ port: 1792 }] }, { ports: [{ port: 5432 }] }],
-  });
-});
+const built = (directory: string): readonly Manifest[] => kubectl(parent, ['kustomize', directory]);
 
 describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (needs root)', () => {
   const build = join(parent, 'build');
@@ -232,7 +140,7 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
         if (program === 'lastmile')
           printed += await run(args[0] === 'policy' ? line : `${line} --timeout 60`);
         else if (args.includes('secret'))
-          secrets.push(...kubectl([...args, '--dry-run=client', '--output=yaml']));
+          secrets.push(...kubectl(parent, [...args, '--dry-run=client', '--output=yaml']));
         else if (args[0] === 'apply') pod.apply([...secrets, ...built(args[2]!)]);
         else if (args.includes('rollout')) await pod.start();
         else expect(line).toMatch(/create namespace lastmile$|port-forward lastmile-0 7443 7444 &$/);
@@ -296,7 +204,9 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
       .split('\n')
       .map((line) => line.split(' ').slice(1))
       .flatMap((args) =>
-        args[0] === 'apply' ? built(args[2]!) : kubectl([...args, '--dry-run=client', '--output=yaml']),
+        args[0] === 'apply'
+          ? built(args[2]!)
+          : kubectl(parent, [...args, '--dry-run=client', '--output=yaml']),
       );
     const text = JSON.stringify([...manifests, ...development.filter(({ kind }) => kind === 'Secret')])
       .replaceAll(/KEY_(\d)/g, (_, n) => keys[n]!)

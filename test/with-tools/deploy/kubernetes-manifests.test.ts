@@ -1,0 +1,95 @@
+// Builds deploy/kubernetes with kustomize, and checks the manifests without running them.
+
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterAll, beforeAll, describe, expect, test } from 'vitest';
+import { Guide } from '../../fakes/guide.ts';
+import { violations } from './json-schema.ts';
+import { edited, kubectl, SHIPPED } from './kustomize.ts';
+import type { Manifest } from './pod.ts';
+
+const parent = mkdtempSync(join(tmpdir(), 'lastmile-kubernetes-'));
+afterAll(() => rmSync(parent, { recursive: true }));
+
+const built = (directory: string): readonly Manifest[] => kubectl(parent, ['kustomize', directory]);
+
+describe.each([
+  ['development', 'lastmile-development', 'lastmile:softhsm', 1],
+  ['production', 'lastmile', 'registry.example.org/lastmile-hsm:0.4.0', 1],
+  ['cluster', 'lastmile', 'registry.example.org/lastmile-hsm:0.4.0', 3],
+])('the Kubernetes manifests built from the Kustomize overlay %s', (overlay, namespace, image, replicas) => {
+  let manifests: readonly Manifest[];
+  beforeAll(() => {
+    manifests = built(join(SHIPPED, overlay));
+  });
+  const named = (kind: string, name = 'lastmile') =>
+    manifests.find((each) => each.kind === kind && each.metadata.name === name);
+
+  test('passes the API schemas, which reject a misspelt field and a wrong type', () => {
+    const set = [named('StatefulSet')!];
+    const wrong = [
+      ...edited(set, 'readinessProbe', 'readynessProbe'),
+      ...edited(set, /"replicas":\d/, '"replicas":"1"'),
+    ];
+    expect(violations('kubernetes.json', [...manifests, ...wrong])).toEqual([
+      expect.stringContaining('readynessProbe'),
+      expect.stringMatching(/^spec.replicas: /),
+    ]);
+  });
+
+  test('uses one namespace, and every selector matches its pods', () => {
+    expect(new Set(manifests.map(({ metadata }) => metadata.namespace))).toEqual(new Set([namespace]));
+    const labels = { 'app.kubernetes.io/name': 'lastmile' };
+    expect(named('StatefulSet')?.spec).toMatchObject({
+      replicas,
+      serviceName: 'lastmile-pods',
+      template: { metadata: { labels } },
+    });
+    for (const name of ['lastmile', 'lastmile-pods'])
+      expect(named('Service', name)?.spec).toMatchObject({ selector: labels });
+    expect(named('PodDisruptionBudget')?.spec).toMatchObject({ selector: { matchLabels: labels } });
+    expect(named('NetworkPolicy')?.spec).toMatchObject({
+      podSelector: { matchLabels: labels },
+      policyTypes: ['Ingress', 'Egress'],
+      ingress: [{ ports: [{ port: 7443 }] }, { ports: [{ port: 9464 }] }],
+    });
+  });
+
+  test('runs one image with a restricted security context in every container', () => {
+    const { initContainers, containers } = named('StatefulSet')!.spec!.template!.spec;
+    const securityContext = {
+      allowPrivilegeEscalation: false,
+      readOnlyRootFilesystem: true,
+      capabilities: { drop: ['ALL'] },
+    };
+    for (const each of [...initContainers, ...containers])
+      expect(each).toMatchObject({ image, securityContext });
+  });
+});
+
+test('the production overlay matches the output of the guide’s command', async () => {
+  await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).next('Production');
+  expect(built('lastmile-production')).toEqual(built(join(SHIPPED, 'production')));
+});
+
+test('the cluster manifests give three brokers the same settings but for the log name, separate nodes, and one eviction at a time', () => {
+  const manifests = built(join(SHIPPED, 'cluster'));
+  const ofKind = (wanted: string) => manifests.find(({ kind }) => kind === wanted)!;
+  const files = ofKind('ConfigMap').data!;
+  for (const n of [1, 2])
+    expect(files[`lastmile-${n}.yaml`]).toBe(
+      files['lastmile-0.yaml']!.replace(
+        'origin: example.org/lastmile/0',
+        `origin: example.org/lastmile/${n}`,
+      ),
+    );
+  expect(ofKind('PodDisruptionBudget').spec).toMatchObject({ maxUnavailable: 1 });
+  const apart = [{ topologyKey: 'kubernetes.io/hostname' }];
+  expect(ofKind('StatefulSet').spec!.template!.spec).toMatchObject({
+    affinity: { podAntiAffinity: { requiredDuringSchedulingIgnoredDuringExecution: apart } },
+  });
+  expect(manifests.find(({ metadata }) => metadata.name === 'lastmile-egress')?.spec).toMatchObject({
+    egress: [{ ports: [{ port: 1792 }] }, { ports: [{ port: 5432 }] }],
+  });
+});
