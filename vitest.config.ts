@@ -1,7 +1,39 @@
 import { availableParallelism } from 'node:os';
-import { relative } from 'node:path';
+import { matchesGlob, relative } from 'node:path';
 import { defineConfig, type Plugin, type TestProjectInlineConfiguration } from 'vitest/config';
 import { BaseSequencer, type TestSpecification } from 'vitest/node';
+
+/**
+ * The files that only `.ci/run --slow` runs, by suite: `npm run test:demos` and so on. To move a file here, add its path.
+ * It keeps the settings of its project below. One test of every security check must stay in the default run.
+ */
+export const SLOW = {
+  demos: [
+    'test/with-tools/attestation-demo.test.ts',
+    'test/with-tools/audit/demo.test.ts',
+    'test/with-tools/cluster/demo.test.ts',
+    'test/with-tools/identity-demo.test.ts',
+    'test/with-tools/incident-demo.test.ts',
+  ],
+  drills: [
+    'test/with-tools/rotation/advisory.test.ts',
+    'test/with-tools/rotation/incident.test.ts',
+    'test/with-tools/rotation/rotate-all.test.ts',
+  ],
+  sweeps: [
+    'test/fault/broker/destruction.test.ts',
+    'test/fault/broker/rotation.test.ts',
+    'test/with-tools/tokens/killed-changes.test.ts',
+    'test/with-tools/tokens/random-kills.test.ts',
+    'test/with-tools/upgrade/kill.test.ts',
+  ],
+  containers: ['test/with-tools/container/images.test.ts', 'test/with-tools/deploy/kubernetes.test.ts'],
+  long: [
+    // Any other file that does not fit the default run's budget.
+    'test/fault/cluster/checker.test.ts',
+    'test/with-tools/soak.test.ts',
+  ],
+};
 
 /** Unit tests that replace modules or process-wide state, and so need a process of their own. */
 const ISOLATED = [
@@ -49,7 +81,7 @@ const CHILDREN = startingFromBuild(/\/hsm-adapters\/processes\/(isolation|role-c
 const LONGEST =
   /\/(cluster\/(checker|demo)|journeys\/(rotation|production|migration|high-value)|first-hour(-\w+)?|cluster-incident|go-client|transparency-log|agent-pkcs11-tools|every-step|fault\/broker\/destruction|fuzz\/policy\/files|rotate-all|advisory|images|release|kill|killed-changes|module-faults|trouble|replaced-token|approvals\/approvals)\.test\.ts$/;
 
-/** Uses the default ports, so it runs while the fresh machines beside it in .ci/run are still installing packages. */
+/** Uses the default ports, so it runs while the fresh machine beside it in .ci/run is still installing packages. */
 const FIRST = /\/npm-start\.test\.ts$/;
 
 class LongestFirst extends BaseSequencer {
@@ -60,12 +92,23 @@ class LongestFirst extends BaseSequencer {
   }
 }
 
+/** Returns the project `name` without its slow files, and a project `SUITE:name` for each slow suite that has some. */
 function project(
   name: string,
-  test: TestProjectInlineConfiguration['test'],
+  test: NonNullable<TestProjectInlineConfiguration['test']>,
   plugins: Plugin[] = [],
-): TestProjectInlineConfiguration {
-  return { extends: true, plugins, test: { name, ...test } };
+): TestProjectInlineConfiguration[] {
+  const { include = [], exclude = [] } = test;
+  const matches = (file: string, patterns: string[]): boolean =>
+    patterns.some((pattern) => matchesGlob(file, pattern));
+  const parts = [
+    { name, include, exclude: [...exclude, '**/node_modules/**', ...Object.values(SLOW).flat()] },
+  ];
+  for (const [suite, files] of Object.entries(SLOW)) {
+    const own = files.filter((file) => matches(file, include) && !matches(file, exclude));
+    if (own.length > 0) parts.push({ name: `${suite}:${name}`, include: own, exclude: [] });
+  }
+  return parts.map((part) => ({ extends: true, plugins, test: { ...test, ...part } }));
 }
 
 export default defineConfig({
@@ -123,6 +166,6 @@ export default defineConfig({
         fileParallelism: false,
         hookTimeout: 3_600_000,
       }),
-    ],
+    ].flat(),
   },
 });

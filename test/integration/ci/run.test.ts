@@ -7,20 +7,24 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
+const DEFAULT = ['test', 'test:integration', 'test:all', 'test:journeys'];
+const SLOW = ['test:demos', 'test:drills', 'test:sweeps', 'test:containers', 'test:long'];
+
 let clone: string;
 beforeEach(() => {
   clone = mkdtempSync(join(tmpdir(), 'lastmile-ci-'));
   cpSync(fileURLToPath(new URL('../../../.ci', import.meta.url)), join(clone, '.ci'), { recursive: true });
   for (const directory of ['bin', 'deploy', 'reports']) mkdirSync(join(clone, directory));
+  writeFileSync(join(clone, 'calls'), '');
   program('bin/tsc', 'exit 0');
   program('deploy/bootstrap.sh', 'exit 0');
   program('deploy/biome.sh', 'exit 0');
   // `npm run --silent SCRIPT -- … --outputFile.json=REPORT` copies the report that the test prepared.
   program(
     'bin/npm',
-    'case "$3" in test:fresh) exit 0 ;; esac; for last; do :; done; cp "reports/$3" "$(expr "$last" : "--outputFile.json=\\(.*\\)")"',
+    'echo "$*" >>calls; case "$3" in test:fresh) exit 0 ;; esac; for last; do :; done; cp "reports/$3" "$(expr "$last" : "--outputFile.json=\\(.*\\)")"',
   );
-  for (const script of ['test', 'test:integration', 'test:all', 'test:journeys', 'test:counterparts'])
+  for (const script of [...DEFAULT, ...SLOW, 'test:counterparts', 'test:counterparts:all'])
     report(script, []);
   mkdirSync(join(clone, 'test/conformance/reference'), { recursive: true });
   writeFileSync(join(clone, 'test/conformance/reference/main.ts'), '');
@@ -70,9 +74,12 @@ function report(script: string, files: readonly File[]): void {
   );
 }
 
-async function run(env: Record<string, string> = {}): Promise<{ code: number | null; last: string[] }> {
+async function run(
+  env: Record<string, string> = {},
+  args: readonly string[] = [],
+): Promise<{ code: number | null; last: string[] }> {
   const path = `${join(clone, 'bin')}:${process.env['PATH'] ?? ''}`;
-  const child = spawn(join(clone, '.ci/run'), {
+  const child = spawn(join(clone, '.ci/run'), args, {
     env: { ...process.env, PATH: path, ...env },
     stdio: ['ignore', 'pipe', 'ignore'],
   });
@@ -84,7 +91,57 @@ async function run(env: Record<string, string> = {}): Promise<{ code: number | n
   return { code, last: said.trimEnd().split('\n') };
 }
 
+/** The npm scripts that ran, with their arguments except the reporters. */
+function scripts(): string[] {
+  const calls = readFileSync(join(clone, 'calls'), 'utf8').match(/(?<=^run --silent ).*/gm) ?? [];
+  return calls.map((call) => call.replace(/ --( --reporter.*)?$/, ''));
+}
+
 describe('.ci/run', () => {
+  test.each([
+    [['--basic'], ['test', 'test:integration']],
+    [[], [...DEFAULT, 'test:fresh -- --short trixie']],
+    [['--slow'], [...SLOW, 'test:counterparts', 'test:fresh -- bookworm']],
+    [['--full'], [...DEFAULT, ...SLOW, 'test:counterparts:all', 'test:fresh']],
+    [['--slow', 'drills'], ['test:drills']],
+    [
+      ['unit', 'fresh'],
+      ['test', 'test:fresh -- --short trixie'],
+    ],
+  ])('with the arguments %j, runs each selected suite once', async (args, expected) => {
+    expect((await run({}, args)).code).toBe(0);
+    expect(scripts().sort()).toEqual(expected.toSorted());
+  });
+
+  test.each([[['drills']], [['--slow', '--full']], [['unit', 'typo']], [['']]])(
+    'rejects the arguments %j before it runs anything',
+    async (args) => {
+      expect(await run({}, args)).toEqual({ code: 2, last: [''] });
+    },
+  );
+
+  test.each([
+    ['lint', 'deploy/biome.sh'],
+    ['types', 'bin/tsc'],
+    ['documents in sync', 'bin/node'],
+  ])('runs no test if the check "%s" fails', async (name, path) => {
+    program(path, 'exit 1');
+    const { code, last } = await run();
+    expect(last.slice(-3)).toEqual(['ci: FAILED', `  ${name}`, '2 passed, 1 failed']);
+    expect(code).toBe(1);
+    expect(scripts()).toEqual([]);
+  });
+
+  test.each([
+    ['slow', ''],
+    ['full', 'full'],
+  ])('prints and passes on the seed, and the %s tier has LASTMILE_TEST_RUNS=%j', async (tier, runs) => {
+    program('bin/npm', 'echo "$LASTMILE_TEST_SEED:$LASTMILE_TEST_RUNS"');
+    const { last } = await run({ LASTMILE_TEST_SEED: '77', LASTMILE_TEST_RUNS: '' }, [`--${tier}`, 'fresh']);
+    expect(last).toContain(`ci: ${tier} tier, LASTMILE_TEST_SEED=77`);
+    expect(last).toContain(`77:${runs}`);
+  });
+
   test("prints each step's duration and then the test counts", async () => {
     report('test', [{ file: 'test/integration/audit/a.test.ts', seconds: 7, passed: ['one', 'two'] }]);
     const { code, last } = await run();
@@ -93,19 +150,19 @@ describe('.ci/run', () => {
     const times = last.slice(last.indexOf('ci: it took') + 1, -1).join('\n');
     expect(times).toMatch(/ s {2}test:fresh, of 10 min\n/);
     expect(times).toMatch(/^ +7 s {2}audit, of 4 min$/m);
-    expect(times).toMatch(/ s {2}everything, of 40 min$/);
+    expect(times).toMatch(/ s {2}everything, of 50 min$/);
   });
 
   test('ends its output with the failures of every CI step, followed by the pass and fail totals', async () => {
     report('test', [{ file: 'broker/a.test.ts', failed: ['holds', 'is\nkept'] }]);
-    program('deploy/biome.sh', 'exit 1');
+    report('test:journeys', [{ file: 'b.test.ts', failed: ['signs'] }]);
     const { code, last } = await run();
     expect(last.slice(-5)).toEqual([
       'ci: FAILED',
       '  npm run test: broker/a.test.ts > a subject > holds',
       '  npm run test: broker/a.test.ts > a subject > is kept',
-      '  lint',
-      '3 passed, 3 failed',
+      '  npm run test:journeys: b.test.ts > a subject > signs',
+      '4 passed, 3 failed',
     ]);
     expect(code).toBe(1);
   });
@@ -156,20 +213,21 @@ describe('.ci/run', () => {
       'bin/npm',
       `case "$3" in
         test) mkfifo pipe ;;
-        test:counterparts) echo "block $LASTMILE_TEST_PORT_BLOCK"; echo journey >pipe ;;
-        test:journeys) cat pipe ;;
+        test:fresh) echo "block $LASTMILE_TEST_PORT_BLOCK"; echo integration >pipe; exit 1 ;;
+        test:integration) cat pipe ;;
       esac; exec report "$@"`,
     );
     const file = 'test/cluster/a.test.ts';
     report('test', [{ file, seconds: 2 }]);
-    report('test:counterparts', [{ file, seconds: 5, passed: ['one'], failed: [`it's "$(quoted)"`] }]);
+    report('test:integration', [{ file, seconds: 5, passed: ['one'], failed: [`it's "$(quoted)"`] }]);
     const { code, last } = await run();
-    expect(last.filter((line) => /^(block|journey)/.test(line))).toEqual(['journey', 'block 12']);
+    expect(last.filter((line) => /^(block|integration)/.test(line))).toEqual(['integration', 'block 12']);
     expect(last).toContain(`    5 s  ${file}`);
     expect(last).toContain('    7 s  cluster and images, of 8 min');
-    expect(last.slice(-2)).toEqual([
-      `  npm run test:counterparts: ${file} > a subject > it's "$(quoted)"`,
-      '5 passed, 1 failed',
+    expect(last.slice(-3)).toEqual([
+      `  npm run test:integration: ${file} > a subject > it's "$(quoted)"`,
+      '  test:fresh',
+      '4 passed, 2 failed',
     ]);
     expect(code).toBe(1);
   });
@@ -186,6 +244,9 @@ describe('.ci/run', () => {
 
   test('prints a summary and fails the remaining steps when its time limit is reached', async () => {
     const { last } = await run({ LASTMILE_CI_SECONDS: '0' });
-    expect(last.at(-1)).toBe('0 passed, 9 failed');
+    expect(last.at(-1)).toBe('0 passed, 3 failed');
+    const named = await run({ LASTMILE_CI_SECONDS: '0' }, ['unit', 'fresh']);
+    expect(named.last.at(-1)).toBe('0 passed, 2 failed');
+    expect(scripts()).toEqual([]);
   });
 });
