@@ -4,9 +4,13 @@ on:
   push:
     branches: [main]
   pull_request:
-  # An advisory can appear without a commit.
+  # The full run. An advisory, too, can appear without a commit.
   schedule:
-    - cron: "17 5 * * 1"
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+    inputs:
+      seed:
+        description: The seed of the full run, to repeat a failure. By default a new one.
 
 permissions:
   contents: read
@@ -14,15 +18,70 @@ permissions:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: 15
+    outputs:
+      runs: ${{ steps.default.outputs.runs || '["--full"]' }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: .ci/run checks
+      - name: Give each other suite of the default run a job
+        id: default
+        if: github.event_name == 'push' || github.event_name == 'pull_request'
+        run: echo "runs=$(.ci/run --list | jq -Rc 'split(" ") - ["checks"]')" >>"$GITHUB_OUTPUT"
+
+  tests:
+    needs: checks
+    strategy:
+      fail-fast: false
+      matrix:
+        run: ${{ fromJSON(needs.checks.outputs.runs) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ matrix.run == '--full' && 360 || 60 }}
+    # The suites need Debian's packages, and root with mounts and namespaces. An overlay cannot keep its files on
+    # the container's own overlay, so /tmp is a volume.
+    container:
+      image: node:22-bookworm
+      options: --privileged --init --shm-size=1g
+      volumes:
+        - /tmp
+    defaults:
+      run:
+        shell: bash
     env:
       # The outside test vectors are not in the repository.
       LASTMILE_TEST_VECTORS: optional
     steps:
       - uses: actions/checkout@v4
         with:
+          # Compatibility tests build earlier releases.
+          fetch-depth: 0
           persist-credentials: false
-      - run: .ci/run --basic
+      - name: Prepare the container
+        run: |
+          chown -R root: .
+          apt-get update
+          apt-get install -y --no-install-recommends python3-dev python3-venv
+      - uses: mamba-org/setup-micromamba@v2
+        if: matrix.run == 'journeys' || matrix.run == '--full'
+        with:
+          init-shell: none
+      - uses: actions/setup-go@v5
+        if: matrix.run == 'journeys' || matrix.run == '--full'
+        with:
+          go-version: "1.26"
+          cache: false
+      - uses: dtolnay/rust-toolchain@stable
+        if: matrix.run == '--full'
+      - name: Install the slow counterparts' build tools
+        if: matrix.run == '--full'
+        run: apt-get install -y --no-install-recommends libclang-dev protobuf-compiler-grpc-java-plugin
+      - run: .ci/run "$RUN"
+        env:
+          RUN: ${{ matrix.run }}
+          # .ci/run prints the seed. Empty selects the fixed default.
+          LASTMILE_TEST_SEED: ${{ matrix.run == '--full' && (inputs.seed || github.run_number) || '' }}
 
   audit:
     runs-on: ubuntu-24.04
