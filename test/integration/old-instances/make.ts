@@ -1,20 +1,21 @@
 /**
  * Creates the stored-data fixtures of a release: `node test/integration/old-instances/make.ts COMMIT [CHECKOUT]`.
- * CHECKOUT is a copy of COMMIT with its node_modules; without it, the script exports and installs one. Needs SoftHSM2,
- * OpenSSL and PostgreSQL.
+ * CHECKOUT is a copy of COMMIT with its node_modules; without it, the script exports and installs one. Needs root,
+ * SoftHSM2, OpenSSL and PostgreSQL.
  *
  * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, an envelope, an audit bundle, a backup,
- *   and the agent's settings and Transit ciphertext.
+ *   the agent's settings and Transit ciphertext, a sealed PIN, a posture baseline and a bootstrap CA.
  * - `COMMIT-cluster.tar.gz`: the only member of a cluster, and a dump of its PostgreSQL journal.
  *
  * The release's own `lastmile` writes the stored data; this tree only edits YAML files and sends requests. The keys and
- * PINs in the fixtures belong to development instances with software tokens and protect nothing.
+ * PINs in the fixtures belong to temporary instances with software tokens and protect nothing.
  */
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import {
   copyFileSync,
+  cpSync,
   existsSync,
   globSync,
   mkdirSync,
@@ -25,7 +26,10 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { zstdDecompressSync } from 'node:zlib';
+import { generateIdentity, identityToRecipient } from 'age-encryption';
 import { parse } from 'yaml';
+import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 import { type RunningInstance, runLastmile, serveInstance, startInstance } from '../../fakes/instance.ts';
 import { BILLING, entries, operator, PAYMENTS, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
@@ -33,10 +37,22 @@ import { makePerson } from '../../fakes/instance-people.ts';
 import { endPolicyWith } from '../../fakes/instance-policy.ts';
 import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
 import {
+  connectJob,
+  ENCRYPTION_CONTEXT,
+  ESCROW,
+  JOB,
+  signBound,
+  signListed,
+  trustJobIssuer,
+} from './ci-job.ts';
+import { configureSealedPin, decryptShare } from './custodians.ts';
+import {
   BACKDATED_SIGNATURES,
   ENVELOPE_PLAINTEXT,
+  type JobRecord,
   type ReleaseRecord,
   transit,
+  type UsedApproval,
   type WorkUnderWay,
 } from './stored-instance.ts';
 
@@ -62,7 +78,23 @@ const RULES = `
     keys: [mint/few]
     operations: [sign]
     limits: [{ max: 3, per: life, by: key }]
+  - id: bound
+    workloads: ["${JOB}"]
+    keys: [job/bound]
+    operations: [sign]
+    quorum: { approvals: 1, of: treasury, within: 7d, covers: rule, uses: 2, bind: [sha, run_id] }
+  - id: listed
+    workloads: ["${JOB}"]
+    keys: [job/files]
+    operations: [sign]
+    quorum: { approvals: 1, of: treasury, within: 7d, covers: manifest }
+  - id: job-data
+    workloads: ["${JOB}"]
+    keys: [job/data, job/recovery]
+    operations: [encrypt, decrypt]
+    limits: [{ max: 600, per: 1m, by: workload }]
 keys:
+  - { id: recovery, keys: [job/recovery], maxDecryptions: 3 }
   - { id: decoys, keys: [decoy/*], canary: true }
 `;
 
@@ -94,6 +126,8 @@ async function makeStandalone(): Promise<void> {
       await payments.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from(`order ${i}`) });
   }
   await instance.end();
+  const tmpfs = cleanup.use(mkdtempDisposableSync('/dev/shm/lastmile-')).path;
+  await sealPin(instance, tmpfs);
   instance = await serveInstance({ parent, directory, program });
   await archiveOldEntries(instance);
   const record = await useInstance(instance);
@@ -111,8 +145,19 @@ async function makeStandalone(): Promise<void> {
   const agent = join(checkout, 'broker/client/agent/main.ts');
   const { ciphertext } = await transit(parent, 'encrypt', { plaintext: record.message }, agent);
   writeFileSync(join(parent, 'transit-ciphertext'), ciphertext!);
+  await fillSecondBundle(instance);
+  await lastmile(instance, `audit posture --out ${parent}/posture.json --as auditor`).catch(
+    (error: Error) => {
+      // This check needs the pruned entries, so the command writes the baseline and exits with 5.
+      if (!/unknown results: unused-rule$/m.test(error.message)) throw error;
+    },
+  );
   await lastmile(instance, `backup create ${parent}/backup --as operator`);
   await instance.end('SIGKILL');
+  cpSync(tmpfs, join(parent, 'unsealed'), { recursive: true });
+  // The plain file has the same PIN, so only tests of custody need a tmpfs.
+  await editYaml(instance, (yaml) => yaml.setIn(['tokens', 0, 'pin'], { file: 'secrets/token-a.pin' }));
+  await makeBootstrapCa(join(parent, 'production'));
   pack(instance, record, commit);
 }
 
@@ -150,8 +195,61 @@ async function makeCluster(): Promise<void> {
 async function prepare(directory: string): Promise<void> {
   // The CA of `lastmile init` expires after ten years. The broker renews the other certificates when it starts.
   shell('openssl x509 -in "$1/ca.crt" -key "$1/ca.key" -days 36500 -out "$1/ca.crt"', join(directory, 'pki'));
+  await editYaml({ directory }, (yaml) => yaml.setIn(['audit', 'compression'], 'zstd'));
+  await trustJobIssuer({ directory });
   const { block } = await makePerson(directory, 'alice');
   await endPolicyWith(directory, `${RULES}approvers:\n${block}groups:\n  treasury: [alice]\n`);
+}
+
+/** Seals token a's PIN for two of three custodians, and unseals it as c1 and c2. */
+async function sealPin(instance: RunningInstance, tmpfs: string): Promise<void> {
+  const { directory } = instance;
+  const pin = (line: string, input: string) =>
+    execFileSync(process.execPath, [program, 'pin', ...line.split(' ')], { cwd: directory, input });
+  let seal = 'seal --threshold 2 --out sealed';
+  for (const custodian of ['c1', 'c2', 'c3']) {
+    const identity = await generateIdentity();
+    writeFileSync(join(directory, `../${custodian}.key`), identity);
+    seal += ` --custodian ${custodian}=${await identityToRecipient(identity)}`;
+  }
+  pin(seal, readFileSync(join(directory, 'secrets/token-a.pin'), 'utf8'));
+  await configureSealedPin(instance, tmpfs);
+  for (const custodian of ['c1', 'c2'])
+    pin('unseal --token a --instance .', await decryptShare(instance, custodian));
+}
+
+/** Stores the CA, its passphrase and the instance directory of `init --production --own-ca`. */
+async function makeBootstrapCa(destination: string): Promise<void> {
+  using host = mkdtempDisposableSync(join(tmpdir(), 'lastmile-own-ca-'));
+  const { path } = host;
+  shell(
+    `set -e; cd "$1"; mkdir tokens; echo "directories.tokendir = $1/tokens" >hsm.conf
+    SOFTHSM2_CONF=hsm.conf softhsm2-util --init-token --free --label a --pin 123456 --so-pin 12345678
+    chown -R 64010:64010 tokens; chmod 755 .; chmod 644 hsm.conf
+    umask 077; echo 123456 >pin; echo a long passphrase >passphrase`,
+    path,
+  );
+  const init = `init --production --own-ca --administrator spiffe://example.org/human/alice --listen 127.0.0.1
+    --directory ${path}/etc --data ${path}/data --ca-dir ${path}/ca --ca-passphrase-file ${path}/passphrase
+    --module ${findSoftHsm2()} --label a --sessions 2 --env SOFTHSM2_CONF=${path}/hsm.conf --pin-file ${path}/pin`;
+  await runLastmile(init.split(/\s+/), program);
+  // The systemd unit names the checkout.
+  for (const name of ['ca', 'passphrase', 'etc/lastmile.yaml', 'etc/policy.yaml', 'etc/svid', 'etc/client'])
+    cpSync(join(path, name), join(destination, name), { recursive: true });
+}
+
+/** The broker compresses only full bundles. The second one holds the recorded requests. */
+async function fillSecondBundle(instance: RunningInstance): Promise<void> {
+  await using job = await connectJob(instance);
+  await using admin = await operator(instance);
+  for (let i = 0; i < 256; i++) await job.encrypt({ key: 'job/data', plaintext: MESSAGE });
+  await admin.audit('GetCheckpoint', { fresh: true });
+  const deadline = Date.now() + 60_000;
+  const bundle = join(instance.directory, 'audit/tile/entries/001');
+  while (!existsSync(`${bundle}.zst`) || existsSync(bundle)) {
+    if (Date.now() > deadline) throw new Error(`the broker compressed nothing:\n${instance.output()}`);
+    await sleep(100);
+  }
 }
 
 async function archiveOldEntries(instance: RunningInstance): Promise<void> {
@@ -164,7 +262,7 @@ async function archiveOldEntries(instance: RunningInstance): Promise<void> {
   await admin.audit('GetCheckpoint', { fresh: true });
   await retain('7d');
   const deadline = Date.now() + 60_000;
-  while (existsSync(join(instance.directory, 'audit/tile/entries/000'))) {
+  while (globSync(join(instance.directory, 'audit/tile/entries/000{,.zst}')).length > 0) {
     if (Date.now() > deadline) throw new Error(`the broker archived nothing:\n${instance.output()}`);
     await sleep(100);
   }
@@ -194,8 +292,7 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
   const settle = (text: string) => sign('treasury/settlement', Buffer.from(text));
   const requestApproval = async (text: string) => (await refusal(settle(text))).metadata['approval']!;
   const usedApproval = await requestApproval('pay 100');
-  const jwsKey = join(instance.directory, 'approvers/alice.pem');
-  await lastmile(instance, `approvals approve ${usedApproval} --as alice --jws-key ${jwsKey} --yes`);
+  await approve(instance, usedApproval);
   const approved = await settle('pay 100');
 
   const { policyHash: policyBefore } = await admin.admin('ReloadPolicy', {});
@@ -211,6 +308,7 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
   } else await admin.admin('ReloadPolicy', {});
   // After the policy change, which would have cancelled the request.
   const pending = await requestApproval('pay 200');
+  const job = await runJob(instance);
   const underWay = await leaveWorkUnderWay(instance);
   await admin.admin('Freeze', { kind: 'workload', subject: BILLING, reason: 'a laptop' });
   await admin.admin('DrainToken', { token: 'b', reason: 'decommissioning' });
@@ -230,8 +328,47 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
     usedApproval,
     approvedLeaf: approved.log.leafIndex,
     underWay,
+    job,
     from,
     to: new Date().toISOString(),
+  };
+}
+
+async function approve(instance: RunningInstance, id: string): Promise<void> {
+  const jwsKey = join(instance.directory, 'approvers/alice.pem');
+  await lastmile(instance, `approvals approve ${id} --as alice --jws-key ${jwsKey} --yes`);
+}
+
+/** Leaves a bound approval and a list approval half used, a ciphertext with a context, and one wrong passcode guess. */
+async function runJob(instance: RunningInstance): Promise<JobRecord> {
+  await using admin = await operator(instance);
+  for (const key of ['job/bound', 'job/files'])
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+  for (const key of ['job/data', 'job/recovery'])
+    await admin.admin('CreateKey', { key, purpose: 'encrypt', algorithms: ['A256GCM'] });
+
+  await using job = await connectJob(instance);
+  const approveAndUse = async (sign: () => ReturnType<typeof signBound>): Promise<UsedApproval> => {
+    const refused = await refusal(sign());
+    const id = refused.metadata['approval'];
+    if (id === undefined) throw refused;
+    await approve(instance, id);
+    return { id, leaf: (await sign()).log.leafIndex };
+  };
+  const bound = await approveAndUse(() => signBound(job));
+  const list = await approveAndUse(() => signListed(job, 'a.tar'));
+  const { ciphertext } = await job.encrypt({
+    key: 'job/data',
+    plaintext: MESSAGE,
+    encryptionContext: ENCRYPTION_CONTEXT,
+  });
+  const { record } = await job.escrow({ ...ESCROW, secret: MESSAGE });
+  await refusal(job.recover({ ...ESCROW, record, passcode: 'wrong' }));
+  return {
+    bound,
+    list,
+    ciphertext: Buffer.from(ciphertext).toString('base64'),
+    escrow: Buffer.from(record).toString('base64'),
   };
 }
 
@@ -268,6 +405,11 @@ function pack({ directory }: RunningInstance, record: ReleaseRecord, name: strin
   const leaks = spawnSync('grep', ['-rlF', '-e', checkout, '-e', ROOT, parent]);
   if (leaks.status !== 1)
     throw new Error(`these files contain a local path:\n${leaks.stdout}${leaks.stderr}`);
+  for (const compressed of globSync(join(parent, '**/*.zst'))) {
+    const content = zstdDecompressSync(readFileSync(compressed));
+    if (content.includes(checkout) || content.includes(ROOT))
+      throw new Error(`${compressed} contains a local path`);
+  }
   const file = join(import.meta.dirname, `${name}.tar.gz`);
   shell('cd "$1" && tar --numeric-owner -cf - * | gzip -9n > "$2"', parent, file);
   process.stdout.write(`${file}\n`);

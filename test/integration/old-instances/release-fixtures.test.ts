@@ -16,8 +16,8 @@ import {
   unpackInstance,
 } from './stored-instance.ts';
 
-it('finds the fixtures of releases 0.1.0 and 0.2.0', () => {
-  expect(RELEASES).toEqual(expect.arrayContaining(['11ca0926', '143a45c1']));
+it('finds the fixtures of releases 0.1.0, 0.2.0 and 0.3.0', () => {
+  expect(RELEASES).toEqual(expect.arrayContaining(['11ca0926', '143a45c1', 'b3b1e193']));
 });
 
 describe.each(RELEASES)('an instance whose data was written by the earlier build %s', (commit) => {
@@ -109,7 +109,7 @@ describe.each(RELEASES)('an instance whose data was written by the earlier build
     await expectImpact(stored, '--directory backup/log');
     expect((await lastmile(`restore backup --reason test ${trusted}`)).newLog).toMatchObject({
       knownUntil: { leafIndex: entries - 1 },
-      spentRules: ['three-in-a-life'],
+      spentRules: ['three-in-a-life', ...(stored.made.job ? ['maxDecryptions of recovery'] : [])],
       frozenRules: ['rising'],
     });
   });

@@ -49,7 +49,27 @@ export interface WorkUnderWay {
   readonly acknowledgedFinding: string;
 }
 
+/** The results of the requests of ci-job.ts. */
+export interface JobRecord {
+  /** An approval that is bound to the run, with one of its two uses left. */
+  readonly bound: UsedApproval;
+  /** An approval of a checksum list. a.tar is signed, and b.tar is not. */
+  readonly list: UsedApproval;
+  /** Of `message`, by job/data, with `ENCRYPTION_CONTEXT`. */
+  readonly ciphertext: string;
+  /** An escrow of `message`, with two of its three attempts left. */
+  readonly escrow: string;
+}
+
+export interface UsedApproval {
+  readonly id: string;
+  /** The audit entry of its first use. */
+  readonly leaf: number;
+}
+
 export interface ReleaseRecord extends InstanceRecord {
+  /** Absent before release 0.3.0. */
+  readonly job?: JobRecord;
   /** Absent in release 0.1.0. */
   readonly underWay?: WorkUnderWay;
   /** The id of the approval that alice gave, and the audit entry of the signature that used it. */

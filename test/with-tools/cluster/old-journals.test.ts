@@ -9,6 +9,7 @@ import { BILLING, operator, refusal, workload } from '../../fakes/instance-clien
 import { editYaml } from '../../fakes/instance-config.ts';
 import { Postgres } from '../../fakes/postgres.ts';
 import { expectAuditTrail, lastmileIn } from '../../integration/old-instances/audit-checks.ts';
+import { connectJob, ESCROW, trustJobIssuer } from '../../integration/old-instances/ci-job.ts';
 import {
   RELEASES,
   type StoredInstance,
@@ -36,6 +37,7 @@ it.each(RELEASES)(
       for (const [i, name] of ['a', 'b'].entries())
         yaml.setIn(['tokens', i, 'directory'], join(founder.directory, 'tokens', name));
     });
+    if (made.job !== undefined) await trustJobIssuer(founder);
     const serve = async (broker: StoredInstance) =>
       cleanup.adopt(await serveInstance(broker), async (open) => void (await open.end()));
 
@@ -87,5 +89,14 @@ it.each(RELEASES)(
     await expect
       .poll(async () => (await admin.audit('ListFindings', {})).findings)
       .toContainEqual(expect.objectContaining({ id: made.underWay.openFinding }));
+
+    if (made.job === undefined) return;
+    // The release counted one of three guesses.
+    await using job = await connectJob(joiner);
+    const guess = { ...ESCROW, record: Buffer.from(made.job.escrow, 'base64'), passcode: 'wrong' };
+    expect(await refusal(job.recover(guess))).toMatchObject({
+      reason: 'CIPHERTEXT_REJECTED',
+      metadata: { attempts_left: '1' },
+    });
   },
 );
