@@ -14,7 +14,7 @@ const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
 const selected: { file: string; projectName: string }[] = JSON.parse(
   output('node_modules/.bin/vitest', 'list', '--filesOnly', '--json'),
 );
-const everyFile = globSync('**/*.test.ts', {
+const everyFile = globSync('**/*.test.{ts,mts,cts}', {
   cwd: ROOT,
   exclude: ['**/node_modules', 'dist', 'release'],
 }).sort();
