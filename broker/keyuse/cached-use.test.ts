@@ -40,6 +40,8 @@ test.each<[string, Partial<Permitted>, boolean]>([
   ['an extra field', { only: new Set(['serial']) }, false],
   ['another content type', under({ content: 'digest' }), false],
   ['an extra policy input', under({ isProven: true }), false],
+  ['an encryption context', under({ encryption: { customer: 'acme' } }), false],
+  ['a request context', under({ context: { ticket: 'T-1' } }), false],
 ])(
   "each cached response keeps its own request's policy inputs when a second request has %s",
   (_what, change, isShared) => {

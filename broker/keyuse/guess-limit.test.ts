@@ -260,3 +260,15 @@ it.each([
   const { diff } = diffPolicies(Buffer.from(text()), Buffer.from(text(settings)));
   expect(/gains wider.* decrypt/.test(diffLines(diff).join('\n'))).toBe(isWider);
 });
+
+it('sends no guess to a token if it cannot be counted', async () => {
+  const { reserve } = SqliteWriter.prototype;
+  using _failing = vi.spyOn(SqliteWriter.prototype, 'reserve').mockImplementation(function (claims, writes) {
+    const isGuess = claims.some(({ counter }) => counter?.startsWith('/decryptions/'));
+    return isGuess ? Promise.reject(new Error('the disk is full')) : reserve.call(this, claims, writes);
+  });
+  expect((await failureOf(send('decrypt', { ciphertext: record }))).message).toContain(
+    'attempts cannot be counted',
+  );
+  expect(tokenCalls()).toBe(0);
+});

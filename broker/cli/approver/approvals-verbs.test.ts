@@ -172,3 +172,23 @@ describe('approvals', () => {
     expect(shell.seen).toMatchObject({ id, contentProof: contentProof(id, Buffer.from('long')) });
   });
 });
+
+it('approve does not show or sign a list of files other than the one in the request', async () => {
+  const list = `${'a'.repeat(64)}  app.tar\n`;
+  const act = approvalDocument({
+    ...ACT,
+    content: { kind: 'manifest', sha256: sha256(list), bytes: list.length, files: 1 },
+  });
+  shell.answers('Get', approval({ act, id: approvalId(act) }));
+  shell.answers('GetAttachment', { content: Buffer.from(list.replace('app', 'doc')) });
+  const { code, err } = await shell.run([
+    'approvals',
+    'approve',
+    approvalId(act),
+    '--yes',
+    '--jws-key',
+    'key',
+  ]);
+  expect([code, err]).toEqual([4, expect.stringContaining('attachment that does not match')]);
+  expect(err).not.toContain('doc.tar');
+});

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ANNA, actingFor, withCredential } from '../../../test/fakes/attested.ts';
 import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
+import { checkKeyState } from '../../keyuse/key-checks.ts';
 import { rotationWarnings } from '../../server/status/rotations.ts';
 
 const key = 'web/tls';
@@ -272,4 +273,22 @@ it('rejects a confirmation that the policy does not ask for', async () => {
   settings('');
   await admin('RotateKey');
   await expect(admin('ConfirmRotation', { version: 2 })).rejects.toThrow('needs no confirmation');
+});
+
+it('a queued request uses a rolled-back version only if it names it, and only for five minutes', async () => {
+  await rotateAndConfirm();
+  await admin('RollBackRotation');
+  const { catalog, policy } = broker.keys;
+  const version = catalog.find(key, 2);
+  const recheck = (named: number) =>
+    checkKeyState(
+      { operation: 'sign', key, version, call: callFor(), decisionInputs: { version: named } },
+      catalog,
+      'before',
+      policy,
+    );
+  expect(recheck(2)).toBeUndefined();
+  expect(recheck(0)).toMatchObject({ reason: 'BUSY' });
+  await broker.pass(5 * MINUTE);
+  expect(recheck(2)).toMatchObject(UNUSABLE);
 });
