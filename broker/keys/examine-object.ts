@@ -20,11 +20,19 @@ export type Examined =
       /** True for a transient token error, which reveals nothing about the object. */
       readonly isTransient: boolean;
       readonly isRefused?: boolean;
+      /** The object's attributes or results are not those of the catalog. */
+      readonly isDifferent?: boolean;
       /** No object has its CKA_ID. */
       readonly isMissing: boolean;
     };
 
 let nextRef = 1;
+let nextRound = 1;
+
+/** Look-ups of one round may share a listing of the token's keys. */
+export function newRound(): number {
+  return nextRound++;
+}
 
 /** Never rejects. An object that passes stays bound; any other is released. */
 export async function examineObject(
@@ -48,7 +56,7 @@ export async function examineObject(
       (await selfTestKey({ token, ...bound }, version, object, options));
     if (finding !== undefined) {
       token.administration.release(ref);
-      return { finding, isTransient: false, isMissing: false };
+      return { finding, isTransient: false, isDifferent: true, isMissing: false };
     }
     if (attributes.modifiable || attributes.copyable)
       options.log('warn', 'a bound object can be modified or copied on its token', {
@@ -70,11 +78,18 @@ export async function examineObject(
   }
 }
 
-/** Writes the `key-proof` audit entry. A failure to write it goes to the operational log. */
+/**
+ * Writes the `key-proof` audit entry, whose `reason` marks a test that reveals nothing about the key. A failure to write
+ * it goes to the operational log.
+ */
 export async function auditSelfTest(
   token: TokenAdapter,
   version: KeyVersion,
-  finding: string | undefined,
+  {
+    finding,
+    isTransient,
+    isRefused,
+  }: { readonly finding: string | undefined; readonly isTransient?: boolean; readonly isRefused?: boolean },
   { audit, log }: { readonly audit: Pick<AuditLog, 'append'>; readonly log: Log },
 ): Promise<void> {
   try {
@@ -85,6 +100,7 @@ export async function auditSelfTest(
       key: version.name,
       version: version.version,
       decision: finding === undefined ? 'allow' : 'deny',
+      ...(isTransient === true && isRefused !== true && { reason: 'TOKEN_UNREACHABLE' }),
       performed: finding === undefined ? 'yes' : 'unknown',
       detail: {
         token: token.info?.serial ?? '',

@@ -11,7 +11,9 @@ import type { TokenKeys } from './token-keys.ts';
 type ReplicaState =
   /** Verified on a serving token. */
   | 'live'
-  /** Its token is serving, but the key is not verified there. */
+  /** Its token is serving, and will test the key on demand. It is neither lost nor verified. */
+  | 'untested'
+  /** Its token is serving, but the key failed its self-test there. */
   | 'unusable'
   /** Its token is not serving. */
   | 'away'
@@ -37,7 +39,7 @@ export interface OtherBrokers {
   requireGone(serial: string): Promise<void>;
 }
 
-type ProvenKeys = Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report'>;
+type ProvenKeys = Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isUntested'>;
 
 /** Returns a version's replicas in catalog order, with removed ones last. */
 export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Replica[] {
@@ -50,6 +52,8 @@ export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Repl
         return { ...object, state: 'gone', why: 'no configured token has this serial' };
       if (!isServing(token)) return { ...object, state: 'away', why: whyAway(token) };
       if (bindings.some((binding) => binding.token === token)) return { ...object, state: 'live', why: '' };
+      if (keys.isUntested(token, version))
+        return { ...object, state: 'untested', why: 'its self-test runs before its first use' };
       const why = isDestroyedOrDestroying(version.state)
         ? `the version is ${version.state}`
         : (keys.report(token).unusable.get(version.id) ?? 'it has not passed its self-test there yet');
@@ -65,6 +69,11 @@ export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Repl
       }),
     ),
   ];
+}
+
+/** True if nothing is known to keep the replica from serving a request now. */
+export function mayServe({ state }: Replica): boolean {
+  return state === 'live' || state === 'untested';
 }
 
 /** True if the version is permanently lost: no configured token has it, or the object there is a different key. */

@@ -46,7 +46,7 @@ it('reports a key as unreachable, not unusable, after a transient self-test fail
   pool.release(await choose());
 });
 
-it("does not retry a self-test that failed because the token holds different key material under the key's CKA_ID", async () => {
+it("waits a minute before it retries a self-test that failed because the token holds different key material under the key's CKA_ID", async () => {
   const { token, keys, catalog } = fixture;
   token.replaceKey(catalog.find('app/one', 0)!.objects[0]!.ckaId);
   token.login();
@@ -58,6 +58,9 @@ it("does not retry a self-test that failed because the token holds different key
   expect(keys.report(token).proven).toEqual(['app/two#1']);
   const chosen = async () => fixture.pool.choose('a', catalog.find('app/one', 0), callFor());
   expect(await failureOf(chosen())).toMatchObject({ reason: 'KEY_UNUSABLE', performed: 'no' });
+  for (let tick = 1; tick < 12; tick++) keys.retrySelfTests();
+  await failureOf(chosen());
+  expect(token.count('sign')).toBe(asked + 1);
 });
 
 it('a key that keeps failing does not starve the self-tests of other keys', async () => {

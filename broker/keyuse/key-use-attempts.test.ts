@@ -196,11 +196,11 @@ describe('token failover', () => {
 
 it('stops using a key on a token that reports it missing, and keeps using it on the other token', async () => {
   await fixture.create('app/k', 'ES256');
-  const asked = failFirst(1, { reason: 'KEY_MISSING_ON_TOKEN', performed: 'no' });
-  await sign();
-  const [loser, other] = asked as [FakeToken, FakeToken];
+  const [loser, other] = fixture.tokens as [FakeToken, FakeToken];
+  loser.fault = () => ({ reason: 'KEY_MISSING_ON_TOKEN', performed: 'no' });
+  while (loser.count('sign') === 0) await sign();
   expect(fixture.keys.bindings('app/k#1').map(({ token }) => token)).toEqual([other]);
-  expect(fixture.keys.report(loser).unusable.get('app/k#1')).toBe('the object is gone');
+  expect(fixture.keys.isRefuted(loser, 'app/k#1')).toBe(true);
   for (let i = 0; i < 4; i++) await sign();
   expect(loser.count('sign')).toBe(1);
 });

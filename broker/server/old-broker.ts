@@ -137,6 +137,7 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
   const answered = serveRelayedCalls(peer, core.writer, () => timer.refresh());
   const ready = await Promise.race([peer.expect('ready'), silent.promise]).finally(() => clearTimeout(timer));
   if (ready === undefined) throw new Error(await peer.gone);
+  await testReportedFailures(ready.tokens, core.keys);
   const losses = findRegressions(ready.tokens, core.keys);
   if (losses.length > 0)
     throw new Error(
@@ -185,6 +186,18 @@ async function fullDisk({ config }: Core): Promise<string | undefined> {
   for (const directory of [config.state, config.audit.directory])
     if ((await new FileStorage(directory).freeBytes()) < MIN_FREE_BYTES) return directory;
   return undefined;
+}
+
+/** A key that fails in the new broker and is untested here may be a regression, so this finds out. */
+async function testReportedFailures(reports: readonly TokenReport[], keys: TokenKeys): Promise<void> {
+  const tests = keys.tokens.flatMap((token) => {
+    const failed = new Map(reports.find(({ name }) => name === token.name)?.unusable);
+    return keys
+      .untested(token)
+      .filter(({ id }) => failed.has(id))
+      .map((version) => keys.test(version, [token]));
+  });
+  await Promise.all(tests);
 }
 
 /** Lists the tokens and keys that work here but not in the new broker. Those that fail in both do not count. */

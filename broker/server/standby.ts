@@ -5,6 +5,7 @@
 
 import { copyFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { type Recovered, recover } from '../audit/recovery.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
@@ -132,7 +133,7 @@ export async function openStandby(
       ledgerOf: (name) => tokens.ledgerOf(name),
     });
     if (isCurrent) {
-      await selfTestChanged(proven.keys, before.versions, catalog.all());
+      selfTestChanged(proven.keys, before.versions, catalog.all());
       return proven;
     }
     log('warn', 'a token was drained, blocked or changed during the upgrade: the workers are started again');
@@ -145,10 +146,10 @@ export async function openStandby(
     tls,
     report: async () => {
       await tokens.settled();
-      await proven.keys.settled();
+      await Promise.all(tokens.all.map((token) => proven.keys.testRemaining(token, 'exclusive')));
       return tokens.all.map((token) => ({
         name: token.name,
-        problem: isLoggedIn(token) ? '' : (token.advice ?? `it is ${token.state}`),
+        problem: problemOf(token, proven.keys),
         unusable: [...proven.keys.report(token).unusable],
       }));
     },
@@ -161,6 +162,13 @@ export async function openStandby(
     },
     [Symbol.asyncDispose]: () => closing.disposeAsync(),
   };
+}
+
+/** Returns an empty string if the token is logged in, and every key has passed or failed its self-test there. */
+function problemOf(token: TokenAdapter, keys: TokenKeys): string {
+  if (!isLoggedIn(token)) return token.advice ?? `it is ${token.state}`;
+  if (keys.untested(token).length > 0) return 'its worker restarted during the self-tests';
+  return '';
 }
 
 /** Call the result often during long work. It signals the old broker, and throws if the service is stopping. */
@@ -247,12 +255,8 @@ function tokenRows(store: StateStore): string {
   return JSON.stringify(tables.map(({ name }) => store.sql(`SELECT * FROM ${name}`).all()));
 }
 
-/** Self-tests versions created or moved since the state was copied, and forgets those taken out of use. */
-async function selfTestChanged(
-  keys: TokenKeys,
-  before: readonly KeyVersion[],
-  now: readonly KeyVersion[],
-): Promise<void> {
+/** Forgets the versions moved or destroyed since the state was copied. Requests are held, so it awaits no self-test. */
+function selfTestChanged(keys: TokenKeys, before: readonly KeyVersion[], now: readonly KeyVersion[]): void {
   const byPlace = (versions: readonly KeyVersion[]) =>
     new Map(
       versions
@@ -262,9 +266,7 @@ async function selfTestChanged(
           one,
         ]),
     );
-  const [was, is] = [byPlace(before), byPlace(now)];
-  for (const [place, version] of was) if (!is.has(place)) keys.forget(version);
-  for (const [place, version] of is)
-    if (!was.has(place))
-      await Promise.all(version.objects.map((object) => keys.selfTestNow(version, object)));
+  const current = byPlace(now);
+  for (const [place, version] of byPlace(before)) if (!current.has(place)) keys.forget(version);
+  keys.testInBackground();
 }

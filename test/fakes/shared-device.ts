@@ -168,7 +168,7 @@ export class SharedDevice {
     });
     const nothing = async (): Promise<void> => undefined;
     tokens.setTokenKeys({
-      settled: nothing,
+      testRemaining: nothing,
       selfTestInWorker: nothing,
       report: () => ({ proven: [], unusable: new Map() }),
     } as never);

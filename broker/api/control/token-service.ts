@@ -5,10 +5,12 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
-import { type LossSources, tokenLossImpact } from '../../keys/tokens/token-loss-impact.ts';
+import { type LossSources, testOtherReplicas, tokenLossImpact } from '../../keys/tokens/token-loss-impact.ts';
 import type { TokenLoad } from '../../keys/tokens/token-pool.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { AcceptTokenRequest__Output } from '../../proto/gen/lastmile/v1/AcceptTokenRequest.ts';
 import type { DrainTokenRequest__Output } from '../../proto/gen/lastmile/v1/DrainTokenRequest.ts';
+import type { ListTokensRequest__Output } from '../../proto/gen/lastmile/v1/ListTokensRequest.ts';
 import type { UnblockTokenRequest__Output } from '../../proto/gen/lastmile/v1/UnblockTokenRequest.ts';
 import type { UndrainTokenRequest__Output } from '../../proto/gen/lastmile/v1/UndrainTokenRequest.ts';
 import type { Freezes } from '../../state/freezes.ts';
@@ -27,7 +29,10 @@ export interface TokenServices {
 }
 
 export function serveTokens({ serve, change, position }: OperatorMethods, services: TokenServices): void {
-  serve('Admin', 'ListTokens', () => ({ tokens: describeTokens(services) }));
+  serve<ListTokensRequest__Output>('Admin', 'ListTokens', async ({ beforeDrain }, _permission, call) => {
+    await testBeforeDrain(services, beforeDrain, call);
+    return { tokens: describeTokens(services) };
+  });
   serve<UnblockTokenRequest__Output>('Admin', 'UnblockToken', async ({ token, reason }, permission) => {
     requireReason(reason);
     const { leafIndex } = await change(
@@ -50,20 +55,25 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     );
     return { log: position(leafIndex) };
   });
-  serve<DrainTokenRequest__Output>('Admin', 'DrainToken', async ({ token, reason, stranded }, permission) => {
-    requireReason(reason);
-    const { value, leafIndex } = await change(
-      permission,
-      {
-        token: truncateForAudit(token),
-        why: truncateForAudit(reason),
-        ...(stranded === 0 ? {} : { stranded }),
-      },
-      () => services.drainToken(token, () => requireStranded(services, token, stranded)),
-      { kind: 'token', isRestrictive: true },
-    );
-    return { log: position(leafIndex), inFlight: value };
-  });
+  serve<DrainTokenRequest__Output>(
+    'Admin',
+    'DrainToken',
+    async ({ token, reason, stranded }, permission, call) => {
+      requireReason(reason);
+      await testBeforeDrain(services, token, call);
+      const { value, leafIndex } = await change(
+        permission,
+        {
+          token: truncateForAudit(token),
+          why: truncateForAudit(reason),
+          ...(stranded === 0 ? {} : { stranded }),
+        },
+        () => services.drainToken(token, () => requireStranded(services, token, stranded)),
+        { kind: 'token', isRestrictive: true },
+      );
+      return { log: position(leafIndex), inFlight: value };
+    },
+  );
   serve<UndrainTokenRequest__Output>('Admin', 'UndrainToken', async ({ token, reason }, permission) => {
     requireReason(reason);
     const { leafIndex } = await change(
@@ -74,6 +84,16 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     );
     return { log: position(leafIndex) };
   });
+}
+
+/** Gives up before the caller does, so that no drain takes effect after its call has failed. @throws Failure */
+async function testBeforeDrain(services: LossSources, name: string, call: Call): Promise<void> {
+  const token = services.keys.tokens.find((one) => one.name === name);
+  if (token === undefined || token.state === 'draining') return;
+  const late = Promise.withResolvers<never>();
+  const text = `the keys of token ${name} are still being self-tested on the other tokens: try again`;
+  const cancel = call.atAnswerTime(() => late.reject(new Failure('DEADLINE_EXCEEDED', text)));
+  await Promise.race([testOtherReplicas([token], services), late.promise]).finally(cancel);
 }
 
 const MAX_LISTED_KEYS = 16;
@@ -123,6 +143,8 @@ export function describeTokens(
       sessionsInUse: Math.min(token.inFlight, token.capacity),
       inFlight: token.inFlight,
       keys: report.proven,
+      untestedKeys: keys.untested(token).length,
+      passedSelfTests: keys.passedTests(token),
       unusableKeys: [...report.unusable].map(([key, why]) => `${key}: ${why}`),
       restarts: token.restarts ?? 0,
       workerPid: token.worker?.pid ?? 0,

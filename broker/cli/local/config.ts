@@ -15,6 +15,7 @@ import {
 } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { whileSelfTestsProgress } from '../shared/self-test-progress.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { tasks } from './tasks.ts';
 
@@ -81,7 +82,7 @@ export function addConfig(program: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile config reload\n')
     .action(async (flags: ConnectionFlags) => {
       const answer = await withControlClient(context, flags, (client) =>
-        client.admin('ReloadConfiguration', {}),
+        whileSelfTestsProgress(client, () => client.admin('ReloadConfiguration', {})),
       );
       const text = fields([
         ['active', answer.sha256],

@@ -52,6 +52,11 @@ describe('tokens', () => {
     expect(out).toMatch(/ 7\.8 +fips +1\/8 .*\n.* 2\.6 +unknown +1\/8 /);
   });
 
+  it('list shows the progress of the self-tests', async () => {
+    shell.answers('ListTokens', { tokens: [{ ...TOKEN, untestedKeys: 998 }] });
+    expect((await shell.run(['tokens', 'list'])).out).toContain('a: 2 of 1000 key versions are self-tested;');
+  });
+
   it('list prints hints and escapes control characters in labels', async () => {
     shell.answers('ListTokens', { tokens: [TOKEN] });
     const { out } = await shell.run(['tokens', 'list']);

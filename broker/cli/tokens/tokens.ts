@@ -11,6 +11,7 @@ import { confirm } from '../shared/confirm.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { whileSelfTestsProgress } from '../shared/self-test-progress.ts';
 import { addTokenChanges } from './token-changes.ts';
 import { addReadmit } from './token-readmit.ts';
 
@@ -73,7 +74,10 @@ export function addTokens(program: Command, context: CliContext): void {
     )
     .action(async (token: string, flags: DrainFlags) => {
       const { log, inFlight } = await withControlClient(context, flags, async (client) => {
-        const before = findToken((await client.admin('ListTokens', {})).tokens, token);
+        const listed = await whileSelfTestsProgress(client, () =>
+          client.admin('ListTokens', { beforeDrain: token }),
+        );
+        const before = findToken(listed.tokens, token);
         await write(context.stderr, `${lossText(before)}\n`);
         const stranded = flags.stranded ?? (await confirmStrandedKeys(context, before));
         const drained = await client.admin('DrainToken', { token, reason: flags.reason, stranded });
@@ -213,9 +217,15 @@ export function tokenTable(tokens: readonly TokenStatus__Output[]): string {
   );
   const notes = tokens.flatMap((t) => [
     ...(t.advice === '' ? [] : [`${t.name}: ${t.advice}`]),
+    ...(t.untestedKeys === 0 ? [] : [`${t.name}: ${selfTestProgress(t)}`]),
     ...t.unusableKeys.map((key) => `${t.name}: cannot use ${key}`),
   ]);
   return text + notes.map((note) => `${printable(note)}\n`).join('');
+}
+
+function selfTestProgress({ keys, unusableKeys, untestedKeys }: TokenStatus__Output): string {
+  const tested = keys.length + unusableKeys.length;
+  return `${tested} of ${tested + untestedKeys} key versions are self-tested; the others are tested on demand`;
 }
 
 /** Returns `no` only for known hardware. Older brokers omit `custody`, and report unknown modules as not software. */
@@ -295,6 +305,7 @@ function tokenDetails(t: TokenStatus__Output): string {
         .join(', '),
     ],
     ['PIN', pin.join(', ')],
+    ['self-tests', t.untestedKeys === 0 ? '' : selfTestProgress(t)],
     ['keys', t.keys.join(', ')],
     ['unusable keys', t.unusableKeys.join(', ')],
   ]);

@@ -18,6 +18,8 @@ interface ReconcilerOptions {
   readonly meter: UseMeter;
   /** The tokens in lastmile.yaml. `serial` is undefined until the token is first reached. */
   readonly tokens: () => readonly { name: string; serial: string | undefined; pause: Pause }[];
+  /** Resolves when the named token has no self-test pending. */
+  readonly selfTestsEnded?: (token: string) => Promise<void>;
   /** `entryGraceMs` is the maximum time between a request to a worker and its audit entry. */
   readonly settings: () => ReconciliationConfig & { readonly entryGraceMs: number };
   readonly logKey: string;
@@ -115,6 +117,10 @@ export class Reconciler {
       for (const account of isAlone() ? [...this.#accounts.values()] : []) {
         const pause = configured.get(account);
         const count = pause && this.#options.settings().tokens.find(({ name }) => name === account.name);
+        // A worker can read the counters only of the keys that it has bound.
+        if (count !== undefined && count.log === undefined)
+          await this.#options.selfTestsEnded?.(account.name);
+        if (this.#closing.signal.aborted) return;
         await account.compareToken(count, { pause: pause ?? (() => () => undefined), isAlone });
       }
       if (this.#closing.signal.aborted) return;

@@ -125,7 +125,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
       );
     }
     // Give peers time to bind the version: the caller may use it at any broker as soon as this returns.
-    await Promise.allSettled([this.#selfTest(version), this.#ask(version, BEST_EFFORT_MS)]);
+    await Promise.allSettled([keys.bindIfMissing(version), this.#ask(version, BEST_EFFORT_MS)]);
     return version;
   }
 
@@ -178,34 +178,32 @@ export class SharedKeys implements OtherBrokers, Disposable {
 
   async #versionStatus(name: string, number: number): Promise<z.infer<typeof VERSION_STATUS.answer>> {
     const { catalog, keys } = this.#options;
-    const isProven = (one: KeyVersion | undefined): boolean =>
-      one !== undefined && keys.bindings(one.id).some(({ token }) => isLoggedIn(token));
     const version = catalog.find(name, number);
     if (version === undefined) throw new Error('the version is not in its catalog');
     await this.#retestFailed(version);
-    await this.#selfTest(version);
+    await keys.test(version);
+    const inUse = catalog.find(name, 0);
+    if (inUse !== undefined) await keys.test(inUse);
+    const isProven = ({ id }: KeyVersion): boolean =>
+      keys.bindings(id).some(({ token }) => isLoggedIn(token));
     return {
       isProven: isProven(version),
       isLost: isLost(version, keys),
-      usesKey: isProven(catalog.find(name, 0)),
+      usesKey: inUse !== undefined && isProven(inUse),
     };
   }
 
   #follow(calls: readonly CallOf<KeyRows>[]): void {
     const { catalog, keys, onProven, isAutoReplaced: isReplacedAtOnce } = this.#options;
     // No calls means that any key may have changed: after an upgrade, or after this listener fell behind.
-    for (const one of calls.length === 0 ? catalog.all() : []) {
-      if (!isDestroyedOrDestroying(one.state)) void Promise.allSettled([this.#selfTest(one)]);
-      else if (keys.bindings(one.id).length > 0) keys.forget(one);
+    if (calls.length === 0) {
+      this.#forgetDestroyed(catalog.all());
+      keys.testInBackground();
     }
     for (const name of keysNamedIn(calls)) {
       const versions = catalog.versions(name);
-      // Skip unbound versions, because each `forget` rebuilds all bindings.
-      for (const one of versions)
-        if (isDestroyedOrDestroying(one.state) && keys.bindings(one.id).length > 0) keys.forget(one);
-      const proofs = versions
-        .filter(({ state }) => !isDestroyedOrDestroying(state))
-        .map((one) => this.#selfTest(one));
+      this.#forgetDestroyed(versions);
+      const proofs = versions.map((one) => keys.bindIfMissing(one));
       void Promise.allSettled(proofs).then(() => this.#opened.disposed || onProven(name));
     }
     for (const { method, parameters } of calls) {
@@ -218,14 +216,8 @@ export class SharedKeys implements OtherBrokers, Disposable {
     }
   }
 
-  /** Tests on logged-in tokens that have no result yet. An offline token tests all its keys when it returns. */
-  #selfTest(version: KeyVersion): Promise<void> {
-    const { keys } = this.#options;
-    const objects = version.objects.filter(({ tokenSerial }) => {
-      const token = keys.tokenOf(tokenSerial);
-      return token !== undefined && isLoggedIn(token);
-    });
-    return keys.bindIfMissing({ ...version, objects });
+  #forgetDestroyed(versions: readonly KeyVersion[]): void {
+    for (const one of versions) if (isDestroyedOrDestroying(one.state)) this.#options.keys.forget(one);
   }
 
   async #retestFailed(version: KeyVersion): Promise<void> {

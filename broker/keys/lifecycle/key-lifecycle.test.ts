@@ -142,8 +142,18 @@ describe('preparing and activating the next key version', () => {
 
   it('refuses activation until a token has passed the self-test', async () => {
     fixture.keys.forget(await fixture.administration.prepareNext(KEY, []));
+    for (const token of fixture.tokens) token.fault = () => ({ reason: 'SESSION_LOST', performed: 'no' });
+    expect(await failureOf(lifecycle.change('activate', KEY, 2))).toMatchObject({
+      reason: 'TOKEN_UNREACHABLE',
+    });
     expect(await failureOf(lifecycle.change('activate', KEY, 2))).toMatchObject({ reason: 'CONFLICT' });
     expect(stateOf(2)).toBe('pre-activation');
+  });
+
+  it('tests and activates a version that is still untested', async () => {
+    fixture.keys.forget(await fixture.administration.prepareNext(KEY, []));
+    await lifecycle.change('activate', KEY, 2);
+    expect(fixture.keys.bindings(`${KEY}#2`)).toHaveLength(2);
   });
 
   it('refuses to activate a key version if its object on a token was replaced by another key after the version was prepared', async () => {

@@ -153,7 +153,7 @@ export class KeyLifecycle {
 
   /**
    * `remaining` is another version that must stay active, or 0. @throws Failure REQUEST_INVALID for an unknown version;
-   * CONFLICT if its state forbids this, no token verified a version being activated, or `remaining` is not active
+   * CONFLICT if its state forbids this, no token can serve a version being activated, or `remaining` is not active
    */
   check(transition: Transition, name: string, version: number, remaining: number = 0): KeyVersion {
     const current = version === 0 ? undefined : this.#catalog.find(name, version);
@@ -178,7 +178,7 @@ export class KeyLifecycle {
       throw new Failure('CONFLICT', `${name}#${remaining} is not active: ${current.id} is kept in use`);
     if (transition !== 'activate') return current;
     this.#refuseReplaced(current);
-    if (this.#keys.bindings(current.id).length === 0)
+    if (this.#keys.possibleTokens(current).length === 0)
       throw new Failure(
         'CONFLICT',
         `${current.id} is not verified on any serving token, so it could not be used`,

@@ -109,6 +109,11 @@ export class LogSigners {
   }
 
   async #sync(keys: TokenKeys): Promise<void> {
+    // The steps below depend on which versions are lost. In a cluster, a retired one may still sign a handover.
+    const needed = this.#catalog
+      .versions(this.key)
+      .filter(({ state }) => this.isShared || isInService(state));
+    await Promise.all(needed.map((version) => keys.test(version)));
     const inUse = this.#catalog.find(this.key, 0);
     if (inUse?.objects[0] === undefined) return;
     const active = this.#signerOf(inUse, keys);
@@ -253,6 +258,10 @@ export class LogSigners {
       const serials = now()
         .objects.filter((object) => Buffer.compare(object.publicKey, publicKey) === 0)
         .map(({ tokenSerial }) => tokenSerial);
+      await keys.test(
+        now(),
+        serials.flatMap((serial) => keys.tokenOf(serial) ?? []),
+      );
       const binding = keys
         .bindings(version.id)
         .find(({ token }) => isLoggedIn(token) && serials.includes(token.info?.serial ?? ''));

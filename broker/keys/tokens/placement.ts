@@ -39,21 +39,21 @@ export function noUsableTokenFailure(version: KeyVersion | undefined, keys: Toke
 /** If `error` is a `MessageTooLong`, returns the serials among `only` that accept the message. Undefined if none. */
 export function tokensAcceptingMessage(
   error: unknown,
-  keys: Pick<TokenKeys, 'bindings'>,
+  keys: Pick<TokenKeys, 'possibleTokens'>,
   version: KeyVersion | undefined,
   only: ReadonlySet<string> | undefined,
 ): ReadonlySet<string> | undefined {
   if (!(error instanceof MessageTooLong) || version === undefined) return undefined;
   const serials = keys
-    .bindings(version.id)
-    .filter(({ token }) => error.bytes <= (profileOf(token)?.maxMessageBytes ?? error.bytes))
-    .map(({ token }) => token.info?.serial ?? '')
+    .possibleTokens(version)
+    .filter((token) => error.bytes <= (profileOf(token)?.maxMessageBytes ?? error.bytes))
+    .map((token) => token.info?.serial ?? '')
     .filter((serial) => only?.has(serial) ?? true);
   return serials.length === 0 ? undefined : new Set(serials);
 }
 
-/** Returns the longest message that any of the version's tokens accepts. Infinity if it is not bound on any. */
-export function messageLimit(keys: Pick<TokenKeys, 'bindings'>, version: KeyVersion): number {
-  const limits = keys.bindings(version.id).map(({ token }) => profileOf(token)?.maxMessageBytes ?? Infinity);
+/** Returns the longest message that any of the version's tokens accepts. Infinity if none can serve it. */
+export function messageLimit(keys: Pick<TokenKeys, 'possibleTokens'>, version: KeyVersion): number {
+  const limits = keys.possibleTokens(version).map((token) => profileOf(token)?.maxMessageBytes ?? Infinity);
   return limits.length === 0 ? Infinity : Math.max(...limits);
 }

@@ -19,9 +19,35 @@ interface Loss {
 
 export interface LossSources {
   readonly catalog: Pick<KeyCatalog, 'all'>;
-  readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'regions'>;
+  readonly keys: Pick<
+    TokenKeys,
+    'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'isUntested' | 'test' | 'regions'
+  >;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs'>;
+}
+
+/** Tests the keys of `leaving` on the tokens that would take over. Until then, an untested replica does not count. */
+export async function testOtherReplicas(
+  leaving: readonly TokenAdapter[],
+  { catalog, keys, freezes }: Omit<LossSources, 'tokenLoad'>,
+): Promise<void> {
+  const serials = new Set(leaving.map(({ knownSerial }) => knownSerial));
+  const staying = keys.tokens.filter(
+    (token) => !leaving.includes(token) && isServing(token) && !freezes.isFrozen('token', token.name),
+  );
+  const tests = catalog
+    .all()
+    .filter(
+      (version) => needsToken(version) && version.objects.some(({ tokenSerial }) => serials.has(tokenSerial)),
+    )
+    .map((version) =>
+      keys.test(
+        version,
+        staying.filter((token) => keys.regions.admits(version.name, token)),
+      ),
+    );
+  await Promise.all(tests);
 }
 
 /** Skips drained tokens. Includes offline ones, because they may return at any time. */

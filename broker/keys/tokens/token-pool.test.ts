@@ -91,10 +91,10 @@ describe('choosing a token', () => {
     for (const token of fixture.tokens) {
       if (what === 'is frozen') {
         fixture.freezes.put({ kind: 'token', subject: token.name, reason: 'r', by: 'b', since: 's' });
-      } else if (what === 'has another key there')
-        for (const binding of fixture.keys.bindings(version.id).filter((one) => one.token === token))
-          fixture.keys.revoke(binding, version.id, 'it is another key');
-      else token.setState(what === 'is down' ? 'down' : 'blocked');
+      } else if (what === 'has another key there') {
+        token.replaceKey(version.objects.find(({ tokenSerial }) => tokenSerial === token.info.serial)!.ckaId);
+        token.login();
+      } else token.setState(what === 'is down' ? 'down' : 'blocked');
     }
     expect(await failureOf(choose())).toMatchObject({ reason, performed: 'no' });
     expect(pool.waiting).toBe(0);

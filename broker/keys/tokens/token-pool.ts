@@ -6,16 +6,22 @@ import { brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import { FairQueue } from '../../common/fair-queue.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeyVersion } from '../key-catalog.ts';
-import type { Binding, TokenKeys } from '../token-keys.ts';
+import type { Binding, DueTest, TokenKeys } from '../token-keys.ts';
 import { noUsableTokenFailure, placementOf } from './placement.ts';
+import { SelfTestWaits } from './self-test-waits.ts';
 import { type Circuit, type InFlightOperation, TokenHealth, verdictOf } from './token-health.ts';
 
-interface Waiting {
+interface TokenRequest {
+  readonly subject: string;
   readonly version: KeyVersion | undefined;
   readonly context: OperationContext;
   readonly except: TokenAdapter | undefined;
   readonly only: ReadonlySet<string> | undefined;
-  readonly resolve: (binding: Binding) => void;
+}
+
+interface Waiting {
+  readonly request: TokenRequest;
+  readonly resolve: (binding: Binding | Promise<Binding>) => void;
   readonly reject: (failure: Failure) => void;
   isOver: boolean;
 }
@@ -28,6 +34,8 @@ interface Queue {
   served: number;
   since: number;
 }
+
+type OnToken = Pick<Binding, 'token'>;
 
 /** A reserved slot at a token. */
 interface Slot extends Binding {
@@ -75,6 +83,7 @@ export class TokenPool {
   #given = 0;
   readonly #taken = new Map<TokenAdapter, number>();
   readonly #health = new Map<TokenAdapter, TokenHealth>();
+  readonly #selfTests = new SelfTestWaits(MAX_WAITING_PER_WORKLOAD);
   #waiting = 0;
   #sweep: NodeJS.Timeout | undefined;
   #turn = 0;
@@ -112,7 +121,7 @@ export class TokenPool {
 
   /**
    * Reserves a slot until `release`, preferring this region. Without `version`, any token will do and `object` is
-   * meaningless. Avoids `except` if it can; `only` lists the allowed serials.
+   * meaningless. Avoids `except` if it can; `only` lists the allowed serials. Tests an untested version first.
    * @throws Failure if no token can serve the key before the deadline
    */
   choose(
@@ -122,8 +131,14 @@ export class TokenPool {
     except?: TokenAdapter,
     only?: ReadonlySet<string>,
   ): Binding | Promise<Binding> {
+    return this.#choose({ subject, version, context, except, only });
+  }
+
+  #choose(request: TokenRequest): Binding | Promise<Binding> {
+    const { subject, version, context, only } = request;
     const now = performance.now();
-    const candidates = this.#candidates(version, except, only, now);
+    const candidates = this.#candidates(request, now);
+    if (candidates instanceof Promise) return this.#chooseAfter(candidates, request);
     const placement = only === undefined ? placementOf(version) : [...only].sort().join(' ');
     let queue = this.#queues.get(placement);
     if (queue === undefined || queue.items.size === 0) {
@@ -149,8 +164,13 @@ export class TokenPool {
     this.#waiting++;
     this.#sweep ??= setInterval(() => this.#sweepAll(), SWEEP_MS);
     return new Promise((resolve, reject) =>
-      waiters.push(subject, { version, context, except, only, resolve, reject, isOver: false }),
+      waiters.push(subject, { request, resolve, reject, isOver: false }),
     );
+  }
+
+  async #chooseAfter(selfTest: Promise<void>, request: TokenRequest): Promise<Binding> {
+    await this.#selfTests.wait(request.subject, selfTest, request.context);
+    return this.#choose(request);
   }
 
   /** Frees the binding's slot. `error` is undefined on success; a `Failure` means that the operation never started. */
@@ -167,6 +187,7 @@ export class TokenPool {
   /** Rejects all queued and future operations. */
   close(): void {
     this.#isClosed = true;
+    this.#selfTests.endAll();
     this.pump();
   }
 
@@ -200,7 +221,7 @@ export class TokenPool {
     return false;
   }
 
-  /** Returns true if `waiting` got a token or was rejected. */
+  /** Returns true if `waiting` got a token, was rejected, or now waits for a self-test. */
   #serve(waiting: Waiting, queue: Queue): boolean {
     if (this.#rejectIfExpired(waiting)) {
       this.#waiting--;
@@ -209,7 +230,12 @@ export class TokenPool {
     const now = performance.now();
     let binding: Binding | undefined;
     try {
-      const candidates = this.#candidates(waiting.version, waiting.except, waiting.only, now);
+      const candidates = this.#candidates(waiting.request, now);
+      if (candidates instanceof Promise) {
+        waiting.resolve(this.#chooseAfter(candidates, waiting.request));
+        this.#waiting--;
+        return true;
+      }
       binding = this.#bestAvailable(candidates, queue.items.size - 1, now);
     } catch (error) {
       waiting.reject(
@@ -246,7 +272,7 @@ export class TokenPool {
   }
 
   #rejectIfExpired(waiting: Waiting): boolean {
-    const { context } = waiting;
+    const { context } = waiting.request;
     if (waiting.isOver) return true;
     if (context.signal?.aborted === true) waiting.reject(new Failure('CANCELLED', 'the caller went away'));
     else if (context.deadline <= performance.now())
@@ -285,21 +311,39 @@ export class TokenPool {
     return Math.max(this.#taken.get(token) ?? 0, token.inFlight);
   }
 
-  #candidates(
-    version: KeyVersion | undefined,
-    except: TokenAdapter | undefined,
-    only: ReadonlySet<string> | undefined,
-    now: number,
-  ): readonly Binding[] {
+  /** Returns the bindings to choose from, or a self-test after which to look again. */
+  #candidates(request: TokenRequest, now: number): readonly Binding[] | Promise<void> {
     if (this.#isClosed) throw brokerShuttingDown();
+    const { version } = request;
+    const isEligible = ({ token }: OnToken): boolean => this.#isEligible(token, request, now);
     const bound = version === undefined ? this.#anyToken() : this.#keys.bindings(version.id);
-    const all = only === undefined ? bound : bound.filter(({ token }) => only.has(token.info?.serial ?? ''));
-    const isCandidate = (binding: Binding): boolean =>
-      this.#isUsable(binding) && this.health(binding.token, now).circuit(now) !== 'open';
-    const usable = all.every(isCandidate) ? all : all.filter(isCandidate);
-    if (usable.length === 0) throw noUsableTokenFailure(version, this.#keys);
-    const others =
-      except !== undefined && usable.length > 1 ? usable.filter(({ token }) => token !== except) : usable;
+    const proven = bound.every(isEligible) ? bound : bound.filter(isEligible);
+    if (version !== undefined && proven.length < version.objects.length) {
+      const due = this.#keys.dueTests(version).filter(isEligible);
+      if (due.length > 0) return this.#testOnDemand(request, proven, due);
+    }
+    if (proven.length === 0) throw noUsableTokenFailure(version, this.#keys);
+    return this.#preferred(proven, request);
+  }
+
+  /** Starts the due tests. The request waits only if the version is proven on none of the tokens that it prefers. */
+  #testOnDemand(
+    request: TokenRequest,
+    proven: readonly Binding[],
+    due: readonly DueTest[],
+  ): readonly Binding[] | Promise<void> {
+    const tests = due.map(({ token, isRetest, run }) => ({ token, isRetest, ended: run(request.subject) }));
+    // A token that has failed the version is worth waiting for only as a last resort.
+    const hasAlternative = proven.some(({ token }) => token !== request.except);
+    const promising = hasAlternative ? tests.filter(({ isRetest }) => !isRetest) : tests;
+    const preferred = this.#preferred([...proven, ...promising], request);
+    const ready = proven.filter((binding) => preferred.includes(binding));
+    if (ready.length > 0) return ready;
+    return Promise.race(tests.map(({ ended }) => ended));
+  }
+
+  #preferred<T extends OnToken>(all: readonly T[], { except }: TokenRequest): readonly T[] {
+    const others = except !== undefined && all.length > 1 ? all.filter(({ token }) => token !== except) : all;
     return this.#keys.regions.nearest(others);
   }
 
@@ -307,8 +351,11 @@ export class TokenPool {
     return this.#keys.tokens.map((token) => ({ token, object: 0, permitted: undefined }));
   }
 
-  #isUsable({ token }: Binding): boolean {
-    return isServing(token) && !this.#freezes.isFrozen('token', token.name);
+  #isEligible(token: TokenAdapter, { only }: TokenRequest, now: number): boolean {
+    if (only !== undefined && !only.has(token.info?.serial ?? '')) return false;
+    if (!isServing(token)) return false;
+    if (this.#freezes.isFrozen('token', token.name)) return false;
+    return this.health(token, now).circuit(now) !== 'open';
   }
 
   /** Picks the token expected to finish first, or none if waiting is faster. A slow one gets only overflow and trials. */

@@ -67,6 +67,22 @@ it('applies and audits a changed file once for concurrent reload requests', asyn
   ]);
 });
 
+it('gives a repeated request the refusal of the running reload, without preparing again', async () => {
+  const swap = Promise.withResolvers<undefined>();
+  const prepare = vi.fn(() => swap.promise);
+  held.join({ prepare });
+  write(NEXT);
+  const outcomes = Promise.allSettled([held.reload('alice'), held.reload('alice')]);
+  await vi.waitFor(() => expect(prepare).toHaveBeenCalled(), 30_000);
+  await held.diff();
+  swap.reject(new Error('the new worker failed'));
+  expect(await outcomes).toMatchObject([
+    { reason: { reason: 'CONFLICT' } },
+    { reason: { reason: 'CONFLICT' } },
+  ]);
+  expect(prepare).toHaveBeenCalledOnce();
+});
+
 it('reloads automatically when the file changes', async () => {
   write(NEXT);
   await vi.waitFor(() => expect(steps).toContain('commit'), 30_000);

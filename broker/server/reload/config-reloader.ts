@@ -40,6 +40,8 @@ export class ConfigReloader {
   #current: LastmileConfig;
   #last = { since: new Date().toISOString(), changes: [] as readonly ConfigChange[] };
   #refused: { readonly sha256: string; readonly why: string } | undefined;
+  /** The requested reload in progress, and the file that it was requested for. */
+  #requested: { readonly sha256: string; readonly refusal: Promise<Failure | undefined> } | undefined;
   #watched: WatchedFiles | undefined;
 
   constructor(options: ConfigReloaderOptions) {
@@ -86,7 +88,16 @@ export class ConfigReloader {
    * @throws Failure BUSY while the broker starts or stops; Failure CONFLICT or AuditError if nothing was applied
    */
   async reload(by: string): Promise<void> {
-    const refusal = await this.#reloadIfChanged(by, true);
+    const { sha256 } = await this.#queue.inTurn('request', () =>
+      readContent(this.#current.file, MAX_CONFIG_BYTES),
+    );
+    // A caller that repeats its request after a timeout joins the running reload, and does not start its swaps again.
+    if (this.#requested?.sha256 !== sha256)
+      this.#requested = { sha256, refusal: this.#reloadIfChanged(by, true) };
+    const requested = this.#requested;
+    const refusal = await requested.refusal.finally(() => {
+      if (this.#requested === requested) this.#requested = undefined;
+    });
     if (refusal !== undefined) throw refusal;
   }
 

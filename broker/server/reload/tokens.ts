@@ -7,7 +7,7 @@ import { missingFilesOf } from '../../common/config/file-checks.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
-import { type LossSources, strandedWithout } from '../../keys/tokens/token-loss-impact.ts';
+import { type LossSources, strandedWithout, testOtherReplicas } from '../../keys/tokens/token-loss-impact.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
@@ -41,7 +41,10 @@ export function tokenChanges(sources: TokenSources): ReloadableComponent {
   }
 
   return {
-    objections: async (next) => objections(next),
+    objections: async (next) => {
+      await testOtherReplicas(leaving(next), sources);
+      return objections(next);
+    },
     revertedSettings: (current) =>
       current.tokens
         .filter(differs)
@@ -76,7 +79,7 @@ export function tokenChanges(sources: TokenSources): ReloadableComponent {
             ...unproven.map((config) => tokens.reconfigure(config.name, config)),
           ]);
           await tokens.settled(started);
-          if (started.length > 0) await keys.settled();
+          await Promise.all(started.map((token) => keys.testRemaining(token)));
         },
       };
     },

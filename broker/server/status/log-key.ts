@@ -4,7 +4,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { OR_ES256 } from '../../keys/log-key-algorithm.ts';
 import { isLost, replicasOf } from '../../keys/replicas.ts';
-import type { TokenKeys } from '../../keys/token-keys.ts';
+import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 
 const RUNBOOK = 'docs/runbooks/log-key-lost.md';
 
@@ -15,7 +15,10 @@ export function logKeyWarnings(
     keys,
   }: {
     readonly catalog: Pick<KeyCatalog, 'versions'>;
-    readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'tokens'>;
+    readonly keys: Pick<
+      TokenKeys,
+      'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'isUntested' | 'possibleTokens' | 'tokens'
+    >;
   },
   whyNotCreated?: string,
 ): readonly string[] {
@@ -34,10 +37,7 @@ export function logKeyWarnings(
       `the log is not signed: it has no key; ${create} creates one, which then signs all entries from the first`,
     ];
   // A drained token still signs checkpoints.
-  const signs = ({ id }: KeyVersion): boolean =>
-    keys
-      .bindings(id)
-      .some(({ token: { state } }) => state === 'ready' || state === 'degraded' || state === 'draining');
+  const signs = (one: KeyVersion): boolean => keys.possibleTokens(one).some(isLoggedIn);
   const next = newest?.state === 'pre-activation' ? newest : undefined;
   if (signs(version))
     return next === undefined || signs(next)

@@ -4,13 +4,13 @@ import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
-import { type Replica, replicasOf } from '../../keys/replicas.ts';
+import { mayServe, type Replica, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 
 interface Sources {
   readonly tokens: readonly TokenAdapter[];
   readonly catalog: Pick<KeyCatalog, 'all'>;
-  readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report'>;
+  readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isUntested'>;
 }
 
 interface VersionReplicas {
@@ -62,7 +62,7 @@ export function countReplicaShortages({ catalog, keys }: Omit<Sources, 'tokens'>
   let short = 0;
   for (const version of catalog.all()) {
     if (isDestroyedOrDestroying(version.state)) continue;
-    const live = replicasOf(version, keys).filter(({ state }) => state === 'live').length;
+    const live = replicasOf(version, keys).filter(mayServe).length;
     if (live === 0) unusable += 1;
     if (live < version.madeWith) short += 1;
   }
@@ -70,7 +70,7 @@ export function countReplicaShortages({ catalog, keys }: Omit<Sources, 'tokens'>
 }
 
 function unusableKeyWarnings(holdings: readonly VersionReplicas[]): readonly string[] {
-  const found = holdings.filter(({ replicas }) => !replicas.some(({ state }) => state === 'live'));
+  const found = holdings.filter(({ replicas }) => !replicas.some(mayServe));
   return found.length === 0 ? [] : [`no token can use: ${names(found)}; ${lastmile`keys list`} says why`];
 }
 

@@ -351,7 +351,7 @@ async function openKeyUse(
   return { consumers, freshness, sharedUses, minDecrypt, keyUse };
 }
 
-/** Waits for the tokens and their self-tests, then connects the key that signs the audit log. */
+/** Waits for the tokens' logins, then tests and connects the key that signs the audit log. Waits for no other key. */
 async function startLogSigning(services: Services) {
   const { config, log, prepared, opened, signedLog, policy, pagesAndEgress } = services;
   const { tokens, adopted, onTokens, counting, manifest } = services;
@@ -362,7 +362,6 @@ async function startLogSigning(services: Services) {
     await Promise.all([tokens.settled(), describeProgram()]);
   opened.defer(() => tokens.workers.close());
   await tokens.workers.begin();
-  await keys.settled();
   const probe = new TokenProbe(
     tokens.all,
     (token) => pool.health(token),

@@ -8,6 +8,7 @@ import type { UsageCountSource } from '../../incident/reconciliation/config.ts';
 import { Reconciler } from '../../incident/reconciliation/reconciler.ts';
 import { findingText, reconciliationWarnings } from '../../incident/reconciliation/warnings.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import type { ConfigReloader } from '../reload/config-reloader.ts';
@@ -20,7 +21,7 @@ export interface ReconciliationService extends AsyncDisposable {
   warnings(): readonly string[];
 }
 
-/** Call this before the first key use, and schedule the reconciler once the keys have passed their self-tests. */
+/** Call this before the first key use, and schedule the reconciler once the tokens have logged in. */
 export function openReconciliation(parts: {
   readonly configuration: ConfigReloader;
   readonly audit: Sequencer;
@@ -29,7 +30,7 @@ export function openReconciliation(parts: {
   readonly pool: TokenPool;
   readonly firstLeaf: number;
   readonly isSuccessor: boolean;
-  readonly keys: { settled(): Promise<void> };
+  readonly keys: Pick<TokenKeys, 'settled' | 'stopBackground'>;
   readonly pagesAndEgress: {
     enqueueNotification(type: Notification['type'], data: Notification['data']): void;
   };
@@ -54,6 +55,7 @@ export function openReconciliation(parts: {
     logKey: configuration.current.audit.key,
     tokens: () =>
       tokens.all.map((token) => ({ name: token.name, serial: token.knownSerial, pause: pause(token) })),
+    selfTestsEnded: (name) => keys.settled(tokens.all.filter((token) => token.name === name)),
     settings: () => ({
       ...configuration.current.reconciliation,
       tokens: compared(),
@@ -81,7 +83,7 @@ export function openReconciliation(parts: {
   );
   return {
     reconciler,
-    [Symbol.asyncDispose]: () => reconciler.close(keys.settled()),
+    [Symbol.asyncDispose]: () => reconciler.close(keys.stopBackground()),
     warnings: () => {
       const counted = new Set(compared().map(({ name }) => name));
       const unobserved = tokens.all.filter(({ name }) => !counted.has(name));

@@ -48,7 +48,7 @@ let inForce: LastmileConfig;
 const at = (name: string) => join(directory, name);
 const file = (name: string) => ({ kind: 'file', path: at(name) }) as const;
 const keys = {
-  settled: async () => undefined,
+  testRemaining: async () => undefined,
   proofs: 0,
   selfTestInWorker: async () => void keys.proofs++,
   report: () => ({ proven: [], unusable: new Map() }),

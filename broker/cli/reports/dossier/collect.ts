@@ -66,7 +66,9 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
   }
 
   const selfTests = [];
-  const proofs = await countsOf(logs, { key, kind: 'key-proof' }, 'version', 'token', 'decision');
+  // A test that the token did not complete, as in a worker restart, is no evidence about the key.
+  const completed = { key, kind: 'key-proof', not: { reason: 'TOKEN_UNREACHABLE' } };
+  const proofs = await countsOf(logs, completed, 'version', 'token', 'decision');
   for (const { version, token: serial, decision, ...span } of proofs) {
     const { custody = 'unknown', finding = '' } = await detailAt(span.lastLeaf, span.origin);
     selfTests.push({

@@ -114,6 +114,11 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     const single = versions.find((one) => replicasOf(one).filter(isThere).length < 2);
     // The token may be configured at a broker that was not read.
     if (!isWhole && single?.replicas.some(({ state }) => state === 'gone')) return undefined;
+    const isProven = (replica: Versions[number]['replicas'][number]): boolean =>
+      isThere(replica) && replica.state !== 'untested';
+    // An untested replica is neither lost nor proven.
+    if (single === undefined && versions.some((one) => replicasOf(one).filter(isProven).length < 2))
+      return undefined;
     return single !== undefined && `version ${single.version} has fewer than two replicas`;
   }),
   'software-token': eachKey((_, versions, { brokers }) => {

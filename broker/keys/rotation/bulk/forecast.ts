@@ -8,7 +8,7 @@ import { isRolledBack } from '../../../state/tables/key-rows.ts';
 import type { PlanRow } from '../../../state/tables/plan-rows.ts';
 import { isSupersedable, type RotationRow } from '../../../state/tables/rotation-rows.ts';
 import type { KeyVersion } from '../../key-catalog.ts';
-import { replicasOf } from '../../replicas.ts';
+import { mayServe, replicasOf } from '../../replicas.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
 import { LOOKBACK_MS } from '../consumer-wait.ts';
 import { planRotation, type RotationRequest } from '../plan-rotation.ts';
@@ -64,7 +64,7 @@ export async function forecast(
     const uses = await reader.versionUses(key);
     for (const one of forecastKey(key, uses, query.isAgain ? undefined : planned.get(key), query, known)) {
       const { version, outlook } = one;
-      const live = replicasOf(version, keys).filter(({ state }) => state === 'live').length;
+      const live = replicasOf(version, keys).filter(mayServe).length;
       ranked.push({
         one,
         rank: [

@@ -134,7 +134,8 @@ export class SwappingToken extends ReplaceableToken {
     await waitUntilStarted(adapter);
     check();
     this.#step('proving');
-    await keys().settled();
+    // The old worker's results say which keys the new one must pass.
+    await keys().testRemaining(this);
     const module = adapter.info!.moduleSha256;
     let proofs = module === moduleSha256 ? MIN_SELF_TESTS : 0;
     do {
@@ -159,13 +160,14 @@ export class SwappingToken extends ReplaceableToken {
     const before = isLoggedIn(this) ? this.info : undefined;
     const blocker = before && workerLoginBlocker(config);
     if (blocker !== undefined) throw new Error(blocker);
+    await keys().testRemaining(this);
     const { proven } = keys().report(this);
     const restart = async (settings: TokenConfig, loginCheck: LoginCheck): Promise<void> => {
       await this.current.adapter.close();
       if (this.#isClosed) throw new Error('it is being closed');
       this.swap(new TokenWorker(start(settings, this.isDrained, loginCheck), settings));
       await waitUntilStarted(this);
-      await keys().settled();
+      await keys().testRemaining(this);
     };
     let serial = before?.serial;
     try {

@@ -2,7 +2,9 @@
 
 
 export interface ListTokensRequest {
+  'beforeDrain'?: (string);
 }
 
 export interface ListTokensRequest__Output {
+  'beforeDrain': (string);
 }

@@ -35,6 +35,8 @@ export interface TokenStatus {
   'profile'?: (string);
   'overrides'?: (string)[];
   'pinInCustody'?: (boolean);
+  'untestedKeys'?: (number);
+  'passedSelfTests'?: (number | string | Long);
 }
 
 export interface TokenStatus__Output {
@@ -70,4 +72,6 @@ export interface TokenStatus__Output {
   'profile': (string);
   'overrides': (string)[];
   'pinInCustody': (boolean);
+  'untestedKeys': (number);
+  'passedSelfTests': (number);
 }
