@@ -6,13 +6,13 @@ import { INDEX_FORMAT } from '../audit/query/index/block-store.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { messageOf } from '../common/unknown.ts';
-import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../state/sqlite/database.ts';
 import { authenticationSettings } from './config/governed-settings.ts';
 import { waitAtMost } from './process/timeout.ts';
 import { type ProcessContext, type Serving, startServing } from './serving.ts';
 import type { Peer } from './upgrade/link.ts';
-import { reportUpgradeStep, type TokenReport, type Upgrade } from './upgrade/messages.ts';
+import { reportUpgradeStep, type Upgrade } from './upgrade/messages.ts';
+import { findRegressions } from './upgrade/regressions.ts';
 import { serveRelayedCalls } from './upgrade/relay.ts';
 import type { Core } from './wiring/core.ts';
 
@@ -137,8 +137,7 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
   const answered = serveRelayedCalls(peer, core.writer, () => timer.refresh());
   const ready = await Promise.race([peer.expect('ready'), silent.promise]).finally(() => clearTimeout(timer));
   if (ready === undefined) throw new Error(await peer.gone);
-  await testReportedFailures(ready.tokens, core.keys);
-  const losses = findRegressions(ready.tokens, core.keys);
+  const losses = await findRegressions(ready.tokens, core.keys);
   if (losses.length > 0)
     throw new Error(
       `it cannot use all the tokens and keys that work now: ${losses.slice(0, 5).join('; ')}${losses.length > 5 ? `; and ${losses.length - 5} more` : ''}`,
@@ -186,31 +185,4 @@ async function fullDisk({ config }: Core): Promise<string | undefined> {
   for (const directory of [config.state, config.audit.directory])
     if ((await new FileStorage(directory).freeBytes()) < MIN_FREE_BYTES) return directory;
   return undefined;
-}
-
-/** A key that fails in the new broker and is untested here may be a regression, so this finds out. */
-async function testReportedFailures(reports: readonly TokenReport[], keys: TokenKeys): Promise<void> {
-  const tests = keys.tokens.flatMap((token) => {
-    const failed = new Map(reports.find(({ name }) => name === token.name)?.unusable);
-    return keys
-      .untested(token)
-      .filter(({ id }) => failed.has(id))
-      .map((version) => keys.test(version, [token]));
-  });
-  await Promise.all(tests);
-}
-
-/** Lists the tokens and keys that work here but not in the new broker. Those that fail in both do not count. */
-function findRegressions(reports: readonly TokenReport[], keys: TokenKeys): readonly string[] {
-  return keys.tokens.filter(isLoggedIn).flatMap((token) => {
-    const { problem, unusable } = reports.find(({ name }) => name === token.name) ?? {
-      problem: 'it is not in lastmile.yaml',
-      unusable: [],
-    };
-    if (problem !== '') return [`token ${token.name}: ${problem}`];
-    const proven = new Set(keys.report(token).proven);
-    return unusable
-      .filter(([key]) => proven.has(key))
-      .map(([key, why]) => `${key} on token ${token.name}: ${why}`);
-  });
 }

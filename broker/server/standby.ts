@@ -5,7 +5,6 @@
 
 import { copyFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { type Recovered, recover } from '../audit/recovery.ts';
 import type { Sequencer } from '../audit/sequencer.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
@@ -14,7 +13,7 @@ import { SignatureVerifier } from '../common/crypto/signature-verifier.ts';
 import { loadMetricsSdk } from '../common/telemetry/metrics.ts';
 import { KeyCatalog, type KeyVersion } from '../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../keys/key-state.ts';
-import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
+import type { TokenKeys } from '../keys/token-keys.ts';
 import { ConfiguredTokens } from '../keys/tokens/configured-tokens.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import { isClusteredState } from '../state/cluster/is-clustered.ts';
@@ -37,6 +36,7 @@ import type { ProcessContext } from './serving.ts';
 import { checkLogFormat } from './upgrade/log-format.ts';
 import type { Offer, TokenReport } from './upgrade/messages.ts';
 import { NextIndex } from './upgrade/next-index.ts';
+import { reportToken } from './upgrade/regressions.ts';
 import type { Relay } from './upgrade/relay.ts';
 import { preMigrationStatePath } from './upgrade/rollback.ts';
 import { createSelfTestedKeys } from './wiring/keys-on-tokens.ts';
@@ -147,11 +147,7 @@ export async function openStandby(
     report: async () => {
       await tokens.settled();
       await Promise.all(tokens.all.map((token) => proven.keys.testRemaining(token, 'exclusive')));
-      return tokens.all.map((token) => ({
-        name: token.name,
-        problem: problemOf(token, proven.keys),
-        unusable: [...proven.keys.report(token).unusable],
-      }));
+      return tokens.all.map((token) => reportToken(token, proven.keys));
     },
     catchUp,
     lock: async (handedOverSize) => {
@@ -162,13 +158,6 @@ export async function openStandby(
     },
     [Symbol.asyncDispose]: () => closing.disposeAsync(),
   };
-}
-
-/** Returns an empty string if the token is logged in, and every key has passed or failed its self-test there. */
-function problemOf(token: TokenAdapter, keys: TokenKeys): string {
-  if (!isLoggedIn(token)) return token.advice ?? `it is ${token.state}`;
-  if (keys.untested(token).length > 0) return 'its worker restarted during the self-tests';
-  return '';
 }
 
 /** Call the result often during long work. It signals the old broker, and throws if the service is stopping. */

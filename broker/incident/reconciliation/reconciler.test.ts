@@ -42,9 +42,10 @@ async function start() {
   const worker = {
     calls: {} as Record<string, number>,
     counters: {} as Record<string, number>,
+    untestedCounters: undefined as Record<string, number> | undefined,
   };
   const metered = new WorkerMeter(meter.of('S1'), () => {
-    metered.counted(Buffer.from(JSON.stringify(worker)));
+    metered.counted(Buffer.from(JSON.stringify({ calls: worker.calls, counters: worker.counters })));
     worker.calls = {};
   });
   const told: string[] = [];
@@ -56,6 +57,7 @@ async function start() {
     catalog: { all: () => versions, versions: named, find: (name) => named(name)[0] },
     tokens: () => [{ name: 'a', serial: 'S1', pause }],
     settings: () => ({ intervalMs: 60_000, tokens: counts, entryGraceMs: GRACE_MS }),
+    selfTestsEnded: async () => void Object.assign(worker.counters, worker.untestedCounters),
     logKey: LOG_KEY,
     firstLeaf: audit.size,
     isSuccessor: false,
@@ -239,6 +241,12 @@ it('reports a usage counter that decreased, and keys without a counter', async (
   expect(await round()).toEqual([expect.stringMatching(/not observable .* ff#1/)]);
   broker.worker.counters = { aa: 6, ff: 1 };
   expect(await round()).toEqual(['count-broken aa 1']);
+});
+
+it('reads the usage counters only after the self-tests, which find the objects', async () => {
+  counts = [{ name: 'a', counter: 0x8000_0101, delayMs: 0 }];
+  broker.worker.untestedCounters = { aa: 7, ff: 1 };
+  expect(await round()).toEqual([]);
 });
 
 describe('reconciliation across restarts', () => {

@@ -354,3 +354,10 @@ describe.each(['Ed25519', 'ES256'])(
     });
   },
 );
+
+it('tests the log key on demand to sign a checkpoint, and does not warn of it while it is untested', async () => {
+  fixture.keys.keys.forget(fixture.keys.catalog.find(key, 0)!);
+  expect(logKeyWarnings(key, fixture.keys)).toEqual([]);
+  await expectKeys([1]);
+  expect((await log.reader.getCheckpoint())!.note).toContain(`\n${log.size}\n`);
+});

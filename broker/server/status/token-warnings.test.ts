@@ -23,6 +23,14 @@ describe('token and replica warnings', () => {
     expect(countReplicaShortages(fixture)).toEqual({ unusable: 0, short: 0 });
   });
 
+  it('does not count untested replicas as missing', async () => {
+    await fixture.create('app/k', 'ES256');
+    for (const token of fixture.tokens) token.login();
+    expect(states('app/k')).toEqual(['one untested', 'two untested']);
+    expect(warnings()).toBe('');
+    expect(countReplicaShortages(fixture)).toEqual({ unusable: 0, short: 0 });
+  });
+
   it('names a replaced token and the keys that lost a replica', async () => {
     const [, two] = fixture.tokens;
     await fixture.create('app/both', 'ES256');

@@ -115,3 +115,8 @@ it('does not report a failing security check as a regression if the earlier repo
   });
   expect(changes).toMatchObject({ newFailures: [], newChecks: [{ check: 'witness' }] });
 });
+
+it('neither passes nor fails a key whose second replica is untested', () => {
+  const report = reportAfter(({ version }) => Object.assign(version.replicas[1], { state: 'untested' }));
+  expect(notPassed(report)).toMatchObject([{ check: 'replicas', result: 'unknown' }]);
+});
