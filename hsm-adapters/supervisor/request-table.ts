@@ -26,7 +26,7 @@ interface Pending {
   readonly answer: number;
   /** On the clock of `Timers`, or Infinity for no deadline. */
   readonly deadline: number;
-  /** The module counts as hung without a reply by this time. Extended while key administration blocks the worker. */
+  /** The module counts as hung without a reply by this time. Extended while a change may occupy the device. */
   hangsAt: number;
   readonly signal: CancelSignal | undefined;
   readonly trace: TokenTrace | undefined;
@@ -53,7 +53,10 @@ export class RequestTable {
   readonly #pending = new InFlightRequests<Pending>();
   #operations = 0;
   #administrations = 0;
-  /** Valid only while `#administrations` is not 0. */
+  #changes = 0;
+  /** Valid only while `#changes` is not 0. */
+  #changesUntil = 0;
+  /** The hang limit of the latest administration request. */
   #administrationUntil = 0;
   #cancelTimer: (() => void) | undefined;
   #timerAt = Number.POSITIVE_INFINITY;
@@ -101,10 +104,7 @@ export class RequestTable {
         decode,
         answer: WorkerFrame.Done,
         deadline,
-        hangsAt:
-          this.#administrations > 0
-            ? Math.max(now + hangLimitMs, this.#administrationUntil)
-            : now + hangLimitMs,
+        hangsAt: this.#changes > 0 ? Math.max(now + hangLimitMs, this.#changesUntil) : now + hangLimitMs,
         signal,
         trace: context.trace,
         onAbort: undefined,
@@ -160,10 +160,23 @@ export class RequestTable {
       }
       this.#administrations += 1;
       this.#administrationUntil = hangsAt;
-      // Administration blocks the worker's main thread, so extend the hang limits of all pending requests to match.
-      for (const [, pending] of this.#pending) pending.hangsAt = Math.max(pending.hangsAt, hangsAt);
       this.#scheduleSweep(hangsAt);
     });
+  }
+
+  /**
+   * Awaits the administration request that was just registered. A device may serve nothing else while it changes a
+   * key, so all other requests get that request's hang limit meanwhile.
+   */
+  async duringChange<T>(answer: Promise<T>): Promise<T> {
+    this.#changes += 1;
+    this.#changesUntil = this.#administrationUntil;
+    for (const [, pending] of this.#pending) pending.hangsAt = Math.max(pending.hangsAt, this.#changesUntil);
+    try {
+      return await answer;
+    } finally {
+      this.#changes -= 1;
+    }
   }
 
   /** Reports a `TIMED` Done frame's timestamps and returns the rest. Throws if it is untraced or truncated. */

@@ -1,8 +1,10 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { expect, test } from 'vitest';
+import { expect, test, vi } from 'vitest';
 import { failure, failureOf, openToken, serve, sign } from '../../test/fakes/token-supervisor-fixture.ts';
 import type { NewObject } from '../adapter.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
+import { RequestTable } from './request-table.ts';
+import { RsaGenerationTracker } from './rsa-generation.ts';
 
 type Supervised = Awaited<ReturnType<typeof serve>>;
 
@@ -51,4 +53,18 @@ test('starts EC generation immediately, without marking the token busy', async (
   void Promise.allSettled([sign(supervised), supervised.token.administration.generate(EC)]);
   expect(await administered(supervised)).toHaveLength(1);
   expect(supervised.token.isGeneratingKey).toBe(false);
+});
+
+test.each([
+  [{ op: 'bind', ref: 1, query: { ckaId: '01', kind: 'private' } }, 1],
+  [{ op: 'generate', object: EC }, 0],
+] as const)('extends the hang limit of operations only during a change: %j', async (request, reports) => {
+  const { timers } = await serve(openToken());
+  const hangs = vi.fn();
+  const table = new RequestTable(timers, { cancel: vi.fn(), hangs });
+  const tracker = new RsaGenerationTracker(table, (_, decode) => table.administration(120, decode, vi.fn()));
+  void tracker.administer(request, String);
+  void table.operation({ deadline: Number.POSITIVE_INFINITY }, 10, String, vi.fn());
+  timers.advance(10);
+  expect(hangs).toHaveBeenCalledTimes(reports);
 });

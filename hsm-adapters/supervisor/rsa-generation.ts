@@ -6,8 +6,9 @@ import type { Decode, RequestTable } from './request-table.ts';
 
 /** Bounds the wait for in-flight operations, because a token with a key's only replica may never become idle. */
 const IDLE_WAIT_MS = 250;
+const READ_ONLY: readonly AdministrationRequest['op'][] = ['bind', 'release', 'list', 'inspect'];
 
-/** Administration blocks the worker (see `TokenObjects`): RSA generation for 0.1 to 60 s, the rest for milliseconds. */
+/** RSA generation takes 0.1 to 60 s, and many devices serve nothing else meanwhile. */
 export class RsaGenerationTracker {
   readonly #requests: RequestTable;
   readonly #administer: Administer;
@@ -24,11 +25,13 @@ export class RsaGenerationTracker {
 
   /** Sends an administration request. Before RSA key generation, it lets in-flight operations finish. */
   async administer<T>(request: AdministrationRequest, decode: Decode<T>): Promise<T> {
-    if (!generatesRsaKey(request)) return await this.#administer(request, decode);
+    if (READ_ONLY.includes(request.op)) return await this.#administer(request, decode);
+    if (!generatesRsaKey(request))
+      return await this.#requests.duringChange(this.#administer(request, decode));
     this.#rsaKeys += 1;
     try {
       if (this.#requests.operations > 0) await this.#requests.untilNoOperations(IDLE_WAIT_MS);
-      return await this.#administer(request, decode);
+      return await this.#requests.duringChange(this.#administer(request, decode));
     } finally {
       this.#rsaKeys -= 1;
     }

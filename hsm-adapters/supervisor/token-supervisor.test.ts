@@ -31,7 +31,7 @@ describe('configuration', () => {
       MALLOC_MMAP_THRESHOLD_: '2097152',
       MALLOC_TRIM_THRESHOLD_: '2097152',
       SOFTHSM2_CONF: 'softhsm2.conf',
-      UV_THREADPOOL_SIZE: '3',
+      UV_THREADPOOL_SIZE: '4',
     });
     expect(worker.spec.flags).toContain('--allow-fs-read=/etc/example/pin');
     const start: unknown = JSON.parse(worker.received(WorkerFrame.Start)[0]!.payload.toString());

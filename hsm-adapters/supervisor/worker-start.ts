@@ -67,7 +67,7 @@ export function startMessage(
   return Buffer.from(JSON.stringify(start));
 }
 
-/** Rejects variables that could load other code. The thread pool gets one thread per session and one spare. */
+/** Rejects variables that could load other code. */
 function workerEnvironment(config: TokenConfig): Record<string, string> {
   for (const name of Object.keys(config.environment)) {
     if (/^(NODE_|LD_|UV_|OPENSSL_CONF$)/i.test(name)) {
@@ -79,6 +79,14 @@ function workerEnvironment(config: TokenConfig): Record<string, string> {
     MALLOC_ARENA_MAX: '2',
     ...MALLOC_THRESHOLDS,
     ...config.environment,
-    UV_THREADPOOL_SIZE: String(Math.min(1024, config.sessions + 1)),
+    UV_THREADPOOL_SIZE: String(threadsFor(config.sessions)),
   };
+}
+
+/**
+ * One thread for each session, one for administration and one for probes. `sessions: 1` is the setting for a module
+ * that is not thread-safe, so all its calls share one thread.
+ */
+function threadsFor(sessions: number): number {
+  return sessions === 1 ? 1 : Math.min(1024, sessions + 2);
 }

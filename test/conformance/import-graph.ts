@@ -136,7 +136,7 @@ const IMPORTERS: Record<string, string[]> = {
   'age-encryption': ['broker/cli/pin/'],
   cborg: ['broker/identity/enclave/'],
   commander: ['broker/cli/'],
-  'graphene-pk11': ['hsm-adapters/pkcs11/doctor/', 'hsm-adapters/pkcs11/worker/object-walk.ts'],
+  'graphene-pk11': ['hsm-adapters/pkcs11/doctor/'],
   jose: ['broker/identity/verifier/', 'broker/identity/proof/', 'broker/approvals/signatures/'],
   'openid-client': ['broker/cli/login/'],
   pg: ['broker/state/cluster/postgres/'],

@@ -1,5 +1,6 @@
 import { ifError } from 'node:assert';
 import { readFileSync } from 'node:fs';
+import { AsyncCryptoki } from '../../hsm-adapters/pkcs11/cryptoki/async-cryptoki.ts';
 import { CKA, CKK, CKM, CKO, CKU } from '../../hsm-adapters/pkcs11/cryptoki/constants.ts';
 import {
   type Attribute,
@@ -60,12 +61,13 @@ dropPrivileges(user);
 const cryptoki = Cryptoki.load(module);
 cryptoki.initialize();
 const { slot } = findToken(cryptoki, { label });
+const calls = new AsyncCryptoki(cryptoki, slot, false);
 const session = cryptoki.openSession(slot, 'read-write');
 cryptoki.login(session, CKU.USER, pin);
-process.stdout.write(JSON.stringify({ spki: perform(object) }));
+process.stdout.write(JSON.stringify({ spki: await perform(object) }));
 cryptoki.finalize();
 
-function perform(order: ForeignObject): string {
+async function perform(order: ForeignObject): Promise<string> {
   const identity: Attribute[] = [
     { type: CKA.TOKEN, value: true },
     { type: CKA.ID, value: Buffer.from(order.ckaId, 'hex') },
@@ -75,8 +77,8 @@ function perform(order: ForeignObject): string {
     case 'pair': {
       const { publicKey, privateKey } = makePair(order, identity);
       if (order.onceExtractable === true)
-        cryptoki.setAttributes(session, privateKey, flags({ [CKA.EXTRACTABLE]: false }));
-      const spki = readPublicKey(cryptoki, session, order.type, publicKey);
+        await calls.setAttributes(session, privateKey, flags({ [CKA.EXTRACTABLE]: false }));
+      const spki = await readPublicKey(calls, session, order.type, publicKey);
       if (order.dropPublic === true) cryptoki.destroyObject(session, publicKey);
       return Buffer.from(spki).toString('base64');
     }

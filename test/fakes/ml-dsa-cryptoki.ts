@@ -9,6 +9,7 @@ import {
   type ObjectHandle,
   type SessionHandle,
 } from '../../hsm-adapters/pkcs11/cryptoki/cryptoki.ts';
+import type { TokenCalls } from '../../hsm-adapters/pkcs11/objects/token-objects.ts';
 
 type Attributes = ReadonlyMap<number, Buffer>;
 
@@ -87,6 +88,7 @@ export class MlDsaCryptoki {
   }
 
   readonly optionalAttribute = this.attribute;
+  readonly withTemplate = () => this;
   readonly requirePresent = () => undefined;
 
   destroyObject(_session: SessionHandle, object: ObjectHandle): void {
@@ -121,4 +123,9 @@ export class MlDsaCryptoki {
     handle.writeUInt32LE(this.#next++);
     return handle;
   }
+}
+
+/** Uses a fake for both the blocking and the awaited calls. */
+export function callsOf(cryptoki: Cryptoki): TokenCalls {
+  return { cryptoki, calls: cryptoki, slot: Buffer.alloc(8) } as unknown as TokenCalls;
 }

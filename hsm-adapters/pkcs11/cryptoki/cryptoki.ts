@@ -5,8 +5,18 @@ import type { Profile } from '../../profiles/profile.ts';
 import type { Placement } from './call-placement.ts';
 import { type CallPhase, ckr, ckrName } from './ckr.ts';
 import { ckrText } from './ckr-text.ts';
-import { CKA, CKF } from './constants.ts';
-import { loadModule, OPERATIONS, SHIM_PATH, type StartCall } from './shim.ts';
+import { CKF } from './constants.ts';
+import {
+  ARGUMENT_WORDS,
+  FUNCTIONS,
+  type FunctionName,
+  loadModule,
+  OPERATIONS,
+  SHIM_PATH,
+  type StartCall,
+  struct,
+  type Word,
+} from './shim.ts';
 
 /**
  * This is the only importer of pkcs11js. It works around these problems:
@@ -15,7 +25,7 @@ import { loadModule, OPERATIONS, SHIM_PATH, type StartCall } from './shim.ts';
  * - Asynchronous calls hold raw pointers into the caller's buffers (pkcs11js issue 121). `#inFlight` keeps the buffers
  *   alive until the call settles.
  * - The asynchronous forms of key creation, wrapping and unwrapping leak memory, so only the synchronous forms are
- *   offered.
+ *   offered here. A serving worker uses `AsyncCryptoki`, which goes through the shim.
  * - C_*Init, C_GenerateRandom and the session calls have no asynchronous form. The `*OffThread` methods use the shim.
  * - C_Finalize crashes most modules while a call is in flight, so `finalize` throws instead.
  * - Without CKF_OS_LOCKING_OK, SoftHSM disables its mutexes although pool threads call it.
@@ -142,14 +152,14 @@ type NativeCall = (
   done?: (error: Error | null, written: Buffer | null) => void,
 ) => Buffer | undefined;
 
-type Access = 'read-only' | 'read-write';
-const SESSION_FLAGS = { 'read-only': CKF.SERIAL_SESSION, 'read-write': CKF.SERIAL_SESSION | CKF.RW_SESSION };
+export type Access = 'read-only' | 'read-write';
+export const SESSION_FLAGS = {
+  'read-only': CKF.SERIAL_SESSION,
+  'read-write': CKF.SERIAL_SESSION | CKF.RW_SESSION,
+};
 
-/** Codes about the device, the session or the object. Any other may be about one attribute. */
-const NOT_ABOUT_ATTRIBUTE =
-  /^CKR_(SESSION_|TOKEN_|SLOT_|USER_|CRYPTOKI_|DEVICE_(REMOVED|MEMORY)|\w+_HANDLE_INVALID)/;
 /** CKS_RO_PUBLIC_SESSION and CKS_RW_PUBLIC_SESSION. */
-const LOGGED_OUT = [0, 2];
+export const LOGGED_OUT = [0, 2];
 
 const UNAVAILABLE = 0xffffffff;
 /** An empty buffer with a non-null address. */
@@ -162,6 +172,8 @@ export class Cryptoki {
   readonly #startCall: StartCall;
   /** Buffers that pool threads may be reading or writing, with one entry per call in flight. */
   readonly #inFlight = new Set<readonly unknown[]>();
+  /** wolfPKCS11 2.0 leaves the slot of C_GetSessionInfo unset. */
+  readonly #slots = new WeakMap<SessionHandle, SlotHandle>();
 
   private constructor(native: pkcs11js.PKCS11, startCall: StartCall, isRemote: boolean) {
     this.isRemote = isRemote;
@@ -232,7 +244,7 @@ export class Cryptoki {
   /** Throws if the token or the login is lost. A search cannot tell: it may then succeed, empty or from a cache. */
   requirePresent(session: SessionHandle): void {
     const { slotID, state } = this.#sync('C_GetSessionInfo', () => this.#native.C_GetSessionInfo(session));
-    const slot = slotID as SlotHandle;
+    const slot = this.#slots.get(session) ?? (slotID as SlotHandle);
     if ((this.slotFlags(slot) & CKF.TOKEN_PRESENT) === 0)
       throw new CkrError(ckr('CKR_TOKEN_NOT_PRESENT'), 'C_GetSlotInfo');
     if ((this.tokenInfo(slot).flags & CKF.LOGIN_REQUIRED) !== 0 && LOGGED_OUT.includes(state))
@@ -261,7 +273,11 @@ export class Cryptoki {
 
   openSession(slot: SlotHandle, access: Access): SessionHandle {
     const flags = SESSION_FLAGS[access];
-    return this.#sync('C_OpenSession', () => this.#native.C_OpenSession(slot, flags)) as SessionHandle;
+    const session = this.#sync('C_OpenSession', () =>
+      this.#native.C_OpenSession(slot, flags),
+    ) as SessionHandle;
+    this.#slots.set(session, slot);
+    return session;
   }
 
   closeSession(session: SessionHandle): void {
@@ -362,6 +378,15 @@ export class Cryptoki {
     this.#startCall(this.#hold('C_GetTokenInfo', [], done), OPERATIONS.C_GetTokenInfo, slot);
   }
 
+  /** Calls a function of the module on a pool thread. */
+  call(name: FunctionName, words: readonly Word[]): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const input = struct(words, ARGUMENT_WORDS);
+      const settle = this.#hold(name, [input], (error) => (error === undefined ? resolve() : reject(error)));
+      this.#startCall(settle, OPERATIONS.function, FUNCTIONS[name], 0, undefined, input);
+    });
+  }
+
   generateKey(session: SessionHandle, how: Mechanism, template: readonly Attribute[]): ObjectHandle {
     return this.#sync('C_GenerateKey', () =>
       this.#native.C_GenerateKey(session, how, native(template)),
@@ -415,13 +440,6 @@ export class Cryptoki {
     this.#sync('C_DestroyObject', () => this.#native.C_DestroyObject(session, object));
   }
 
-  /** The standard requires this to be atomic. */
-  setAttributes(session: SessionHandle, object: ObjectHandle, attributes: readonly Attribute[]): void {
-    this.#sync('C_SetAttributeValue', () =>
-      this.#native.C_SetAttributeValue(session, object, native(attributes)),
-    );
-  }
-
   /** Returns at most `max` objects. Ends the search even on failure. */
   findObjects(session: SessionHandle, template: readonly Attribute[], max: number): ObjectHandle[] {
     this.#sync('C_FindObjectsInit', () => this.#native.C_FindObjectsInit(session, native(template)));
@@ -430,53 +448,6 @@ export class Cryptoki {
     } finally {
       this.#sync('C_FindObjectsFinal', () => this.#native.C_FindObjectsFinal(session));
     }
-  }
-
-  /** Returns every match. A module may return fewer objects than requested before it reaches the end. */
-  findEvery(session: SessionHandle, template: readonly Attribute[]): ObjectHandle[] {
-    this.#sync('C_FindObjectsInit', () => this.#native.C_FindObjectsInit(session, native(template)));
-    try {
-      const found: Buffer[] = [];
-      for (;;) {
-        const more = this.#sync('C_FindObjects', () => this.#native.C_FindObjects(session, 1024));
-        if (more.length === 0) return found as ObjectHandle[];
-        found.push(...more);
-      }
-    } finally {
-      this.#sync('C_FindObjectsFinal', () => this.#native.C_FindObjectsFinal(session));
-    }
-  }
-
-  /** Lends the module to graphene. Returns undefined if one of the attributes cannot be read. */
-  tryAttributes<T>(
-    session: SessionHandle,
-    object: ObjectHandle,
-    read: (library: pkcs11js.PKCS11) => T,
-  ): T | undefined {
-    return (
-      this.#optional(session, object, () => this.#sync('C_GetAttributeValue', () => read(this.#native))) ??
-      undefined
-    );
-  }
-
-  /** Like `attribute`, but returns null if the module fails to read this attribute and can still read the object. */
-  optionalAttribute(session: SessionHandle, object: ObjectHandle, type: number): Buffer | undefined | null {
-    return this.#optional(session, object, () => this.attribute(session, object, type));
-  }
-
-  /** Reads twice, so that a passing fault of the device is not taken for a property of the object. */
-  #optional<T>(session: SessionHandle, object: ObjectHandle, read: () => T): T | null {
-    for (let attempt = 0; attempt < 2; attempt += 1) {
-      try {
-        return read();
-      } catch (error) {
-        // graphene throws a TypeError or RangeError if the module returns success without a valid value.
-        if (!(error instanceof CkrError) || error.ckr === 0x11 || error.ckr === 0x12) break;
-        if (NOT_ABOUT_ATTRIBUTE.test(error.name)) throw error;
-        this.attribute(session, object, CKA.CLASS);
-      }
-    }
-    return null;
   }
 
   /** Returns undefined if the attribute is absent or sensitive. */

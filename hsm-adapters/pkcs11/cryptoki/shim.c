@@ -1,11 +1,12 @@
 /*
- * A Node-API add-on for the two things that pkcs11js cannot do: load a module with RTLD_DEEPBIND, and make every call
- * of a request on a pool thread. hsm-adapters/pkcs11/cryptoki/shim.ts describes its interface and is its only caller.
+ * A Node-API add-on for the two things that pkcs11js cannot do: load a module with RTLD_DEEPBIND, and make any
+ * call on a pool thread. hsm-adapters/pkcs11/cryptoki/shim.ts describes its interface and is its only caller.
  */
 
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <node_api.h>
+#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -67,7 +68,7 @@ static int deep_bind_flag(void) { return 0; }
 #endif
 
 /* Keep both in step with shim.ts. */
-enum operation { SIGN, ENCRYPT, DECRYPT, RANDOM, OPEN_SESSION, CLOSE_SESSION, TOKEN_INFO };
+enum operation { SIGN, ENCRYPT, DECRYPT, RANDOM, OPEN_SESSION, CLOSE_SESSION, TOKEN_INFO, FUNCTION };
 enum { MECHANISM_WORDS = 7 };
 
 struct bytes {
@@ -92,6 +93,23 @@ struct job {
   napi_async_work work;
 };
 
+/*
+ * Calls the function at index `target` of CK_FUNCTION_LIST with the eight words in `input`. Every argument is a
+ * CK_ULONG or a pointer, and on x86-64 and AArch64 a function ignores the arguments that it does not declare.
+ */
+static CK_RV call_function(const struct job *job) {
+  CK_RV (*function)(CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG, CK_ULONG);
+  CK_ULONG words[8];
+  _Static_assert(sizeof(CK_ULONG) == 8 && sizeof(void *) == 8, "shim.ts lays out structures in 64-bit words");
+  size_t offset = offsetof(CK_FUNCTION_LIST, C_Initialize) + job->target * sizeof function;
+  if (offset >= sizeof(CK_FUNCTION_LIST)) return CKR_ARGUMENTS_BAD;
+  if (job->input.length != sizeof words) return CKR_ARGUMENTS_BAD;
+  memcpy(&function, (const char *)job->module + offset, sizeof function);
+  if (function == NULL) return CKR_FUNCTION_NOT_SUPPORTED;
+  memcpy(words, job->input.data, sizeof words);
+  return function(words[0], words[1], words[2], words[3], words[4], words[5], words[6], words[7]);
+}
+
 static void execute(napi_env env, void *data) {
   struct job *job = data;
   CK_FUNCTION_LIST_PTR module = job->module;
@@ -99,6 +117,9 @@ static void execute(napi_env env, void *data) {
   CK_C_Sign run = module->C_Sign;
   CK_TOKEN_INFO info;
   switch (job->operation) {
+    case FUNCTION:
+      job->result = call_function(job);
+      return;
     case RANDOM:
       job->result = module->C_GenerateRandom(job->target, job->output.data, job->output.length);
       return;
@@ -196,6 +217,15 @@ static napi_value start(napi_env env, napi_callback_info info) {
   return NULL;
 }
 
+/* Asking for a typed array's data moves it out of V8's heap, so the address is stable while the array lives. */
+static napi_value address_of(napi_env env, napi_callback_info info) {
+  napi_value array, address;
+  size_t count = 1;
+  napi_get_cb_info(env, info, &count, &array, NULL, NULL);
+  napi_create_bigint_uint64(env, (uintptr_t)bytes_of(env, array).data, &address);
+  return address;
+}
+
 static CK_FUNCTION_LIST_PTR loaded;
 
 /* pkcs11js gets the module's functions from here. Asking the module twice gives two instances with p11-kit-client. */
@@ -228,5 +258,7 @@ NAPI_MODULE_INIT() {
   napi_value function;
   napi_create_function(env, "load", NAPI_AUTO_LENGTH, load, NULL, &function);
   napi_set_named_property(env, exports, "load", function);
+  napi_create_function(env, "addressOf", NAPI_AUTO_LENGTH, address_of, NULL, &function);
+  napi_set_named_property(env, exports, "addressOf", function);
   return exports;
 }

@@ -12,13 +12,41 @@ export const OPERATIONS = {
   C_OpenSession: 4,
   C_CloseSession: 5,
   C_GetTokenInfo: 6,
+  function: 7,
 } as const;
+
+/** Indexes in CK_FUNCTION_LIST, for the operation `function`. Its `input` is a `struct` of `ARGUMENT_WORDS` words. */
+export const FUNCTIONS = {
+  C_GetSlotInfo: 5,
+  C_GetTokenInfo: 6,
+  C_OpenSession: 12,
+  C_CloseSession: 13,
+  C_GetSessionInfo: 15,
+  C_CreateObject: 20,
+  C_DestroyObject: 22,
+  C_GetAttributeValue: 24,
+  C_SetAttributeValue: 25,
+  C_FindObjectsInit: 26,
+  C_FindObjects: 27,
+  C_FindObjectsFinal: 28,
+  C_SignInit: 42,
+  C_GenerateKey: 58,
+  C_GenerateKeyPair: 59,
+  C_WrapKey: 60,
+  C_UnwrapKey: 61,
+} as const;
+export type FunctionName = keyof typeof FUNCTIONS;
+export const ARGUMENT_WORDS = 8;
+export const WORD_BYTES = 8;
+
+/** A CK_ULONG, or a pointer to the bytes. */
+export type Word = number | bigint | Uint8Array;
 
 /**
  * Makes a call on a pool thread, preceded by its C_*Init if it has one. The caller must keep every buffer alive until
  * `done` runs.
  *
- * @param target the session or slot
+ * @param target the session, the slot or the index of a function
  * @param argument the key, or the flags of a new session
  * @param words the mechanism type, then at most six CK_ULONGs of its parameter. Exactly six mean CK_GCM_PARAMS, whose
  * pointers are set to `iv` and `aad`.
@@ -26,7 +54,7 @@ export const OPERATIONS = {
 export type StartCall = (
   done: (ckr: number, length: number, initFailed: boolean) => void,
   operation: number,
-  target: Buffer,
+  target: Buffer | number,
   argument?: Buffer | number,
   output?: Buffer,
   input?: Uint8Array,
@@ -39,7 +67,9 @@ export type StartCall = (
 export const SHIM_PATH: string = fileURLToPath(new URL('../../../native/shim.node', import.meta.url));
 
 // Loaded on import, because a worker drops the permission to load add-ons before it loads the module.
-const shim = { exports: {} as { load(path: string, deepBind: boolean): StartCall } };
+const shim = {
+  exports: {} as { load(path: string, deepBind: boolean): StartCall; addressOf(bytes: Uint8Array): bigint },
+};
 process.dlopen(shim, SHIM_PATH);
 
 /**
@@ -49,4 +79,17 @@ process.dlopen(shim, SHIM_PATH);
  */
 export function loadModule(path: string, profile?: Pick<Profile, 'deepBind'>): StartCall {
   return shim.exports.load(path, profile?.deepBind !== false);
+}
+
+/** Lays out a C structure of `words` words. Its `fields` keep alive the buffers that it points to. */
+export function struct(
+  fields: readonly Word[],
+  words: number = fields.length,
+): Buffer & { readonly fields: readonly Word[] } {
+  const bytes = Buffer.alloc(words * WORD_BYTES);
+  for (const [at, field] of fields.entries()) {
+    const value = typeof field === 'object' ? shim.exports.addressOf(field) : BigInt(field);
+    bytes.writeBigUInt64LE(value, at * WORD_BYTES);
+  }
+  return Object.assign(bytes, { fields });
 }

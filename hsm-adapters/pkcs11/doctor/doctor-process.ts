@@ -12,7 +12,7 @@ import { findProfile } from '../../profiles/profiles.ts';
 import { type DoctorCommand, type DoctorFinding, DoctorFrame } from '../../protocol/doctor-frames.ts';
 import { loadModule } from '../cryptoki/shim.ts';
 import { login, Pin } from '../sessions/login.ts';
-import { loadToken, openForObjects } from '../sessions/token-access.ts';
+import { asyncCalls, loadToken, openForObjects } from '../sessions/token-access.ts';
 import { readInventory } from './inventory.ts';
 import { removeProbeKeys } from './probe-keys.ts';
 import { runTokenChecks } from './token-checks.ts';
@@ -79,7 +79,8 @@ async function examineToken(order: Extract<DoctorCommand, { part: 'examination' 
       holdsLogin = finding.outcome === 'accepted' && reached.profile.sharedLogin !== true;
     tell(finding);
   };
-  await runTokenChecks({ ...reached, order, tell: observe });
+  const calls = asyncCalls(reached.cryptoki, reached.token, reached.profile);
+  await runTokenChecks({ ...reached, calls, order, tell: observe });
 }
 
 function removeKeys(order: Extract<DoctorCommand, { part: 'removal' }>): void {

@@ -101,7 +101,7 @@ export class OverrideSearch {
       const name = spec.type === 'rsa' ? `rsa ${purpose}` : (curve ?? spec.type);
       if (unfixable.has(name) || unfixable.has(spec.type)) continue;
       tell({ kind: 'step', step: `trying templates for ${name} keys` });
-      const key = keys.key(this.profile, spec, purpose);
+      const key = await keys.key(this.profile, spec, purpose);
       if (!('why' in key) || key.cause === 'other') continue;
       const found = await searchTemplate(this.profile, kind, key, async (fixes) => {
         // Lets a Stop frame in.
@@ -149,7 +149,7 @@ export class OverrideSearch {
   async gcm(): Promise<void> {
     const { keys, listed, use, tell } = this.#trials;
     tell({ kind: 'step', step: 'trying the IV conventions of A256GCM' });
-    const key = keys.key(this.profile, keyKindOf('A256GCM').spec, 'encrypt');
+    const key = await keys.key(this.profile, keyKindOf('A256GCM').spec, 'encrypt');
     if ('why' in key || (await use(this.profile, 'A256GCM', key)) === undefined) return;
     const vendors = [...PROFILES.values()].flatMap(({ gcmMechanism }) => gcmMechanism ?? []);
     for (const gcmMechanism of [undefined, ...new Set(vendors.filter((number) => listed.has(number)))])
@@ -212,7 +212,7 @@ export class OverrideSearch {
     const tried = REPLICATED.filter((one) => creatable.includes(one) && wraps.includes(typeOf(one)));
     if (tried[0] === undefined) return;
     tell({ kind: 'step', step: 'trying session keys' });
-    const obstacle = keys.sessionKeyProblem(this.profile, keyKindOf(tried[0]));
+    const obstacle = await keys.sessionKeyProblem(this.profile, keyKindOf(tried[0]));
     const failing: string[] = [];
     const undecided: string[] = [];
     let isTransportTested = false;
@@ -235,7 +235,7 @@ export class OverrideSearch {
     const kind = keyKindOf(algorithm);
     const attempt = async (fixes: readonly Fix[], isSent: boolean): Promise<Refusal | undefined> => {
       tell({ kind: 'step', step: `wrapping a key of type ${kind.spec.type}` });
-      const key = keys.replica(this.#with(fixes), kind, isSent);
+      const key = await keys.replica(this.#with(fixes), kind, isSent);
       if ('why' in key) return key;
       const why = await use(this.#with(fixes), algorithm, key);
       return why === undefined ? undefined : { why, cause: 'other' };

@@ -1,26 +1,21 @@
 import { describe, expect, test } from 'vitest';
+import { callsOf } from '../../../test/fakes/ml-dsa-cryptoki.ts';
 import { generic } from '../../profiles/generic.ts';
 import type { DoctorFinding } from '../../protocol/doctor-frames.ts';
 import { ckr } from '../cryptoki/ckr.ts';
 import { CKA } from '../cryptoki/constants.ts';
-import {
-  type Attribute,
-  CkrError,
-  type Cryptoki,
-  type SessionHandle,
-  type SlotHandle,
-} from '../cryptoki/cryptoki.ts';
+import { type Attribute, CkrError, type Cryptoki, type SessionHandle } from '../cryptoki/cryptoki.ts';
 import { ProbeKeys, removeProbeKeys } from './probe-keys.ts';
 
 /** A fake token that generates keys unless `refuse` rejects them, and cannot read them back. */
-function tokenThat(
+async function tokenThat(
   refuse: (asked: { readonly canWrite: boolean; readonly isDurable: boolean }) => string | undefined,
 ) {
   const told: DoctorFinding[] = [];
   const asked: string[] = [];
   const cryptoki = {
     mechanisms: () => new Set([0x1080]),
-    openSession: (_slot: Buffer, access: string) => Buffer.from(access),
+    openSession: (...args: string[]) => Buffer.from(args.at(-1) ?? ''),
     closeSession: () => undefined,
     findObjects: () => [],
     attribute: () => Buffer.of(0),
@@ -32,21 +27,20 @@ function tokenThat(
       return Buffer.alloc(8);
     },
   } as unknown as Cryptoki;
-  const slot = Buffer.alloc(8) as unknown as SlotHandle;
-  const keys = new ProbeKeys(cryptoki, slot, (finding) => told.push(finding));
-  return { key: keys.key(generic, { type: 'aes', bytes: 32 }, 'encrypt'), told, asked };
+  const keys = new ProbeKeys(callsOf(cryptoki), (finding) => told.push(finding));
+  return { key: await keys.key(generic, { type: 'aes', bytes: 32 }, 'encrypt'), told, asked };
 }
 
 describe('a test key that `doctor` creates', () => {
-  test('is requested as a persistent token object, and is reported to the caller before generation starts', () => {
-    const { key, asked, told } = tokenThat(() => 'CKR_TEMPLATE_INCONSISTENT');
+  test('is requested as a persistent token object, and is reported to the caller before generation starts', async () => {
+    const { key, asked, told } = await tokenThat(() => 'CKR_TEMPLATE_INCONSISTENT');
     expect(asked).toEqual(['lasting, 1 told']);
     expect(told).toMatchObject([{ kind: 'trial-key', is: 'made' }]);
     expect(key).toMatchObject({ cause: 'template' });
   });
 
-  test('is a session object, created in a read-write session, if the token is full', () => {
-    const { key } = tokenThat(({ canWrite, isDurable }) =>
+  test('is a session object, created in a read-write session, if the token is full', async () => {
+    const { key } = await tokenThat(({ canWrite, isDurable }) =>
       isDurable ? 'CKR_DEVICE_MEMORY' : canWrite ? undefined : 'CKR_SESSION_READ_ONLY',
     );
     expect(key).toMatchObject({
@@ -55,8 +49,8 @@ describe('a test key that `doctor` creates', () => {
     });
   });
 
-  test('is not requested twice if the token does not support its type', () => {
-    const { key, asked } = tokenThat(() => 'CKR_MECHANISM_INVALID');
+  test('is not requested twice if the token does not support its type', async () => {
+    const { key, asked } = await tokenThat(() => 'CKR_MECHANISM_INVALID');
     expect(key).toMatchObject({ why: expect.stringContaining('CKR_MECHANISM_INVALID') });
     expect(asked).toHaveLength(1);
   });

@@ -8,12 +8,12 @@ import { isShortId, newIdentifiers } from '../../profiles/identifiers.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import type { DoctorFinding, TrialKey } from '../../protocol/doctor-frames.ts';
 import { CKA } from '../cryptoki/constants.ts';
-import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
+import { CkrError, type Cryptoki, type SessionHandle } from '../cryptoki/cryptoki.ts';
 import { Administration } from '../objects/administration.ts';
 import { readPublicKey } from '../objects/find-public-key.ts';
 import { text } from '../objects/new-objects.ts';
 import { isSecret, usagesOf } from '../objects/templates.ts';
-import { TokenObjects } from '../objects/token-objects.ts';
+import { type TokenCalls, TokenObjects } from '../objects/token-objects.ts';
 import { openForObjects } from '../sessions/token-access.ts';
 import type { RequestDispatcher } from '../worker/request-dispatcher.ts';
 
@@ -72,21 +72,22 @@ function refusalOf(error: unknown): Refusal {
  */
 export class ProbeKeys {
   readonly #cryptoki: Cryptoki;
-  readonly #slot: SlotHandle;
+  readonly #token: TokenCalls;
   /** Owns the session objects. */
   readonly session: SessionHandle;
   readonly #tell: (finding: DoctorFinding) => void;
   readonly #known = new Map<string, { settings: string; object: NewObject; key: ProbeKey | Refusal }>();
 
-  constructor(cryptoki: Cryptoki, slot: SlotHandle, tell: (finding: DoctorFinding) => void) {
+  constructor(token: TokenCalls, tell: (finding: DoctorFinding) => void) {
+    const { cryptoki, slot } = token;
+    this.#token = token;
     this.#cryptoki = cryptoki;
-    this.#slot = slot;
     this.session = openForObjects(cryptoki, slot);
     this.#tell = tell;
   }
 
   /** Returns a cached key, or the reason that it could not be created. */
-  key(profile: Profile, spec: KeySpec, purpose: KeyPurpose): ProbeKey | Refusal {
+  async key(profile: Profile, spec: KeySpec, purpose: KeyPurpose): Promise<ProbeKey | Refusal> {
     const name = JSON.stringify([spec, purpose]);
     const settings = JSON.stringify(TEMPLATE_FIELDS.map((field) => profile[field]));
     const known = this.#known.get(name);
@@ -94,7 +95,7 @@ export class ProbeKeys {
     // Some devices hold few keys.
     if (known !== undefined) removeProbeKeys(this.#cryptoki, this.session, [known.object], this.#tell);
     const object = this.#announce(profile, { spec, purpose });
-    const key = this.#create(profile, object);
+    const key = await this.#create(profile, object);
     this.#known.set(name, { settings, object, key });
     return key;
   }
@@ -104,25 +105,25 @@ export class ProbeKeys {
     for (const [name, { key }] of this.#known) if ('why' in key) this.#known.delete(name);
   }
 
-  #generate(profile: Profile, object: NewObject): ProbeKey {
+  async #generate(profile: Profile, object: NewObject): Promise<ProbeKey> {
     const administration = this.#administration(profile);
-    const { ckaId, label } = administration.generate(object);
-    if (!isShortId(ckaId) || label === object.label) return found(administration, object);
+    const { ckaId, label } = await administration.generate(object);
+    if (!isShortId(ckaId) || label === object.label) return await found(administration, object);
     // Nothing would identify this key later.
-    administration.destroy({ ckaId, kind: isSecret(object.spec) ? 'secret' : 'private' });
+    await administration.destroy({ ckaId, kind: isSecret(object.spec) ? 'secret' : 'private' });
     throw new Error('a short CKA_ID requires a token that stores labels');
   }
 
-  #create(profile: Profile, object: NewObject): ProbeKey | Refusal {
+  async #create(profile: Profile, object: NewObject): Promise<ProbeKey | Refusal> {
     try {
-      return this.#generate(profile, object);
+      return await this.#generate(profile, object);
     } catch (error) {
       const refusal = refusalOf(error);
       const code = error instanceof AdapterError ? error.ckr : undefined;
       if (refusal.cause !== 'other' || UNSUPPORTED_CODE.test(code ?? '')) return refusal;
       // A full token, or a user who may not store keys, can still use existing ones.
       try {
-        return { ...this.#sessionKey(this.session, profile, object), notCreated: refusal.why };
+        return { ...(await this.#sessionKey(this.session, profile, object)), notCreated: refusal.why };
       } catch (second) {
         const isUnsupported = second instanceof CkrError && UNSUPPORTED_CODE.test(second.name);
         return isUnsupported ? refusalOf(second) : refusal;
@@ -131,10 +132,10 @@ export class ProbeKeys {
   }
 
   /** Creates a key and destroys it at once. */
-  tryTemplate(profile: Profile, kind: KeyKind): Refusal | undefined {
+  async tryTemplate(profile: Profile, kind: KeyKind): Promise<Refusal | undefined> {
     const object = this.#announce(profile, kind);
     try {
-      this.#generate(profile, object);
+      await this.#generate(profile, object);
       return undefined;
     } catch (error) {
       return refusalOf(error);
@@ -144,11 +145,11 @@ export class ProbeKeys {
   }
 
   /** Returns the reason that the token cannot hold the temporary keys of a replication, which have no CKA_ID. */
-  sessionKeyProblem(profile: Profile, kind: KeyKind): string | undefined {
+  async sessionKeyProblem(profile: Profile, kind: KeyKind): Promise<string | undefined> {
     const object = this.#announce(profile, kind);
-    const session = openForObjects(this.#cryptoki, this.#slot);
+    const session = openForObjects(this.#cryptoki, this.#token.slot);
     try {
-      this.#sessionKey(session, profile, object);
+      await this.#sessionKey(session, profile, object);
     } catch (error) {
       return `the token has no session keys: ${text(error)}`;
     } finally {
@@ -159,22 +160,23 @@ export class ProbeKeys {
   }
 
   /** Wraps and unwraps a new key. With `isSent`, it takes the path of a replica for another token, which is slower. */
-  replica(profile: Profile, kind: KeyKind, isSent: boolean): ProbeKey | Refusal {
+  async replica(profile: Profile, kind: KeyKind, isSent: boolean): Promise<ProbeKey | Refusal> {
     const administration = this.#administration(profile);
     const { replicas } = administration;
-    let open: ReturnType<typeof replicas.openTransport> | undefined;
+    let open: Awaited<ReturnType<typeof replicas.openTransport>> | undefined;
     try {
-      open = isSent ? replicas.openTransport() : undefined;
+      open = isSent ? await replicas.openTransport() : undefined;
       const source = this.#announce(profile, kind);
-      const [wrapped] = replicas.generate(source, open === undefined ? [] : [open.publicKey]).replicas;
-      if (open === undefined || wrapped === undefined) return found(administration, source);
+      const [wrapped] = (await replicas.generate(source, open === undefined ? [] : [open.publicKey]))
+        .replicas;
+      if (open === undefined || wrapped === undefined) return await found(administration, source);
       const copy = this.#announce(profile, kind);
-      replicas.receive(open.transport, copy, wrapped);
-      return found(administration, copy);
+      await replicas.receive(open.transport, copy, wrapped);
+      return await found(administration, copy);
     } catch (error) {
       return refusalOf(error);
     } finally {
-      if (open !== undefined) replicas.closeTransport(open.transport);
+      if (open !== undefined) await replicas.closeTransport(open.transport);
     }
   }
 
@@ -191,21 +193,26 @@ export class ProbeKeys {
 
   /** Ignores the profile's declared gaps, because the test exists to find them. */
   #administration(profile: Profile): Administration {
-    return new Administration(this.#cryptoki, this.#slot, { ...profile, lacks: [], makes: generic.makes });
+    return new Administration(new TokenObjects(this.#token, { ...profile, lacks: [], makes: generic.makes }));
   }
 
-  #sessionKey(session: SessionHandle, profile: Profile, object: NewObject): ProbeKey {
+  async #sessionKey(session: SessionHandle, profile: Profile, object: NewObject): Promise<ProbeKey> {
     const { spec } = object;
-    const objects = new TokenObjects(this.#cryptoki, this.#slot, profile);
-    const { key: handle, publicKey: half } = objects.generate(session, object, 'temporary');
+    const objects = new TokenObjects(this.#token, profile);
+    const { key: handle, publicKey: half } = await objects.generate(session, object, 'temporary');
     const publicKey =
-      half === undefined ? new Uint8Array(0) : readPublicKey(this.#cryptoki, session, spec.type, half);
+      half === undefined
+        ? new Uint8Array(0)
+        : await readPublicKey(objects.cryptoki, session, spec.type, half);
     return { publicKey, object: { handle, spec, usages: usagesOf(object.purpose), permitted: undefined } };
   }
 }
 
-function found(administration: Administration, { ckaId, spec }: NewObject): ProbeKey {
-  const { handle, attributes } = administration.find({ ckaId, kind: isSecret(spec) ? 'secret' : 'private' });
+async function found(administration: Administration, { ckaId, spec }: NewObject): Promise<ProbeKey> {
+  const { handle, attributes } = await administration.find({
+    ckaId,
+    kind: isSecret(spec) ? 'secret' : 'private',
+  });
   const { usages, permitted, publicKey } = attributes;
   return { publicKey, attributes, object: { handle, spec, usages, permitted } };
 }

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
-import { MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
+import { callsOf, MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
 import { generic } from '../../profiles/generic.ts';
 import type { DoctorFinding } from '../../protocol/doctor-frames.ts';
 import { CKA } from '../cryptoki/constants.ts';
-import { CkrError, type SlotHandle } from '../cryptoki/cryptoki.ts';
+import { CkrError } from '../cryptoki/cryptoki.ts';
 import { OverrideSearch } from './override-search.ts';
 import { ProbeKeys } from './probe-keys.ts';
 
@@ -20,7 +20,7 @@ async function search(accepts: (template: Template) => boolean, { cryptoki } = n
   };
   const told: DoctorFinding[] = [];
   const tell = (finding: DoctorFinding) => void told.push(finding);
-  const keys = new ProbeKeys(cryptoki, Buffer.alloc(8) as SlotHandle, tell);
+  const keys = new ProbeKeys(callsOf(cryptoki), tell);
   const trials = { keys, tell, listed: new Set<number>(), use: async () => undefined };
   const unfixable = await new OverrideSearch(generic, {}, trials).templates();
   return { unfixable, overrides: told.findLast((one) => one.kind === 'fix')?.overrides };

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import { MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
+import { callsOf, MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
 import type { TokenConfig } from '../../adapter.ts';
 import { ALGORITHMS, ML_DSA } from '../../algorithms.ts';
 import { generic } from '../../profiles/generic.ts';
@@ -30,6 +30,7 @@ async function findingsOn(
   const findings: DoctorFinding[] = [];
   await runTokenChecks({
     cryptoki,
+    calls: callsOf(cryptoki).calls,
     token: { slot: Buffer.alloc(8), raw: { flags, firmware: '7.7' } } as unknown as FoundToken,
     profile: generic,
     order: {

@@ -13,6 +13,7 @@ import { unmetRequirements } from '../../firmware.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import type { DoctorCommand, DoctorFinding, LoadFinding } from '../../protocol/doctor-frames.ts';
 import type { WorkerFailure } from '../../protocol/worker-frames.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { ckrName } from '../cryptoki/ckr.ts';
 import { ckrText } from '../cryptoki/ckr-text.ts';
 import { CKF, CKU } from '../cryptoki/constants.ts';
@@ -32,6 +33,7 @@ import { type ProbeKey, ProbeKeys } from './probe-keys.ts';
 /** The inputs of one test run. The run logs in once and uses the same session and operation code as a worker. */
 interface Examination {
   readonly cryptoki: Cryptoki;
+  readonly calls: AsyncCryptoki;
   readonly token: FoundToken;
   readonly profile: Profile;
   readonly order: Extract<DoctorCommand, { readonly part: 'examination' }>;
@@ -53,7 +55,7 @@ export async function runTokenChecks(examination: Examination): Promise<void> {
   if (!logIn(examination, profile, anchor, pin)) return spare.forget();
   tell({ kind: 'step', step: `opening ${order.sessions} sessions` });
   // Open the administration session first, because a worker also needs one in addition to its pool.
-  const keys = new ProbeKeys(cryptoki, token.slot, tell);
+  const keys = new ProbeKeys({ cryptoki, calls: examination.calls, slot: token.slot }, tell);
   const probe = new TokenProbe(examination, keys);
   const search = new OverrideSearch(profile, order.overrides ?? {}, {
     keys,
@@ -249,7 +251,7 @@ class TokenProbe {
       // Lets a Stop frame in, even if the module runs every call inline.
       await setImmediate();
       const { spec, purpose } = keyKindOf(algorithm);
-      const made = this.#keys.key(profile, spec, purpose);
+      const made = await this.#keys.key(profile, spec, purpose);
       const { key, why } =
         'why' in made
           ? { key: undefined, why: made.why }

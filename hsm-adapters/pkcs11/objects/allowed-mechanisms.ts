@@ -2,20 +2,23 @@
 
 import type { PermittedAlgorithms } from '../../adapter.ts';
 import { ALGORITHMS, type Algorithm, type KeySpec } from '../../algorithms.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { CKA, CKM } from '../cryptoki/constants.ts';
-import type { Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
+import type { ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
 import { hashAndSignMechanism, signingMechanism } from '../cryptoki/mechanisms.ts';
 import type { TypedHmac } from './key-types.ts';
 
 /** An object can restrict its algorithms with CKA_ALLOWED_MECHANISMS or with a hash-specific HMAC key type. */
 
 /** Returns undefined if the object does not restrict its mechanisms. */
-export function readAllowedMechanisms(
-  cryptoki: Cryptoki,
+export async function readAllowedMechanisms(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   handle: ObjectHandle,
-): ReadonlySet<number> | undefined {
-  return mechanismsIn(cryptoki.optionalAttribute(session, handle, CKA.ALLOWED_MECHANISMS) ?? undefined);
+): Promise<ReadonlySet<number> | undefined> {
+  return mechanismsIn(
+    (await cryptoki.optionalAttribute(session, handle, CKA.ALLOWED_MECHANISMS)) ?? undefined,
+  );
 }
 
 const SIGNING = ['sign', 'verify'];

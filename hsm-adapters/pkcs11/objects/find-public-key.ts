@@ -3,8 +3,10 @@
 import crypto from 'node:crypto';
 import { AdapterError, type ObjectAttributes } from '../../adapter.ts';
 import type { KeySpec } from '../../algorithms.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { CKA, CKO } from '../cryptoki/constants.ts';
-import type { Attribute, Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
+import type { Attribute, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
+import { filterInTurn, mapInTurn } from '../cryptoki/turns.ts';
 import { readNumber } from './key-types.ts';
 import { curveOf, ecSpki, ed25519Spki, mlDsaSet, mlDsaSpki, rsaSpki } from './public-key.ts';
 
@@ -22,64 +24,68 @@ interface Candidate extends FoundPublicKey {
 }
 
 /** Returns the public key objects with this CKA_ID and key type. They carry the key pair's public usage flags. */
-export function publicObjects(
-  cryptoki: Cryptoki,
+export async function publicObjects(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   ckaId: Buffer,
   keyType: number,
-  ofSameId = findWithSameId(cryptoki, session, ckaId, CKO.PUBLIC_KEY),
-): readonly ObjectHandle[] {
-  return ofSameId.filter((handle) => {
-    const type = cryptoki.optionalAttribute(session, handle, CKA.KEY_TYPE) ?? undefined;
+  ofSameId?: readonly ObjectHandle[],
+): Promise<readonly ObjectHandle[]> {
+  const candidates = ofSameId ?? (await findWithSameId(cryptoki, session, ckaId, CKO.PUBLIC_KEY));
+  return await filterInTurn(candidates, async (handle) => {
+    const type = (await cryptoki.optionalAttribute(session, handle, CKA.KEY_TYPE)) ?? undefined;
     return type === undefined || readNumber(type) === keyType;
   });
 }
 
-function findWithSameId(
-  cryptoki: Cryptoki,
+export async function findWithSameId(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   ckaId: Buffer,
   objectClass: number,
-): readonly ObjectHandle[] {
+): Promise<readonly ObjectHandle[]> {
   if (ckaId.length === 0) return [];
   const template: Attribute[] = [
     { type: CKA.CLASS, value: objectClass },
     { type: CKA.TOKEN, value: true },
     { type: CKA.ID, value: ckaId },
   ];
-  return cryptoki.findObjects(session, template, MAX_RELATED_OBJECTS);
+  return await cryptoki.findObjects(session, template, MAX_RELATED_OBJECTS);
 }
 
 /**
  * Chooses among `given` and the objects with the same CKA_ID, reading certificates only if public key objects do not
  * settle it. @throws AdapterError KEY_UNUSABLE if there is no candidate or the choice is ambiguous
  */
-export function findPublicKey(
-  cryptoki: Cryptoki,
+export async function findPublicKey(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   ckaId: Buffer,
   type: KeySpec['type'],
   objects: readonly ObjectHandle[],
   given: Uint8Array | undefined,
-): FoundPublicKey {
+): Promise<FoundPublicKey> {
   const unreadable: string[] = [];
-  const read = (from: Candidate['from'], run: () => Uint8Array): Candidate[] => {
+  const read = async (
+    from: Candidate['from'],
+    run: () => Uint8Array | Promise<Uint8Array>,
+  ): Promise<Candidate[]> => {
     try {
-      return [{ from, spki: run() }];
+      return [{ from, spki: await run() }];
     } catch (error) {
       if (!isEncodingError(error)) throw error;
       unreadable.push(`${from === 'object' ? 'public key object' : 'certificate'}: ${error.message}`);
       return [];
     }
   };
-  const found = objects.flatMap((handle) =>
-    read('object', () => readPublicKey(cryptoki, session, type, handle)),
-  );
+  const found = (
+    await mapInTurn(objects, (handle) => read('object', () => readPublicKey(cryptoki, session, type, handle)))
+  ).flat();
   const isSettled = distinct(found).length === 1 && (given === undefined || includes(found, given));
   if (!isSettled) {
-    for (const handle of findWithSameId(cryptoki, session, ckaId, CKO.CERTIFICATE)) {
-      const value = cryptoki.attribute(session, handle, CKA.VALUE) ?? Buffer.alloc(0);
-      found.push(...read('certificate', () => spkiOfCertificate(value, type)));
+    for (const handle of await findWithSameId(cryptoki, session, ckaId, CKO.CERTIFICATE)) {
+      const value = (await cryptoki.attribute(session, handle, CKA.VALUE)) ?? Buffer.alloc(0);
+      found.push(...(await read('certificate', () => spkiOfCertificate(value, type))));
     }
   }
   const choices = distinct(found);
@@ -99,15 +105,15 @@ export function findPublicKey(
 }
 
 /** True if the object holds `publicKey`. False if it cannot be decoded. */
-export function holdsPublicKey(
-  cryptoki: Cryptoki,
+export async function holdsPublicKey(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   type: KeySpec['type'],
   handle: ObjectHandle,
   publicKey: Uint8Array,
-): boolean {
+): Promise<boolean> {
   try {
-    return isSame(readPublicKey(cryptoki, session, type, handle), publicKey);
+    return isSame(await readPublicKey(cryptoki, session, type, handle), publicKey);
   } catch (error) {
     if (!isEncodingError(error)) throw error;
     return false;
@@ -115,27 +121,27 @@ export function holdsPublicKey(
 }
 
 /** Returns the SPKI of a public key object or an RSA private key object. @throws RangeError */
-export function readPublicKey(
-  cryptoki: Cryptoki,
+export async function readPublicKey(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   type: KeySpec['type'],
   handle: ObjectHandle,
-): Uint8Array {
-  const read = (attribute: number): Buffer => {
-    const value = cryptoki.attribute(session, handle, attribute);
+): Promise<Uint8Array> {
+  const read = async (attribute: number): Promise<Buffer> => {
+    const value = await cryptoki.attribute(session, handle, attribute);
     if (value === undefined || value.length === 0) throw new RangeError('the public key cannot be read');
     return value;
   };
-  if (type === 'rsa') return rsaSpki(read(CKA.MODULUS), read(CKA.PUBLIC_EXPONENT));
-  if (type === 'ed25519') return ed25519Spki(read(CKA.EC_POINT));
+  if (type === 'rsa') return rsaSpki(await read(CKA.MODULUS), await read(CKA.PUBLIC_EXPONENT));
+  if (type === 'ed25519') return ed25519Spki(await read(CKA.EC_POINT));
   if (type === 'ml-dsa') {
-    const set = mlDsaSet(readNumber(read(CKA.PARAMETER_SET)));
+    const set = mlDsaSet(readNumber(await read(CKA.PARAMETER_SET)));
     if (set === undefined) throw new RangeError('an unknown parameter set');
-    return mlDsaSpki(set, read(CKA.VALUE));
+    return mlDsaSpki(set, await read(CKA.VALUE));
   }
-  const curve = type === 'ec' ? curveOf(read(CKA.EC_PARAMS)) : undefined;
+  const curve = type === 'ec' ? curveOf(await read(CKA.EC_PARAMS)) : undefined;
   if (curve === undefined) throw new RangeError('no public key, or on an unknown curve');
-  return ecSpki(curve, read(CKA.EC_POINT));
+  return ecSpki(curve, await read(CKA.EC_POINT));
 }
 
 /** @throws RangeError */

@@ -5,14 +5,10 @@
 
 import { AdapterError } from '../../adapter.ts';
 import type { KeyPurpose } from '../../algorithms.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { CKA } from '../cryptoki/constants.ts';
-import {
-  type Attribute,
-  CkrError,
-  type Cryptoki,
-  type ObjectHandle,
-  type SessionHandle,
-} from '../cryptoki/cryptoki.ts';
+import { type Attribute, CkrError, type ObjectHandle, type SessionHandle } from '../cryptoki/cryptoki.ts';
+import { filterInTurn, mapInTurn } from '../cryptoki/turns.ts';
 import { USAGE_FLAGS, usagesOf } from './templates.ts';
 
 interface Change {
@@ -24,39 +20,46 @@ interface Change {
  * Returns the attributes that changed on the key `own` or its public key objects. Changes nothing if one that needs it
  * has CKA_MODIFIABLE=false. @throws AdapterError KEY_UNUSABLE if the token rejects a change
  */
-export function narrow(
-  cryptoki: Cryptoki,
+export async function narrow(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   own: ObjectHandle,
   publicHalves: readonly ObjectHandle[],
   purpose: KeyPurpose,
-): readonly string[] {
-  const isTrue = (handle: ObjectHandle, type: number): boolean =>
-    cryptoki.optionalAttribute(session, handle, type)?.[0] === 1;
+): Promise<readonly string[]> {
+  const isTrue = async (handle: ObjectHandle, type: number): Promise<boolean> =>
+    (await cryptoki.optionalAttribute(session, handle, type))?.[0] === 1;
   const allowed = usagesOf(purpose);
-  const excess = (handle: ObjectHandle): Change[] =>
-    USAGE_FLAGS.filter(([usage, type]) => !allowed.includes(usage) && isTrue(handle, type)).map(
-      ([name, type]) => ({ name, attribute: { type, value: false } }),
-    );
+  const excess = async (handle: ObjectHandle): Promise<Change[]> =>
+    (
+      await filterInTurn(
+        USAGE_FLAGS,
+        async ([usage, type]) => !allowed.includes(usage) && (await isTrue(handle, type)),
+      )
+    ).map(([name, type]) => ({ name, attribute: { type, value: false } }));
   const secrecy: Change[] = [
-    ...(isTrue(own, CKA.SENSITIVE)
+    ...((await isTrue(own, CKA.SENSITIVE))
       ? []
       : [{ name: 'CKA_SENSITIVE', attribute: { type: CKA.SENSITIVE, value: true } }]),
-    ...(isTrue(own, CKA.EXTRACTABLE)
+    ...((await isTrue(own, CKA.EXTRACTABLE))
       ? [{ name: 'CKA_EXTRACTABLE', attribute: { type: CKA.EXTRACTABLE, value: false } }]
       : []),
   ];
   const changes = [
-    { handle: own, changes: [...excess(own), ...secrecy], what: 'the object' },
-    ...publicHalves.map((handle) => ({ handle, changes: excess(handle), what: 'its public key object' })),
+    { handle: own, changes: [...(await excess(own)), ...secrecy], what: 'the object' },
+    ...(await mapInTurn(publicHalves, async (handle) => ({
+      handle,
+      changes: await excess(handle),
+      what: 'its public key object',
+    }))),
   ].filter((one) => one.changes.length > 0);
   for (const { handle, what } of changes) {
-    if (cryptoki.optionalAttribute(session, handle, CKA.MODIFIABLE)?.[0] === 0)
+    if ((await cryptoki.optionalAttribute(session, handle, CKA.MODIFIABLE))?.[0] === 0)
       throw refused(`${what} cannot be modified (CKA_MODIFIABLE is false)`);
   }
   for (const { handle, changes: of, what } of changes) {
     try {
-      cryptoki.setAttributes(
+      await cryptoki.setAttributes(
         session,
         handle,
         of.map(({ attribute }) => attribute),

@@ -3,12 +3,15 @@
 import { AdapterError, type ObjectAttributes, type ObjectQuery } from '../../adapter.ts';
 import type { KeySpec } from '../../algorithms.ts';
 import type { Profile } from '../../profiles/profile.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { CKA, CKK, CKO } from '../cryptoki/constants.ts';
-import type { Attribute, Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
+import type { Attribute, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
+import { filterInTurn, mapInTurn } from '../cryptoki/turns.ts';
 import { permittedBy, readAllowedMechanisms, usagesWithin } from './allowed-mechanisms.ts';
 import {
   type FoundPublicKey,
   findPublicKey,
+  findWithSameId,
   isEncodingError,
   publicObjects,
   unusable,
@@ -46,38 +49,52 @@ function invalid(message: string): AdapterError {
   return new AdapterError('REQUEST_INVALID', message, { performed: 'no' });
 }
 
-export function findObjects(cryptoki: Cryptoki, session: SessionHandle, query: ObjectQuery): ObjectHandle[] {
-  return cryptoki.findObjects(session, queryTemplate(query), MAX_CANDIDATES);
+export async function findObjects(
+  cryptoki: AsyncCryptoki,
+  session: SessionHandle,
+  query: ObjectQuery,
+): Promise<ObjectHandle[]> {
+  return await cryptoki.findObjects(session, queryTemplate(query), MAX_CANDIDATES);
 }
 
 /** Throws KEY_MISSING_ON_TOKEN if no object matches, or KEY_UNUSABLE with the candidates if several do. */
-export function findOne(cryptoki: Cryptoki, session: SessionHandle, query: ObjectQuery): ObjectHandle {
-  const [first, ...others] = findObjects(cryptoki, session, query);
+export async function findOne(
+  cryptoki: AsyncCryptoki,
+  session: SessionHandle,
+  query: ObjectQuery,
+): Promise<ObjectHandle> {
+  const [first, ...others] = await findObjects(cryptoki, session, query);
   const asked = query.ckaId === undefined ? `label "${query.label}"` : `CKA_ID ${query.ckaId}`;
   if (first === undefined) {
     const kind = query.kind === 'private' ? 'secret' : 'private';
-    const isOther = findObjects(cryptoki, session, { ...query, kind }).length > 0;
+    const isOther = (await findObjects(cryptoki, session, { ...query, kind })).length > 0;
     const message = `no ${query.kind} key with ${asked}${isOther ? `, but a ${kind} key: it is for another purpose` : ''}`;
     throw new AdapterError('KEY_MISSING_ON_TOKEN', message, { performed: 'no' });
   }
   if (others.length > 0) {
-    const candidates = [first, ...others].map((handle) => describe(cryptoki, session, handle)).join('; ');
+    const candidates = (
+      await mapInTurn([first, ...others], (handle) => describe(cryptoki, session, handle))
+    ).join('; ');
     const message = `${1 + others.length} ${query.kind} keys with ${asked}: ${candidates}`;
     throw new AdapterError('KEY_UNUSABLE', message, { performed: 'no' });
   }
   return first;
 }
 
-function describe(cryptoki: Cryptoki, session: SessionHandle, handle: ObjectHandle): string {
-  const id = cryptoki.attribute(session, handle, CKA.ID)?.toString('hex') ?? '';
-  const label = cryptoki.attribute(session, handle, CKA.LABEL)?.toString('utf8') ?? '';
+async function describe(
+  cryptoki: AsyncCryptoki,
+  session: SessionHandle,
+  handle: ObjectHandle,
+): Promise<string> {
+  const id = (await cryptoki.attribute(session, handle, CKA.ID))?.toString('hex') ?? '';
+  const label = (await cryptoki.attribute(session, handle, CKA.LABEL))?.toString('utf8') ?? '';
   return `CKA_ID ${id === '' ? '(none)' : id} label "${label}"`;
 }
 
 /** Probes key lengths on modules that hide the length of an unwrapped key. */
 export interface HiddenLength {
   /** Returns the largest standard length that the key reaches, if any. `only` is a hash-specific key's algorithm. */
-  macKeyBytes(handle: ObjectHandle, only: TypedHmac | undefined): 32 | 48 | 64 | undefined;
+  macKeyBytes(handle: ObjectHandle, only: TypedHmac | undefined): Promise<32 | 48 | 64 | undefined>;
 }
 
 /** The usage flags that a class of key does not have, and that a module may therefore fail to read. */
@@ -87,16 +104,18 @@ const OTHER_CLASSES: Readonly<Record<ReadOptions['kind'], readonly number[]>> = 
 };
 
 /** Includes public key objects' flags. With `crossedUsages`, the private CKA_SIGN and CKA_DECRYPT imply their pairs. */
-function readUsages(
+async function readUsages(
   { crossedUsages }: Profile,
-  isAnywhere: (type: number) => boolean,
-  isOwn: (type: number) => boolean,
-): readonly string[] {
-  return USAGE_FLAGS.filter(([, type]) => {
-    if (crossedUsages && (type === CKA.SIGN || type === CKA.VERIFY)) return isOwn(CKA.SIGN);
-    if (crossedUsages && (type === CKA.ENCRYPT || type === CKA.DECRYPT)) return isOwn(CKA.DECRYPT);
-    return isAnywhere(type);
-  }).map(([name]) => name);
+  isAnywhere: (type: number) => Promise<boolean>,
+  isOwn: (type: number) => Promise<boolean>,
+): Promise<readonly string[]> {
+  return (
+    await filterInTurn(USAGE_FLAGS, async ([, type]) => {
+      if (crossedUsages && (type === CKA.SIGN || type === CKA.VERIFY)) return await isOwn(CKA.SIGN);
+      if (crossedUsages && (type === CKA.ENCRYPT || type === CKA.DECRYPT)) return await isOwn(CKA.DECRYPT);
+      return await isAnywhere(type);
+    })
+  ).map(([name]) => name);
 }
 
 interface ReadOptions {
@@ -111,58 +130,90 @@ interface ReadOptions {
   readonly beside?: readonly ObjectHandle[] | undefined;
 }
 
-export function readAttributes(
-  cryptoki: Cryptoki,
+const USAGES = USAGE_FLAGS.map(([, type]) => type);
+const COMMON = [
+  CKA.ID,
+  CKA.LABEL,
+  CKA.KEY_TYPE,
+  CKA.SENSITIVE,
+  CKA.EXTRACTABLE,
+  CKA.NEVER_EXTRACTABLE,
+  CKA.ALWAYS_SENSITIVE,
+  CKA.LOCAL,
+  CKA.MODIFIABLE,
+  CKA.COPYABLE,
+  CKA.ALWAYS_AUTHENTICATE,
+  CKA.ALLOWED_MECHANISMS,
+  ...USAGES,
+];
+/** The attributes that are read together. Any other is read singly when it is needed. */
+const TEMPLATES = {
+  private: [...COMMON, CKA.EC_PARAMS, CKA.MODULUS, CKA.PUBLIC_EXPONENT],
+  secret: [...COMMON, CKA.VALUE_LEN],
+  public: [CKA.KEY_TYPE, CKA.EC_PARAMS, CKA.EC_POINT, ...USAGES],
+};
+
+export async function readAttributes(
+  module: AsyncCryptoki,
   session: SessionHandle,
   handle: ObjectHandle,
   reading: ReadOptions,
-): ObjectAttributes {
+): Promise<ObjectAttributes> {
   const { kind, profile, listed } = reading;
-  const ckaId = cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);
+  const supported = (types: readonly number[]) => types.filter((type) => !isOmitted(profile, type));
+  let cryptoki = await module.withTemplate(session, handle, supported(TEMPLATES[kind]));
+  const ckaId = (await cryptoki.attribute(session, handle, CKA.ID)) ?? Buffer.alloc(0);
   if (ckaId.length > MAX_ID_BYTES)
     throw unusable(`its CKA_ID has ${ckaId.length} bytes: give it one of at most ${MAX_ID_BYTES}`);
   const own = (type: number) => cryptoki.optionalAttribute(session, handle, type);
-  const keyType = readKeyType(own, reading);
-  const publicHandles =
-    kind === 'private' ? publicObjects(cryptoki, session, ckaId, keyType, reading.beside) : [];
-  const isTrue = (object: ObjectHandle, type: number) =>
-    cryptoki.optionalAttribute(session, object, type)?.[0] === 1;
+  const keyType = await readKeyType(own, reading);
+  const beside =
+    kind === 'private'
+      ? (reading.beside ?? (await findWithSameId(cryptoki, session, ckaId, CKO.PUBLIC_KEY)))
+      : [];
+  for (const object of beside)
+    cryptoki = await cryptoki.withTemplate(session, object, supported(TEMPLATES.public));
+  const publicHandles = await publicObjects(cryptoki, session, ckaId, keyType, beside);
+  const isTrue = async (object: ObjectHandle, type: number) =>
+    (await cryptoki.optionalAttribute(session, object, type))?.[0] === 1;
   // Fail closed: an unreadable attribute counts as having its unsafe value.
-  const unlessFalse = (type: number) => !isOmitted(profile, type) && own(type)?.[0] !== 0;
-  const mayBeUsed = (type: number): boolean => {
-    const value = own(type);
+  const unlessFalse = async (type: number) => !isOmitted(profile, type) && (await own(type))?.[0] !== 0;
+  const mayBeUsed = async (type: number): Promise<boolean> => {
+    const value = await own(type);
     return value === null
       ? !isOmitted(profile, type) && !OTHER_CLASSES[kind].includes(type)
       : value?.[0] === 1;
   };
-  const unlessOmitted = (type: number) => isOmitted(profile, type) || isTrue(handle, type);
-  const { spec, spki, from } = readSpec(
+  const unlessOmitted = async (type: number) => isOmitted(profile, type) || (await isTrue(handle, type));
+  const { spec, spki, from } = await readSpec(
     cryptoki,
     session,
     { handle, keyType, ckaId, publicHandles },
     reading,
   );
-  const flagged = readUsages(
+  const flagged = await readUsages(
     profile,
-    (type) => mayBeUsed(type) || publicHandles.some((object) => isTrue(object, type)),
+    async (type) =>
+      (await mayBeUsed(type)) ||
+      (await mapInTurn(publicHandles, (object) => isTrue(object, type))).includes(true),
     mayBeUsed,
   );
-  const allowed = readAllowedMechanisms(cryptoki, session, handle);
+  const allowed = await readAllowedMechanisms(cryptoki, session, handle);
   const typed = typedHmac(keyType);
   return {
     ckaId: ckaId.toString('hex'),
-    label: own(CKA.LABEL)?.toString('utf8') ?? '',
+    label: (await own(CKA.LABEL))?.toString('utf8') ?? '',
     spec,
     usages: profile.usageFromMechanisms === true ? usagesWithin(allowed, flagged) : flagged,
     // No profile or override affects these two.
-    sensitive: isTrue(handle, CKA.SENSITIVE),
-    extractable: own(CKA.EXTRACTABLE)?.[0] !== 0,
-    neverExtractable: unlessOmitted(CKA.NEVER_EXTRACTABLE),
-    alwaysSensitive: unlessOmitted(CKA.ALWAYS_SENSITIVE),
-    local: unlessOmitted(CKA.LOCAL),
-    modifiable: unlessFalse(CKA.MODIFIABLE),
-    copyable: unlessFalse(CKA.COPYABLE),
-    alwaysAuthenticate: isTrue(handle, CKA.ALWAYS_AUTHENTICATE),
+    sensitive: await isTrue(handle, CKA.SENSITIVE),
+    extractable: (await own(CKA.EXTRACTABLE))?.[0] !== 0,
+    neverExtractable: await unlessOmitted(CKA.NEVER_EXTRACTABLE),
+    alwaysSensitive: await unlessOmitted(CKA.ALWAYS_SENSITIVE),
+    local: await unlessOmitted(CKA.LOCAL),
+    modifiable: await unlessFalse(CKA.MODIFIABLE),
+    copyable: await unlessFalse(CKA.COPYABLE),
+    alwaysAuthenticate: await isTrue(handle, CKA.ALWAYS_AUTHENTICATE),
     publicKey: spki,
     publicKeyFrom: from,
     permitted:
@@ -173,27 +224,27 @@ export function readAttributes(
 }
 
 /** YubiHSM's module from 2.7.2 cannot report an HMAC key's type. Its length gives the type, which the self-test confirms. */
-function readKeyType(
-  own: (type: number) => Buffer | undefined | null,
+async function readKeyType(
+  own: (type: number) => Promise<Buffer | undefined | null>,
   { kind, profile }: ReadOptions,
-): number {
-  const value = own(CKA.KEY_TYPE);
+): Promise<number> {
+  const value = await own(CKA.KEY_TYPE);
   if (value?.length) return readNumber(value);
-  const isTypedMac = kind === 'secret' && profile.typedHmacKeys === true && own(CKA.SIGN)?.[0] === 1;
-  const length = isTypedMac ? own(CKA.VALUE_LEN) : undefined;
+  const isTypedMac = kind === 'secret' && profile.typedHmacKeys === true && (await own(CKA.SIGN))?.[0] === 1;
+  const length = isTypedMac ? await own(CKA.VALUE_LEN) : undefined;
   const type = length ? TYPED_HMAC[readNumber(length)] : undefined;
   if (type === undefined) throw unusable('CKA_KEY_TYPE cannot be read');
   return type;
 }
 
-function readExisting(
-  cryptoki: Cryptoki,
+async function readExisting(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   object: ObjectHandle,
   type: number,
   name: string,
-): Buffer {
-  const value = cryptoki.attribute(session, object, type);
+): Promise<Buffer> {
+  const value = await cryptoki.attribute(session, object, type);
   if (value === undefined || value.length === 0) throw unusable(`${name} cannot be read`);
   return value;
 }
@@ -205,42 +256,43 @@ interface KeyObjects {
   readonly publicHandles: readonly ObjectHandle[];
 }
 
-function readSpec(
-  cryptoki: Cryptoki,
+async function readSpec(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   { handle, keyType, ckaId, publicHandles }: KeyObjects,
   { hiddenLength, givenPublicKey }: ReadOptions,
-): FoundPublicKey & { readonly spec: KeySpec } {
-  const read = (type: number, name: string): Buffer => readExisting(cryptoki, session, handle, type, name);
-  const half = (type: 'ec' | 'ed25519' | 'ml-dsa'): FoundPublicKey =>
+): Promise<FoundPublicKey & { readonly spec: KeySpec }> {
+  const read = (type: number, name: string): Promise<Buffer> =>
+    readExisting(cryptoki, session, handle, type, name);
+  const half = (type: 'ec' | 'ed25519' | 'ml-dsa'): Promise<FoundPublicKey> =>
     findPublicKey(cryptoki, session, ckaId, type, publicHandles, givenPublicKey);
   try {
     switch (keyType) {
       case CKK.RSA: {
         // Take the modulus from the private key object, which always has it and is the object that signs.
-        const modulus = withoutLeadingZeros(read(CKA.MODULUS, 'CKA_MODULUS'));
-        const exponent = exponentOf(cryptoki, session, handle, publicHandles);
+        const modulus = withoutLeadingZeros(await read(CKA.MODULUS, 'CKA_MODULUS'));
+        const exponent = await exponentOf(cryptoki, session, handle, publicHandles);
         const modulusBits = modulus.length * 8 - Math.clz32(modulus[0] ?? 0) + 24;
         return { spec: { type: 'rsa', modulusBits }, spki: rsaSpki(modulus, exponent), from: 'itself' };
       }
       case CKK.EC: {
-        const curve = curveOf(read(CKA.EC_PARAMS, 'CKA_EC_PARAMS'));
+        const curve = curveOf(await read(CKA.EC_PARAMS, 'CKA_EC_PARAMS'));
         if (curve === undefined) throw unusable('a curve other than P-256, P-384, P-521 and secp256k1');
-        return { spec: { type: 'ec', curve }, ...half('ec') };
+        return { spec: { type: 'ec', curve }, ...(await half('ec')) };
       }
       case CKK.EC_EDWARDS:
-        if (!isEd25519Params(read(CKA.EC_PARAMS, 'CKA_EC_PARAMS')))
+        if (!isEd25519Params(await read(CKA.EC_PARAMS, 'CKA_EC_PARAMS')))
           throw unusable('an Edwards curve other than Ed25519');
-        return { spec: { type: 'ed25519' }, ...half('ed25519') };
+        return { spec: { type: 'ed25519' }, ...(await half('ed25519')) };
       case CKK.ML_DSA: {
-        const set = mlDsaSet(readNumber(read(CKA.PARAMETER_SET, 'CKA_PARAMETER_SET')));
+        const set = mlDsaSet(readNumber(await read(CKA.PARAMETER_SET, 'CKA_PARAMETER_SET')));
         if (set === undefined) throw unusable('a parameter set other than ML-DSA-44, -65 and -87');
-        return { spec: { type: 'ml-dsa', set }, ...half('ml-dsa') };
+        return { spec: { type: 'ml-dsa', set }, ...(await half('ml-dsa')) };
       }
       case CKK.AES: {
         // If the length is hidden, assume 32 bytes, the only AES key size that Lastmile generates or unwraps.
         const bytes =
-          readNumber(read(CKA.VALUE_LEN, 'CKA_VALUE_LEN')) || (hiddenLength === undefined ? 0 : 32);
+          readNumber(await read(CKA.VALUE_LEN, 'CKA_VALUE_LEN')) || (hiddenLength === undefined ? 0 : 32);
         if (bytes !== 32) throw unusable(`an AES key of ${bytes} bytes, not 32`);
         return { spec: { type: 'aes', bytes }, ...NO_PUBLIC_KEY };
       }
@@ -249,8 +301,8 @@ function readSpec(
       case CKK.SHA384_HMAC:
       case CKK.SHA512_HMAC: {
         const bytes =
-          readNumber(read(CKA.VALUE_LEN, 'CKA_VALUE_LEN')) ||
-          hiddenLength?.macKeyBytes(handle, typedHmac(keyType));
+          readNumber(await read(CKA.VALUE_LEN, 'CKA_VALUE_LEN')) ||
+          (await hiddenLength?.macKeyBytes(handle, typedHmac(keyType)));
         if (bytes !== 32 && bytes !== 48 && bytes !== 64)
           throw unusable(`a MAC key of ${bytes ?? 'unknown'} bytes, not 32, 48 or 64`);
         return { spec: { type: 'hmac', bytes }, ...NO_PUBLIC_KEY };
@@ -269,14 +321,14 @@ function readSpec(
 const NO_PUBLIC_KEY: FoundPublicKey = { spki: new Uint8Array(0), from: 'none' };
 
 /** Reads CKA_PUBLIC_EXPONENT, which some tokens expose only on the public key object. */
-function exponentOf(
-  cryptoki: Cryptoki,
+async function exponentOf(
+  cryptoki: AsyncCryptoki,
   session: SessionHandle,
   handle: ObjectHandle,
   publicHandles: readonly ObjectHandle[],
-): Buffer {
+): Promise<Buffer> {
   for (const half of [handle, ...publicHandles]) {
-    const exponent = cryptoki.optionalAttribute(session, half, CKA.PUBLIC_EXPONENT);
+    const exponent = await cryptoki.optionalAttribute(session, half, CKA.PUBLIC_EXPONENT);
     if (exponent?.length) return exponent;
   }
   throw unusable('CKA_PUBLIC_EXPONENT cannot be read, and no public key object has the same CKA_ID');

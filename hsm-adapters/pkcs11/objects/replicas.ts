@@ -3,15 +3,10 @@
 import { commandName } from '../../../broker/common/command-hint.ts';
 import { AdapterError, type NewObject, type ObjectAttributes, type WrappedReplica } from '../../adapter.ts';
 import type { KeySpec } from '../../algorithms.ts';
-import {
-  type Cryptoki,
-  type Mechanism,
-  mechanism,
-  type ObjectHandle,
-  type SessionHandle,
-} from '../cryptoki/cryptoki.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
+import { type Mechanism, mechanism, type ObjectHandle, type SessionHandle } from '../cryptoki/cryptoki.ts';
 import { RSA_OAEP_SHA1 } from '../cryptoki/mechanisms.ts';
-import { openForObjects } from '../sessions/token-access.ts';
+import { mapInTurn } from '../cryptoki/turns.ts';
 import { readPublicKey } from './find-public-key.ts';
 import { checkWrappedLength, packReplica, readMaterial, refusal, unpackReplica } from './new-objects.ts';
 import {
@@ -28,7 +23,7 @@ import { isTemplateRefusal, type TokenObjects } from './token-objects.ts';
 
 export class Replicas {
   readonly #objects: TokenObjects;
-  readonly #cryptoki: Cryptoki;
+  readonly #cryptoki: AsyncCryptoki;
   /** The open RSA transport keys, each with the session that owns it. */
   readonly #transports = new Map<
     number,
@@ -41,30 +36,30 @@ export class Replicas {
     this.#cryptoki = objects.cryptoki;
   }
 
-  openTransport(): { readonly transport: number; readonly publicKey: Uint8Array } {
+  async openTransport(): Promise<{ readonly transport: number; readonly publicKey: Uint8Array }> {
     if (this.#transports.size >= MAX_TRANSPORTS) {
       throw new AdapterError('SESSION_LIMIT', `${MAX_TRANSPORTS} replica transports are open`, {
         performed: 'no',
       });
     }
-    return this.#objects.translated(() => {
-      const session = openForObjects(this.#cryptoki, this.#objects.slot);
+    return await this.#objects.translated(async () => {
+      const session = await this.#objects.openSession('read-write');
       try {
         const templates = transportTemplates(TRANSPORT_BITS, this.#objects.profile);
-        const pair = this.#cryptoki.generateKeyPair(
+        const pair = await this.#cryptoki.generateKeyPair(
           session,
           generationMechanism({ type: 'rsa', modulusBits: TRANSPORT_BITS }),
           templates.publicKey,
           templates.privateKey,
         );
-        this.#objects.requireTemporary(session, pair.privateKey, pair.publicKey);
-        const publicKey = readPublicKey(this.#cryptoki, session, 'rsa', pair.publicKey);
+        await this.#objects.requireTemporary(session, pair.privateKey, pair.publicKey);
+        const publicKey = await readPublicKey(this.#cryptoki, session, 'rsa', pair.publicKey);
         const transport = this.#nextTransport;
         this.#nextTransport += 1;
         this.#transports.set(transport, { session, privateKey: pair.privateKey });
         return { transport, publicKey };
       } catch (error) {
-        this.#cryptoki.closeSession(session);
+        await this.#cryptoki.closeSession(session);
         if (!isTemplateRefusal(error)) throw error;
         throw new AdapterError(
           'OPERATION_UNSUPPORTED',
@@ -75,48 +70,48 @@ export class Replicas {
     });
   }
 
-  closeTransport(transport: number): void {
+  async closeTransport(transport: number): Promise<void> {
     const open = this.#transports.get(transport);
     if (open === undefined) return;
     this.#transports.delete(transport);
-    this.#objects.translated(() => this.#cryptoki.closeSession(open.session));
+    await this.#objects.translated(() => this.#cryptoki.closeSession(open.session));
   }
 
-  generate(
+  async generate(
     object: NewObject,
     destinations: readonly Uint8Array[],
-  ): { readonly attributes: ObjectAttributes; readonly replicas: readonly WrappedReplica[] } {
+  ): Promise<{ readonly attributes: ObjectAttributes; readonly replicas: readonly WrappedReplica[] }> {
     this.#objects.check(object, 'made');
     const kwp = this.#keyWrap(object.spec);
-    return this.#objects.inSession((session) => {
-      const { key, publicKey } = this.#generateExtractable(session, object);
-      const replicas = destinations.map((destination) => {
-        const transport = this.#importTransport(session, destination);
-        const carrier = this.#generateKek(session, 'wrapping');
-        const wrappedKek = this.#cryptoki.wrapKey(
+    return await this.#objects.inSession(async (session) => {
+      const { key, publicKey } = await this.#generateExtractable(session, object);
+      const replicas = await mapInTurn(destinations, async (destination) => {
+        const transport = await this.#importTransport(session, destination);
+        const carrier = await this.#generateKek(session, 'wrapping');
+        const wrappedKek = await this.#cryptoki.wrapKey(
           session,
           TRANSPORT_MECHANISM,
           transport,
           carrier,
           MAX_WRAPPED_BYTES,
         );
-        const wrapped = this.#cryptoki.wrapKey(session, kwp, carrier, key, MAX_WRAPPED_BYTES);
-        this.#cryptoki.destroyObject(session, carrier);
-        this.#cryptoki.destroyObject(session, transport);
+        const wrapped = await this.#cryptoki.wrapKey(session, kwp, carrier, key, MAX_WRAPPED_BYTES);
+        await this.#cryptoki.destroyObject(session, carrier);
+        await this.#cryptoki.destroyObject(session, transport);
         return { wrappedKek: new Uint8Array(wrappedKek), wrappedKey: packReplica(publicKey, wrapped) };
       });
       // The source also stores its copy by unwrapping, so that this copy is non-extractable too.
-      const carrier = this.#generateKek(session, 'local');
-      const wrapped = this.#cryptoki.wrapKey(session, kwp, carrier, key, MAX_WRAPPED_BYTES);
-      this.#cryptoki.destroyObject(session, key);
-      const attributes = this.#unwrapToToken(session, object, kwp, carrier, wrapped, publicKey);
-      this.#cryptoki.destroyObject(session, carrier);
+      const carrier = await this.#generateKek(session, 'local');
+      const wrapped = await this.#cryptoki.wrapKey(session, kwp, carrier, key, MAX_WRAPPED_BYTES);
+      await this.#cryptoki.destroyObject(session, key);
+      const attributes = await this.#unwrapToToken(session, object, kwp, carrier, wrapped, publicKey);
+      await this.#cryptoki.destroyObject(session, carrier);
       return { attributes, replicas };
     });
   }
 
   /** Unwraps a replica. Closes the transport, even on failure. */
-  receive(transport: number, object: NewObject, replica: WrappedReplica): ObjectAttributes {
+  async receive(transport: number, object: NewObject, replica: WrappedReplica): Promise<ObjectAttributes> {
     const open = this.#transports.get(transport);
     if (open === undefined) {
       throw new AdapterError('REQUEST_INVALID', `replica transport ${transport} is not open`, {
@@ -127,21 +122,21 @@ export class Replicas {
       this.#objects.check(object, 'imported');
       const kwp = this.#keyWrap(object.spec);
       const { publicKey, wrapped } = unpackReplica(replica.wrappedKey);
-      return this.#objects.translated(() => {
-        const carrier = this.#cryptoki.unwrapKey(
+      return await this.#objects.translated(async () => {
+        const carrier = await this.#cryptoki.unwrapKey(
           open.session,
           TRANSPORT_MECHANISM,
           open.privateKey,
           Buffer.from(replica.wrappedKek),
           kekTemplate('unwrapping', this.#objects.profile),
         );
-        this.#objects.requireTemporary(open.session, carrier);
-        const attributes = this.#unwrapToToken(open.session, object, kwp, carrier, wrapped, publicKey);
-        this.#cryptoki.destroyObject(open.session, carrier);
+        await this.#objects.requireTemporary(open.session, carrier);
+        const attributes = await this.#unwrapToToken(open.session, object, kwp, carrier, wrapped, publicKey);
+        await this.#cryptoki.destroyObject(open.session, carrier);
         return attributes;
       });
     } finally {
-      this.closeTransport(transport);
+      await this.closeTransport(transport);
     }
   }
 
@@ -159,24 +154,27 @@ export class Replicas {
     return mechanism(aesKwp);
   }
 
-  #generateExtractable(
+  async #generateExtractable(
     session: SessionHandle,
     object: NewObject,
-  ): { key: ObjectHandle; publicKey: Uint8Array } {
-    const { key, publicKey: half } = this.#objects.generate(session, object, 'travelling');
+  ): Promise<{ key: ObjectHandle; publicKey: Uint8Array }> {
+    const { key, publicKey: half } = await this.#objects.generate(session, object, 'travelling');
     if (half === undefined) return { key, publicKey: new Uint8Array(0) };
-    const publicKey = readPublicKey(this.#cryptoki, session, object.spec.type, half);
-    this.#cryptoki.destroyObject(session, half);
+    const publicKey = await readPublicKey(this.#cryptoki, session, object.spec.type, half);
+    await this.#cryptoki.destroyObject(session, half);
     return { key, publicKey };
   }
 
-  #generateKek(session: SessionHandle, role: 'wrapping' | 'local'): ObjectHandle {
+  async #generateKek(session: SessionHandle, role: 'wrapping' | 'local'): Promise<ObjectHandle> {
     const how = generationMechanism({ type: 'aes', bytes: 32 });
     const template = kekTemplate(role, this.#objects.profile);
-    return this.#objects.requireTemporary(session, this.#cryptoki.generateKey(session, how, template));
+    return await this.#objects.requireTemporary(
+      session,
+      await this.#cryptoki.generateKey(session, how, template),
+    );
   }
 
-  #importTransport(session: SessionHandle, spki: Uint8Array): ObjectHandle {
+  async #importTransport(session: SessionHandle, spki: Uint8Array): Promise<ObjectHandle> {
     const material = readMaterial(spki);
     if (material.type !== 'rsa' || material.modulusBits < TRANSPORT_BITS) {
       throw refusal(
@@ -185,18 +183,21 @@ export class Replicas {
       );
     }
     const template = transportPublicTemplate(material.modulus, material.exponent, this.#objects.profile);
-    return this.#objects.requireTemporary(session, this.#cryptoki.createObject(session, template));
+    return await this.#objects.requireTemporary(
+      session,
+      await this.#cryptoki.createObject(session, template),
+    );
   }
 
   /** Unwraps a key into a non-extractable token object, and creates its public key object. */
-  #unwrapToToken(
+  async #unwrapToToken(
     session: SessionHandle,
     object: NewObject,
     how: Mechanism,
     carrier: ObjectHandle,
     wrapped: Buffer,
     publicKey: Uint8Array,
-  ): ObjectAttributes {
+  ): Promise<ObjectAttributes> {
     const material = isSecret(object.spec) ? undefined : readMaterial(publicKey);
     if (material !== undefined && material.type !== object.spec.type) {
       throw refusal(
@@ -205,14 +206,17 @@ export class Replicas {
       );
     }
     if (material === undefined) checkWrappedLength(object, wrapped.length);
-    return this.#objects.create(session, object, 'unwrapped', () => {
+    return await this.#objects.create(session, object, 'unwrapped', async () => {
       const template =
         material === undefined
           ? secretTemplate(object, 'permanent', this.#objects.profile, 'unwrapped')
           : privateTemplate(object, 'permanent', this.#objects.profile);
-      const key = this.#cryptoki.unwrapKey(session, how, carrier, wrapped, template);
+      const key = await this.#cryptoki.unwrapKey(session, how, carrier, wrapped, template);
       if (material !== undefined) {
-        this.#cryptoki.createObject(session, publicObjectTemplate(object, material, this.#objects.profile));
+        await this.#cryptoki.createObject(
+          session,
+          publicObjectTemplate(object, material, this.#objects.profile),
+        );
       }
       return key;
     });

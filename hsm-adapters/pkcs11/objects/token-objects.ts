@@ -5,9 +5,11 @@ import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapt
 import { isShortId } from '../../profiles/identifiers.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { attributeType } from '../../profiles/template-changes.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { ckr, ckrName, ckrPerformed, ckrReason } from '../cryptoki/ckr.ts';
 import { CKA } from '../cryptoki/constants.ts';
 import {
+  type Access,
   type Attribute,
   CkrError,
   type Cryptoki,
@@ -16,7 +18,8 @@ import {
   type SlotHandle,
 } from '../cryptoki/cryptoki.ts';
 import { algorithmsOf, signingMechanism } from '../cryptoki/mechanisms.ts';
-import { openForObjects, openForUse } from '../sessions/token-access.ts';
+import { filterInTurn, mapInTurn, Turns } from '../cryptoki/turns.ts';
+import { accessForUse, loggedIn } from '../sessions/token-access.ts';
 import type { TypedHmac } from './key-types.ts';
 import { attributeMismatch, refusal, text, tokenObjectTemplate } from './new-objects.ts';
 import { type HiddenLength, readAttributes } from './objects.ts';
@@ -31,36 +34,50 @@ import {
   vendorVariants,
 } from './templates.ts';
 
+/** A token, with the module's blocking and non-blocking calls. */
+export interface TokenCalls {
+  readonly cryptoki: Cryptoki;
+  readonly calls: AsyncCryptoki;
+  readonly slot: SlotHandle;
+}
+
 /**
- * All methods are synchronous, because creation and search race in SoftHSM and the asynchronous forms in pkcs11js leak
- * memory. They block the worker, for seconds with an RSA key. Each call closes its own read-write session, which
- * destroys its extractable keys and KEKs. A failed call also destroys the token objects that it created.
+ * Each `inSession` closes its own read-write session, which destroys its extractable keys and KEKs. A failed creation
+ * also destroys the token objects that it created.
  */
 export class TokenObjects {
-  readonly cryptoki: Cryptoki;
-  readonly slot: SlotHandle;
+  readonly cryptoki: AsyncCryptoki;
   readonly profile: Profile;
   readonly mechanisms: ReadonlySet<number>;
+  readonly #module: Cryptoki;
   readonly #hiddenLength: HiddenLength | undefined;
 
-  constructor(cryptoki: Cryptoki, slot: SlotHandle, profile: Profile) {
-    this.cryptoki = cryptoki;
-    this.slot = slot;
+  constructor({ cryptoki, calls, slot }: TokenCalls, profile: Profile) {
+    this.cryptoki = calls;
+    this.#module = cryptoki;
     this.profile = profile;
     this.mechanisms = cryptoki.mechanisms(slot);
     if (profile.keyWrap.hidesUnwrappedLength) {
-      this.#hiddenLength = { macKeyBytes: (handle, only) => this.#macKeyBytes(handle, only) };
+      // Each probe opens a session outside the pool.
+      const probes = new Turns();
+      this.#hiddenLength = {
+        macKeyBytes: (handle, only) => probes.run(() => this.#macKeyBytes(handle, only)),
+      };
     }
   }
 
-  read(
+  async openSession(access: Access = accessForUse(this.profile)): Promise<SessionHandle> {
+    return loggedIn(this.#module, await this.cryptoki.openSession(access));
+  }
+
+  async read(
     session: SessionHandle,
     handle: ObjectHandle,
     kind: 'private' | 'secret',
     givenPublicKey?: Uint8Array,
     beside?: readonly ObjectHandle[],
-  ): ObjectAttributes {
-    return readAttributes(this.cryptoki, session, handle, {
+  ): Promise<ObjectAttributes> {
+    return await readAttributes(this.cryptoki, session, handle, {
       kind,
       hiddenLength: this.#hiddenLength,
       profile: this.profile,
@@ -99,17 +116,17 @@ export class TokenObjects {
   }
 
   /** Generates a secret key or a key pair. */
-  generate(
+  async generate(
     session: SessionHandle,
     object: NewObject,
     lifetime: Lifetime,
-  ): { readonly key: ObjectHandle; readonly publicKey?: ObjectHandle } {
+  ): Promise<{ readonly key: ObjectHandle; readonly publicKey?: ObjectHandle }> {
     const { cryptoki, profile } = this;
     const { spec } = object;
     const how = generationMechanism(spec);
-    const make = (template: readonly Attribute[]): ReturnType<TokenObjects['generate']> => {
-      if (isSecret(spec)) return { key: cryptoki.generateKey(session, how, template) };
-      const pair = cryptoki.generateKeyPair(
+    const make = async (template: readonly Attribute[]): ReturnType<TokenObjects['generate']> => {
+      if (isSecret(spec)) return { key: await cryptoki.generateKey(session, how, template) };
+      const pair = await cryptoki.generateKeyPair(
         session,
         how,
         template,
@@ -120,21 +137,22 @@ export class TokenObjects {
     const template = isSecret(spec)
       ? secretTemplate(object, lifetime, profile, 'generated')
       : publicTemplate(object, lifetime, profile);
-    const attempt = (
+    const attempt = async (
       first: readonly Attribute[],
       [next, ...rest]: Attribute[][],
     ): ReturnType<typeof make> => {
       try {
-        return make(first);
+        return await make(first);
       } catch (error) {
         if (next === undefined || !mayBeTemplateRefusal(error)) throw error;
         // A vendor's code does not prove that nothing was created.
-        if (cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1).length > 0) throw error;
-        return attempt(next, rest);
+        if ((await cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1)).length > 0)
+          throw error;
+        return await attempt(next, rest);
       }
     };
-    const made = attempt(template, vendorVariants(spec, template, profile));
-    if (lifetime !== 'permanent') this.requireTemporary(session, made.key, made.publicKey);
+    const made = await attempt(template, vendorVariants(spec, template, profile));
+    if (lifetime !== 'permanent') await this.requireTemporary(session, made.key, made.publicKey);
     return made;
   }
 
@@ -142,13 +160,18 @@ export class TokenObjects {
    * Returns `key` if it is a session object. Some modules ignore CKA_TOKEN=false, so closing the session would leave
    * the key behind, possibly extractable. Then this destroys it and throws OPERATION_UNSUPPORTED.
    */
-  requireTemporary(session: SessionHandle, key: ObjectHandle, publicKey?: ObjectHandle): ObjectHandle {
+  async requireTemporary(
+    session: SessionHandle,
+    key: ObjectHandle,
+    publicKey?: ObjectHandle,
+  ): Promise<ObjectHandle> {
     const handles = publicKey === undefined ? [key] : [key, publicKey];
     let isTemporary = false;
     try {
-      isTemporary = handles.every((one) => this.cryptoki.attribute(session, one, CKA.TOKEN)?.[0] === 0);
+      const stored = await mapInTurn(handles, (one) => this.cryptoki.attribute(session, one, CKA.TOKEN));
+      isTemporary = stored.every((value) => value?.[0] === 0);
     } finally {
-      if (!isTemporary) this.destroyAll(session, handles);
+      if (!isTemporary) await this.destroyAll(session, handles);
     }
     if (isTemporary) return key;
     throw refusal(
@@ -158,10 +181,10 @@ export class TokenObjects {
   }
 
   /** Some modules destroy a key pair as a whole, so a handle that is already invalid is not an error. */
-  destroyAll(session: SessionHandle, handles: readonly ObjectHandle[]): void {
+  async destroyAll(session: SessionHandle, handles: readonly ObjectHandle[]): Promise<void> {
     for (const handle of handles) {
       try {
-        this.cryptoki.destroyObject(session, handle);
+        await this.cryptoki.destroyObject(session, handle);
       } catch (error) {
         if (!(error instanceof CkrError) || ckrReason(error.ckr) !== 'KEY_MISSING_ON_TOKEN') throw error;
       }
@@ -169,21 +192,22 @@ export class TokenObjects {
   }
 
   /** Reads the object back and checks it. On failure, destroys what was created. */
-  create(
+  async create(
     session: SessionHandle,
     object: NewObject,
     origin: 'generated' | 'unwrapped',
-    make: () => ObjectHandle,
-  ): ObjectAttributes {
-    const taken = this.cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1);
+    make: () => Promise<ObjectHandle>,
+  ): Promise<ObjectAttributes> {
+    const taken = await this.cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1);
     if (taken.length > 0) throw refusal('KEY_UNUSABLE', `CKA_ID ${object.ckaId} is taken`);
     let handle: ObjectHandle | undefined;
     try {
-      handle = make();
-      const attributes = this.read(session, handle, isSecret(object.spec) ? 'secret' : 'private');
+      handle = await make();
+      const attributes = await this.read(session, handle, isSecret(object.spec) ? 'secret' : 'private');
       const label = this.#isChanged(CKA.LABEL) ? attributes.label : object.label;
       const difference =
-        attributeMismatch({ ...object, label }, origin, attributes) ?? this.#storageMismatch(session, handle);
+        attributeMismatch({ ...object, label }, origin, attributes) ??
+        (await this.#storageMismatch(session, handle));
       if (difference !== undefined) {
         throw new AdapterError(
           'KEY_UNUSABLE',
@@ -195,7 +219,7 @@ export class TokenObjects {
       }
       return attributes;
     } catch (error) {
-      this.#cleanUp(session, object, handle, error);
+      await this.#cleanUp(session, object, handle, error);
       throw error;
     }
   }
@@ -205,44 +229,45 @@ export class TokenObjects {
   }
 
   /** A template without these flags leaves them to the module's defaults. */
-  #storageMismatch(session: SessionHandle, key: ObjectHandle): string | undefined {
-    const name = (['TOKEN', 'PRIVATE'] as const).find(
-      (one) => this.#isChanged(CKA[one]) && this.cryptoki.attribute(session, key, CKA[one])?.[0] !== 1,
+  async #storageMismatch(session: SessionHandle, key: ObjectHandle): Promise<string | undefined> {
+    const [name] = await filterInTurn(
+      ['TOKEN', 'PRIVATE'] as const,
+      async (one) =>
+        this.#isChanged(CKA[one]) && (await this.cryptoki.attribute(session, key, CKA[one]))?.[0] !== 1,
     );
     return name && `CKA_${name} is false, not true`;
   }
 
   /** Destroys the objects of a new key, and no foreign object that has the same short CKA_ID. */
-  destroyNew(session: SessionHandle, ckaId: string, label: string): void {
-    const find = (): ObjectHandle[] =>
-      this.cryptoki
-        .findObjects(session, tokenObjectTemplate(ckaId), 8)
-        .filter(
-          (one) =>
-            !isShortId(ckaId) || this.cryptoki.attribute(session, one, CKA.LABEL)?.toString() === label,
-        );
+  async destroyNew(session: SessionHandle, ckaId: string, label: string): Promise<void> {
+    const find = async (): Promise<ObjectHandle[]> =>
+      filterInTurn(
+        await this.cryptoki.findObjects(session, tokenObjectTemplate(ckaId), 8),
+        async (one) =>
+          !isShortId(ckaId) || (await this.cryptoki.attribute(session, one, CKA.LABEL))?.toString() === label,
+      );
     try {
-      this.destroyAll(session, find());
+      await this.destroyAll(session, await find());
     } catch (error) {
       // The public key may have gone with the private key.
-      if (find().length > 0) throw error;
+      if ((await find()).length > 0) throw error;
     }
   }
 
-  #cleanUp(
+  async #cleanUp(
     session: SessionHandle,
     { ckaId, label }: NewObject,
     key: ObjectHandle | undefined,
     reason: unknown,
-  ): void {
+  ): Promise<void> {
     try {
       // A search misses the key if it lost its label or CKA_TOKEN. But tpm2-pkcs11 can return another key's handle.
       if (
         key !== undefined &&
-        this.cryptoki.optionalAttribute(session, key, CKA.ID)?.toString('hex') === ckaId
+        (await this.cryptoki.optionalAttribute(session, key, CKA.ID))?.toString('hex') === ckaId
       )
-        this.destroyAll(session, [key]);
-      this.destroyNew(session, ckaId, label);
+        await this.destroyAll(session, [key]);
+      await this.destroyNew(session, ckaId, label);
     } catch (cause) {
       const message = `objects with CKA_ID ${ckaId} may be left on the token: ${text(cause)}; original error: ${text(reason)}`;
       throw new AdapterError('INVARIANT_BROKEN', message, { performed: 'unknown', cause });
@@ -250,52 +275,52 @@ export class TokenObjects {
   }
 
   /** Probes the length with C_SignInit alone. SoftHSM rejects a key that is shorter than the hash. */
-  #macKeyBytes(key: ObjectHandle, only: TypedHmac | undefined): 32 | 48 | 64 | undefined {
+  async #macKeyBytes(key: ObjectHandle, only: TypedHmac | undefined): Promise<32 | 48 | 64 | undefined> {
     for (const [algorithm, bytes] of MAC_LENGTHS) {
       if (only !== undefined && algorithm !== only) continue;
-      const session = openForUse(this.cryptoki, this.slot, this.profile);
+      const session = await this.openSession();
       try {
-        this.cryptoki.signInit(session, signingMechanism(algorithm)!.mechanism, key);
+        await this.cryptoki.signInit(session, signingMechanism(algorithm)!.mechanism, key);
         return bytes;
       } catch (error) {
         if (!(error instanceof CkrError) || error.ckr !== KEY_SIZE_RANGE) throw error;
       } finally {
-        this.cryptoki.closeSession(session);
+        await this.cryptoki.closeSession(session);
       }
     }
     return undefined;
   }
 
-  inSession<T>(use: (session: SessionHandle) => T): T {
-    return this.translated(() => {
-      const session = openForObjects(this.cryptoki, this.slot);
+  async inSession<T>(use: (session: SessionHandle) => Promise<T>): Promise<T> {
+    return await this.translated(async () => {
+      const session = await this.openSession('read-write');
       let result: T;
       try {
-        result = use(session);
+        result = await use(session);
       } catch (thrown) {
-        const error = this.#asRefusal(session, thrown) ?? thrown;
+        const error = (await this.asRefusal(session, thrown)) ?? thrown;
         try {
-          this.cryptoki.closeSession(session);
+          await this.cryptoki.closeSession(session);
         } catch (cause) {
           // Prefer the original error. Closing fails only if the token is gone.
           throw error instanceof Error ? error : cause;
         }
         throw error;
       }
-      this.cryptoki.closeSession(session);
+      await this.cryptoki.closeSession(session);
       return result;
     });
   }
 
   /** Modules use the same generic codes for a refusal and for a lost device. A token that still answers has refused. */
-  #asRefusal(session: SessionHandle, error: unknown): AdapterError | undefined {
+  async asRefusal(session: SessionHandle, error: unknown): Promise<AdapterError | undefined> {
     if (!(error instanceof CkrError)) return undefined;
     const refined = this.profile.refinements[error.name];
     if (refined !== undefined && refined !== ckrReason(error.ckr)) return undefined;
     const [, what, hint] = REFUSALS.find(([pattern]) => pattern.test(error.message)) ?? [];
     if (what === undefined) return undefined;
     try {
-      this.cryptoki.requirePresent(session);
+      await this.cryptoki.requirePresent(session);
     } catch {
       return undefined;
     }
@@ -306,9 +331,9 @@ export class TokenObjects {
     );
   }
 
-  translated<T>(run: () => T): T {
+  async translated<T>(run: () => Promise<T>): Promise<T> {
     try {
-      return run();
+      return await run();
     } catch (error) {
       throw this.#asAdapterError(error);
     }

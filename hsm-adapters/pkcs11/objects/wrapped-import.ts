@@ -19,7 +19,10 @@ import { publicMaterial } from './public-key.ts';
 import { isSecret, privateTemplate, publicObjectTemplate, secretTemplate } from './templates.ts';
 import type { TokenObjects } from './token-objects.ts';
 
-export function importWrapped(objects: TokenObjects, request: WrappedImport): ObjectAttributes {
+export async function importWrapped(
+  objects: TokenObjects,
+  request: WrappedImport,
+): Promise<ObjectAttributes> {
   const { object } = request;
   objects.check(object, 'imported');
   const how = importMechanism(objects.profile, request.mechanism);
@@ -39,17 +42,24 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
   }
   const given = request.publicKey === undefined ? undefined : readMaterial(request.publicKey);
   checkPublicKey(object, given);
-  return objects.inSession((session) => {
-    const unwrapping = findOne(objects.cryptoki, session, { ckaId: request.unwrappingKeyId, kind });
-    return objects.create(session, object, 'unwrapped', () => {
+  return await objects.inSession(async (session) => {
+    const unwrapping = await findOne(objects.cryptoki, session, { ckaId: request.unwrappingKeyId, kind });
+    return await objects.create(session, object, 'unwrapped', async () => {
       const template = isSecret(object.spec)
         ? secretTemplate(object, 'permanent', objects.profile, 'unwrapped')
         : privateTemplate(object, 'permanent', objects.profile);
-      const key = unwrapUntrusted(objects, session, how, unwrapping, Buffer.from(request.blob), template);
+      const key = await unwrapUntrusted(
+        objects,
+        session,
+        how,
+        unwrapping,
+        Buffer.from(request.blob),
+        template,
+      );
       if (!isSecret(object.spec)) {
         // An RSA private key object exposes its modulus, which is authoritative.
         const own =
-          object.spec.type === 'rsa' ? readPublicKey(objects.cryptoki, session, 'rsa', key) : undefined;
+          object.spec.type === 'rsa' ? await readPublicKey(objects.cryptoki, session, 'rsa', key) : undefined;
         if (
           own !== undefined &&
           request.publicKey !== undefined &&
@@ -58,7 +68,7 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
           throw refusal('REQUEST_INVALID', 'the public key does not match the unwrapped key');
         const material = own === undefined ? given : publicMaterial(own);
         if (material === undefined) throw refusal('REQUEST_INVALID', 'the public key is missing');
-        objects.cryptoki.createObject(session, publicObjectTemplate(object, material, objects.profile));
+        await objects.cryptoki.createObject(session, publicObjectTemplate(object, material, objects.profile));
       }
       return key;
     });
@@ -66,19 +76,19 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
 }
 
 /** A bad blob and a failing token give the same code. If the token still responds, the error is the blob's. */
-function unwrapUntrusted(
+async function unwrapUntrusted(
   objects: TokenObjects,
   session: SessionHandle,
   how: Mechanism,
   unwrapping: ObjectHandle,
   blob: Buffer,
   template: readonly Attribute[],
-): ObjectHandle {
+): Promise<ObjectHandle> {
   try {
-    return objects.cryptoki.unwrapKey(session, how, unwrapping, blob, template);
+    return await objects.cryptoki.unwrapKey(session, how, unwrapping, blob, template);
   } catch (error) {
     if (!(error instanceof CkrError) || !BLOB_REJECTIONS.has(ckrName(error.ckr))) throw error;
-    objects.cryptoki.tokenInfo(objects.slot);
+    await objects.cryptoki.tokenFlags();
     throw new AdapterError('REQUEST_INVALID', 'the blob does not unwrap with this key and mechanism', {
       performed: 'unknown',
       ckr: ckrName(error.ckr),

@@ -128,6 +128,12 @@ export class SessionPool<H> {
     this.#pump();
   }
 
+  /** Closes the idle sessions after a reconnect, so that they do not fail one request each. */
+  discardIdle(): void {
+    for (const session of this.#idle.splice(0)) this.#close(session);
+    this.#pump();
+  }
+
   /** Closes a failed session, and puts `borrower` at the front of the queue for another. */
   replace(session: PooledSession<H>, borrower: Borrower<H>): void {
     this.#take(session);

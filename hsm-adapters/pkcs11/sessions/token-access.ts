@@ -2,8 +2,15 @@
 
 import { AdapterError } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
+import { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { ckr } from '../cryptoki/ckr.ts';
-import { CkrError, Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
+import {
+  type Access,
+  CkrError,
+  Cryptoki,
+  type SessionHandle,
+  type SlotHandle,
+} from '../cryptoki/cryptoki.ts';
 import { type LoginResult, login, type Pin } from './login.ts';
 import { type PoolOptions, SessionPool, type SessionSource } from './session-pool.ts';
 import { type FoundToken, findToken, isPresent, type TokenChoice } from './token.ts';
@@ -81,7 +88,7 @@ export function logInToToken(
     : result;
 }
 
-function loggedIn(cryptoki: Cryptoki, session: SessionHandle): SessionHandle {
+export function loggedIn(cryptoki: Cryptoki, session: SessionHandle): SessionHandle {
   sessionLogins.get(cryptoki)?.(session);
   return session;
 }
@@ -90,7 +97,8 @@ export function openForUse(cryptoki: Cryptoki, slot: SlotHandle, profile: Profil
   return loggedIn(cryptoki, cryptoki.openSession(slot, accessForUse(profile)));
 }
 
-const accessForUse = ({ sessions }: Profile) => (sessions.readOnly ? 'read-only' : 'read-write');
+export const accessForUse = ({ sessions }: Profile): Access =>
+  sessions.readOnly ? 'read-only' : 'read-write';
 
 /** Some tokens require a read-write session even for session objects. */
 export function openForObjects(cryptoki: Cryptoki, slot: SlotHandle): SessionHandle {
@@ -128,4 +136,11 @@ export function openPool(
     },
     options,
   );
+}
+
+/** Creation and search race in SoftHSM2, also behind a proxy or under another profile. */
+export function asyncCalls(cryptoki: Cryptoki, { slot, raw }: FoundToken, profile: Profile): AsyncCryptoki {
+  const writesAlone =
+    /softhsm/i.test(raw.manufacturer) || !cryptoki.isRemote || profile.sessions.threads === 'serialised';
+  return new AsyncCryptoki(cryptoki, slot, writesAlone);
 }

@@ -99,7 +99,6 @@ export function describeToken(
 ): TokenInfo {
   const listed = cryptoki.mechanisms(slot);
   const granted = raw.maxSessions === 0 ? known.sessions : raw.maxSessions - RESERVED_SESSIONS;
-  const flag = (bit: number) => (raw.flags & bit) !== 0;
   return {
     serial: raw.serial,
     label: raw.label,
@@ -109,14 +108,21 @@ export function describeToken(
     hardware: raw.hardware,
     mode: known.mode,
     custody: custodyOf(cryptoki, slot, profile),
-    pinCountLow: flag(CKF.USER_PIN_COUNT_LOW),
-    pinFinalTry: flag(CKF.USER_PIN_FINAL_TRY),
-    pinLocked: flag(CKF.USER_PIN_LOCKED),
+    ...pinFlags(raw.flags),
     sessions: Math.max(1, Math.min(known.sessions, granted)),
     algorithms: ALGORITHMS.filter(
       (name) => !profile.lacks.includes(name) && listed.has(mechanismType(name, profile)),
     ),
     moduleSha256: known.moduleSha256,
     namesakes,
+  };
+}
+
+export function pinFlags(flags: number): Pick<TokenInfo, 'pinCountLow' | 'pinFinalTry' | 'pinLocked'> {
+  const flag = (bit: number) => (flags & bit) !== 0;
+  return {
+    pinCountLow: flag(CKF.USER_PIN_COUNT_LOW),
+    pinFinalTry: flag(CKF.USER_PIN_FINAL_TRY),
+    pinLocked: flag(CKF.USER_PIN_LOCKED),
   };
 }

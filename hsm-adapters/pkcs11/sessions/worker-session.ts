@@ -11,6 +11,8 @@ export class WorkerSession {
   readonly output: Buffer = Buffer.allocUnsafeSlow(OUTPUT_BYTES);
   /** Holds the DigestInfo for RS* signatures. */
   readonly input: Buffer = Buffer.allocUnsafeSlow(128);
+  /** The epoch of the `Connection` in which the session was last used. Undefined until it has been checked. */
+  epoch: number | undefined;
 
   constructor(handle: SessionHandle) {
     this.handle = handle;

@@ -1,7 +1,9 @@
 /** Counts the worker's calls per key, and reads the token's own usage counters if it has them. */
 
 import type { CounterQuery, WorkerCounts } from '../../protocol/worker-frames.ts';
-import { CkrError, type Cryptoki, type ObjectHandle, type SessionHandle } from '../cryptoki/cryptoki.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
+import type { InSession } from '../objects/listing.ts';
+import type { KeyLocation } from '../sessions/connection.ts';
 
 export interface CallCounter {
   /** The number of calls that returned CKR_OK since the last report. */
@@ -10,11 +12,11 @@ export interface CallCounter {
 
 /** Counters are keyed by CKA_ID, so they outlive the references to their objects. */
 export class CallCounters {
-  readonly #objects = new Map<string, CallCounter & { handle: ObjectHandle }>();
+  readonly #objects = new Map<string, CallCounter & { location: KeyLocation | undefined }>();
 
-  of(ckaId: string, handle: ObjectHandle): CallCounter {
-    const counter = this.#objects.get(ckaId) ?? { calls: 0, handle };
-    counter.handle = handle;
+  of(ckaId: string, location: KeyLocation | undefined): CallCounter {
+    const counter = this.#objects.get(ckaId) ?? { calls: 0, location };
+    counter.location = location;
     this.#objects.set(ckaId, counter);
     return counter;
   }
@@ -30,18 +32,21 @@ export class CallCounters {
   }
 
   /** Omits objects that were never bound, are gone or lack the attribute. The broker reports them as not observable. */
-  readFromToken(cryptoki: Cryptoki, session: SessionHandle, query: CounterQuery): WorkerCounts['counters'] {
+  async readFromToken(
+    cryptoki: AsyncCryptoki,
+    inSession: InSession,
+    query: CounterQuery,
+  ): Promise<WorkerCounts['counters']> {
     const counters: Record<string, number> = {};
     for (const ckaId of query.ckaIds) {
-      const handle = this.#objects.get(ckaId)?.handle;
-      try {
-        const value = handle && cryptoki.attribute(session, handle, query.attribute);
-        // The value is a CK_ULONG. Its low six bytes cover any realistic count and fit a JavaScript number.
-        if (value?.length === 4 || value?.length === 8)
-          counters[ckaId] = value.readUIntLE(0, Math.min(6, value.length));
-      } catch (error) {
-        if (!(error instanceof CkrError)) throw error;
-      }
+      const location = this.#objects.get(ckaId)?.location;
+      if (location === undefined) continue;
+      const value = await inSession(async (session) =>
+        cryptoki.attribute(session, await location.current(session), query.attribute),
+      ).catch(() => undefined);
+      // The value is a CK_ULONG. Its low six bytes cover any realistic count and fit a JavaScript number.
+      if (value?.length === 4 || value?.length === 8)
+        counters[ckaId] = value.readUIntLE(0, Math.min(6, value.length));
     }
     return counters;
   }

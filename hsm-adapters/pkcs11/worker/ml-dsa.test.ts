@@ -1,12 +1,13 @@
 import { createPublicKey, verify } from 'node:crypto';
 import { describe, expect, test } from 'vitest';
-import { MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
+import { callsOf, MlDsaCryptoki } from '../../../test/fakes/ml-dsa-cryptoki.ts';
 import { ALGORITHMS, ML_DSA, ML_DSA_SIGNATURE_BYTES, specFor } from '../../algorithms.ts';
 import { generic } from '../../profiles/generic.ts';
 import { softhsm2 } from '../../profiles/softhsm2.ts';
 import type { WorkerFailure } from '../../protocol/worker-frames.ts';
 import type { SlotHandle } from '../cryptoki/cryptoki.ts';
 import { Administration } from '../objects/administration.ts';
+import { TokenObjects } from '../objects/token-objects.ts';
 import { openPool } from '../sessions/token-access.ts';
 import { RequestDispatcher } from './request-dispatcher.ts';
 import { TokenRandom } from './token-random.ts';
@@ -39,18 +40,22 @@ function worker() {
     admission.sign(1, 1, ALGORITHMS.indexOf(algorithm), Number.POSITIVE_INFINITY, MESSAGE);
     return answers.pop();
   };
-  return { admission, administration: new Administration(cryptoki, SLOT, generic), sign };
+  return {
+    admission,
+    administration: new Administration(new TokenObjects(callsOf(cryptoki), generic)),
+    sign,
+  };
 }
 
 describe.each(ML_DSA)('%s keys in the token worker', (algorithm) => {
   const spec = specFor(algorithm, 0) as Extract<ReturnType<typeof specFor>, { type: 'ml-dsa' }>;
   const object = { ckaId: 'ab'.repeat(16), label: 'k#1', spec, purpose: 'sign' } as const;
 
-  test('generates a key whose signatures OpenSSL verifies', () => {
+  test('generates a key whose signatures OpenSSL verifies', async () => {
     const { admission, administration, sign } = worker();
-    const made = administration.generate(object);
+    const made = await administration.generate(object);
     expect(made).toMatchObject({ spec, usages: ['sign', 'verify'], publicKeyFrom: 'object' });
-    const { handle, attributes } = administration.find({ ckaId: object.ckaId, kind: 'private' });
+    const { handle, attributes } = await administration.find({ ckaId: object.ckaId, kind: 'private' });
     expect(attributes).toEqual(made);
     admission.bind(1, { handle, ...attributes });
     const signature = sign(algorithm) as Buffer;
@@ -65,14 +70,14 @@ describe.each(ML_DSA)('%s keys in the token worker', (algorithm) => {
     });
   });
 
-  test('returns OPERATION_UNSUPPORTED if the module cannot generate or wrap the key', () => {
+  test('returns OPERATION_UNSUPPORTED if the module cannot generate or wrap the key', async () => {
     const { cryptoki } = new MlDsaCryptoki();
-    const without = new Administration(cryptoki, SLOT, softhsm2);
-    expect(() => without.generate(object)).toThrow(
+    const without = new Administration(new TokenObjects(callsOf(cryptoki), softhsm2));
+    await expect(without.generate(object)).rejects.toThrow(
       expect.objectContaining({ reason: 'OPERATION_UNSUPPORTED', message: `${algorithm} on softhsm2` }),
     );
     const { administration } = worker();
-    expect(() => administration.replicas.generate(object, [])).toThrow(
+    await expect(administration.replicas.generate(object, [])).rejects.toThrow(
       expect.objectContaining({ reason: 'OPERATION_UNSUPPORTED' }),
     );
   });

@@ -14,7 +14,8 @@ import {
   hashAndSignMechanism,
   signingMechanism,
 } from '../cryptoki/mechanisms.ts';
-import type { SessionPool } from '../sessions/session-pool.ts';
+import type { Connection, KeyLocation } from '../sessions/connection.ts';
+import type { PooledSession, SessionPool } from '../sessions/session-pool.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
 import { type CallCounter, CallCounters } from './call-counters.ts';
 import {
@@ -34,6 +35,8 @@ import { RandomBroken, type TokenRandom } from './token-random.ts';
 /** The token object behind one of the broker's `ObjectRef`s. */
 export interface BoundObject {
   readonly handle: ObjectHandle;
+  /** Supersedes `handle`. Only the short-lived keys of `doctor` have none. */
+  readonly location?: KeyLocation;
   readonly spec: KeySpec;
   /** The key's usage flags at the time of binding. */
   readonly usages: readonly string[];
@@ -82,6 +85,7 @@ export class RequestDispatcher {
   readonly replies: Replies;
   readonly healthListener: HealthListener;
   readonly random: TokenRandom;
+  readonly connection: Connection | undefined;
   readonly counters = new CallCounters();
   readonly #objects = new Map<number, BoundObject>();
   /** Requests that are waiting for a session. Only these can be cancelled. */
@@ -94,7 +98,9 @@ export class RequestDispatcher {
     readonly replies: Replies;
     readonly healthListener: HealthListener;
     readonly random: TokenRandom;
+    readonly connection?: Connection;
   }) {
+    this.connection = parts.connection;
     this.cryptoki = parts.cryptoki;
     this.pool = parts.pool;
     this.profile = parts.profile;
@@ -109,7 +115,7 @@ export class RequestDispatcher {
       () => performance.now(),
       () => performance.nodeTiming.idleTime,
     );
-    const counter = this.counters.of(ckaId, object.handle);
+    const counter = this.counters.of(ckaId, object.location);
     this.#objects.set(ref, { ...object, knownGood: undefined, placement, counter });
   }
 
@@ -250,6 +256,17 @@ export class RequestDispatcher {
   /** Called by `RunningRequest` when it leaves the queue and can no longer be cancelled. */
   began(id: number): void {
     this.#waiting.delete(id);
+  }
+
+  /**
+   * Closes the session, because its state is unknown. If a new one would cost a login, relies on PKCS#11 instead: an
+   * error ends the operation, and a session that is still unusable says so next time.
+   */
+  releaseAfter(session: PooledSession<WorkerSession>, error: unknown): void {
+    this.connection?.failed(session.handle, error);
+    if (this.profile.loginPerSession && this.failureOf(error, 'run').reason !== 'SESSION_LOST')
+      this.pool.release(session);
+    else this.pool.discard(session);
   }
 
   /** Classifies an error by the CKR table and the profile's overrides. */

@@ -1,9 +1,14 @@
 /** Decodes the request frames that a token worker receives. */
 
+import { AdapterError } from '../../adapter.ts';
 import { FrameError } from '../../processes/frame-channel.ts';
 import type { AdministrationRequest, CounterQuery, WorkerStart } from '../../protocol/worker-frames.ts';
-import type { Cryptoki, SessionHandle } from '../cryptoki/cryptoki.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
+import type { SessionHandle } from '../cryptoki/cryptoki.ts';
+import type { Turns } from '../cryptoki/turns.ts';
 import type { Administration } from '../objects/administration.ts';
+import type { Connection } from '../sessions/connection.ts';
+import type { KeyLookups } from './key-lookups.ts';
 import { walkObjects } from './object-walk.ts';
 import type { RequestDispatcher } from './request-dispatcher.ts';
 
@@ -115,78 +120,97 @@ export function decodeStart(payload: Buffer): WorkerStart {
   return text(receipt) ? { ...start, change: { next: source(next, 6), receipt } } : start;
 }
 
-/** Executes an Administer request and returns the result for DoneJson. `inspect` rereads the token's flags. */
-export function administer(
-  payload: Buffer,
-  parts: {
-    readonly cryptoki: Cryptoki;
-    readonly anchor: SessionHandle;
-    readonly administration: Administration;
-    readonly admission: RequestDispatcher;
-    readonly inspect: () => unknown;
-    readonly changePin?: (() => void) | undefined;
-  },
-): unknown {
+export interface AdministrationParts {
+  readonly calls: AsyncCryptoki;
+  readonly connection: Connection;
+  readonly lookups: KeyLookups;
+  readonly administration: Administration;
+  /** Runs the requests that change the token one at a time. */
+  readonly changes: Turns;
+  readonly admission: RequestDispatcher;
+  /** Rereads the token's flags. */
+  readonly inspect: () => Promise<unknown>;
+  readonly changePin: (() => void) | undefined;
+}
+
+/** Starts an Administer request, and resolves with the result for DoneJson. Throws FrameError before it returns. */
+export function administer(payload: Buffer, parts: AdministrationParts): Promise<unknown> {
   const request = decodeJson(payload) as unknown as AdministrationRequest;
-  const { administration, admission } = parts;
+  const { administration, admission, changes, lookups } = parts;
+  const { replicas } = administration;
   switch (request.op) {
-    case 'bind': {
-      const given = request.publicKey === undefined ? undefined : bytes(request.publicKey);
-      const { handle, attributes } = administration.find(request.query, given);
-      const { spec, usages, permitted } = attributes;
-      admission.bind(
-        request.ref,
-        { handle, spec, usages, permitted },
-        request.query.ckaId ?? attributes.ckaId,
+    case 'bind':
+      return lookups.inOrder(request.ref, () =>
+        lookups.bind(request.ref, request.query, optionalBytes(request.publicKey)),
       );
-      return attributes;
-    }
-    case 'narrow':
-      return { changed: administration.narrow(request.query, request.purpose) };
     case 'release':
-      admission.release(request.ref);
-      return null;
-    case 'generate':
-      return administration.generate(request.object);
-    case 'open-replica-transport':
-      return administration.replicas.openTransport();
-    case 'generate-replicated':
-      return administration.replicas.generate(request.object, request.destinations.map(bytes));
-    case 'receive-replica':
-      return administration.replicas.receive(request.transport, request.object, {
-        wrappedKek: bytes(request.wrappedKek),
-        wrappedKey: bytes(request.wrappedKey),
-      });
-    case 'close-replica-transport':
-      administration.replicas.closeTransport(request.transport);
-      return null;
-    case 'import-wrapped': {
-      const { blob, publicKey, ...rest } = request.request;
-      return administration.importWrapped({
-        ...rest,
-        blob: bytes(blob),
-        publicKey: publicKey === undefined ? undefined : bytes(publicKey),
-      });
-    }
+      return lookups.inOrder(request.ref, async () => admission.release(request.ref));
     case 'list':
-      return walkObjects(parts.cryptoki, parts.anchor, request.cursor);
+      return lookups.inSession((session) =>
+        walkObjects(parts.calls, session, request.cursor, parts.connection.epoch),
+      );
+    case 'narrow':
+      return changes.run(async () => ({
+        changed: await administration.narrow(request.query, request.purpose),
+      }));
+    case 'generate':
+      return changes.run(() => administration.generate(request.object));
+    case 'open-replica-transport':
+      return changes.run(() => replicas.openTransport());
+    case 'generate-replicated':
+      return changes.run(() => replicas.generate(request.object, request.destinations.map(bytes)));
+    case 'receive-replica':
+      return changes.run(() =>
+        replicas.receive(request.transport, request.object, {
+          wrappedKek: bytes(request.wrappedKek),
+          wrappedKey: bytes(request.wrappedKey),
+        }),
+      );
+    case 'close-replica-transport':
+      return changes.run(() => replicas.closeTransport(request.transport));
+    case 'import-wrapped':
+      return changes.run(() => {
+        const { blob, publicKey, ...rest } = request.request;
+        return administration.importWrapped({
+          ...rest,
+          blob: bytes(blob),
+          publicKey: optionalBytes(publicKey),
+        });
+      });
     case 'destroy':
-      administration.destroy(request.query);
-      return null;
+      return changes.run(() => administration.destroy(request.query));
     case 'destroy-bound':
-      administration.destroyBound(admission.bound(request.ref), bytes(request.publicKey));
-      return null;
+      return lookups.inOrder(request.ref, () =>
+        changes.run(() => destroyBound(parts, request.ref, bytes(request.publicKey))),
+      );
     case 'change-pin':
       if (parts.changePin === undefined)
         throw new FrameError('this worker was not started to change the PIN');
-      parts.changePin();
-      return null;
+      return changes.run(parts.changePin);
     case 'inspect':
       return parts.inspect();
     default:
       request satisfies never;
       throw new FrameError('Administer has an unknown operation');
   }
+}
+
+function destroyBound(parts: AdministrationParts, ref: number, publicKey: Uint8Array): Promise<void> {
+  const bound = parts.admission.bound(ref);
+  if (bound?.location === undefined)
+    throw new AdapterError('KEY_MISSING_ON_TOKEN', 'no object is bound to this reference', {
+      performed: 'no',
+    });
+  const { spec, location } = bound;
+  const locate = async (session: SessionHandle) => {
+    await parts.connection.check(session);
+    return location.current(session);
+  };
+  return parts.administration.destroyBound(spec, locate, publicKey);
+}
+
+function optionalBytes(base64: string | undefined): Uint8Array | undefined {
+  return base64 === undefined ? undefined : bytes(base64);
 }
 
 function bytes(base64: string): Uint8Array {

@@ -20,6 +20,7 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
   readonly notSession: number = -1;
   /** True once the request has been granted a session or refused. */
   settled = false;
+  protected abstract readonly object: BoundObject | undefined;
 
   constructor(admission: RequestDispatcher, id: number, deadline: number) {
     this.admission = admission;
@@ -31,6 +32,29 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
     this.settled = true;
     this.admission.began(this.id);
     this.admission.replies.granted?.(this.id);
+    if (this.#isPrepared(session)) this.#begin(session);
+    else this.prepare(session, 'before', () => this.#begin(session));
+  }
+
+  #isPrepared(session: Session): boolean {
+    if (session.handle.epoch !== this.admission.connection?.epoch) return false;
+    return this.object?.location?.isCurrent !== false;
+  }
+
+  /** Calls `use` once the key's handle is known to be valid on `session`, or fails the request. */
+  protected prepare(session: Session, phase: CallPhase, use: () => void): void {
+    const { connection } = this.admission;
+    if (connection === undefined) {
+      use();
+      return;
+    }
+    connection
+      .admit(session.handle)
+      .then(() => this.object?.location?.current(session.handle.handle))
+      .then(use, (error: unknown) => this.failed(session, error, phase));
+  }
+
+  #begin(session: Session): void {
     try {
       this.begin(session);
     } catch (error) {
@@ -61,12 +85,13 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
   ): void {
     const { cryptoki } = this.admission;
     const { handle } = session.handle;
+    const key = object.location?.handle ?? object.handle;
     if (cryptoki.isRemote) {
-      cryptoki.useKeyOffThread(call, handle, how, object.handle, input, output, done);
+      cryptoki.useKeyOffThread(call, handle, how, key, input, output, done);
       return;
     }
     const { init, run } = METHODS[call];
-    cryptoki[init](handle, how, object.handle);
+    cryptoki[init](handle, how, key);
     object.placement.place((where) => cryptoki[run](handle, input, output, done, where));
   }
 
@@ -81,19 +106,8 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
   }
 
   protected failed(session: Session, error: unknown, phase: CallPhase = 'run'): void {
-    this.releaseAfter(session, error);
+    this.admission.releaseAfter(session, error);
     this.admission.fail(this.id, error, phase);
-  }
-
-  /**
-   * Closes the session, because its state is unknown. If a new one would cost a login, relies on PKCS#11 instead: an
-   * error ends the operation, and a session that is still unusable says so next time.
-   */
-  protected releaseAfter(session: Session, error: unknown): void {
-    const { pool, profile } = this.admission;
-    if (profile.loginPerSession && this.admission.failureOf(error, 'run').reason !== 'SESSION_LOST')
-      pool.release(session);
-    else pool.discard(session);
   }
 }
 
@@ -111,7 +125,7 @@ const REFUSALS: Readonly<Record<Exclude<Refusal, 'NO_SESSION'>, string>> = {
 };
 
 export class SignRequest extends RunningRequest {
-  readonly #object: BoundObject;
+  protected readonly object: BoundObject;
   readonly #row: SigningMechanism;
   readonly #data: Uint8Array;
 
@@ -124,7 +138,7 @@ export class SignRequest extends RunningRequest {
     data: Uint8Array,
   ) {
     super(admission, id, deadline);
-    this.#object = object;
+    this.object = object;
     this.#row = row;
     this.#data = data;
   }
@@ -132,10 +146,10 @@ export class SignRequest extends RunningRequest {
   protected override begin(session: Session): void {
     const { replies } = this.admission;
     const { output } = session.handle;
-    const bytes = this.#row.outputBytes(this.#object.spec);
+    const bytes = this.#row.outputBytes(this.object.spec);
     const room = bytes <= output.length ? output : Buffer.allocUnsafeSlow(bytes);
     const signed: Settled = (error, length, phase) => {
-      if (error === undefined) this.#object.counter.calls += 1;
+      if (error === undefined) this.object.counter.calls += 1;
       if (error !== undefined) this.failed(session, error, phase);
       else if (length !== bytes)
         this.failed(session, new CryptokiError(`a signature of ${length} bytes, not ${bytes}`));
@@ -147,7 +161,7 @@ export class SignRequest extends RunningRequest {
     this.useKey(
       'C_Sign',
       session,
-      this.#object,
+      this.object,
       this.#row.mechanism,
       this.#input(session.handle),
       room,
@@ -165,7 +179,7 @@ export class SignRequest extends RunningRequest {
 }
 
 export class EncryptRequest extends RunningRequest {
-  readonly #object: BoundObject;
+  protected readonly object: BoundObject;
   readonly #associatedData: Uint8Array;
   readonly #data: Uint8Array;
 
@@ -178,7 +192,7 @@ export class EncryptRequest extends RunningRequest {
     data: Uint8Array,
   ) {
     super(admission, id, deadline);
-    this.#object = object;
+    this.object = object;
     this.#associatedData = associatedData;
     this.#data = data;
   }
@@ -200,7 +214,7 @@ export class EncryptRequest extends RunningRequest {
     const bytes = this.#data.length + addedBytes;
     const room = bytes <= output.length ? output : Buffer.allocUnsafeSlow(bytes);
     const encrypted: Settled = (error, length, phase) => {
-      if (error === undefined) this.#object.counter.calls += 1;
+      if (error === undefined) this.object.counter.calls += 1;
       if (error !== undefined) this.failed(session, error, phase);
       else if (length !== bytes)
         this.failed(
@@ -213,16 +227,16 @@ export class EncryptRequest extends RunningRequest {
         const { iv, sealed } = split(room.subarray(0, length));
         const ordinal = Buffer.from([session.ordinal >> 8, session.ordinal & 0xff]);
         replies.done(this.id, ordinal, iv, sealed);
-        rememberKnownGood(this.#object, { iv, associatedData: this.#associatedData, sealed });
+        rememberKnownGood(this.object, { iv, associatedData: this.#associatedData, sealed });
         this.end(session);
       }
     };
-    this.useKey('C_Encrypt', session, this.#object, how, this.#data, room, encrypted);
+    this.useKey('C_Encrypt', session, this.object, how, this.#data, room, encrypted);
   }
 }
 
 export class DecryptRequest extends RunningRequest {
-  readonly #object: BoundObject;
+  protected readonly object: BoundObject;
   readonly #algorithm: 'A256GCM' | 'RSA-OAEP-256';
   readonly #message: Sealed;
   override readonly notSession: number;
@@ -237,7 +251,7 @@ export class DecryptRequest extends RunningRequest {
     message: Sealed,
   ) {
     super(admission, id, deadline);
-    this.#object = object;
+    this.object = object;
     this.#algorithm = algorithm;
     this.notSession = notSession;
     this.#message = message;
@@ -254,7 +268,7 @@ export class DecryptRequest extends RunningRequest {
       } else {
         replies.done(this.id, plaintext);
         plaintext.fill(0);
-        rememberKnownGood(this.#object, this.#message);
+        rememberKnownGood(this.object, this.#message);
         this.end(session);
       }
     });
@@ -274,9 +288,9 @@ export class DecryptRequest extends RunningRequest {
     const room = input.length <= output.length ? output : Buffer.allocUnsafeSlow(input.length);
     let isSettled = false;
     try {
-      this.useKey('C_Decrypt', session, this.#object, how, input, room, (error, length, phase = 'run') => {
+      this.useKey('C_Decrypt', session, this.object, how, input, room, (error, length, phase = 'run') => {
         isSettled = true;
-        if (error === undefined) this.#object.counter.calls += 1;
+        if (error === undefined) this.object.counter.calls += 1;
         done(error, room.subarray(0, length), phase);
       });
     } catch (error) {
@@ -291,7 +305,7 @@ export class DecryptRequest extends RunningRequest {
    * error to avoid a decryption oracle.
    */
   #rejected(session: Session, error: Error, phase: CallPhase): void {
-    const { knownGood } = this.#object;
+    const { knownGood } = this.object;
     if (!(error instanceof CkrError)) {
       this.failed(session, error, phase);
       return;
@@ -303,7 +317,7 @@ export class DecryptRequest extends RunningRequest {
       this.#algorithm === 'A256GCM' &&
       (iv.length > GCM_IV_BYTES || sealed.length === GCM_TAG_BYTES || associatedData.length === 0);
     if ((isUnusual && BAD_PARAMETER.includes(name)) || (phase === 'run' && BAD_DATA.includes(name))) {
-      this.releaseAfter(session, error);
+      this.admission.releaseAfter(session, error);
       this.#reject(name);
       return;
     }
@@ -318,15 +332,17 @@ export class DecryptRequest extends RunningRequest {
       notSession: -1,
       refused: (_reason, cause) => this.admission.fail(this.id, cause ?? error, 'run'),
       granted: (other) =>
-        this.#decrypt(other, knownGood, (stillBad, plaintext, failedIn) => {
-          plaintext.fill(0);
-          if (stillBad !== undefined) {
-            this.failed(other, failedIn === 'before' ? stillBad : error);
-            return;
-          }
-          this.#reject(name);
-          this.end(other);
-        }),
+        this.prepare(other, 'run', () =>
+          this.#decrypt(other, knownGood, (stillBad, plaintext, failedIn) => {
+            plaintext.fill(0);
+            if (stillBad !== undefined) {
+              this.failed(other, failedIn === 'before' ? stillBad : error);
+              return;
+            }
+            this.#reject(name);
+            this.end(other);
+          }),
+        ),
     });
   }
 
@@ -350,6 +366,7 @@ const BAD_PARAMETER: readonly string[] = [
 ];
 
 export class RandomRequest extends RunningRequest {
+  protected readonly object = undefined;
   readonly #bytes: number;
 
   constructor(admission: RequestDispatcher, id: number, deadline: number, bytes: number) {

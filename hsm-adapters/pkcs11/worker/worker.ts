@@ -16,16 +16,21 @@ import { findProfile, PROFILE_NAMES } from '../../profiles/profiles.ts';
 import { type WorkerFailure, WorkerFrame, type WorkerStart } from '../../protocol/worker-frames.ts';
 import { ckrName, ckrReason } from '../cryptoki/ckr.ts';
 import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
+import { Turns } from '../cryptoki/turns.ts';
 import { Administration } from '../objects/administration.ts';
 import { modeOf } from '../objects/fips-mode.ts';
+import { TokenObjects } from '../objects/token-objects.ts';
+import { Connection, isSessionEnded } from '../sessions/connection.ts';
 import { Pin } from '../sessions/login.ts';
 import { type PinChange, preparePinChange } from '../sessions/pin-change.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
-import { describeToken, type FoundToken } from '../sessions/token.ts';
-import { loadToken, logInToToken, openForUse, openPool } from '../sessions/token-access.ts';
+import { describeToken, type FoundToken, pinFlags } from '../sessions/token.ts';
+import { asyncCalls, loadToken, logInToToken, openForUse, openPool } from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
+import { KeyLookups } from './key-lookups.ts';
 import { RequestDispatcher } from './request-dispatcher.ts';
 import {
+  type AdministrationParts,
   administer,
   decodeCount,
   decodeDecrypt,
@@ -60,17 +65,11 @@ interface Loaded {
   readonly change: PinChange | undefined;
 }
 
-interface Serving {
+interface Serving extends AdministrationParts {
   readonly kind: 'serving' | 'stopping';
   readonly cryptoki: Cryptoki;
-  readonly admission: RequestDispatcher;
-  readonly administration: Administration;
   readonly pool: SessionPool<WorkerSession>;
-  /** Stays open, because closing a token's last session logs out. */
-  readonly anchor: SessionHandle;
   readonly slot: SlotHandle;
-  readonly inspect: () => TokenInfo;
-  readonly changePin: (() => void) | undefined;
 }
 
 type State = { readonly kind: 'new' } | Loaded | Serving | { readonly kind: 'over' };
@@ -80,6 +79,8 @@ await startLifeline();
 let state: State = { kind: 'new' };
 let isProbing = false;
 const stopwatch = new Stopwatch();
+/** Counted frames have no id, so they keep the order of their requests. */
+const counts = new Turns();
 let expiryCheck: NodeJS.Timeout | undefined;
 
 const channel = connectToParent({
@@ -184,9 +185,20 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
       sessions: info.sessions,
       maxQueued: MAX_QUEUED,
       now: () => performance.now(),
-      closeFailed: (error) => process.stderr.write(`a session was not closed: ${messageOf(error)}\n`),
+      closeFailed: (error) => {
+        if (!isSessionEnded(error)) process.stderr.write(`a session was not closed: ${messageOf(error)}\n`);
+      },
+    });
+    const calls = asyncCalls(cryptoki, token, profile);
+    const objects = new TokenObjects({ cryptoki, calls, slot: token.slot }, profile);
+    const connection = new Connection({
+      cryptoki: calls,
+      anchor,
+      openAnchor: () => objects.openSession(),
+      discardIdle: () => pool.discardIdle(),
     });
     const admission = new RequestDispatcher({
+      connection,
       cryptoki,
       pool,
       profile,
@@ -213,9 +225,8 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
       },
       random: new TokenRandom(cryptoki),
     });
-    const administration = new Administration(cryptoki, token.slot, profile);
-    const inspect = () =>
-      describeToken(cryptoki, { ...token, raw: cryptoki.tokenInfo(token.slot) }, profile, info);
+    const administration = new Administration(objects);
+    const inspect = async () => ({ ...info, ...pinFlags(await calls.tokenFlags()) });
     const changePin = change && (() => change(cryptoki, token.slot));
     state = {
       kind: 'serving',
@@ -223,7 +234,10 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
       admission,
       administration,
       pool,
-      anchor,
+      calls,
+      connection,
+      lookups: new KeyLookups(objects, admission, connection),
+      changes: new Turns(),
       slot: token.slot,
       inspect,
       changePin,
@@ -240,19 +254,21 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
 }
 
 function answerAdministration(serving: Serving, id: number, payload: Buffer): void {
-  try {
-    const result = administer(payload, serving);
-    channel.send(WorkerFrame.DoneJson, id, encodeJson(result));
-  } catch (error) {
-    if (error instanceof FrameError) throw error;
-    channel.send(WorkerFrame.Failed, id, encodeJson(failureOf(error)));
-  }
+  administer(payload, serving).then(
+    (result) => channel.send(WorkerFrame.DoneJson, id, encodeJson(result ?? null)),
+    (error: unknown) => channel.send(WorkerFrame.Failed, id, encodeJson(failureOf(error))),
+  );
 }
 
-function answerCount({ admission, cryptoki, anchor }: Serving, payload: Buffer): void {
+function answerCount({ admission, calls, lookups }: Serving, payload: Buffer): void {
   const query = decodeCount(payload);
-  const counters = query === undefined ? {} : admission.counters.readFromToken(cryptoki, anchor, query);
-  channel.send(WorkerFrame.Counted, 0, encodeJson({ calls: admission.counters.report(), counters }));
+  void counts.run(async () => {
+    const counters =
+      query === undefined
+        ? {}
+        : await admission.counters.readFromToken(calls, (read) => lookups.inSession(read), query);
+    channel.send(WorkerFrame.Counted, 0, encodeJson({ calls: admission.counters.report(), counters }));
+  });
 }
 
 /** Exits if the token does not respond. Otherwise the supervisor's `FaultCheck` finds the cause of the failure. */

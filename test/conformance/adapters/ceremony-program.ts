@@ -1,6 +1,7 @@
 import { createPrivateKey } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import { AsyncCryptoki } from '../../../hsm-adapters/pkcs11/cryptoki/async-cryptoki.ts';
 import { CKA, CKK, CKM, CKO, CKU } from '../../../hsm-adapters/pkcs11/cryptoki/constants.ts';
 import { type Attribute, Cryptoki, mechanism } from '../../../hsm-adapters/pkcs11/cryptoki/cryptoki.ts';
 import { readPublicKey } from '../../../hsm-adapters/pkcs11/objects/find-public-key.ts';
@@ -35,12 +36,13 @@ const cryptoki = Cryptoki.load(config.module);
 const variable = findProfile(config.profile)?.libraryParameters;
 cryptoki.initialize(variable === undefined ? undefined : config.environment[variable]);
 const { slot } = findToken(cryptoki, config);
+const calls = new AsyncCryptoki(cryptoki, slot, false);
 const session = cryptoki.openSession(slot, 'read-write');
 cryptoki.login(session, CKU.USER, pin);
-perform(order);
+await perform(order);
 cryptoki.finalize();
 
-function perform(what: CeremonyOrder): void {
+async function perform(what: CeremonyOrder): Promise<void> {
   switch (what.make) {
     case 'unwrapping-aes':
       cryptoki.createObject(session, [
@@ -72,7 +74,7 @@ function perform(what: CeremonyOrder): void {
           { type: CKA.DECRYPT, value: true },
         ],
       );
-      const spki = readPublicKey(cryptoki, session, 'rsa', pair.publicKey);
+      const spki = await readPublicKey(calls, session, 'rsa', pair.publicKey);
       process.stdout.write(Buffer.from(spki).toString('base64'));
       return;
     }

@@ -39,7 +39,15 @@ async function start(options: WorkerOptions): Promise<void> {
   await worker.bind(AES, ids[AES]!, 'secret');
   await worker.bind(RSA, ids[RSA]!, 'private');
 }
-const startFaulty = () => start({ module: faulty.module, environment: faulty.environment });
+
+/** Leaves the pool without a session, so that the next request opens one. */
+async function startFaulty(): Promise<void> {
+  await start({ module: faulty.module, environment: faulty.environment });
+  const sessions = faulty.sessions;
+  faulty.fail('C_SignInit', 'CKR_DATA_INVALID');
+  await failure(worker.sign(RSA, 'PS256', DIGEST));
+  await faulty.shows(() => faulty.sessions < sessions);
+}
 
 beforeAll(async () => {
   token = makeToken(makeDirectory(), 'remote');
