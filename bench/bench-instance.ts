@@ -113,7 +113,7 @@ function otherRule(number: number): string {
   }
 }
 
-function rule(id: string, workload: string, keys: readonly string[], operations: string): string {
+export function rule(id: string, workload: string, keys: readonly string[], operations: string): string {
   const quoted = keys.map((key) => JSON.stringify(key)).join(', ');
   return `
   - id: ${id}

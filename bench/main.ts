@@ -21,6 +21,7 @@ import { clusterRows } from './cluster/cluster.ts';
 import { configReloadRows } from './config-reload.ts';
 import { containerRows } from './container.ts';
 import { decisionRows } from './decisions.ts';
+import { estateRows } from './estate/rows.ts';
 import { failoverRows } from './failover.ts';
 import { fairnessRows } from './fairness.ts';
 import { floodRows } from './flood.ts';
@@ -58,13 +59,13 @@ Builds the source tree and measures the headline rows in under 5 minutes: a netw
 
   --all         run every benchmark, in about half an hour; --long and --entries imply it unless there is --only
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`detection-cost\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`estate\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`detection-cost\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`
-  --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\` and \`agent\`
+  --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\`, \`agent\` and \`estate\`
   --rounds N    samples per scenario, default 3
   --long        run a million operations before measuring memory, and use full-size audit logs
   --entries N   size of the largest audit log: 100,000 by default, 10 million with --long
-  --program FILE  the program to measure, such as dist/broker/main.js; default with --all or --only: this source tree
+  --program FILE  the program to measure, such as dist/broker/main.js; default with --all or --only: this source tree, built for --only estate
   --profile ROLE  instead of measures, show the 20 most expensive functions of ${PROFILED_ROLES.join(', ')} in each scenario of the full path
   --slowest     instead of measures, show the time per step in the slowest 1% of requests of each full-path scenario
 `;
@@ -180,6 +181,7 @@ async function main(): Promise<void> {
     'simulate',
     'network-hsm',
     'agent',
+    'estate',
     ...Object.keys(STANDALONE_PARTS),
   ].filter(isWanted);
   if (scenarios.length + others.length === 0)
@@ -193,8 +195,8 @@ async function main(): Promise<void> {
   if (isDiagnostic) return await runDiagnostics(scenarios, seconds * rounds);
 
   await using resources = new AsyncDisposableStack();
-  if (isHeadline && program === undefined) {
-    // The memory target applies to a build. From source, each process also loads the type stripper.
+  if ((isHeadline || flags.only?.includes('estate')) && program === undefined) {
+    // The memory and start targets apply to a build. From source, each process also loads and runs the type stripper.
     progress('building');
     resources.defer(await buildInCache());
     program = join(process.env['RUN_CACHE']!, 'build/broker/main.js');
@@ -218,6 +220,7 @@ async function main(): Promise<void> {
     simulate: () => simulationRows(),
     // An encryption takes 40 ms, so longer samples reduce the error from operations that finish late.
     'network-hsm': (signal) => networkHsmRows({ signal, program, seconds: 2 * seconds, rounds }),
+    estate: (signal) => estateRows({ signal, program, seconds: 2 * seconds, rounds }),
     agent: (signal) => agentRows({ signal, program, seconds: 2 * seconds, rounds }),
   };
   for (const [name, measure] of Object.entries(standalone)) {
