@@ -88,6 +88,12 @@ export class DeviceRefusal extends AdapterError {
   }
 }
 
+/** Copies an error for an attempt of several calls, whose `performed` differs from that of the failed call. */
+export function withPerformed(error: AdapterError, performed: Performed): AdapterError {
+  if (error instanceof DeviceRefusal) return new DeviceRefusal(error.reason, error, performed);
+  return new AdapterError(error.reason, error.message, { performed, ckr: error.ckr, cause: error });
+}
+
 /** A message exceeds the profile's `maxMessageBytes`. The token was not called. Callers may see the text. */
 export class MessageTooLong extends AdapterError {
   /** Includes associated data. */

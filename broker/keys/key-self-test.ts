@@ -15,7 +15,7 @@ import {
   type OperationContext,
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
-import type { SignatureAlgorithm } from '../../hsm-adapters/algorithms.ts';
+import type { Algorithm, SignatureAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import { verifySignatureSync } from '../common/crypto/signature-verifier.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -55,7 +55,7 @@ export function isTransientTokenError(error: unknown): boolean {
   );
 }
 
-const SELF_TEST_TIMEOUT_MS = 10_000;
+export const SELF_TEST_TIMEOUT_MS = 10_000;
 const CANARY_BYTES = 32;
 
 /** Returns a canary ciphertext, or a MAC over a reserved input. Empty for signing keys. */
@@ -67,7 +67,7 @@ export async function createSelfTestValue(
 ): Promise<Uint8Array> {
   if (key.purpose === 'sign') return new Uint8Array();
   const ref = 0xffff_fffe;
-  const context = { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true } as const;
+  const context = ownContext();
   await token.administration.bind(ref, { ckaId: attributes.ckaId, kind: kindOf(key) });
   try {
     if (key.purpose === 'mac') {
@@ -105,44 +105,145 @@ export interface SelfTestOptions {
   readonly encryptions: EncryptionCounter;
 }
 
+/** What a request asks of a token. */
+export interface KeyOperation {
+  readonly version: KeyVersion;
+  readonly call: 'sign' | 'mac' | 'encrypt' | 'decrypt';
+  readonly algorithm: Algorithm;
+}
+
+function ownContext(): OperationContext {
+  return { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true };
+}
+
 /** Self-tests a bound key. Returns a description of the failure, or undefined if it passes. */
 export async function selfTestKey(
-  { token, object: ref, permitted }: Binding,
+  binding: Binding,
   version: KeyVersion,
   object: TokenObject,
   { origin, encryptions }: SelfTestOptions,
 ): Promise<string | undefined> {
-  const context = { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true } as const;
-  if (version.purpose === 'sign') {
-    const algorithm = version.algorithms[0] as SignatureAlgorithm;
-    const challenge = Buffer.concat([
-      RESERVED_PREFIX,
-      Buffer.from(`${origin}\0${version.id}\0`),
-      randomBytes(32),
-    ]);
-    const hash = FACTS[algorithm].hash;
-    const isWhole = hash === undefined || permitted?.[algorithm] === 'message';
-    const data = isWhole ? challenge : digestNow(hash, challenge, 'buffer');
-    const signature = await token.sign({ object: ref, algorithm, data }, context);
-    return verifySignatureSync({
-      algorithm,
-      publicKey: object.publicKey,
-      content: 'message',
-      data: challenge,
-      signature,
-    })
-      ? undefined
-      : 'a signature of a fresh challenge does not verify with the public key of the catalog: it is another key';
+  if (version.purpose === 'sign') return await testAnySignature(binding, version, object, origin);
+  if (version.purpose === 'mac') return await testMac(binding, version, object, version.algorithms[0]!);
+  const context = ownContext();
+  try {
+    return await testCanary(binding, object, context);
+  } catch (error) {
+    if (!isTransientTokenError(error)) throw error;
+    // Some modules return the same error for a bad ciphertext and for a device fault. The worker distinguishes them
+    // with a known-good ciphertext, which it does not have until the key has been used once.
+    try {
+      await useOnce(binding.token, binding.object, version, object, encryptions, context);
+    } catch (again) {
+      throw again instanceof AdapterError ? again : error;
+    }
+    return await testCanary(binding, object, context);
   }
-  if (version.purpose === 'mac') {
-    const mac = await token.sign(
-      { object: ref, algorithm: version.algorithms[0]!, data: macChallenge(version) },
-      context,
-    );
-    return sameBytes(mac, object.proof)
-      ? undefined
-      : 'the MAC does not match the one computed at creation: it is another key';
+}
+
+/**
+ * Runs one operation on the broker's own input. Returns a description of a wrong result.
+ * @throws AdapterError; any other error means that the token was not called
+ */
+export async function testOperation(
+  binding: Binding,
+  { version, call, algorithm }: KeyOperation,
+  { origin, encryptions }: SelfTestOptions,
+): Promise<string | undefined> {
+  const object = version.objects.find(({ tokenSerial }) => tokenSerial === binding.token.info?.serial);
+  if (object === undefined) throw new Error(`${version.id} has no replica on ${binding.token.name}`);
+  switch (call) {
+    case 'sign':
+      return await testSignature(binding, version, object, origin, algorithm as SignatureAlgorithm);
+    case 'mac':
+      return await testMac(binding, version, object, algorithm);
+    case 'decrypt':
+      return await testCanary(binding, object, ownContext());
+    case 'encrypt':
+      await encryptions.take(version.name, version.version);
+      return await testEncryption(binding);
+    default:
+      return call satisfies never;
   }
+}
+
+async function testEncryption({ token, object }: Binding): Promise<string | undefined> {
+  const context = ownContext();
+  const plaintext = randomBytes(CANARY_BYTES);
+  const { iv, sealed } = await token.encrypt(object, plaintext, RESERVED_PREFIX, context);
+  if (!isUsableIv(iv)) return 'the IV is zero or has the wrong length';
+  const opened = await token.decrypt(
+    { object, algorithm: 'A256GCM', iv, sealed, associatedData: RESERVED_PREFIX },
+    context,
+  );
+  return sameBytes(opened, plaintext) ? undefined : 'a new ciphertext does not decrypt to its plaintext';
+}
+
+/** Any algorithm identifies the key, so a device that refuses one still serves the others. */
+async function testAnySignature(
+  binding: Binding,
+  version: KeyVersion,
+  object: TokenObject,
+  origin: string,
+): Promise<string | undefined> {
+  let refusal: AdapterError | undefined;
+  for (const algorithm of version.algorithms) {
+    try {
+      return await testSignature(binding, version, object, origin, algorithm as SignatureAlgorithm);
+    } catch (error) {
+      if (!(error instanceof AdapterError) || error.ckr === undefined) throw error;
+      refusal ??= error;
+    }
+  }
+  throw refusal;
+}
+
+async function testSignature(
+  { token, object: ref, permitted }: Binding,
+  version: KeyVersion,
+  object: TokenObject,
+  origin: string,
+  algorithm: SignatureAlgorithm,
+): Promise<string | undefined> {
+  const challenge = Buffer.concat([
+    RESERVED_PREFIX,
+    Buffer.from(`${origin}\0${version.id}\0`),
+    randomBytes(32),
+  ]);
+  const hash = FACTS[algorithm].hash;
+  const isWhole = hash === undefined || permitted?.[algorithm] === 'message';
+  const data = isWhole ? challenge : digestNow(hash, challenge, 'buffer');
+  const signature = await token.sign({ object: ref, algorithm, data }, ownContext());
+  return verifySignatureSync({
+    algorithm,
+    publicKey: object.publicKey,
+    content: 'message',
+    data: challenge,
+    signature,
+  })
+    ? undefined
+    : 'a signature of a fresh challenge does not verify with the public key of the catalog: it is another key';
+}
+
+async function testMac(
+  { token, object: ref }: Binding,
+  version: KeyVersion,
+  object: TokenObject,
+  algorithm: Algorithm,
+): Promise<string | undefined> {
+  const mac = await token.sign({ object: ref, algorithm, data: macChallenge(version) }, ownContext());
+  // Only the first algorithm has a reference value.
+  if (algorithm !== version.algorithms[0]) return undefined;
+  return sameBytes(mac, object.proof)
+    ? undefined
+    : 'the MAC does not match the one computed at creation: it is another key';
+}
+
+async function testCanary(
+  { token, object: ref }: Binding,
+  object: TokenObject,
+  context: OperationContext,
+): Promise<string | undefined> {
   const known = parseCanary(object.proof);
   if (known === undefined) return 'the catalog has no canary for it, or one that this version cannot read';
   const { canary } = known;
@@ -154,20 +255,7 @@ export async function selfTestKey(
     associatedData:
       canary.algorithm === 'A256GCM' ? associatedDataFor(canary.header, RESERVED_PREFIX) : new Uint8Array(),
   };
-  let opened: Uint8Array;
-  try {
-    opened = await token.decrypt(operation, context);
-  } catch (error) {
-    if (!isTransientTokenError(error)) throw error;
-    // Some modules return the same error for a bad ciphertext and for a device fault. The worker distinguishes them
-    // with a known-good ciphertext, which it does not have until the key has been used once.
-    try {
-      await useOnce(token, ref, version, object, encryptions, context);
-    } catch (again) {
-      throw again instanceof AdapterError ? again : error;
-    }
-    opened = await token.decrypt(operation, context);
-  }
+  const opened = await token.decrypt(operation, context);
   return sameBytes(sha256(opened), known.plaintextHash)
     ? undefined
     : 'the canary does not decrypt to its original plaintext';

@@ -9,6 +9,7 @@ import {
   type OperationContext,
   type SignOperation,
   type TokenAdapter,
+  withPerformed,
 } from '../../hsm-adapters/adapter.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import type { DigestedContent } from '../audit/entry/entry.ts';
@@ -19,6 +20,8 @@ import type { DigestedContent } from '../audit/entry/entry.ts';
  * - The use is rechecked before every send, in the same turn of the event loop.
  */
 export class GuardedToken {
+  /** Tests the attempt's key with the broker's own ciphertext. Call it only to decide on a quarantine. */
+  readonly decryptsCanary: () => Promise<boolean>;
   readonly #token: TokenAdapter;
   readonly #recheck: (hasUsedKey: boolean) => void;
   readonly #reserve: (contentSha256: () => Uint8Array) => Promise<void> | undefined;
@@ -39,7 +42,9 @@ export class GuardedToken {
     recheck: (hasUsedKey: boolean) => void,
     reserve: (contentSha256: () => Uint8Array) => Promise<void> | undefined,
     isForKey: boolean,
+    decryptsCanary: () => Promise<boolean>,
   ) {
+    this.decryptsCanary = decryptsCanary;
     this.#isForKey = isForKey;
     this.#token = token;
     this.#recheck = recheck;
@@ -107,7 +112,7 @@ export class GuardedToken {
       return await this.#token.random(bytes, context);
     } catch (error) {
       if (!this.#isForKey || this.#hasUsedKey || !(error instanceof AdapterError)) throw error;
-      throw new AdapterError(error.reason, error.message, { performed: 'no', ckr: error.ckr, cause: error });
+      throw withPerformed(error, 'no');
     }
   }
 

@@ -76,7 +76,9 @@ const guess = (passcode, fields = {}, options = {}) =>
     () => 'opened',
     ({ reason, metadata }) => `${reason} ${metadata.attempts_left ?? ''}`.trim(),
   );
-const tokenCalls = () => fixture.tokens.flatMap(({ calls }) => calls).length;
+/** Leaves out the broker's own decryptions of the canary. */
+const tokenCalls = () =>
+  fixture.tokens.flatMap(({ calls }) => calls).length - fixture.log.of('key-proof').length;
 const reload = (settings, rule = {}) => {
   fixture.policy = policyOf(text(settings, rule), 'sha256:next');
 };
@@ -154,8 +156,8 @@ it('counts a passcode guess against the guess limit even if the caller cancels i
 it('audits a passcode guess with an unknown outcome if the PKCS#11 module rejects its parameters, so that rate limits count it', async () => {
   for (const token of fixture.tokens)
     token.fault = () => ({ reason: 'REQUEST_INVALID', performed: 'no', ckr: 'CKR_MECHANISM_PARAM_INVALID' });
-  expect(await guess('wrong')).toBe('REQUEST_INVALID 2');
-  expect(fixture.log.entries).toMatchObject([{ performed: 'unknown' }]);
+  expect(await guess('wrong')).toBe('REQUEST_INVALID 1');
+  expect(fixture.log.uses).toMatchObject([{ performed: 'unknown' }]);
 });
 
 it('stores no passcode guess counter for a decryption that failed before it reached any HSM', async () => {
@@ -224,7 +226,7 @@ it('a broker that starts with an outdated state database recounts guesses from i
     mkdtempSync(`${tmpdir()}/lastmile-guesses-`),
   ];
   onTestFinished(() => aged.close().then(() => rmSync(stateDirectory, { recursive: true })));
-  const [entry] = fixture.log.entries;
+  const [entry] = fixture.log.uses;
   const audit = await aged.begin(entry);
   await (
     await openEnforcement({

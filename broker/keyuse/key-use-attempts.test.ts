@@ -53,17 +53,17 @@ const attemptsLogged = () =>
   );
 
 const AGAIN: Readonly<Record<AdapterReason, boolean>> = {
-  REQUEST_INVALID: false,
+  REQUEST_INVALID: true,
   CIPHERTEXT_REJECTED: false,
-  KEY_UNUSABLE: false,
+  KEY_UNUSABLE: true,
   KEY_MISSING_ON_TOKEN: true,
-  TOKEN_LOGIN_BLOCKED: false,
+  TOKEN_LOGIN_BLOCKED: true,
   SESSION_LOST: true,
   SESSION_LIMIT: true,
   QUEUE_FULL: true,
   TOKEN_UNREACHABLE: true,
-  OPERATION_UNSUPPORTED: false,
-  INVARIANT_BROKEN: false,
+  OPERATION_UNSUPPORTED: true,
+  INVARIANT_BROKEN: true,
   DEADLINE_EXCEEDED: false,
   CANCELLED: false,
 };
@@ -89,7 +89,7 @@ describe.each(Object.entries(AGAIN) as [AdapterReason, boolean][])(
           const failure = await failureOf(sign());
           expect(failure.performed).toBe(performed);
           expect(failure.message).not.toContain('CKR_');
-          expect(asked).toHaveLength(1);
+          expect(new Set(asked).size).toBe(1);
           expect(attemptsLogged()).toEqual([[failed]]);
           expect(fixture.log.uses[0]).toMatchObject({ reason: failure.reason, performed, decision: 'allow' });
         }

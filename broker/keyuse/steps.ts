@@ -28,12 +28,7 @@
  * See docs/concepts/request-lifecycle.md.
  */
 
-import {
-  AdapterError,
-  DeviceRefusal,
-  MessageTooLong,
-  type TokenAdapter,
-} from '../../hsm-adapters/adapter.ts';
+import { AdapterError, MessageTooLong, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import {
   type Decision,
@@ -57,6 +52,7 @@ import { actsFor, forArtefact, identityFacts } from '../identity/caller-facts.ts
 import type { CallerValidator } from '../identity/caller-validator.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { catalogEntryOf, type KeyCatalog } from '../keys/key-catalog.ts';
+import type { KeyOperation } from '../keys/key-self-test.ts';
 import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
 import type { Binding, TokenKeys } from '../keys/token-keys.ts';
 import { messageLimit, tokensAcceptingMessage } from '../keys/tokens/placement.ts';
@@ -588,6 +584,7 @@ export class KeyUseSteps {
     let { permitted, reservation, input: content } = work;
     const attempts: Attempt[] = [...work.attempts];
     const { trace } = permitted.call;
+    const operation = keyOperationOf(permitted);
     let previousToken: TokenAdapter | undefined;
     for (let tries = 1; ; tries++) {
       /** The slot on the token. It is released as soon as the token responds. */
@@ -602,11 +599,12 @@ export class KeyUseSteps {
           permitted.call,
           previousToken,
           this.#regions.within(permitted, reservation),
+          operation,
         );
         if (choice instanceof Promise) trace?.enter('queue');
         binding = choice instanceof Promise ? await choice : choice;
         started = performance.now();
-        guarded = this.#guardToken(binding.token, permitted, reservation);
+        guarded = this.#guardToken(binding, permitted, reservation);
         // The use may have become invalid in the queue. Check before the operation builds or counts anything.
         if (choice instanceof Promise) guarded.recheck();
         token = binding.token;
@@ -665,17 +663,11 @@ export class KeyUseSteps {
           throw await this.failed(work, withEarlierAttempts(failure, attempts));
         }
         attempts.push(describeAttempt(token, 'failed', started, error));
-        const isMissing = error instanceof AdapterError && error.reason === 'KEY_MISSING_ON_TOKEN';
-        if (isMissing && binding !== undefined && permitted.version !== undefined)
-          keys.revoke(binding, permitted.version.id, 'the object is gone');
-        if (
-          error instanceof DeviceRefusal &&
-          error.reason === 'KEY_UNUSABLE' &&
-          permitted.version !== undefined
-        )
-          keys.refused(binding!, permitted.version.id, error.message);
-        if (tries > 1 || !isRetryableAdapterError(error) || performance.now() >= permitted.call.deadline) {
-          const failure = toFailure(error);
+        const { deadline } = permitted.call;
+        const cause =
+          binding && operation ? await pool.marks.diagnose(binding, operation, error, deadline) : error;
+        if (tries > 1 || !isRetryableAdapterError(cause) || performance.now() >= deadline) {
+          const failure = toFailure(cause);
           if (failure.reason === 'INTERNAL')
             log('error', 'an operation failed', { key: permitted.key, error: String(error) });
           throw await this.failed(work, withEarlierAttempts(failure, attempts));
@@ -685,7 +677,8 @@ export class KeyUseSteps {
     }
   }
 
-  #guardToken(token: TokenAdapter, permitted: Permitted, reservation: UseReservation): GuardedToken {
+  #guardToken(binding: Binding, permitted: Permitted, reservation: UseReservation): GuardedToken {
+    const { token } = binding;
     return new GuardedToken(
       token,
       (hasUsedKey) => {
@@ -706,7 +699,16 @@ export class KeyUseSteps {
       },
       (contentSha256) => reservation.reserve(contentSha256, token.info?.serial ?? ''),
       permitted.version !== undefined,
+      () => this.#decryptsCanary(binding, permitted),
     );
+  }
+
+  async #decryptsCanary(binding: Binding, permitted: Permitted): Promise<boolean> {
+    const operation = keyOperationOf(permitted);
+    if (operation === undefined) return false;
+    const { marks } = this.#options.pool;
+    const outcome = await marks.testNow(binding, { ...operation, call: 'decrypt' }, permitted.call.deadline);
+    return outcome === 'passed';
   }
 
   /** Resolves to the leaf index once the entry is durable. Return no result before then. @throws Failure */
@@ -885,6 +887,16 @@ function rulesOf({ decision }: Permitted, { allowance }: UseReservation): string
   return (
     allowances?.flatMap(({ rule, rules }) => (rules ? [rules.actor, rules.subject] : rule)) ?? [decision.rule]
   );
+}
+
+/** Returns what a use asks of a token. Undefined for random bytes. */
+function keyOperationOf(permitted: Permitted | KeyPermitted): KeyOperation | undefined {
+  if (!('jose' in permitted)) return undefined;
+  const { version, jose: algorithm } = permitted;
+  if (version.purpose !== 'encrypt') return { version, call: version.purpose, algorithm };
+  // The broker encrypts with an RSA public key itself, and the token only decrypts the result.
+  const onlyDecrypts = isDecrypting(permitted) || algorithm === 'RSA-OAEP-256';
+  return { version, call: onlyDecrypts ? 'decrypt' : 'encrypt', algorithm };
 }
 
 function keyFrozen(): Failure {

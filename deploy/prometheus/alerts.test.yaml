@@ -245,6 +245,19 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileTokenSealed",alertstate="firing"})'
         eval_time: 2m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileTokenMarked
+    interval: 1m
+    input_series:
+      - series: 'lastmile_token_marks{token="a",operation="encrypt A256GCM",job="lastmile",instance="bad"}'
+        values: "3x60"
+      - series: 'lastmile_token_marks{token="a",operation="encrypt A256GCM",job="lastmile",instance="near"}'
+        values: "1x1 0x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileTokenMarked",alertstate="firing"})'
+        eval_time: 1m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileTokenMarked",alertstate="firing"})'
+        eval_time: 2m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: LastmileKeysUnusable
     interval: 1m
     input_series:

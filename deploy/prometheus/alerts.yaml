@@ -127,6 +127,13 @@ groups:
         annotations:
           summary: "Token {{ $labels.token }} is sealed and needs its custodians"
           runbook: docs/guides/pin-custody.md
+      - alert: LastmileTokenMarked
+        expr: lastmile_token_marks > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "Token {{ $labels.token }} fails to {{ $labels.operation }} with {{ $value }} key versions"
+          runbook: docs/runbooks/alerts.md#lastmiletokenmarked
       - alert: LastmileKeysUnusable
         expr: lastmile_keys_unusable > 0
         for: 2m

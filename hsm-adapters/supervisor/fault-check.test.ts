@@ -7,6 +7,7 @@ import {
   serve,
   sign,
 } from '../../test/fakes/token-supervisor-fixture.ts';
+import { DeviceRefusal } from '../adapter.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 const SELF_TEST = Buffer.from('self-test');
@@ -87,6 +88,14 @@ describe.each(CODES)('a PKCS#11 call that fails with %s', (ckr, reason) => {
     }
     expect(health()).toEqual(['ready', []]);
   });
+});
+
+it('blames a key for CKR_FUNCTION_REJECTED only if its self-test is rejected too', async () => {
+  code = { ckr: 'CKR_FUNCTION_REJECTED', reason: 'KEY_UNUSABLE' };
+  await passSelfTest();
+  expect(await request('passes')).not.toBeInstanceOf(DeviceRefusal);
+  expect(await request('fails')).toBeInstanceOf(DeviceRefusal);
+  expect(health()).toEqual(['ready', []]);
 });
 
 it('marks a token degraded if a request fails and all keys fail their self-tests, and kills its worker the third time', async () => {

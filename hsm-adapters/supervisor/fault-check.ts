@@ -20,7 +20,7 @@ type Outcome = 'passed' | 'failed' | 'unknown';
 const WAIT_MS = 1000;
 const OTHER_KEYS = 4;
 const FAULTS_TO_RESTART = 3;
-/** The reasons of codes that name their cause, and so need no check. */
+/** The reasons of codes that never replace a worker. The broker tests the operation that returned them. */
 const SPECIFIC: ReadonlySet<AdapterReason> = new Set([
   'REQUEST_INVALID',
   'KEY_UNUSABLE',
@@ -140,21 +140,31 @@ export class FaultCheck implements Operations {
     deadline: number,
     refusal: DeviceRefusal['reason'],
   ): Promise<never> {
-    // A permission can be granted again, so a key whose self-test lacks one must be tested again.
-    if (
-      error instanceof AdapterError &&
-      error.reason === 'KEY_UNUSABLE' &&
-      error.ckr === 'CKR_FUNCTION_REJECTED'
-    )
-      throw new DeviceRefusal('KEY_UNUSABLE', error);
-    if (!(error instanceof AdapterError) || error.ckr === undefined || SPECIFIC.has(error.reason))
-      throw error;
+    if (!(error instanceof AdapterError) || error.ckr === undefined) throw error;
+    // A device may reject one message or one mechanism, so only the key's own input shows that it refuses the key.
+    const isRejected = error.reason === 'KEY_UNUSABLE' && error.ckr === 'CKR_FUNCTION_REJECTED';
+    if (isRejected) throw await this.#byDeadline(this.#diagnoseRejection(error, object), error, deadline);
+    if (SPECIFIC.has(error.reason)) throw error;
     // Only a decryption can reject a ciphertext.
     if (error.reason === 'CIPHERTEXT_REJECTED' && refusal === 'CIPHERTEXT_REJECTED') throw error;
+    throw await this.#byDeadline(this.#diagnose(error, object, refusal), error, deadline);
+  }
+
+  #byDeadline(
+    diagnosis: Promise<AdapterError>,
+    error: AdapterError,
+    deadline: number,
+  ): Promise<AdapterError> {
     const late = Promise.withResolvers<AdapterError>();
     const waitMs = Math.max(0, Math.min(WAIT_MS, deadline - this.#timers.now()));
     const cancel = this.#timers.after(waitMs, () => late.resolve(new DeviceRefusal('SESSION_LIMIT', error)));
-    throw await Promise.race([this.#diagnose(error, object, refusal).finally(cancel), late.promise]);
+    return Promise.race([diagnosis.finally(cancel), late.promise]);
+  }
+
+  /** A missing permission never counts against the token, and can be granted again. */
+  async #diagnoseRejection(error: AdapterError, object: ObjectRef | undefined): Promise<AdapterError> {
+    if (object === undefined || !this.#knownGood.has(object)) return new DeviceRefusal('KEY_UNUSABLE', error);
+    return (await this.#replay(object)) === 'failed' ? new DeviceRefusal('KEY_UNUSABLE', error) : error;
   }
 
   async #diagnose(
@@ -180,7 +190,11 @@ export class FaultCheck implements Operations {
 
   /** Prefers keys to the probe, which may work without a login. */
   async #checkToken(object: ObjectRef | undefined, own: 'failed' | undefined): Promise<Outcome> {
-    const others = [...this.#knownGood.keys()].filter((other) => other !== object).slice(0, OTHER_KEYS);
+    const others: ObjectRef[] = [];
+    for (const other of this.#knownGood.keys()) {
+      if (other !== object) others.push(other);
+      if (others.length === OTHER_KEYS) break;
+    }
     if (others.length === 0) return own ?? this.#try((context) => this.#operations.probe(context));
     for (const other of others) {
       const outcome = await this.#replay(other);

@@ -118,7 +118,7 @@ export class FaultyCryptoki {
   /** Fails the next `times` calls with `code`, either before or after the real module runs them. */
   fail(call: Call, code: string, times: number = 1, when: 'before' | 'after' = 'before'): void {
     this.#set(call, 'times', 0);
-    this.#set(call, 'code', ckr(code));
+    this.#set(call, 'code', code.startsWith('0x') ? Number(code) : ckr(code));
     this.#set(call, 'after', when === 'after' ? 1 : 0);
     this.#set(call, 'times', times);
   }

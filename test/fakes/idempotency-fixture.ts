@@ -13,6 +13,7 @@ import type { EncryptionCounter } from '../../broker/keys/gcm-limits.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog } from '../../broker/keys/key-catalog.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
+import { TokenMarks } from '../../broker/keys/tokens/token-marks.ts';
 import { TokenPool } from '../../broker/keys/tokens/token-pool.ts';
 import { type Enforcement, openEnforcement } from '../../broker/keyuse/enforcement/open-enforcement.ts';
 import { Call } from '../../broker/keyuse/idempotency/call.ts';
@@ -138,7 +139,18 @@ export class RepeatFixture {
       log,
       onChange: () => pool?.pump(),
     });
-    pool = new TokenPool(this.#keys, this.freezes);
+    pool = new TokenPool(
+      this.#keys,
+      this.freezes,
+      new TokenMarks({
+        keys: this.#keys,
+        catalog: this.catalog,
+        encryptions: this.#encryptions,
+        audit: this.log,
+        origin: this.log.origin,
+        log,
+      }),
+    );
     this.#pool = pool;
     this.administration = new KeyAdministration(this.catalog, this.#keys, this.#encryptions, 'lastmile/log');
   }

@@ -11,6 +11,7 @@ import type { KeyCatalog, KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
 import { Regions } from '../../broker/keys/regions/regions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
+import { TokenMarks } from '../../broker/keys/tokens/token-marks.ts';
 import { TokenPool } from '../../broker/keys/tokens/token-pool.ts';
 import { Certificates } from '../../broker/keyuse/certificates/certificates.ts';
 import { Enforcer, type EnforcerOptions } from '../../broker/keyuse/enforcement/enforcer.ts';
@@ -147,7 +148,18 @@ export class KeyUseFixture {
       onChange: () => pool?.pump(),
     });
     this.keys.regions = new Regions(undefined, (key) => this.policy.residencyOf(key));
-    pool = new TokenPool(this.keys, this.freezes);
+    pool = new TokenPool(
+      this.keys,
+      this.freezes,
+      new TokenMarks({
+        keys: this.keys,
+        catalog: this.catalog,
+        encryptions: this.encryptions,
+        audit: this.log,
+        origin: this.log.origin,
+        log,
+      }),
+    );
     this.pool = pool;
     this.administration = new KeyAdministration(this.catalog, this.keys, this.encryptions, 'lastmile/log');
     this.verifier = inlineVerifier();
@@ -241,6 +253,7 @@ export class KeyUseFixture {
     this.keyUse.close();
     await this.certificates.close();
     await this.keys.settled();
+    await this.pool.marks.close();
     await this.verifier.close();
     this.store.close();
     const misuse = this.tokens.flatMap((token) => token.misuse.map((what) => `${token.name}: ${what}`));

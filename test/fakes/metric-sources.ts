@@ -19,6 +19,7 @@ export const sources: MetricSources = {
       sessions: 8,
       serviceSeconds: 0.0005,
       errors: new Map([['CKR_DEVICE_ERROR', 4]]),
+      marks: [['encrypt A256GCM', 2]],
       restarts: 1,
     },
   ],

@@ -78,6 +78,7 @@ export function operatorServicesOf(
       return named(name).inFlight;
     },
     undrainToken: async (name) => named(name).undrain(),
+    marks: fixture.pool.marks,
     tokenLoad: (token) => fixture.pool.load(token),
     workers: () => {
       throw new Error('not asked here');

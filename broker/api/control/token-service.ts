@@ -6,6 +6,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { type LossSources, testOtherReplicas, tokenLossImpact } from '../../keys/tokens/token-loss-impact.ts';
+import { describeMark, type TokenMarks } from '../../keys/tokens/token-marks.ts';
 import type { TokenLoad } from '../../keys/tokens/token-pool.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { AcceptTokenRequest__Output } from '../../proto/gen/lastmile/v1/AcceptTokenRequest.ts';
@@ -25,6 +26,7 @@ export interface TokenServices {
   /** Resolves to the in-flight count once durable. `check` throws to refuse, and no other drain intervenes. */
   readonly drainToken: (name: string, check: () => void) => Promise<number>;
   readonly undrainToken: (name: string) => Promise<void>;
+  readonly marks: TokenMarks;
   readonly tokenLoad: (token: TokenKeys['tokens'][number]) => TokenLoad;
 }
 
@@ -146,6 +148,7 @@ export function describeTokens(
       untestedKeys: keys.untested(token).length,
       passedSelfTests: keys.passedTests(token),
       unusableKeys: [...report.unusable].map(([key, why]) => `${key}: ${why}`),
+      marks: load.marks.map(describeMark),
       restarts: token.restarts ?? 0,
       workerPid: token.worker?.pid ?? 0,
       serviceMicros: Math.round(load.serviceMs * 1000),

@@ -21,6 +21,7 @@ const TOKEN = {
   sessionsLimit: 8,
   sessionsInUse: 1,
   keys: ['payments/jwt'],
+  marks: [],
   unusableKeys: ['payments/data#1: missing'],
 };
 

@@ -48,6 +48,7 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
   waiting.delete('');
   return [
     `token ${token} (${found}) is ${state === 'draining' ? 'still drained' : state}; key versions that passed the self-test: ${proven}`,
+    ...line(`${token} fails to`, outcome.marks, 'other tokens take these over if they can'),
     ...line('bound again', outcome.bound),
     ...outcome.refused,
     ...line('rotated', outcome.replaced),

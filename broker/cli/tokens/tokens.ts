@@ -219,6 +219,7 @@ export function tokenTable(tokens: readonly TokenStatus__Output[]): string {
     ...(t.advice === '' ? [] : [`${t.name}: ${t.advice}`]),
     ...(t.untestedKeys === 0 ? [] : [`${t.name}: ${selfTestProgress(t)}`]),
     ...t.unusableKeys.map((key) => `${t.name}: cannot use ${key}`),
+    ...t.marks.map((mark) => `${t.name}: fails to ${mark}`),
   ]);
   return text + notes.map((note) => `${printable(note)}\n`).join('');
 }
@@ -308,5 +309,6 @@ function tokenDetails(t: TokenStatus__Output): string {
     ['self-tests', t.untestedKeys === 0 ? '' : selfTestProgress(t)],
     ['keys', t.keys.join(', ')],
     ['unusable keys', t.unusableKeys.join(', ')],
+    ['fails to', t.marks.join(', ')],
   ]);
 }

@@ -6,17 +6,17 @@ import { Failure } from './failure.ts';
 
 // Duplicated on purpose, because the reasons returned to callers are a public contract.
 const TOLD: Readonly<Record<AdapterReason, readonly [Reason, again: boolean]>> = {
-  REQUEST_INVALID: ['REQUEST_INVALID', false],
+  REQUEST_INVALID: ['REQUEST_INVALID', true],
   CIPHERTEXT_REJECTED: ['CIPHERTEXT_REJECTED', false],
-  KEY_UNUSABLE: ['KEY_UNUSABLE', false],
+  KEY_UNUSABLE: ['KEY_UNUSABLE', true],
   KEY_MISSING_ON_TOKEN: ['KEY_UNUSABLE', true],
-  TOKEN_LOGIN_BLOCKED: ['TOKEN_LOGIN_BLOCKED', false],
+  TOKEN_LOGIN_BLOCKED: ['TOKEN_LOGIN_BLOCKED', true],
   SESSION_LOST: ['TOKEN_UNREACHABLE', true],
   SESSION_LIMIT: ['BUSY', true],
   QUEUE_FULL: ['BUSY', true],
   TOKEN_UNREACHABLE: ['TOKEN_UNREACHABLE', true],
-  OPERATION_UNSUPPORTED: ['OPERATION_UNSUPPORTED', false],
-  INVARIANT_BROKEN: ['INTERNAL', false],
+  OPERATION_UNSUPPORTED: ['OPERATION_UNSUPPORTED', true],
+  INVARIANT_BROKEN: ['INTERNAL', true],
   DEADLINE_EXCEEDED: ['DEADLINE_EXCEEDED', false],
   CANCELLED: ['CANCELLED', false],
 };

@@ -66,16 +66,24 @@ export function toFailure(error: unknown): Failure {
 /** Returns true if the same request may succeed on another session or token. */
 export function isRetryableAdapterError(error: unknown): boolean {
   if (!(error instanceof AdapterError)) return false;
+  if (error instanceof DeviceRefusal) return true;
+  if (error instanceof MessageTooLong) return false;
   switch (error.reason) {
-    case 'TOKEN_UNREACHABLE':
-    case 'SESSION_LOST':
-    case 'SESSION_LIMIT':
-    case 'QUEUE_FULL':
-    case 'KEY_MISSING_ON_TOKEN':
-      return true;
+    case 'CIPHERTEXT_REJECTED':
+    case 'DEADLINE_EXCEEDED':
+    case 'CANCELLED':
+      return false;
+    case 'REQUEST_INVALID':
+      // Without a return code the worker refused the input, as every worker would.
+      return error.ckr !== undefined;
     default:
-      return error instanceof DeviceRefusal;
+      return true;
   }
+}
+
+/** Includes the return code, so it is for operators only. */
+export function deviceErrorText({ ckr, message }: AdapterError): string {
+  return ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`;
 }
 
 /**
@@ -86,8 +94,8 @@ export function toOperatorFailure(error: unknown, writing?: TokenAdapter): Failu
   if (error instanceof Failure) return error;
   const failure = toFailure(error);
   if (!(error instanceof AdapterError)) return failure;
-  const { ckr, message, performed } = error;
-  const detail = ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`;
+  const { ckr, performed } = error;
+  const detail = deviceErrorText(error);
   const isStorageSuspect =
     (error.reason === 'TOKEN_UNREACHABLE' && ckr !== undefined) || error.reason === 'KEY_UNUSABLE';
   return new Failure(

@@ -95,6 +95,7 @@ interface TokenMetrics {
   readonly serviceSeconds: number;
   /** By CKR name, or by reason. */
   readonly errors: Iterable<readonly [error: string, count: number]>;
+  readonly marks: readonly (readonly [operation: string, versions: number])[];
   readonly restarts: number;
 }
 
@@ -211,6 +212,14 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     'lastmile.token.service.seconds',
     'Recent time per operation on one session of a token',
     ofTokens((t) => t.serviceSeconds),
+  );
+  gauge(
+    'lastmile.token.marks',
+    "Key versions with which a token fails an operation on the broker's own input",
+    () =>
+      [...sources.tokens()].flatMap(({ name, marks }) =>
+        marks.map(([operation, value]) => ({ value, attributes: { token: name, operation } })),
+      ),
   );
   gauge('lastmile.log.entries', 'Durable entries in the audit log', () => [{ value: sources.log().entries }]);
   gauge('lastmile.log.subjects', 'Distinct subjects in the audit log', () => [

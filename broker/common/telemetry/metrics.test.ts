@@ -52,6 +52,7 @@ describe('Metrics', () => {
       'lastmile_token_operations{token="a"}': 2,
       'lastmile_token_sessions{token="a"}': 8,
       'lastmile_token_service_seconds{token="a"}': 0.0005,
+      'lastmile_token_marks{token="a",operation="encrypt A256GCM"}': 2,
       lastmile_log_entries: 40,
       lastmile_log_signed: 38,
       lastmile_log_subjects: 3,

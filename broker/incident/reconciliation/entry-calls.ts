@@ -24,11 +24,16 @@ export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls
   }
 }
 
-/** Reports the one call of a `key-proof` (self-test) entry. */
+/** Reports the calls of a `key-proof` (self-test) entry: one, or two if it encrypted and decrypted. */
 export function callsOfSelfTest(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls): void {
   const { kind, key, version, detail } = entry;
   if (kind === 'key-proof' && key !== undefined && version !== undefined)
-    reportCalls(catalog.find(key, version), String(detail?.['token']), 1, onCalls);
+    reportCalls(
+      catalog.find(key, version),
+      String(detail?.['token']),
+      detail?.['tested'] === 'encrypt' ? 2 : 1,
+      onCalls,
+    );
 }
 
 function reportCalls(version: KeyVersion | undefined, serial: string, calls: number, onCalls: OnCalls): void {

@@ -12,6 +12,7 @@ import { isDestroyedOrDestroying } from '../key-state.ts';
 import { isLost, tokensMissingVersion, tokensOfVersion } from '../replicas.ts';
 import type { Rotation } from '../rotation/rotation-state.ts';
 import type { TokenKeys } from '../token-keys.ts';
+import { describeMark, type TokenMarks } from './token-marks.ts';
 
 interface Sources {
   readonly catalog: KeyCatalog;
@@ -66,11 +67,11 @@ export function preparedVersion(catalog: KeyCatalog, key: string): KeyVersion | 
 
 /** Builds the GetReadmissionResponse of admin.proto. */
 export function describeReadmission(
-  sources: Sources,
+  sources: Sources & { readonly marks: TokenMarks },
   token: TokenAdapter,
   rotations: readonly Rotation[],
 ): object {
-  const { catalog, keys } = sources;
+  const { catalog, keys, marks } = sources;
   const rotationOf = new Map(rotations.map((rotation) => [rotation.key, rotation]));
   const versions = catalog
     .all()
@@ -86,7 +87,8 @@ export function describeReadmission(
     known: known === undefined ? '' : deviceText(known),
     found: token.info === undefined ? '' : deviceText(token.info),
     needsAcceptance: token.unrecognisedSerial !== undefined,
-    proving: keys.isProving(token),
+    proving: keys.isProving(token) || marks.isReadmitting(token),
+    marks: marks.of(token).map(describeMark),
     proven: proven.size,
     missing: versions
       .filter(({ id }) => !proven.has(id))

@@ -19,6 +19,7 @@ beforeEach(async () => {
     (key) => (key === own.name ? { id: 'shop', limits } : undefined),
     fixture.keys,
     fixture.freezes,
+    fixture.pool.marks,
   );
   vi.useFakeTimers({ toFake: ['performance', 'setInterval', 'clearInterval'] });
 });

@@ -266,7 +266,7 @@ describe('pool invariants under random events', () => {
     ];
     await fc.assert(
       fc.asyncProperty(fc.array(step, { maxLength: 80 }), async (steps) => {
-        const model = new TokenPool(fixture.keys, fixture.freezes);
+        const model = new TokenPool(fixture.keys, fixture.freezes, fixture.pool.marks);
         const held: Binding[] = [];
         const calls: Call[] = [];
         let asked = 0;

@@ -6,10 +6,12 @@ import { brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import { FairQueue } from '../../common/fair-queue.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeyVersion } from '../key-catalog.ts';
+import type { KeyOperation } from '../key-self-test.ts';
 import type { Binding, DueTest, TokenKeys } from '../token-keys.ts';
 import { noUsableTokenFailure, placementOf } from './placement.ts';
 import { SelfTestWaits } from './self-test-waits.ts';
 import { type Circuit, type InFlightOperation, TokenHealth, verdictOf } from './token-health.ts';
+import type { Mark, TokenMarks } from './token-marks.ts';
 
 interface TokenRequest {
   readonly subject: string;
@@ -17,6 +19,7 @@ interface TokenRequest {
   readonly context: OperationContext;
   readonly except: TokenAdapter | undefined;
   readonly only: ReadonlySet<string> | undefined;
+  readonly operation: KeyOperation | undefined;
 }
 
 interface Waiting {
@@ -48,6 +51,7 @@ export interface TokenLoad {
   readonly circuit: Circuit;
   /** Error counts since the broker started, by CKR name or else by reason. */
   readonly errors: ReadonlyMap<string, number>;
+  readonly marks: readonly Mark[];
 }
 
 const MAX_WAITING_PER_WORKLOAD = 2048;
@@ -74,6 +78,7 @@ const UNKNOWN_SERVICE_MS = 0.2;
  * expired or cancelled operation never reaches a token.
  */
 export class TokenPool {
+  readonly marks: TokenMarks;
   readonly #keys: TokenKeys;
   readonly #freezes: Freezes;
   readonly #weightOf: (subject: string) => number;
@@ -89,7 +94,13 @@ export class TokenPool {
   #turn = 0;
   #isClosed = false;
 
-  constructor(keys: TokenKeys, freezes: Freezes, weightOf: (subject: string) => number = () => 1) {
+  constructor(
+    keys: TokenKeys,
+    freezes: Freezes,
+    marks: TokenMarks,
+    weightOf: (subject: string) => number = () => 1,
+  ) {
+    this.marks = marks;
     this.#keys = keys;
     this.#freezes = freezes;
     this.#weightOf = weightOf;
@@ -116,12 +127,14 @@ export class TokenPool {
       serviceMs: health.serviceMs(now, this.#inFlight(token) > 0),
       circuit: health.circuit(now),
       errors: health.errors,
+      marks: this.marks.of(token),
     };
   }
 
   /**
    * Reserves a slot until `release`, preferring this region. Without `version`, any token will do and `object` is
-   * meaningless. Avoids `except` if it can; `only` lists the allowed serials. Tests an untested version first.
+   * meaningless. Avoids tokens with a mark on `operation`, and then `except`, if it can; `only` lists the allowed
+   * serials. Tests an untested version first.
    * @throws Failure if no token can serve the key before the deadline
    */
   choose(
@@ -130,8 +143,9 @@ export class TokenPool {
     context: OperationContext,
     except?: TokenAdapter,
     only?: ReadonlySet<string>,
+    operation?: KeyOperation,
   ): Binding | Promise<Binding> {
-    return this.#choose({ subject, version, context, except, only });
+    return this.#choose({ subject, version, context, except, only, operation });
   }
 
   #choose(request: TokenRequest): Binding | Promise<Binding> {
@@ -342,9 +356,17 @@ export class TokenPool {
     return Promise.race(tests.map(({ ended }) => ended));
   }
 
-  #preferred<T extends OnToken>(all: readonly T[], { except }: TokenRequest): readonly T[] {
+  #preferred<T extends OnToken>(eligible: readonly T[], { except, operation }: TokenRequest): readonly T[] {
+    const all = this.#unmarked(eligible, operation);
     const others = except !== undefined && all.length > 1 ? all.filter(({ token }) => token !== except) : all;
     return this.#keys.regions.nearest(others);
+  }
+
+  /** A marked token is the last resort, because it may have recovered since its last test. */
+  #unmarked<T extends OnToken>(all: readonly T[], operation: KeyOperation | undefined): readonly T[] {
+    if (operation === undefined) return all;
+    const unmarked = all.filter(({ token }) => !this.marks.has(token, operation));
+    return unmarked.length === 0 ? all : unmarked;
   }
 
   #anyToken(): readonly Binding[] {

@@ -104,7 +104,8 @@ describe('encryption and decryption', () => {
     const bad = Buffer.from(ciphertext);
     bad[bad.length - 1]! ^= 1;
     await failureOf(decrypt(bad));
-    expect(count('decrypt')).toBe(1);
+    // The same token also decrypts the canary.
+    expect(fixture.tokens.map((token) => token.count('decrypt')).sort()).toEqual([0, 2]);
     expect(fixture.log.uses).toMatchObject([
       { reason: 'CIPHERTEXT_REJECTED', attempts: [{ outcome: 'failed', ckr: 'CKR_ENCRYPTED_DATA_INVALID' }] },
     ]);

@@ -6,6 +6,7 @@ import {
   type DecryptOperation,
   DeviceRefusal,
   type OperationContext,
+  withPerformed,
 } from '../../../hsm-adapters/adapter.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
@@ -91,6 +92,12 @@ interface PermittedCiphertext {
   readonly record: Uint8Array;
   /** As the token receives it. */
   readonly associatedData: Uint8Array;
+}
+
+interface RoundTrip {
+  readonly isEmpty: boolean;
+  readonly operation: DecryptOperation;
+  readonly context: OperationContext;
 }
 
 interface Encrypted {
@@ -421,7 +428,15 @@ export class Encryption {
       return { plaintext, ciphertext, finding: `an IV of ${version.id} is zero or was used before` };
     }
     const opened = await decryptAsCheck(token, {
-      operation: { object, algorithm: 'A256GCM', iv, sealed, associatedData: bound, notSession: session },
+      isEmpty: plaintext.length === 0,
+      operation: {
+        object,
+        algorithm: 'A256GCM',
+        iv,
+        sealed,
+        associatedData: bound,
+        notSession: session,
+      },
       context,
     });
     return { plaintext, ciphertext, finding: roundTripFinding(opened, plaintext, version) };
@@ -439,7 +454,14 @@ export class Encryption {
     const { publicKey } = version.objects.find((candidate) => candidate.tokenSerial === token.serial)!;
     const sealed = encryptForPublicKey(publicKey, plaintext);
     const opened = await decryptAsCheck(token, {
-      operation: { object, algorithm: 'RSA-OAEP-256', iv: EMPTY, sealed, associatedData: EMPTY },
+      isEmpty: plaintext.length === 0,
+      operation: {
+        object,
+        algorithm: 'RSA-OAEP-256',
+        iv: EMPTY,
+        sealed,
+        associatedData: EMPTY,
+      },
       context,
     });
     const ciphertext = joinCiphertext(header, EMPTY, sealed);
@@ -488,9 +510,7 @@ function isBeforeModule(error: unknown): boolean {
 /** A charged guess must also count against the rule's rate limit, and in the audit log. */
 function asPossiblyPerformed(error: unknown): unknown {
   if (!(error instanceof AdapterError) || error.performed !== 'no') return error;
-  return error instanceof DeviceRefusal
-    ? new DeviceRefusal(error.reason, error, 'unknown')
-    : new AdapterError(error.reason, error.message, { performed: 'unknown', ckr: error.ckr, cause: error });
+  return withPerformed(error, 'unknown');
 }
 
 const findingOf = ({ finding }: Encrypted): string | undefined => finding;
@@ -512,31 +532,26 @@ function assertEncryptable(permitted: KeyPermitted, bytes: number, associatedDat
 }
 
 /**
- * Decrypts a ciphertext that was just produced. Returns undefined if the token rejects it, which is a fault of the
- * token or the path to it and never of the caller. Other errors become `performed: unknown`, because the key has
- * already been used.
+ * Decrypts a ciphertext that was just produced. Returns undefined if the token rejects it but still decrypts the
+ * canary, which shows that the ciphertext is wrong. Errors become `performed: unknown`, because the key was used.
  */
 async function decryptAsCheck(
   token: GuardedToken,
-  { operation, context }: { operation: DecryptOperation; context: OperationContext },
+  { isEmpty, operation, context }: RoundTrip,
 ): Promise<Uint8Array | undefined> {
   try {
     return await token.decrypt(operation, context);
   } catch (error) {
     if (!(error instanceof AdapterError)) throw error;
+    const isRejected = error.reason === 'CIPHERTEXT_REJECTED' || error.reason === 'REQUEST_INVALID';
+    if (!isRejected) throw withPerformed(error, 'unknown');
     // A refusal, such as a quota, does not show that the ciphertext is wrong.
-    if (error instanceof DeviceRefusal)
-      throw new DeviceRefusal(
-        error.reason === 'KEY_UNUSABLE' ? error.reason : 'SESSION_LIMIT',
-        error,
-        'unknown',
-      );
-    if (error.reason === 'CIPHERTEXT_REJECTED' || error.reason === 'REQUEST_INVALID') return undefined;
-    throw new AdapterError(error.reason, error.message, {
-      performed: 'unknown',
-      ckr: error.ckr,
-      cause: error,
-    });
+    if (error instanceof DeviceRefusal) throw new DeviceRefusal('SESSION_LIMIT', error, 'unknown');
+    // The caller chooses the length, and must not be able to quarantine a token that cannot decrypt that length.
+    if (isEmpty || error.ckr?.endsWith('_LEN_RANGE') === true)
+      throw new DeviceRefusal('REQUEST_INVALID', error, 'unknown');
+    if (await token.decryptsCanary()) return undefined;
+    throw new DeviceRefusal('SESSION_LIMIT', error, 'unknown');
   }
 }
 
@@ -545,11 +560,6 @@ function roundTripFinding(
   plaintext: Uint8Array,
   version: KeyVersion,
 ): string | undefined {
-  // Some tokens cannot decrypt to nothing. That is no fault, and a caller must not be able to quarantine them.
-  if (opened === undefined && plaintext.length === 0)
-    throw new Failure('REQUEST_INVALID', 'the token does not support an empty plaintext', {
-      performed: 'yes',
-    });
   return opened !== undefined && sameBytes(opened, plaintext)
     ? undefined
     : `a ciphertext of ${version.id} does not decrypt to its plaintext`;

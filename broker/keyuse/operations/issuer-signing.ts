@@ -133,6 +133,7 @@ export class IssuerSigning {
   ): Promise<Uint8Array> {
     const { pool, freezes, keys } = this.#options;
     const { version, jose, publicKey, message } = request;
+    const operation = { version, call: 'sign', algorithm: jose } as const;
     const holders = version.objects.filter((object) => sameBytes(object.publicKey, publicKey));
     let only: ReadonlySet<string> = new Set(holders.map(({ tokenSerial }) => tokenSerial));
     const assertAllowed = (): void => {
@@ -148,6 +149,7 @@ export class IssuerSigning {
         context,
         except,
         this.#regionFilter.withinResidency(version, only),
+        operation,
       );
       const { token, object, permitted } = binding;
       except = token;
@@ -171,6 +173,7 @@ export class IssuerSigning {
           continue;
         }
         attempts.push(describeAttempt(token, 'failed', started, error));
+        await pool.marks.diagnose(binding, operation, error, context.deadline);
         if (attempts.length < 2 && isRetryableAdapterError(error)) continue;
         throw error;
       }

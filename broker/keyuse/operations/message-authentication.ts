@@ -1,7 +1,7 @@
 /** Computes and verifies MACs on a token. */
 
 import { hash as digestNow } from 'node:crypto';
-import { AdapterError } from '../../../hsm-adapters/adapter.ts';
+import { AdapterError, withPerformed } from '../../../hsm-adapters/adapter.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
@@ -108,9 +108,5 @@ async function computeTwice(compute: () => Promise<Uint8Array>): Promise<[Uint8A
     reasons.length === 2 &&
     reasons.every((reason) => reason instanceof AdapterError && reason.performed === 'no');
   if (ranNowhere || !(error instanceof AdapterError)) throw error;
-  throw new AdapterError(error.reason, error.message, {
-    performed: 'unknown',
-    ckr: error.ckr,
-    cause: error,
-  });
+  throw withPerformed(error, 'unknown');
 }

@@ -137,9 +137,11 @@ export async function openCore(
   opened.use(new DormantRules(deciding));
   const retryOnTokens = (): void => {
     onTokens.keys.retrySelfTests();
+    void onTokens.pool.marks.tick();
     void onTokens.administration.removeLeftovers();
     void firstLogKey.ensure();
   };
+  opened.defer(() => onTokens.pool.marks.close());
   opened.adopt(setInterval(retryOnTokens, SELF_TEST_RETRY_MS).unref(), clearInterval);
   const publishing = openPublishing(opened, {
     ...deciding,
@@ -221,6 +223,7 @@ async function openTokens(storage: Storage, policy: BrokerComponents['policy']) 
     catalog,
     signedLog,
     freezes,
+    log,
     weight: (workload) => policy.current.weight(workload),
     tenantOf: (key) => policy.current.ownership.tenantOfKey(key),
     residencyOf: (key) => policy.current.residencyOf(key),

@@ -13,6 +13,7 @@ import { Regions } from '../../keys/regions/regions.ts';
 import { TokenKeys } from '../../keys/token-keys.ts';
 import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
 import { TenantPool, type TenantShare } from '../../keys/tokens/tenant-pool.ts';
+import { TokenMarks } from '../../keys/tokens/token-marks.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import { UnfinishedObjects } from '../../keys/unfinished-objects.ts';
 import type { Freezes } from '../../state/freezes.ts';
@@ -72,13 +73,14 @@ export function keysOnTokens(options: {
   readonly catalog: KeyCatalog;
   readonly signedLog: SignedLog;
   readonly freezes: Freezes;
+  readonly log: Log;
   readonly weight: (workload: string) => number;
   readonly tenantOf: (key: string) => TenantShare | undefined;
   readonly residencyOf: Regions['residencyOf'];
   readonly certificateProfiles: () => readonly CertificateProfile[];
 }): KeysOnTokens {
   const { config, proven, catalog, signedLog, freezes, weight, certificateProfiles } = options;
-  const { sharedKeys } = options;
+  const { sharedKeys, log } = options;
   const { tokens, encryptions, keys } = proven;
   tokens.setTokenKeys(keys);
   keys.regions = new Regions(config.region, options.residencyOf);
@@ -86,7 +88,15 @@ export function keysOnTokens(options: {
     const token = tokens.all.find((one) => one.name === name);
     return token === undefined ? [] : [token.knownSerial ?? '', ...token.devices.map(({ serial }) => serial)];
   };
-  const pool = new TenantPool(options.tenantOf, keys, freezes, weight);
+  const marks = new TokenMarks({
+    keys,
+    catalog,
+    encryptions,
+    audit: signedLog.audit,
+    origin: config.audit.origin,
+    log,
+  });
+  const pool = new TenantPool(options.tenantOf, keys, freezes, marks, weight);
   proven.onChange = () => pool.pump();
   const administration = new KeyAdministration(
     catalog,

@@ -13,6 +13,7 @@ import { FREEZE_KINDS } from '../../state/freezes.ts';
 import { issuerValidityPeriods } from '../policy/issuer-validity.ts';
 import { waitAtMost } from '../process/timeout.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
+import { countMarks } from '../status/mark-warnings.ts';
 import { countReplicaShortages } from '../status/token-warnings.ts';
 import { wrongHolders } from '../status/wrong-holders.ts';
 import { sendMetrics } from './metrics-export.ts';
@@ -66,7 +67,7 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): MetricSources
       REFUSALS.map((reason) => [reason, refusedHandshakes.sinceStart.get(reason) ?? 0]),
     tokens: () =>
       tokens.all.map((token) => {
-        const { serviceMs, errors } = pool.load(token);
+        const { serviceMs, errors, marks } = pool.load(token);
         return {
           name: token.name,
           state: token.state,
@@ -75,6 +76,10 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): MetricSources
           sessions: token.info?.sessions ?? 0,
           serviceSeconds: serviceMs / 1000,
           errors,
+          marks: [
+            ...countMarks(marks),
+            ['pass the self-test', parts.keys.report(token).unusable.size] as const,
+          ],
           restarts: token.restarts ?? 0,
         };
       }),

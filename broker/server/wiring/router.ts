@@ -95,6 +95,7 @@ export function createRouter(
         drainToken: (name, check) => tokens.drain(name, check),
         undrainToken: (name) => tokens.undrain(name),
         workers: () => tokens.workers,
+        marks: pool.marks,
         tokenLoad: (token) => pool.load(token),
         policies: () => policy,
         storedPolicy: storedPolicies(policy, parts.clusterPolicy ?? policy),

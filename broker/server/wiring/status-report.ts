@@ -14,6 +14,7 @@ import { issuerKeyWarnings, issuerWarnings } from '../policy/issuer-validity.ts'
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
+import { markWarnings } from '../status/mark-warnings.ts';
 import { quorumWarnings } from '../status/quorums.ts';
 import { rotationWarnings } from '../status/rotations.ts';
 import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
@@ -69,6 +70,7 @@ export class StatusReport {
       found.push('processes not isolated: start the broker as root, and each gets a user of its own');
     }
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
+    found.push(...markWarnings(tokens, this.#parts.pool.marks));
     found.push(...residencyWarnings(catalog, keys), ...this.#parts.administration.warnings());
     found.push(...this.#parts.reconciling.warnings(), ...anomalyWarnings(this.#parts));
     const held = (custody: Custody): string =>

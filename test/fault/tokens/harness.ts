@@ -7,6 +7,7 @@ import type { Caller } from '../../../broker/identity/caller.ts';
 import { KeyAdministration } from '../../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../../broker/keys/key-catalog.ts';
 import { SELF_TEST_RETRY_MS, TokenKeys } from '../../../broker/keys/token-keys.ts';
+import { TokenMarks } from '../../../broker/keys/tokens/token-marks.ts';
 import { PIPELINING, TokenPool } from '../../../broker/keys/tokens/token-pool.ts';
 import { Enforcer } from '../../../broker/keyuse/enforcement/enforcer.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
@@ -101,8 +102,19 @@ export class KeyUseUnderLoad {
       log,
       onChange: () => whenChanged?.(),
     });
-    this.pool = new TokenPool(this.keys, freezes);
-    this.#proving = setInterval(() => this.keys.retrySelfTests(), SELF_TEST_RETRY_MS);
+    this.pool = new TokenPool(
+      this.keys,
+      freezes,
+      new TokenMarks({
+        keys: this.keys,
+        catalog: this.#catalog,
+        encryptions,
+        audit: this.log,
+        origin: this.log.origin,
+        log,
+      }),
+    );
+    this.#proving = setInterval(() => void this.tick(), SELF_TEST_RETRY_MS);
     whenChanged = () => this.pool.pump();
     this.administration = new KeyAdministration(this.#catalog, this.keys, encryptions, 'lastmile/log');
     const policy = policyOf(policyText);
@@ -125,6 +137,12 @@ export class KeyUseUnderLoad {
       minDecrypt: minDecryptIn(store, this.#catalog),
       log,
     });
+  }
+
+  /** Runs the retests that the broker runs every `SELF_TEST_RETRY_MS`. */
+  async tick(): Promise<void> {
+    this.keys.retrySelfTests();
+    await Promise.all([this.keys.settled(), this.pool.marks.tick()]);
   }
 
   /** Waits for the tokens and creates the keys on all of them. */
@@ -226,6 +244,7 @@ export class KeyUseUnderLoad {
     clearInterval(this.#proving);
     await Promise.all(this.adapters.map((adapter) => adapter.close()));
     await this.keys.settled();
+    await this.pool.marks.close();
     await this.#verifier.close();
     if (!keepsStore) this.store.close();
   }

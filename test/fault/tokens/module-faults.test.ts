@@ -1,7 +1,9 @@
-import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
+import { RETURN_CODES } from '../../../hsm-adapters/profiles/return-codes.ts';
 import { ALWAYS, type Call } from '../../fakes/faulty-cryptoki.ts';
 import { callerOf, callFor } from '../../fakes/key-use-fixture.ts';
+import { IS_FULL } from '../../fakes/property-runs.ts';
 import { FaultyTokens, type Outcome } from './harness.ts';
 
 /** Injects each error code at each call, between two real workers and SoftHSM2. */
@@ -56,6 +58,105 @@ async function underLoad(
 
 const failed = (outcomes: readonly Outcome[]) => outcomes.flatMap(({ failure }) => failure ?? []);
 
+describe('a lasting fault on one of two tokens', () => {
+  const message = Buffer.from('a secret');
+  const box = { key: 'app/box', version: 0, algorithm: 'A256GCM', associatedData: new Uint8Array() };
+  const encrypt = () => all.keyUse.encryption.encrypt(callerOf(), callFor(), { ...box, plaintext: message });
+  const computeMac = () =>
+    all.keyUse.macs.compute(callerOf(), callFor(), {
+      key: 'app/mac',
+      version: 0,
+      algorithm: 'HS256',
+      message,
+    });
+  const expectToDecrypt = async ({ ciphertext }: { ciphertext: Uint8Array }) => {
+    const { plaintext } = await all.keyUse.encryption.decrypt(callerOf(), callFor(), { ...box, ciphertext });
+    expect(Buffer.from(plaintext)).toEqual(message);
+  };
+  let known: { ciphertext: Uint8Array; mac: Uint8Array };
+  let signatures: Outcome[];
+  beforeAll(async () => {
+    known = { ...(await encrypt()), ...(await computeMac()) };
+  });
+
+  const requests = {
+    sign: async () => void signatures.push(await all.sign()),
+    mac: async () => expect((await computeMac()).mac).toEqual(known.mac),
+    encrypt: async () => expectToDecrypt(await encrypt()),
+    decrypt: () => expectToDecrypt(known),
+  };
+  const calls = [
+    ['sign', 'C_SignInit'],
+    ['sign', 'C_Sign'],
+    ['mac', 'C_SignInit'],
+    ['mac', 'C_Sign'],
+    ['encrypt', 'C_EncryptInit'],
+    ['encrypt', 'C_Encrypt'],
+    ['encrypt', 'C_DecryptInit'],
+    ['encrypt', 'C_Decrypt'],
+    ['decrypt', 'C_DecryptInit'],
+    ['decrypt', 'C_Decrypt'],
+  ] as const;
+  const alwaysInFull = [
+    'CKR_MECHANISM_PARAM_INVALID',
+    'CKR_ENCRYPTED_DATA_INVALID',
+    'CKR_KEY_HANDLE_INVALID',
+    '0x80000384',
+  ];
+  // The sample tries each of the other codes in one call.
+  const cases = [...RETURN_CODES.map(([, name]) => name), '0x80000384'].flatMap((code, row) =>
+    calls
+      .filter((_, column) => IS_FULL || alwaysInFull.includes(code) || column === row % calls.length)
+      .map(([operation, call]) => [operation, call, code] as const),
+  );
+
+  /** Sends the first attempts to the first token, and leaves the second available for retries. */
+  async function onFirstToken(request: () => Promise<void>): Promise<void> {
+    const other = all.adapters[1]!;
+    other.drain();
+    const responses = [request(), request()];
+    other.undrain();
+    await Promise.all(responses);
+  }
+
+  function isBack(): boolean {
+    const token = all.adapters[0]!;
+    const { marks, circuit } = all.pool.load(token);
+    return marks.length === 0 && circuit !== 'open' && all.keys.report(token).proven.length === 3;
+  }
+
+  it.each(cases)(
+    'fails no %s request while %s returns %s, and the token returns alone',
+    async (operation, call, code) => {
+      const { module, adapter } = all.tokens[0]!;
+      const request = requests[operation];
+      signatures = [];
+      all.log.entries.length = 0;
+      all.log.refusals.length = 0;
+      module.fail(call, code, ALWAYS);
+      try {
+        await onFirstToken(request);
+        await all.pool.marks.settled();
+        await all.tick();
+        await Promise.all([request(), request()]);
+        expect(all.uses.flatMap(({ attempts = [] }) => attempts.map(({ ckr }) => ckr))).toContain(code);
+        expect(isBack()).toBe(false);
+      } finally {
+        module.heal();
+        await all.recovered();
+        await vi.waitUntil(() => all.tick().then(isBack), { interval: 1, timeout: 20_000 });
+        await all.tick();
+      }
+      await onFirstToken(request);
+      expect(all.uses.findLast((use) => use.operation === operation)?.attempts).toMatchObject([
+        { token: adapter.info!.serial, outcome: 'ok' },
+      ]);
+      expect(failed(signatures)).toEqual([]);
+      expect(all.findings(signatures)).toEqual([]);
+    },
+  );
+});
+
 describe.each(CODES)('recovery after a PKCS#11 module returns the error %s', (code) => {
   // Calls of a millisecond run on threads of the worker, shorter ones on its own (cryptoki/call-placement.ts).
   describe.each([0, 1])('PKCS#11 errors under load, when each C_Sign call is delayed by %d ms', (delayMs) => {
@@ -101,7 +202,7 @@ describe.each(CODES)('recovery after a PKCS#11 module returns the error %s', (co
     const before = module.fired('C_Sign');
     const outcomes = await underLoad(
       () => module.fail('C_Sign', code, ALWAYS),
-      () => module.fired('C_Sign') > before + 3 || adapter.state === 'down',
+      () => module.fired('C_Sign') > before + 1 || adapter.state === 'down',
       400,
     );
     expect(failed(outcomes)).toEqual([]);
@@ -184,6 +285,8 @@ async function untilFired(call: Call, before: number, opens = true): Promise<voi
 /** Until the token signs for callers again. */
 async function serves(index: number): Promise<void> {
   const { module } = all.tokens[index]!;
+  await all.pool.marks.settled();
+  await all.tick();
   const before = module.calls('C_Sign');
   await underLoad(
     () => undefined,

@@ -24,6 +24,7 @@ import {
   requireReason,
   truncateForAudit,
 } from '../operator-methods.ts';
+import type { TokenServices } from '../token-service.ts';
 import { withKeyApproval } from './key-approval.ts';
 import { describeVersion } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';
@@ -31,7 +32,7 @@ import { rotationDurations } from './key-rotation-service.ts';
 
 export function serveReadmission(
   { serve, change, position }: OperatorMethods,
-  services: LifecycleServices,
+  services: LifecycleServices & Pick<TokenServices, 'marks'>,
 ): void {
   const { catalog, keys, freezes, rotations } = services;
   const named = (name: string) => {
@@ -71,6 +72,8 @@ export function serveReadmission(
         },
         { kind: 'token' },
       );
+      // GetReadmission reports `proving` until this has ended.
+      void services.marks.readmit(named(name));
       return { log: position(leafIndex) };
     },
   );

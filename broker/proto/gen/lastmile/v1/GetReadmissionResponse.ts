@@ -13,6 +13,7 @@ export interface GetReadmissionResponse {
   'missing'?: (_lastmile_v1_MissingVersion)[];
   'toReplace'?: (string)[];
   'formerSerials'?: (string)[];
+  'marks'?: (string)[];
 }
 
 export interface GetReadmissionResponse__Output {
@@ -26,4 +27,5 @@ export interface GetReadmissionResponse__Output {
   'missing': (_lastmile_v1_MissingVersion__Output)[];
   'toReplace': (string)[];
   'formerSerials': (string)[];
+  'marks': (string)[];
 }

@@ -37,6 +37,7 @@ export interface TokenStatus {
   'pinInCustody'?: (boolean);
   'untestedKeys'?: (number);
   'passedSelfTests'?: (number | string | Long);
+  'marks'?: (string)[];
 }
 
 export interface TokenStatus__Output {
@@ -74,4 +75,5 @@ export interface TokenStatus__Output {
   'pinInCustody': (boolean);
   'untestedKeys': (number);
   'passedSelfTests': (number);
+  'marks': (string)[];
 }
