@@ -1,5 +1,6 @@
 /** Enforces the AES-GCM encryption limit for random IVs, and detects repeated IVs. */
 
+import { BoundedMap } from '../../policy/names/bounded-map.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import type { EncryptionRows, EncryptionStore } from '../state/tables/encryption-rows.ts';
@@ -121,11 +122,10 @@ export class EncryptionCounter {
  * second message. The oldest IVs, across all keys, are evicted first.
  */
 export class RecentIvs {
-  readonly #seen = new Set<string>();
-  readonly #limit: number;
+  readonly #seen: BoundedMap<string, true>;
 
   constructor(limit = 131_072) {
-    this.#limit = limit;
+    this.#seen = new BoundedMap(limit);
   }
 
   /** Records the IV. Returns false if it must not be used. */
@@ -133,13 +133,7 @@ export class RecentIvs {
     if (!isUsableIv(iv)) return false;
     const text = `${keyId} ${Buffer.from(iv.buffer, iv.byteOffset, iv.byteLength).toString('latin1')}`;
     if (this.#seen.has(text)) return false;
-    this.#seen.add(text);
-    if (this.#seen.size > this.#limit) {
-      for (const oldest of this.#seen) {
-        this.#seen.delete(oldest);
-        break;
-      }
-    }
+    this.#seen.set(text, true);
     return true;
   }
 }

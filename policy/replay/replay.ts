@@ -1,6 +1,7 @@
 /** Replays audited requests under another policy for `policy simulate`, in log order and in bounded memory. */
 
 import type { KeyUseQuery } from '../decision.ts';
+import { BoundedMap } from '../names/bounded-map.ts';
 import { delegatingSubject } from '../names/identity-facts.ts';
 import type { Operation } from '../operations.ts';
 import { RawKeys, type RecordedRequest, readRecordedEntry } from './recorded-entry.ts';
@@ -97,7 +98,7 @@ export class Simulation {
   readonly #flips = new Map<string, ChangeGroup>();
   readonly #unreplayed = new Map<string, { entries: number[]; requests: number; of: KeyUseQuery }>();
   /** The counting functions of recent denials by leaf index, for entries that summarize their repeats. */
-  readonly #refusals = new Map<number, (count: number) => void>();
+  readonly #refusals = new BoundedMap<number, (count: number) => void>(REMEMBERED_REFUSALS);
   readonly #rawKeys = new RawKeys();
   #entries = 0;
   #byAnotherRule = 0;
@@ -141,7 +142,6 @@ export class Simulation {
     count(1);
     if (request.effect === 'allow') return;
     this.#refusals.set(request.leaf, count);
-    if (this.#refusals.size > REMEMBERED_REFUSALS) this.#refusals.delete(this.#refusals.keys().next().value!);
   }
 
   /** Replays the request and returns a function that adds to its outcome's count. */

@@ -1,6 +1,7 @@
 /** Writes `log.heads` commitments, looks them up by time, and proves a subject's chain head against them. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import { type Appended, AuditError, type EntryDraft } from '../entry/entry.ts';
 import { parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';
@@ -41,7 +42,7 @@ export class LogHeads {
   readonly history: HeadsHistory;
   readonly #options: LogHeadsOptions;
   /** LRU cache keyed by root hash, most recently used last. */
-  readonly #maps = new Map<string, HeadsMap>();
+  readonly #maps = new BoundedMap<string, HeadsMap>(MAPS_IN_MEMORY);
   /** Callers share this commitment until its entry gets a leaf index, since it covers all entries up to then. */
   #next: Promise<Commitment> | undefined;
   #newest: Commitment | undefined;
@@ -170,7 +171,6 @@ export class LogHeads {
   #remember(map: HeadsMap): HeadsMap {
     this.#maps.delete(map.root);
     this.#maps.set(map.root, map);
-    if (this.#maps.size > MAPS_IN_MEMORY) this.#maps.delete(this.#maps.keys().next().value!);
     return map;
   }
 }

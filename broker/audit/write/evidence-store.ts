@@ -5,6 +5,7 @@
  */
 
 import { hash, randomBytes } from 'node:crypto';
+import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import { groupCommit } from '../../common/fs/group-commit.ts';
 import { AuditError, type AuditLog } from '../entry/entry.ts';
 import type { Entry } from '../entry/entry-format.ts';
@@ -23,7 +24,7 @@ export const EVIDENCE_ENTRY = { kind: 'attestation', operation: 'evidence' } as 
 export class EvidenceStore {
   readonly #storage: Storage;
   readonly #audit: Pick<AuditLog, 'append'>;
-  readonly #kept = new Map<string, Promise<void>>();
+  readonly #kept = new BoundedMap<string, Promise<void>>(MAX_CACHED_DIGESTS);
   readonly #append = groupCommit((lines: readonly string[]) => this.#write(lines));
   #open: { readonly path: string; readonly file: AppendFile; bytes: number } | undefined;
   /** UTC. Retention works by day, so each day gets its own files and entries, even for evidence seen before. */
@@ -45,8 +46,6 @@ export class EvidenceStore {
     const name = `${digest} ${workload} ${key}`;
     let kept = this.#kept.get(name);
     if (kept === undefined) {
-      if (this.#kept.size >= MAX_CACHED_DIGESTS)
-        for (const old of [...this.#kept.keys()].slice(0, MAX_CACHED_DIGESTS / 16)) this.#kept.delete(old);
       kept = this.#keepNew(workload, kind, bytes, digest, key);
       this.#kept.set(name, kept);
     }

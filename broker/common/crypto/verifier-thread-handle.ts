@@ -1,6 +1,7 @@
 /** The main thread's handle to one verifier thread. */
 
 import { Worker } from 'node:worker_threads';
+import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import { BatchWriter, readVerdicts } from './batch.ts';
 import { VerifierError } from './verifier-error.ts';
 import type { VerifyInput } from './verify-input.ts';
@@ -26,7 +27,7 @@ export class VerifierThreadHandle {
   readonly #maxKeys: number;
   readonly #lost: (thread: VerifierThreadHandle) => void;
   /** Least recently used first. */
-  readonly #keyNumbers = new Map<Uint8Array, number>();
+  readonly #keyNumbers: BoundedMap<Uint8Array, number>;
   #latestKey: Uint8Array | undefined;
   #batch: BatchWriter | undefined;
   #unposted: PendingVerification[] = [];
@@ -39,6 +40,7 @@ export class VerifierThreadHandle {
 
   constructor(options: { readonly maxKeys: number; readonly lost: (thread: VerifierThreadHandle) => void }) {
     this.#maxKeys = options.maxKeys;
+    this.#keyNumbers = new BoundedMap(options.maxKeys);
     this.#lost = options.lost;
     this.#worker = new Worker(ENTRY, {
       name: 'signature-verifier',
@@ -99,12 +101,8 @@ export class VerifierThreadHandle {
       this.#keyNumbers.set(publicKey, known);
       return known;
     }
-    let number = this.#keyNumbers.size;
-    if (number >= this.#maxKeys) {
-      const [oldest, freed] = this.#keyNumbers.entries().next().value!;
-      this.#keyNumbers.delete(oldest);
-      number = freed;
-    }
+    const evicted = this.#keyNumbers.size < this.#maxKeys ? undefined : this.#keyNumbers.oldest();
+    const number = evicted?.[1] ?? this.#keyNumbers.size;
     batch.addKey(number, publicKey);
     this.#keyNumbers.set(publicKey, number);
     return number;

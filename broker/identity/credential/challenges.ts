@@ -1,6 +1,7 @@
 /** Issues and consumes the single-use challenges of `Attestation.GetChallenge`. */
 
 import { randomBytes } from 'node:crypto';
+import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ConnectedPeer } from '../caller.ts';
 
@@ -13,7 +14,7 @@ interface Owner {
 
 export class Challenges {
   /** Keyed by the challenge in hex, oldest first. */
-  readonly #open = new Map<string, { readonly owner: Owner; readonly until: number }>();
+  readonly #open = new BoundedMap<string, { readonly owner: Owner; readonly until: number }>(Infinity);
   readonly #owners = new WeakMap<ConnectedPeer, Owner>();
   readonly #now: () => number;
   readonly #limits: { readonly perConnection: number; readonly total: number };
@@ -29,7 +30,8 @@ export class Challenges {
     const now = this.#now();
     const owner = this.#owners.get(connected) ?? { open: 0 };
     this.#owners.set(connected, owner);
-    for (const [name, { until }] of this.#open) {
+    for (let oldest = this.#open.oldest(); oldest !== undefined; oldest = this.#open.oldest()) {
+      const [name, { until }] = oldest;
       if (until > now && this.#open.size < this.#limits.total) break;
       this.#forget(name);
     }

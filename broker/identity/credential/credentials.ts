@@ -5,6 +5,7 @@
 
 import { createHmac, createPublicKey, hash, type KeyObject, randomBytes, timingSafeEqual } from 'node:crypto';
 import { type Attested, hasManySubjects } from '../../../policy/names/attested.ts';
+import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import { RecentCache } from '../../../policy/names/recent-cache.ts';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -79,7 +80,7 @@ export class Credentials {
   readonly #cache = new RecentCache<ParsedCredential>(CACHE_SIZE);
   #secret: Buffer = randomBytes(32);
   /** Keyed by bearer token digest, least recently rebound first. */
-  #rebound = new Map<string, Rebound>();
+  #rebound = new BoundedMap<string, Rebound>(Infinity);
   #latestExpiry = 0;
 
   constructor(options: CredentialsOptions) {
@@ -146,7 +147,8 @@ export class Credentials {
   supersede({ digest, number, expires }: { digest: string; number: number; expires: number }): void {
     if (number <= (this.#rebound.get(digest)?.number ?? 0)) return;
     const now = this.#options.now();
-    for (const [old, { until }] of this.#rebound) {
+    for (let oldest = this.#rebound.oldest(); oldest !== undefined; oldest = this.#rebound.oldest()) {
+      const [old, { until }] = oldest;
       if (until > now) break;
       this.#rebound.delete(old);
     }
@@ -169,7 +171,8 @@ export class Credentials {
     this.#latestExpiry = latestEnd;
     // In a cluster, keep the rebinds that other brokers made while neither process was watching for them.
     const since = this.#rebound;
-    this.#rebound = new Map(rebound);
+    this.#rebound = new BoundedMap(Infinity);
+    for (const [digest, binding] of rebound) this.#rebound.set(digest, binding);
     for (const [digest, { number, until }] of since) this.supersede({ digest, number, expires: until });
   }
 

@@ -1,5 +1,6 @@
 /** Holds a bounded set of findings and merges repeats into them. */
 
+import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import { HOUR_MS } from './baseline.ts';
 import type { Finding, Observation, Signal } from './signals.ts';
 
@@ -36,7 +37,7 @@ export class FindingSet {
   /** Open findings that were discarded, and anomalous entries that raised none, for lack of room. */
   dropped = 0;
   /** By group and workload, oldest first. */
-  readonly #open = new Map<string, Map<string, Finding[]>>();
+  readonly #open = new Map<string, BoundedMap<string, Finding[]>>();
   readonly #acknowledged: Finding[] = [];
   readonly #raised = new Set<Finding>();
   readonly #repeated = new Set<Finding>();
@@ -86,7 +87,7 @@ export class FindingSet {
       const index = own.findIndex((one) => isEvictable(one, finding.lastAt));
       this.dropped += lossOf(own.splice(index, 1));
     } else if (own === undefined && group.size >= MAX_WORKLOADS_PER_GROUP) {
-      const [workload, oldest] = group.entries().next().value!;
+      const [workload, oldest] = group.oldest()!;
       group.delete(workload);
       // An evicted active finding would be raised again by its next entry. Only a canary is worth that.
       if (finding.signal !== 'canary' && !oldest.every((one) => isEvictable(one, finding.lastAt))) {
@@ -129,9 +130,9 @@ export class FindingSet {
     return changes;
   }
 
-  #group({ signal, value }: Finding): Map<string, Finding[]> {
+  #group({ signal, value }: Finding): BoundedMap<string, Finding[]> {
     const name = groupOf(signal, value);
-    if (!this.#open.has(name)) this.#open.set(name, new Map());
+    if (!this.#open.has(name)) this.#open.set(name, new BoundedMap(Infinity));
     return this.#open.get(name)!;
   }
 }

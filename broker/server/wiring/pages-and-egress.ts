@@ -2,6 +2,7 @@
 
 import { join } from 'node:path';
 import { type RoleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import { BoundedMap } from '../../../policy/names/bounded-map.ts';
 import type { ApprovalPolicy } from '../../../policy/quorum.ts';
 import { createPageApprovals } from '../../api/approver-pages/server/page-approvals.ts';
 import { ApproverPages } from '../../api/approver-pages/server/webauthn-pages.ts';
@@ -62,7 +63,7 @@ export function openPagesAndEgress(
   const known = pages?.publicPort ?? pages?.address.port ?? 0;
   if (pages !== undefined && known !== 0) origins.push(httpsOrigin(pages.name, known));
   const party = pages && { id: pages.name, origins };
-  const listeners = new Map<string, (destination: string) => void>();
+  const listeners = new BoundedMap<string, (destination: string) => void>(DEFAULT_RETRIES.maxQueued);
   const egressReloader = new EgressReloader(config, {
     queueDirectory: join(config.state, 'courier'),
     user: users.courier,
@@ -87,7 +88,6 @@ export function openPagesAndEgress(
       // The ID is stable across restarts, so that receivers can deduplicate.
       const id = sha256Text(Buffer.from(JSON.stringify([type, data])));
       if (onDelivered) listeners.set(id, onDelivered);
-      if (listeners.size > DEFAULT_RETRIES.maxQueued) listeners.delete(listeners.keys().next().value!);
       egressReloader.notices
         ?.enqueueNotification({
           id,

@@ -4,6 +4,7 @@
  */
 
 import { hash } from 'node:crypto';
+import { BoundedMap } from '../../../../policy/names/bounded-map.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { MAX_STATEMENT_BYTES, MAX_STATEMENTS, ownSubject } from '../../../proto/statements.ts';
@@ -27,7 +28,7 @@ export class StatementAppraiser {
   /** Keyed by signer ID. */
   #sources: ReadonlyMap<string, StatementSource> = new Map();
   /** Keyed by the statement's digest, least recently presented first. */
-  readonly #subjects = new Map<string, ReadonlySet<string>>();
+  readonly #subjects = new BoundedMap<string, ReadonlySet<string>>(Infinity);
   #cached = 0;
 
   constructor(verifier: StatementAppraiser['verifier']) {
@@ -105,9 +106,10 @@ export class StatementAppraiser {
   #remember(digest: string, subjects: ReadonlySet<string>): void {
     if (!this.#subjects.delete(digest)) this.#cached += subjects.size;
     this.#subjects.set(digest, subjects);
-    for (const [oldest, { size }] of this.#subjects) {
+    for (let oldest = this.#subjects.oldest(); oldest !== undefined; oldest = this.#subjects.oldest()) {
+      const [evicted, { size }] = oldest;
       if (this.#cached <= MAX_CACHED_SUBJECTS) break;
-      this.#subjects.delete(oldest);
+      this.#subjects.delete(evicted);
       this.#cached -= size;
     }
   }

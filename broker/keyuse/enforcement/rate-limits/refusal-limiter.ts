@@ -1,6 +1,7 @@
 /** Limits how many rate limit refusals a workload may cause, so that probing a limit has a cost. */
 
 import { SmoothWindow } from '../../../../policy/counting/smooth-window.ts';
+import { BoundedMap } from '../../../../policy/names/bounded-map.ts';
 
 interface RefusalLimiterOptions {
   /** The refusals allowed per workload in `perMs`. Defaults to 1,000. */
@@ -24,13 +25,14 @@ export class RefusalLimiter {
   readonly #max: number;
   readonly #perMs: number;
   readonly #maxWorkloads: number;
-  readonly #workloads = new Map<string, SmoothWindow>();
+  readonly #workloads: BoundedMap<string, SmoothWindow>;
   #latestMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: RefusalLimiterOptions = {}) {
     this.#max = options.max ?? 1000;
     this.#perMs = options.perMs ?? 10_000;
     this.#maxWorkloads = options.maxWorkloads ?? 65_536;
+    this.#workloads = new BoundedMap(this.#maxWorkloads);
   }
 
   get size(): number {
@@ -61,11 +63,12 @@ export class RefusalLimiter {
     return this.#latestMs;
   }
 
-  /** Evicts the two oldest workloads if they are idle, and the oldest one regardless if the table is full. */
+  /** Evicts the two oldest workloads if they are idle. */
   #evictCounters(nowMs: number): void {
-    let looked = 0;
-    for (const [spiffeId, refusals] of this.#workloads) {
-      if (looked++ === 2) break;
+    for (let looked = 0; looked < 2; looked++) {
+      const oldest = this.#workloads.oldest();
+      if (oldest === undefined) return;
+      const [spiffeId, refusals] = oldest;
       if (refusals.isIdle(nowMs)) this.#workloads.delete(spiffeId);
       // Still active: move it to the end, so that the next call checks the next two.
       else if (this.#workloads.size < this.#maxWorkloads) {
@@ -73,8 +76,5 @@ export class RefusalLimiter {
         this.#workloads.set(spiffeId, refusals);
       }
     }
-    if (this.#workloads.size < this.#maxWorkloads) return;
-    const oldest = this.#workloads.keys().next();
-    if (oldest.done !== true) this.#workloads.delete(oldest.value);
   }
 }

@@ -5,6 +5,7 @@
  */
 
 import type { ServerResponse } from 'node:http';
+import { BoundedMap } from '../../../../../policy/names/bounded-map.ts';
 import { logFileHeaders, type PublicationHttpStatus } from '../../protocol.ts';
 import { refuse } from './static-documents.ts';
 
@@ -20,7 +21,7 @@ type Content = Buffer | '404' | '503';
 export class PublicTiles {
   readonly #fetch: (path: string) => void;
   /** Oldest first. */
-  readonly #cached = new Map<string, { readonly content: Buffer; readonly until: number }>();
+  readonly #cached = new BoundedMap<string, { readonly content: Buffer; readonly until: number }>(MAX_CACHED);
   /** Pending fetches by path. Only the first has been requested from the broker. */
   readonly #pending = new Map<string, PromiseWithResolvers<Content>>();
   #waiting = 0;
@@ -74,7 +75,6 @@ export class PublicTiles {
       content,
       until: performance.now() + (path === 'checkpoint' ? CHECKPOINT_MS : TILE_MS),
     });
-    if (this.#cached.size > MAX_CACHED) this.#cached.delete(this.#cached.keys().next().value!);
     return content;
   }
 }
