@@ -4,6 +4,7 @@ import type { IdentityFacts } from './names/identity-facts.ts';
 import type { RequestContext } from './names/request-context.ts';
 import type { Content, FactsType, Operation } from './operations.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
+import type { Pattern } from './rule/pattern.ts';
 import type { Ownership, Tenant } from './tenant.ts';
 
 /** `now` sets `nbf` to the signing time; `none` omits it. */
@@ -252,6 +253,8 @@ export interface PolicySet extends ApprovalPolicy {
   decideMethod(query: MethodQuery): MethodDecision;
   /** With `subject`, returns those that both may perform. `GetPublicKey` and `ListKeys` must hide a key with none. */
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];
+  /** Returns the key patterns of this workload's allow rules. Every key with `usableOperations` matches one of them. */
+  keyPatterns(spiffeId: string): readonly Pattern[];
   /** Returns the ids of the allow and deny rules that `decide` considers for this query, ignoring `decisionInputs`. */
   applicableRuleIds(query: KeyUseQuery): string[];
   /** Every allow rule by id, with its `dormant-after`, `freshness` and `not-before` (in Unix milliseconds). */

@@ -189,6 +189,9 @@ describe('LastmileClient', () => {
     const key = { key: 'k', activeVersion: 1, purpose: 'sign', algorithms: ['ES256'], operations: ['sign'] };
     answers('ListKeys', { keys: [key] });
     await expect(client.listKeys()).resolves.toEqual([key]);
+    // Like an older broker, the fake ignores the names.
+    await expect(client.listKeys({ keys: [key.key] })).resolves.toEqual([key]);
+    await expect(client.listKeys({ keys: ['another'] })).resolves.toEqual([]);
     answers('GetReceipt', { receipt: 'c2sp.org/tlog-proof@v1\n', entry: BYTES, leafHash: BYTES });
     await expect(client.getReceipt(7)).resolves.toEqual({
       receipt: 'c2sp.org/tlog-proof@v1\n',
@@ -361,6 +364,7 @@ describe('arguments from JavaScript', () => {
     ['input', () => client.encrypt('text')],
     ['input', () => client.signJwt(undefined)],
     ['options', () => client.listKeys(null)],
+    ['keys', () => client.listKeys({ keys: 'a' as never })],
     ['deadlineMs', () => client.sign(SIGN, { deadlineMs: '5s' })],
     ['emergency', () => client.sign(SIGN, { emergency: 'true' })],
     ['signal', () => client.sign(SIGN, { signal: new AbortController() })],

@@ -504,10 +504,14 @@ export class LastmileClient implements AsyncDisposable {
     };
   }
 
-  /** Lists only the keys that this client may use. */
-  async listKeys(options: CallOptions = {}): Promise<UsableKey[]> {
-    const { keys } = await this.#transport.unary(LIST_KEYS, {}, options);
-    return keys.map(({ key, activeVersion, purpose, algorithms, operations }) => ({
+  /** Lists only the keys that this client may use. `keys` narrows the list to at most 100 names. */
+  async listKeys(options: CallOptions & { readonly keys?: readonly string[] } = {}): Promise<UsableKey[]> {
+    const { keys: given, ...call } = checkedOptions(options);
+    const named = given ?? [];
+    const { keys } = await this.#transport.unary(LIST_KEYS, { keys: named as string[] }, call);
+    // An older broker ignores the names.
+    const wanted = keys.filter(({ key }) => named.length === 0 || named.includes(key));
+    return wanted.map(({ key, activeVersion, purpose, algorithms, operations }) => ({
       key,
       activeVersion,
       purpose,

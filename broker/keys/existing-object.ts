@@ -117,7 +117,7 @@ export function exposesWrappedKeys({ spec, usages }: ObjectAttributes, purpose: 
 /** Throws if the object belongs to a key that was imported as is. Its flags may allow unwrapping, but its purpose does not. */
 export function refuseAsUnwrappingKey(catalog: KeyCatalog, token: TokenAdapter, ckaId: string): void {
   const owner = catalog
-    .all()
+    .withCkaId(ckaId.toLowerCase())
     .find(
       ({ extraUsages, objects }) =>
         extraUsages !== undefined &&
@@ -138,7 +138,7 @@ export function refuseOwned(
 ): void {
   if (ckaId === '')
     throw new Failure('KEY_UNUSABLE', 'the object has no CKA_ID: give it one, so that it can be found again');
-  for (const version of catalog.all()) {
+  for (const version of [...catalog.withCkaId(ckaId), ...catalog.withPublicKey(publicKey)]) {
     const isOwner = everyObject(version).some(
       (object) =>
         (object.tokenSerial === token.info!.serial && object.ckaId === ckaId) ||

@@ -2,6 +2,7 @@
 
 import { createPublicKey } from 'node:crypto';
 import type { Algorithm, KeyPurpose, KeySpec } from '../../hsm-adapters/algorithms.ts';
+import { prefixesOf } from '../../policy/rule/pattern.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -64,6 +65,10 @@ export interface KeyVersion {
 export class KeyCatalog {
   readonly #store: KeyStore;
   readonly #byName = new Map<string, readonly KeyVersion[]>();
+  readonly #namesByPrefix = new Map<string, string[]>();
+  /** Key names by CKA_ID and by public key digest. A name may outlast its object here, so lookups check again. */
+  readonly #namesByObject = new Map<string, string[]>();
+  #sortedNames: readonly string[] | undefined;
   readonly #listeners: ((key: string | undefined) => void)[] = [];
   /** Counts changes, to detect one that races with a store operation. */
   #changes = 0;
@@ -110,7 +115,7 @@ export class KeyCatalog {
       versions = (await this.#store.all(name)).map((row) => withRestrictions(fromRow(row), pending));
       // Reread after a concurrent local change. A stale read could reactivate a compromised key.
     } while (this.#changes !== before);
-    if (name === undefined) this.#byName.clear();
+    if (name === undefined) this.#clear();
     for (const version of versions) this.#remember(version);
     this.#changed(name);
   }
@@ -130,7 +135,28 @@ export class KeyCatalog {
     return this.#awaited.has(name);
   }
 
+  #clear(): void {
+    this.#byName.clear();
+    this.#namesByPrefix.clear();
+    this.#namesByObject.clear();
+    this.#sortedNames = undefined;
+  }
+
+  #index(version: KeyVersion): void {
+    const { name } = version;
+    if (!this.#byName.has(name)) {
+      this.#sortedNames = undefined;
+      for (const prefix of prefixesOf(name)) append(this.#namesByPrefix, prefix, name);
+    }
+    for (const { ckaId, publicKey } of everyObject(version)) {
+      const ids = publicKey.length === 0 ? [ckaId] : [ckaId, sha256Text(publicKey)];
+      for (const id of ids)
+        if (!this.#namesByObject.get(id)?.includes(name)) append(this.#namesByObject, id, name);
+    }
+  }
+
   #remember(version: KeyVersion): void {
+    this.#index(version);
     const others = this.versions(version.name).filter((known) => known.version !== version.version);
     this.#byName.set(
       version.name,
@@ -144,7 +170,31 @@ export class KeyCatalog {
   }
 
   names(): readonly string[] {
-    return [...this.#byName.keys()].sort();
+    this.#sortedNames ??= [...this.#byName.keys()].sort();
+    return this.#sortedNames;
+  }
+
+  /** Returns the names that equal `prefix` or lie below it, unsorted. The empty prefix selects all. */
+  namesWithin(prefix: string): readonly string[] {
+    return this.#namesByPrefix.get(prefix) ?? [];
+  }
+
+  /** Returns the versions that have a current or removed replica with this CKA_ID, on any token. */
+  withCkaId(ckaId: string): readonly KeyVersion[] {
+    return this.#withObject(ckaId, (object) => object.ckaId === ckaId);
+  }
+
+  /** Returns the versions that have a current or removed replica with this public key. An empty one matches none. */
+  withPublicKey(spki: Uint8Array): readonly KeyVersion[] {
+    return this.#withObject(sha256Text(spki), ({ publicKey }) => Buffer.compare(publicKey, spki) === 0);
+  }
+
+  #withObject(id: string, matches: (object: TokenObject) => boolean): readonly KeyVersion[] {
+    const names = this.#namesByObject.get(id) ?? [];
+    return names
+      .toSorted()
+      .flatMap((name) => this.versions(name))
+      .filter((version) => everyObject(version).some(matches));
   }
 
   versions(name: string): readonly KeyVersion[] {
@@ -185,8 +235,8 @@ export class KeyCatalog {
   }
 
   /** Detects an insert whose response was lost. An object has one owner, so a match identifies this version. */
-  async #isStored({ id, objects: [made] }: KeyVersion): Promise<boolean> {
-    const rows = await this.#store.all().catch(() => []);
+  async #isStored({ name: key, id, objects: [made] }: KeyVersion): Promise<boolean> {
+    const rows = await this.#store.all(key).catch(() => []);
     return rows.some(
       ({ name, version, objects }) =>
         `${name}#${version}` === id &&
@@ -310,6 +360,12 @@ export class KeyCatalog {
     const now = concerned.map(({ name, version }) => this.find(name, version)!);
     return { taken: now.filter((version) => !isThere(version)), kept: now.filter(isThere) };
   }
+}
+
+function append(index: Map<string, string[]>, id: string, name: string): void {
+  const names = index.get(id);
+  if (names === undefined) index.set(id, [name]);
+  else names.push(name);
 }
 
 export interface ReplicaRemoval {

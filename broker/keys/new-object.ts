@@ -4,7 +4,7 @@ import { AdapterError, type NewObject, type TokenAdapter } from '../../hsm-adapt
 import { isShortId, newIdentifiers } from '../../hsm-adapters/profiles/identifiers.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { everyObject, type KeyCatalog } from './key-catalog.ts';
+import type { KeyCatalog } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
 
 const MAX_DRAWS = 4096;
@@ -21,11 +21,9 @@ export async function withNewObject<T>(
   create: (object: NewObject) => Promise<T>,
 ): Promise<T> {
   const profiles = tokens.flatMap((token) => profileOf(token) ?? []);
-  const isUsed = (id: string): boolean =>
-    catalog.all().some((one) => everyObject(one).some(({ ckaId }) => ckaId === id));
   for (let draws = 0, collisions = 0; draws < MAX_DRAWS; draws++) {
     const { ckaId, label } = newIdentifiers(`${name}#${number}`, profiles);
-    if (isShortId(ckaId) && isUsed(ckaId)) continue;
+    if (isShortId(ckaId) && catalog.withCkaId(ckaId).length > 0) continue;
     try {
       return await create({ ckaId, label, spec, purpose });
     } catch (error) {

@@ -28,11 +28,3 @@ export function distinct(objects: readonly Pick<TokenObject, 'publicKey'>[]): re
   }
   return [...found.values()];
 }
-
-/** True if any catalog key has this public key (SubjectPublicKeyInfo DER), so that a token holds its private key. */
-export function isOnToken(catalog: Pick<KeyCatalog, 'all'>, publicKey: Uint8Array): boolean {
-  const wanted = Buffer.from(publicKey);
-  return catalog
-    .all()
-    .some((version) => everyObject(version).some((object) => wanted.equals(object.publicKey)));
-}

@@ -13,7 +13,7 @@ import { explainDiskFull } from '../common/errors/disk-full.ts';
 import { asFailure } from '../common/errors/failure.ts';
 import { isFileMissing, replaceFile } from '../common/fs/replace-file.ts';
 import { kindOf } from './expected-attributes.ts';
-import { everyObject, type KeyCatalog } from './key-catalog.ts';
+import type { KeyCatalog } from './key-catalog.ts';
 import { ownershipLabel } from './new-object.ts';
 import { isLoggedIn, type TokenKeys } from './token-keys.ts';
 
@@ -110,8 +110,7 @@ export class UnfinishedObjects {
   /** @returns why the object has to stay on the list; undefined when it is gone or belongs to a key */
   async #remove({ key, version, ckaId, label, kind, serial }: Unfinished): Promise<string | undefined> {
     const { catalog, keys, audit, isCluster } = this.#options;
-    if (catalog.all().some((one) => everyObject(one).some((object) => object.ckaId === ckaId)))
-      return undefined;
+    if (catalog.withCkaId(ckaId).length > 0) return undefined;
     const token = keys.tokenOf(serial);
     if (token === undefined || !isLoggedIn(token)) return 'the token is not available';
     try {

@@ -2,6 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { parseKeyPattern } from '../../policy/rule/pattern.ts';
 import {
   API,
   callerOf,
@@ -99,6 +100,7 @@ describe('policy denials', () => {
       hash: policy.hash,
       decide: () => ({ effect: 'allow', rule: 'careless', policyHash: policy.hash }),
       usableOperations: () => ['sign', 'verify'],
+      keyPatterns: () => [parseKeyPattern('**')],
     };
     expect(await failureOf(sign('lastmile/log', { algorithm: 'Ed25519' }))).toMatchObject(DENIED);
     const asked = { key: 'lastmile/log', version: 0, all: true };

@@ -289,6 +289,16 @@ class CompiledPolicy implements PolicySet {
     return pair.usable;
   }
 
+  keyPatterns(spiffeId: string): readonly Pattern[] {
+    const patterns = new Map<string, Pattern>();
+    for (const index of this.#identity(spiffeId) ?? []) {
+      const { effect, keys } = this.#table.rule(index);
+      if (effect !== 'allow') continue;
+      for (const pattern of keys) patterns.set(pattern.text, pattern);
+    }
+    return [...patterns.values()];
+  }
+
   takesRawSigning(key: string): boolean {
     const known = this.#takesRaw.get(key);
     if (known !== undefined) return known;

@@ -85,6 +85,17 @@ export function spiffeIdSegments(id: SpiffeId): readonly string[] {
   return [id.trustDomain, ...id.segments];
 }
 
+/** Returns the segments before the first wildcard. It is among the `prefixesOf` every name that matches. */
+export function literalPrefix({ text, exact }: Pattern): string {
+  return exact ? text : text.slice(0, Math.max(0, text.indexOf('*') - 1));
+}
+
+/** For `a/b`, returns the empty string, `a` and `a/b`. */
+export function prefixesOf(name: string): readonly string[] {
+  const segments = name.split('/');
+  return ['', ...segments.map((_, i) => segments.slice(0, i + 1).join('/'))];
+}
+
 /** `segments` must come from a well-formed name, because an empty segment would match `*`. */
 export function matchesPattern(pattern: Pattern, segments: readonly string[]): boolean {
   // Bit i is set if the pattern's first i segments match the input so far.

@@ -217,7 +217,7 @@ export class RepeatFixture {
       requests: this.#counters.requests,
       clock: { now: () => Date.now(), uncertaintyMs: () => 0 },
       generation: () => 0,
-      rotations: () => [],
+      rotationOf: () => undefined,
       minDecrypt: minDecryptIn(this.store, this.catalog),
       consumers: consumersIn(this.store),
       log: () => undefined,

@@ -105,7 +105,7 @@ export class KeyUseFixture {
   /** Staleness of the local replica. The grace period is an hour. */
   viewAgeMs = 0;
   /** Planned key rotations. */
-  rotations: ReturnType<KeyUseOptions['rotations']> = [];
+  rotations: (ReturnType<KeyUseOptions['rotationOf']> & { key: string })[] = [];
   confirmations!: ReturnType<NonNullable<KeyUseOptions['confirmations']>>;
   readonly tokens: readonly FakeToken[];
   readonly catalog: KeyCatalog;
@@ -187,7 +187,7 @@ export class KeyUseFixture {
       requests: requestsIn(this.store),
       clock: { now: () => Date.now(), uncertaintyMs: () => 0 },
       generation: () => 7,
-      rotations: () => this.rotations,
+      rotationOf: (key) => this.rotations.find((one) => one.key === key),
       confirmations: () => this.confirmations,
       minDecrypt: this.minDecrypt,
       consumers: this.consumers,

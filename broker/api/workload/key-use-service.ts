@@ -14,6 +14,7 @@ import type { GenerateDataKeyRequest__Output } from '../../proto/gen/lastmile/v1
 import type { GenerateRandomRequest__Output } from '../../proto/gen/lastmile/v1/GenerateRandomRequest.ts';
 import type { GetPublicKeyRequest__Output } from '../../proto/gen/lastmile/v1/GetPublicKeyRequest.ts';
 import type { GetReceiptRequest__Output } from '../../proto/gen/lastmile/v1/GetReceiptRequest.ts';
+import type { ListKeysRequest__Output } from '../../proto/gen/lastmile/v1/ListKeysRequest.ts';
 import type { MacRequest__Output } from '../../proto/gen/lastmile/v1/MacRequest.ts';
 import type { ReEncryptRequest__Output } from '../../proto/gen/lastmile/v1/ReEncryptRequest.ts';
 import type { SignRequest__Output } from '../../proto/gen/lastmile/v1/SignRequest.ts';
@@ -66,7 +67,7 @@ export function keyUseHandlers(
 
   const publicKeyRequest = message<GetPublicKeyRequest__Output>('GetPublicKeyRequest');
   const publicKeyResponse = reply('GetPublicKeyResponse');
-  const listKeysRequest = message<object>('ListKeysRequest');
+  const listKeysRequest = message<ListKeysRequest__Output>('ListKeysRequest');
   const listKeysResponse = reply('ListKeysResponse');
   const watchKeysRequest = message<WatchKeysRequest__Output>('WatchKeysRequest');
   const watchKeysResponse = reply('WatchKeysResponse');
@@ -192,8 +193,7 @@ export function keyUseHandlers(
     },
 
     ListKeys: async (caller, call, payload) => {
-      listKeysRequest.decode(payload);
-      const keys = await keyUse.lookup.usableKeys(caller, call);
+      const keys = await keyUse.lookup.usableKeys(caller, call, listKeysRequest.decode(payload).keys);
       return listKeysResponse({
         keys: keys.map(({ version, operations }) => ({
           key: version.name,

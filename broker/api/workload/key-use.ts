@@ -24,7 +24,7 @@ export interface KeyUseOptions
   extends Omit<KeyUseStepsOptions, 'callerValidator'>,
     Pick<CallerValidatorOptions, 'administrators'>,
     Pick<KeyConfirmationOptions, 'confirmations'>,
-    Pick<KeyWatchOptions, 'rotations'> {
+    Pick<KeyWatchOptions, 'rotationOf'> {
   readonly verifier: SignatureVerifier;
   readonly encryptions: EncryptionCounter;
   readonly onIssued: OnIssued;

@@ -80,6 +80,7 @@ beforeEach(async () => {
   publication = new Publication({
     catalog: {
       all: () => catalog,
+      versions: (wanted) => catalog.filter(({ name }) => name === wanted),
       follow: (given) => {
         follower = given;
       },
@@ -310,4 +311,18 @@ describe('publication in a cluster', () => {
     await settled();
     expect([vouched > before, publication.warnings]).toEqual([true, []]);
   });
+});
+
+it('rebuilds only for a key that is published, reserved or compromised', async () => {
+  const rebuildsFor = async (version: KeyVersion): Promise<boolean> => {
+    const before = { served, vouched };
+    catalog.push(version);
+    follower(version.name);
+    await settled();
+    return served !== before.served || vouched !== before.vouched;
+  };
+  expect(await rebuildsFor(key('other/jwt#1'))).toBe(false);
+  expect(await rebuildsFor(key('pay/new#1'))).toBe(true);
+  expect(await rebuildsFor(key('lastmile/log#2'))).toBe(true);
+  expect(await rebuildsFor(key('other/alias#1', { state: 'compromised' }))).toBe(true);
 });

@@ -6,6 +6,7 @@
  */
 
 import type { PolicySet } from '../../../policy/decision.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
 import { logKeyAlgorithm } from '../log-key-algorithm.ts';
@@ -27,7 +28,7 @@ import {
 const CONFIRM_INTERVAL_MS = 2_000;
 
 interface PublicationOptions extends Omit<KeyStatusListOptions, 'onChange'> {
-  readonly catalog: Pick<KeyCatalog, 'all' | 'follow'>;
+  readonly catalog: Pick<KeyCatalog, 'all' | 'follow' | 'versions'>;
   readonly policy: () => Pick<PolicySet, 'keyTerms' | 'publications'>;
   /** True if the local replica of the cluster state is so stale that it may have missed a key's withdrawal. */
   readonly isStale?: () => boolean;
@@ -65,7 +66,17 @@ export class Publication {
 
   constructor(options: PublicationOptions) {
     this.#options = options;
-    options.catalog.follow(() => this.changed());
+    options.catalog.follow((key) => {
+      if (key === undefined || this.#affectsDocuments(key)) this.changed();
+    });
+  }
+
+  #affectsDocuments(key: string): boolean {
+    const { catalog, policy } = this.#options;
+    if (isReservedKeyName(key)) return true;
+    if (policy().keyTerms(key)?.publication !== undefined) return true;
+    // The same key pair may be published under another name.
+    return catalog.versions(key).some(({ compromisedAt }) => compromisedAt !== '');
   }
 
   /** Resolves when `outlet` serves the current documents. `origin` is public, such as `https://keys.example.org`. */

@@ -11,18 +11,11 @@ export interface IssuerKey {
   readonly version: KeyVersion;
 }
 
-const textOf = (spki: Uint8Array): string => Buffer.from(spki).toString('latin1');
-
 export class IssuerKeys {
   readonly #catalog: KeyCatalog;
-  /** A key bound under several names has several versions. Reset to undefined when the catalog changes. */
-  #byPublicKey: ReadonlyMap<string, readonly { readonly version: KeyVersion }[]> | undefined;
 
   constructor(catalog: KeyCatalog) {
     this.#catalog = catalog;
-    catalog.follow(() => {
-      this.#byPublicKey = undefined;
-    });
   }
 
   /** Returns each issuer certificate of these profiles whose key is in the catalog. */
@@ -33,7 +26,9 @@ export class IssuerKeys {
     const { issuersOf } = await import('./issuance/issuer.ts');
     return below.flatMap((profile) =>
       issuersOf(profile).flatMap((issuer) => {
-        const versions = this.#versionsWith(issuer.spki).filter(({ name }) => isProfileFor(profile, name));
+        const versions = this.#catalog
+          .withPublicKey(issuer.spki)
+          .filter(({ name }) => isProfileFor(profile, name));
         const version = versions.find(({ state }) => state === 'active') ?? versions[0];
         return version === undefined ? [] : [{ profile, issuer, version }];
       }),
@@ -44,17 +39,9 @@ export class IssuerKeys {
   isCompromised({ key, version }: { readonly key: string; readonly version: number }): boolean {
     const found = this.#catalog.find(key, version);
     const same =
-      found === undefined ? [] : everyObject(found).flatMap(({ publicKey }) => this.#versionsWith(publicKey));
+      found === undefined
+        ? []
+        : everyObject(found).flatMap(({ publicKey }) => this.#catalog.withPublicKey(publicKey));
     return same.some(({ compromisedAt }) => compromisedAt !== '');
-  }
-
-  #versionsWith(spki: Uint8Array): readonly KeyVersion[] {
-    this.#byPublicKey ??= Map.groupBy(
-      this.#catalog
-        .all()
-        .flatMap((version) => everyObject(version).map(({ publicKey }) => ({ version, publicKey }))),
-      ({ publicKey }) => textOf(publicKey),
-    );
-    return (this.#byPublicKey.get(textOf(spki)) ?? []).map(({ version }) => version);
   }
 }

@@ -1,9 +1,9 @@
 /** Lists the keys that a caller may use and returns their public keys. */
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import type { Operation } from '../../../policy/operations.ts';
-import { PURPOSE_OF } from '../../../policy/operations.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
@@ -15,6 +15,7 @@ import type { KeyUseSteps } from '../steps.ts';
 import { Refused } from '../use.ts';
 import { mayConfirm } from './key-confirmation.ts';
 import { publishedKeysOf } from './key-watch.ts';
+import { candidateNames, ITEMS_PER_TURN, namesProblem, operationsOn } from './usable-keys.ts';
 
 interface Published {
   readonly version: KeyVersion;
@@ -118,30 +119,37 @@ export class KeyLookup {
     });
   }
 
-  usableKeys(caller: Caller, call: Call): Promise<readonly UsableKey[]> {
+  /** An empty `named` lists all usable keys. */
+  usableKeys(caller: Caller, call: Call, named: readonly string[] = []): Promise<readonly UsableKey[]> {
     return this.#steps.audited(async () => {
-      this.#steps.validateRequest(
-        this.#steps.use(caller, call, {
-          operation: 'verify',
-          recordedAs: 'list-keys',
-          request: { key: '', algorithm: '' },
-          content: 'none',
-          bytes: 0,
-        }),
-        () => undefined,
-      );
-      const policy = this.#policy();
-      const usable: UsableKey[] = [];
-      for (const name of this.#catalog.names()) {
-        if (isReservedKeyName(name)) continue;
-        const version = this.#catalog.find(name, 0);
-        if (version === undefined) continue;
-        const operations = policy
-          .usableOperations(caller.identity.spiffeId.id, name, actsFor(caller.identity))
-          .filter((operation) => PURPOSE_OF[operation] === version.purpose);
-        if (operations.length > 0) usable.push({ version, operations });
+      const use = this.#steps.use(caller, call, {
+        operation: 'verify',
+        recordedAs: 'list-keys',
+        request: { key: '', algorithm: '' },
+        content: 'none',
+        bytes: 0,
+      });
+      this.#steps.validateRequest(use, () => namesProblem(named));
+      for (;;) {
+        const policy = this.#policy();
+        const usable = await this.#usableUnder(policy, caller, named);
+        // A freeze or a new policy may have arrived during a long listing.
+        this.#steps.validateRequest(use, () => undefined);
+        if (policy === this.#policy()) return usable;
       }
-      return usable;
     });
+  }
+
+  async #usableUnder(policy: PolicySet, caller: Caller, named: readonly string[]): Promise<UsableKey[]> {
+    const usable: UsableKey[] = [];
+    let items = 0;
+    for (const name of candidateNames(policy, this.#catalog, caller, named)) {
+      if (++items % ITEMS_PER_TURN === 0) await nextTurn();
+      const operations = operationsOn(policy, this.#catalog, caller, name);
+      if (operations.length === 0) continue;
+      const version = this.#catalog.find(name, 0);
+      if (version !== undefined) usable.push({ version, operations });
+    }
+    return usable;
   }
 }

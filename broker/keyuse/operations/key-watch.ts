@@ -2,11 +2,9 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { PolicySet } from '../../../policy/decision.ts';
-import { isKeyName, isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { RecentCache } from '../../../policy/names/recent-cache.ts';
-import { PURPOSE_OF } from '../../../policy/operations.ts';
+import { isKeyName } from '../../../policy/names/key-name.ts';
+import { literalPrefix, prefixesOf } from '../../../policy/rule/pattern.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { actsFor } from '../../identity/caller-facts.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import { type KeyCatalog, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
@@ -17,12 +15,12 @@ import type { Call } from '../idempotency/call.ts';
 import { acceptsProblem } from '../request-validation.ts';
 import type { KeyUseSteps } from '../steps.ts';
 import { mayConfirm } from './key-confirmation.ts';
+import { candidateNames, ITEMS_PER_TURN, namesProblem, operationsOn } from './usable-keys.ts';
 
-/** The limit per response, which is about 1.5 MB if all keys are large. */
-const MAX_VERSIONS = 2_000;
-const MAX_NAMES = 100;
-/** How many workloads' key lists are cached: roughly the number that can be connected. */
-const MAX_CACHED_WORKLOADS = 4_096;
+/** The limit per response. It fits in one frame to the gateway (`MAX_FRAME_BYTES`). */
+const MAX_RESPONSE_BYTES = 2_200_000;
+/** Upper bounds on the encoded size of a key without its name, a version, and a public key without its JWK. */
+const OVERHEAD_BYTES = { key: 40, version: 140, publicKey: 50 };
 /** The length of a SHA-256 in base64url. */
 const CURSOR_LENGTH = 43;
 
@@ -56,11 +54,11 @@ export interface KeyWatchOptions {
   readonly policy: () => PolicySet;
   readonly catalog: KeyCatalog;
   readonly consumers: KeyConsumers;
-  readonly rotations: () => readonly Pick<Rotation, 'key' | 'version' | 'step' | 'dueAt' | 'isPaused'>[];
+  readonly rotationOf: (key: string) => Pick<Rotation, 'version' | 'step' | 'dueAt' | 'isPaused'> | undefined;
 }
 
 interface Waiting {
-  readonly names: readonly string[];
+  readonly watches: (key: string) => boolean;
   readonly wake: () => void;
 }
 
@@ -71,10 +69,8 @@ interface Waiting {
 export class KeyWatch {
   readonly #options: KeyWatchOptions;
   readonly #waiting = new Set<Waiting>();
-  /** Caches usable key names by SPIFFE ID and subject. Reset when the policy or the set of keys changes. */
-  #usable = new RecentCache<readonly string[]>(MAX_CACHED_WORKLOADS);
-  #policy: PolicySet | undefined;
-  #names: ReadonlySet<string> = new Set();
+  /** The same calls, by each key that they name, or else by the literal prefix of each pattern in their rules. */
+  readonly #waitingByPrefix = new Map<string, Set<Waiting>>();
   #turns: Promise<void> = Promise.resolve();
 
   constructor(options: KeyWatchOptions) {
@@ -84,12 +80,12 @@ export class KeyWatch {
 
   /** Call it when a key's versions or rotation plan may have changed. Omit `key` for all keys or a new policy. */
   changed(key?: string): void {
-    const isAny = key === undefined || !this.#names.has(key);
-    if (isAny) {
-      this.#names = new Set(this.#options.catalog.names());
-      this.#usable = new RecentCache(MAX_CACHED_WORKLOADS);
+    if (key === undefined) {
+      for (const { wake } of this.#waiting) wake();
+      return;
     }
-    for (const { names, wake } of [...this.#waiting]) if (isAny || names.includes(key)) wake();
+    for (const prefix of prefixesOf(key))
+      for (const { watches, wake } of this.#waitingByPrefix.get(prefix) ?? []) if (watches(key)) wake();
   }
 
   /**
@@ -117,10 +113,12 @@ export class KeyWatch {
           content: 'none',
           bytes: 0,
         });
-        // Runs after each wait, so that a caller that was frozen meanwhile gets no more updates.
         steps.validateRequest(use, () => watchProblem(asked) ?? acceptsProblem(accepts));
-        const names = this.#namesFor(caller, asked.keys);
-        const news = this.#snapshot(caller, names);
+        await this.#fillCaches(caller, asked.keys);
+        // Runs after each wait, so that a caller that was frozen meanwhile gets no more updates.
+        steps.validateRequest(use, () => undefined);
+        // Nothing is awaited between the snapshot and `#waitForChange`, so no change is missed.
+        const news = this.#snapshot(caller, asked.keys);
         const isNew = news.cursor !== asked.cursor;
         if (isNew || call.aborted || performance.now() >= call.answerBy) {
           if (!call.aborted && !passive) this.#recordConsumer(caller, news, accepts, asked.cursor !== '');
@@ -128,7 +126,7 @@ export class KeyWatch {
         }
         // The cursor proves that the caller knows the current state, even if this call never returns.
         if (isFirst && !passive) this.#recordConsumer(caller, news, accepts, true);
-        await this.#waitForChange(call, names);
+        await this.#waitForChange(caller, call, asked.keys);
         await this.#yieldTurn();
       }
     });
@@ -149,18 +147,34 @@ export class KeyWatch {
     }
   }
 
-  /** Resolves when one of these keys may have changed, or when the call is cancelled or times out. */
-  #waitForChange(call: Call, names: readonly string[]): Promise<void> {
+  /** Resolves when a watched key may have changed, or when the call is cancelled or times out. */
+  #waitForChange(caller: Caller, call: Call, named: readonly string[]): Promise<void> {
+    const { policy } = this.#options;
+    const prefixes =
+      named.length > 0 ? named : policy().keyPatterns(caller.identity.spiffeId.id).map(literalPrefix);
+    const watches = (key: string): boolean => {
+      if (named.length > 0 && !named.includes(key)) return false;
+      return this.#isUsable(caller, key);
+    };
     return new Promise((resolve) => {
       const done = (): void => {
         this.#waiting.delete(waiting);
+        for (const prefix of prefixes) {
+          const group = this.#waitingByPrefix.get(prefix);
+          group?.delete(waiting);
+          if (group?.size === 0) this.#waitingByPrefix.delete(prefix);
+        }
         call.removeEventListener('abort', done);
         clearTimeout(timer);
         resolve();
       };
       const timer = setTimeout(done, Math.max(1, Math.ceil(call.answerBy - performance.now())));
-      const waiting = { names, wake: done };
+      const waiting = { watches, wake: done };
       this.#waiting.add(waiting);
+      for (const prefix of prefixes) {
+        const group = this.#waitingByPrefix.get(prefix) ?? new Set();
+        this.#waitingByPrefix.set(prefix, group.add(waiting));
+      }
       call.addEventListener('abort', done);
     });
   }
@@ -171,56 +185,55 @@ export class KeyWatch {
     return this.#turns;
   }
 
-  /** Missing and forbidden keys are indistinguishable, even by timing. */
-  #namesFor({ identity }: Caller, asked: readonly string[]): readonly string[] {
+  #isUsable(caller: Caller, name: string): boolean {
     const { catalog, policy } = this.#options;
-    const set = policy();
-    if (set !== this.#policy) this.#usable = new RecentCache(MAX_CACHED_WORKLOADS);
-    this.#policy = set;
-    const [spiffeId, subject] = [identity.spiffeId.id, actsFor(identity)];
-    const who = `${spiffeId} ${subject ?? ''}`;
-    let names = this.#usable.get(who);
-    if (names === undefined) {
-      names = catalog.names().filter((name) => {
-        const purpose = isReservedKeyName(name) ? undefined : catalog.versions(name)[0]?.purpose;
-        if (purpose === undefined) return false;
-        return set
-          .usableOperations(spiffeId, name, subject)
-          .some((operation) => PURPOSE_OF[operation] === purpose);
-      });
-      this.#usable.set(who, names);
-    }
-    return asked.length === 0 ? names : names.filter((name) => asked.includes(name));
+    return operationsOn(policy(), catalog, caller, name).length > 0;
   }
 
-  #snapshot(caller: Caller, names: readonly string[]): KeyUpdates {
-    const { catalog, policy, rotations } = this.#options;
-    let planned: ReadonlyMap<string, string> | undefined;
-    const usedFrom = ({ id, state }: KeyVersion): string => {
-      if (state !== 'pre-activation') return '';
-      planned ??= new Map(
-        rotations()
-          .filter(({ step, isPaused }) => step === 'activate' && !isPaused)
-          .map(({ key, version, dueAt }) => [`${key}#${version}`, new Date(dueAt).toISOString()]),
-      );
-      return planned.get(id) ?? '';
-    };
+  /** Evaluates rules and parses public keys over several turns, so that `#snapshot` finds both in their caches. */
+  async #fillCaches(caller: Caller, named: readonly string[]): Promise<void> {
+    const { catalog, policy } = this.#options;
+    let items = 0;
+    for (const name of candidateNames(policy(), catalog, caller, named)) {
+      if (++items % ITEMS_PER_TURN === 0) await this.#yieldTurn();
+      if (!this.#isUsable(caller, name)) continue;
+      for (const version of catalog.versions(name)) {
+        if (encodedSizes.has(version)) continue;
+        if (++items % ITEMS_PER_TURN === 0) await this.#yieldTurn();
+        encodedSizeOf(version);
+      }
+    }
+  }
+
+  #usedFrom({ name, version, state }: KeyVersion): string {
+    if (state !== 'pre-activation') return '';
+    const rotation = this.#options.rotationOf(name);
+    if (rotation?.version !== version) return '';
+    if (rotation.step !== 'activate' || rotation.isPaused) return '';
+    return new Date(rotation.dueAt).toISOString();
+  }
+
+  #snapshot(caller: Caller, named: readonly string[]): KeyUpdates {
+    const { catalog, policy } = this.#options;
     const keys: WatchedKey[] = [];
-    let versionsLeft = MAX_VERSIONS;
+    let bytesLeft = MAX_RESPONSE_BYTES;
     let leftOff = 0;
-    for (const name of names) {
-      const [first, ...others] = catalog.versions(name);
+    for (const name of candidateNames(policy(), catalog, caller, named)) {
+      if (!this.#isUsable(caller, name)) continue;
+      const versions = catalog.versions(name);
+      const [first, ...others] = versions;
       if (first === undefined) continue;
-      versionsLeft -= 1 + others.length;
+      bytesLeft -= OVERHEAD_BYTES.key + name.length;
+      for (const version of versions) bytesLeft -= encodedSizeOf(version);
       const watched = (version: KeyVersion): WatchedVersion => ({
         version,
         publicKeys: publishedKeysOf(version),
         isWithdrawn: isWithdrawn(version.state),
-        usedFrom: usedFrom(version),
+        usedFrom: this.#usedFrom(version),
       });
       const needs = policy().keyTerms(name)?.rotation.needs ?? '';
       const settings = { needs, mayConfirm: needs !== '' && mayConfirm(policy(), caller, name) };
-      if (versionsLeft < 0 && keys.length > 0) leftOff++;
+      if (bytesLeft < 0 && keys.length > 0) leftOff++;
       else keys.push({ name, ...settings, versions: [watched(first), ...others.map(watched)] });
     }
     return { keys, cursor: cursorOf(keys, leftOff), leftOff };
@@ -234,7 +247,8 @@ function watchProblem({
   readonly cursor: string;
   readonly keys: readonly string[];
 }): string | undefined {
-  if (keys.length > MAX_NAMES) return `at most ${MAX_NAMES} keys can be named`;
+  const problem = namesProblem(keys);
+  if (problem !== undefined) return problem;
   if (!keys.every((name) => isKeyName(name))) return 'a key name is malformed';
   return cursor === '' || cursor.length === CURSOR_LENGTH
     ? undefined
@@ -255,7 +269,8 @@ function cursorOf(keys: readonly WatchedKey[], leftOff: number): string {
   return sha256Text(Buffer.from(JSON.stringify([leftOff, versions])));
 }
 
-/** Version objects are immutable, so this cache needs no invalidation. */
+/** Version objects are immutable, so these caches need no invalidation. */
+const encodedSizes = new WeakMap<KeyVersion, number>();
 const publishedKeys = new WeakMap<KeyVersion, readonly PublishedKey[]>();
 
 export function publishedKeysOf(version: KeyVersion): readonly PublishedKey[] {
@@ -265,4 +280,17 @@ export function publishedKeysOf(version: KeyVersion): readonly PublishedKey[] {
     publishedKeys.set(version, keys);
   }
   return keys;
+}
+
+/** Returns an upper bound on the bytes that the version adds to a response. */
+function encodedSizeOf(version: KeyVersion): number {
+  const known = encodedSizes.get(version);
+  if (known !== undefined) return known;
+  let bytes = OVERHEAD_BYTES.version;
+  for (const { jwk } of publishedKeysOf(version)) {
+    bytes += OVERHEAD_BYTES.publicKey;
+    if (!isWithdrawn(version.state)) bytes += JSON.stringify(jwk).length;
+  }
+  encodedSizes.set(version, bytes);
+  return bytes;
 }

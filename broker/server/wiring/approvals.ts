@@ -5,7 +5,6 @@ import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import { isOnToken } from '../../keys/public-keys.ts';
 import type { BrokerClock } from '../../keyuse/enforcement/clock.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
@@ -43,7 +42,7 @@ export function approvalService(parts: ApprovalParts): ApprovalService {
     clock,
     isFrozen: (approver) => freezes.isApproverFrozen(approver),
     hasIssuer: (name) => policy.hasIssuer(name),
-    isTokenKey: (publicKey) => isOnToken(catalog, publicKey),
+    isTokenKey: (publicKey) => catalog.withPublicKey(publicKey).length > 0,
     relyingParty: pagesAndEgress.party,
     get notify() {
       return pagesAndEgress.notify;

@@ -339,7 +339,7 @@ async function openKeyUse(
     clock: enforcement.clock,
     encryptions,
     generation: () => manifest.current,
-    rotations: () => rotations().list(),
+    rotationOf: (key) => rotations().of(key),
     confirmations: rotations,
     consumers,
     log,

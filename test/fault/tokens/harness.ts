@@ -132,7 +132,7 @@ export class KeyUseUnderLoad {
       requests: requestsIn(store),
       clock: { now: () => Date.now(), uncertaintyMs: () => 0 },
       generation: () => 0,
-      rotations: () => [],
+      rotationOf: () => undefined,
       consumers: consumersIn(store),
       minDecrypt: minDecryptIn(store, this.#catalog),
       log,

@@ -64,7 +64,10 @@ export async function describeVersion(
     onceExtractable: services.keys.wasExtractable(version.id),
     madeWith: version.madeWith,
     replicas: replicasOf(version, services.keys).map(({ serial, publicKey, token, state, why }) => {
-      const own = published(publicKey.length === 0 ? undefined : publicKey, version);
+      const own =
+        publicKeys.length === 1
+          ? { pem, kid }
+          : published(publicKey.length === 0 ? undefined : publicKey, version);
       const profile = token && profileOf(token);
       return {
         serial,

@@ -17,7 +17,7 @@ export interface RotationServices extends KeyApprovalServices {
   readonly consumers: KeyConsumers;
   readonly rotations: Pick<
     Rotations,
-    'begin' | 'blockingConsumers' | 'confirm' | 'list' | 'pause' | 'rollBack' | 'replaceLost'
+    'begin' | 'blockingConsumers' | 'confirm' | 'list' | 'of' | 'pause' | 'rollBack' | 'replaceLost'
   >;
 }
 

@@ -1,5 +1,6 @@
 /** Implements the Admin RPCs that list, create and import keys and remove replicas. */
 
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
@@ -37,15 +38,14 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
     const history = withFirmware
       ? await withCallSignal(call, (signal) => FirmwareHistory.read(services.reader, signal))
       : undefined;
-    const destroyAt = destructionTimes(services);
-    const keys = services.catalog.all().map(async (version) => ({
-      ...(await describeVersion(version, services, destroyAt)),
+    const keys = await describeAll(services.catalog.all(), services, (version) => ({
       madeOnFirmware: history?.madeOn(version) ?? [],
     }));
-    return { keys: await Promise.all(keys) };
+    return { keys };
   });
   serve<GetKeyRequest__Output>('Admin', 'GetKey', async ({ key }) => {
-    return { versions: await Promise.all(versionsOf(key).map(described)) };
+    await testAdopted(versionsOf(key), services);
+    return { versions: await describeAll(versionsOf(key), services) };
   });
   serve<ListKeyConsumersRequest__Output>('Admin', 'ListKeyConsumers', ({ key }) => {
     const next = versionsOf(key).findLast(({ state }) => state === 'pre-activation');
@@ -155,6 +155,38 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
     );
     return { ...value, log: position(leafIndex) };
   });
+}
+
+const SELF_TEST_WAIT_MS = 2_000;
+
+/** Only a self-test reveals whether an imported or bound key was once extractable. A hung token delays it only briefly. */
+async function testAdopted(versions: readonly KeyVersion[], { keys }: KeyServices): Promise<void> {
+  const adopted = versions.filter(({ provenance }) => provenance === 'imported' || provenance === 'bound');
+  const timeout = Promise.withResolvers<void>();
+  const timer = setTimeout(timeout.resolve, SELF_TEST_WAIT_MS);
+  await Promise.race([Promise.allSettled(adopted.map((version) => keys.test(version))), timeout.promise]);
+  clearTimeout(timer);
+}
+
+const VERSIONS_PER_TURN = 16;
+
+/** Yields between batches, so that workload requests are served during a long listing. */
+async function describeAll(
+  versions: readonly KeyVersion[],
+  services: KeyServices,
+  extraFields?: (version: KeyVersion) => object,
+): Promise<object[]> {
+  const destroyAt = destructionTimes(services);
+  const described: object[] = [];
+  for (let at = 0; at < versions.length; at += VERSIONS_PER_TURN) {
+    if (at > 0) await nextTurn();
+    const batch = versions.slice(at, at + VERSIONS_PER_TURN).map(async (version) => ({
+      ...(await describeVersion(version, services, destroyAt)),
+      ...extraFields?.(version),
+    }));
+    described.push(...(await Promise.all(batch)));
+  }
+  return described;
 }
 
 /** Formats a time as RFC 3339. Zero means never and becomes an empty string. */

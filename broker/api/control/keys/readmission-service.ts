@@ -126,7 +126,7 @@ async function replenish(
   if (catalog.versions(key).length === 0)
     throw new Failure('REQUEST_INVALID', 'there is no key of that name');
   const asked = { key, by: operatorOf(permission), reason: truncateForAudit(request.reason) };
-  const rotation = rotations.list().find((one) => one.key === key);
+  const rotation = rotations.of(key);
   const prepareAgain = (version: number, hurryMs?: number) =>
     rotations.replaceLost({ ...asked, version, hurryMs, wasActive: false });
   const remedy = remedyFor(services, key, rotation);

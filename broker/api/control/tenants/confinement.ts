@@ -17,7 +17,7 @@ import { CONTROL_TRAITS, type ControlMethod } from '../../../proto/methods.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 
 export interface ConfinementServices {
-  readonly catalog: Pick<KeyCatalog, 'names'>;
+  readonly catalog: Pick<KeyCatalog, 'namesWithin'>;
   readonly freezes: Pick<Freezes, 'list'>;
 }
 
@@ -105,7 +105,7 @@ const CUSTOM: Readonly<Record<ControlMethod<{ tenant: 'custom' }>, MethodConfine
   'Admin.ListKeyVersions': { check: none, filterResponse: only('keys', hasOwnKey) },
   'Admin.CreateKey': {
     check(request: { readonly key: string }, tenant, { catalog }) {
-      const isFull = catalog.names().filter((key) => isOwnKey(tenant, key)).length >= tenant.limits.keys;
+      const isFull = catalog.namesWithin(tenant.prefix).length >= tenant.limits.keys;
       return (
         foreignKey(request, tenant) ??
         (isFull ? `your tenant has reached its limit of ${tenant.limits.keys} keys` : undefined)

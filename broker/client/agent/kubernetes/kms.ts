@@ -29,7 +29,8 @@ export function kmsMethods(agent: Agent, key: string): Methods {
     // Asks the broker each time, so that kube-apiserver's health check shows an outage or a freeze.
     async Status(_request: object, caller) {
       try {
-        const usable = (await agent.client.listKeys(within(caller))).find((each) => each.key === key);
+        const listed = await agent.client.listKeys({ ...within(caller), keys: [key] });
+        const usable = listed.find((each) => each.key === key);
         const isAllowed = ['encrypt', 'decrypt'].every((op) => usable?.operations.includes(op));
         const watched = isAllowed ? await lookUpKey(agent.client, key, within(caller)) : undefined;
         const active = watched?.versions.findLast(({ state }) => state === 'active');

@@ -9,7 +9,7 @@ import { describeData, type SignRequest, SshRequestError } from './messages.ts';
 
 const RSA_SHA2_256 = 2;
 const RSA_SHA2_512 = 4;
-/** The most names that `watchKeys` accepts. */
+/** The most names that `listKeys` and `watchKeys` accept. */
 const BATCH = 100;
 /** How long the broker lets a rolled-back version of a key with `needs` sign. */
 const ROLLBACK_GRACE_MS = 300_000;
@@ -35,7 +35,7 @@ function offeredVersions({ needs, versions }: WatchedKey): WatchedVersion[] {
 export async function listIdentities(agent: Agent, signal: AbortSignal): Promise<SshIdentity[]> {
   const chosen = agent.settings.list('ssh-key');
   const listed = await agent.call('ssh: list keys', async (client) => {
-    const usable = (await client.listKeys({ signal }))
+    const usable = (await client.listKeys({ signal, keys: chosen.length > BATCH ? [] : chosen }))
       .filter(({ operations }) => operations.includes('sign'))
       .map(({ key }) => key);
     for (const key of chosen)

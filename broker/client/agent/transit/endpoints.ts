@@ -85,7 +85,8 @@ export function endpointFor(method: string, path: string, rest: string): Endpoin
 
 /** Applications create their key at every start, which in Vault does nothing if the key exists. */
 async function confirmKey({ client, key, parameters }: TransitCall): Promise<object> {
-  if (!(await client.listKeys()).some((each) => each.key === key)) throw new Refusal(READ_ONLY, 405);
+  if (!(await client.listKeys({ keys: [key] })).some((each) => each.key === key))
+    throw new Refusal(READ_ONLY, 405);
   const described = describeKey(await lookUpKey(client, key, {}));
   parameters.choice('type', [described.type]);
   return described;
@@ -121,7 +122,9 @@ async function algorithmsOf(call: TransitCall, version: number): Promise<readonl
   const { client, key } = call;
   const options = call.options.signal ? { signal: call.options.signal } : {};
   const listed =
-    version === 0 ? (await client.listKeys(options)).find((each) => each.key === key) : undefined;
+    version === 0
+      ? (await client.listKeys({ ...options, keys: [key] })).find((each) => each.key === key)
+      : undefined;
   return (listed ?? (await client.getPublicKey({ key, version, all: true, passive: true }, options)))
     .algorithms;
 }

@@ -2,7 +2,9 @@
 
 
 export interface ListKeysRequest {
+  'keys'?: (string)[];
 }
 
 export interface ListKeysRequest__Output {
+  'keys': (string)[];
 }
