@@ -19,6 +19,7 @@ import { BROKEN_RULES } from '../../identity/identity.ts';
  * | Attested            | broker  | connection  | ASCII SPIFFE ID that a self-signed connection now counts against |
  * | Cancel              | gateway | request     | none |
  * | Reply               | broker  | request     | protobuf bytes. A health check appends its not-serving reasons in printable ASCII |
+ * | ReplyPart           | broker  | request     | the next part of a response that exceeds one frame. The other parts and the final Reply follow directly |
  * | Departed            | gateway | 0           | (u32be request · timestamp)*: when each `TIMED` request's response was handed to HTTP/2 |
  * | Failure             | broker  | request     | u8 gRPC code · i32be retry delay in milliseconds, or -1 · u16be message length · message · google.rpc.Status bytes |
  * | Refused             | gateway | count       | UTF-8 reason for the refused handshakes |
@@ -89,6 +90,7 @@ export const GatewayFrame = {
   Metrics: 33,
   Shed: 35,
   Departed: 34,
+  ReplyPart: 36,
 } as const;
 
 export interface InheritedSockets {

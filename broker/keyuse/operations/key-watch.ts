@@ -17,8 +17,8 @@ import type { KeyUseSteps } from '../steps.ts';
 import { mayConfirm } from './key-confirmation.ts';
 import { candidateNames, ITEMS_PER_TURN, namesProblem, operationsOn } from './usable-keys.ts';
 
-/** The limit per response. It fits in one frame to the gateway (`MAX_FRAME_BYTES`). */
-const MAX_RESPONSE_BYTES = 2_200_000;
+/** The limit per response. Clients accept 4 MiB, which is also gRPC's default. */
+const MAX_RESPONSE_BYTES = 4_000_000;
 /** Upper bounds on the encoded size of a key without its name, a version, and a public key without its JWK. */
 const OVERHEAD_BYTES = { key: 40, version: 140, publicKey: 50 };
 /** The length of a SHA-256 in base64url. */

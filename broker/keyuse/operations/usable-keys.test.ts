@@ -1,5 +1,4 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { MAX_FRAME_BYTES } from '../../../hsm-adapters/processes/frame-channel.ts';
 import {
   API,
   callerOf,
@@ -111,16 +110,18 @@ it('applies a policy that arrives during a long listing', async () => {
   expect(await both).toMatchObject([['app/k'], { keys: [{ name: 'app/k' }] }]);
 });
 
-it('fits over 4,500 ES256 keys in one watch, and counts those that a response cannot hold', async () => {
-  await add('app/a-team/a-service', 5_999);
+it('fits over 8,500 ES256 keys in one watch, and counts those that a response cannot hold', async () => {
+  const versions = fixture.catalog.versions('app/k');
+  fixture.catalog.versions = () => versions;
+  fixture.catalog.namesWithin = () => Array.from({ length: 10_000 }, (_, i) => `app/a-team/a-service/${i}`);
   const { keys, leftOff } = await watch();
-  expect(keys.length).toBeGreaterThan(4_500);
+  expect(keys.length).toBeGreaterThan(8_500);
   expect(leftOff).toBeGreaterThan(0);
-  expect(keys.length + leftOff).toBe(6_000);
+  expect(keys.length + leftOff).toBe(10_000);
   const response = await keyUseHandlers(fixture.keyUse, {} as never).WatchKeys(
     callerOf(),
     callFor(),
     Buffer.alloc(0),
   );
-  expect(response.length).toBeLessThan(MAX_FRAME_BYTES);
+  expect(response.length).toBeLessThan(4_000_000);
 }, 60_000);

@@ -63,6 +63,15 @@ describe('a unary call', () => {
     expect(await call(client, method('Sign').path, payload)).toEqual({ ok: payload });
   });
 
+  it('returns responses that are larger than one frame', async () => {
+    broker.answer = ({ payload }, reply) => reply.ok(Buffer.alloc(MAX_FRAME_BYTES + 1, payload));
+    const calls = ['abc', 'defgh'].map(async (text) => {
+      const outcome = await call(client, method('Sign').path, Buffer.from(text));
+      return 'ok' in outcome && Buffer.alloc(MAX_FRAME_BYTES + 1, text).equals(outcome.ok);
+    });
+    expect(await Promise.all(calls)).toEqual([true, true]);
+  });
+
   it('caps the deadline at the configured maximum', async () => {
     await call(client, method('Sign').path, Buffer.from('x'), 3_600_000);
     expect(broker.requests[0]!.request.deadline - performance.now()).toBeLessThanOrEqual(10_000);

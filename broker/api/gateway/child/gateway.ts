@@ -46,6 +46,7 @@ const MAX_REFUSED_PEERS = 20;
 const { user } = readChildArguments();
 const mayAccept = Promise.withResolvers<void>();
 let running: Running | undefined;
+const replyParts: Buffer[] = [];
 
 const channel = connectToParent({
   frame(type, id, payload) {
@@ -53,9 +54,15 @@ const channel = connectToParent({
       case GatewayFrame.Configure:
         void start(JSON.parse(payload.toString('utf8')) as GatewayConfiguration & InheritedSockets);
         return;
-      case GatewayFrame.Reply:
-        running?.calls.reply(id, payload);
+      case GatewayFrame.ReplyPart:
+        replyParts.push(Buffer.from(payload));
         return;
+      case GatewayFrame.Reply: {
+        const response =
+          replyParts.length === 0 ? payload : Buffer.concat([...replyParts.splice(0), payload]);
+        running?.calls.reply(id, response);
+        return;
+      }
       case GatewayFrame.Failure:
         running?.calls.fail(id, payload);
         return;

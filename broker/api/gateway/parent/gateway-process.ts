@@ -35,6 +35,8 @@ const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly string[]>
 };
 /** Twice a correct gateway's limit on requests in flight. */
 const MAX_WAITING = 32_768;
+/** Response bytes per frame. Must stay below `MAX_FRAME_BYTES`. */
+const REPLY_PART_BYTES = 2 << 20;
 
 /** Counts every gateway process that this broker has started. */
 let instances = 0;
@@ -315,7 +317,13 @@ class Reply implements Responder {
   }
 
   ok(bytes: Uint8Array): void {
-    if (this.#claim()) this.#process.send(GatewayFrame.Reply, this.#id, bytes);
+    if (!this.#claim()) return;
+    let rest = bytes;
+    while (rest.length > REPLY_PART_BYTES) {
+      this.#process.send(GatewayFrame.ReplyPart, this.#id, rest.subarray(0, REPLY_PART_BYTES));
+      rest = rest.subarray(REPLY_PART_BYTES);
+    }
+    this.#process.send(GatewayFrame.Reply, this.#id, rest);
   }
 
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs = -1): void {
