@@ -4,7 +4,6 @@ import type { IdentityFacts } from './names/identity-facts.ts';
 import type { RequestContext } from './names/request-context.ts';
 import type { Content, FactsType, Operation } from './operations.ts';
 import type { ApprovalPolicy, Quorum } from './quorum.ts';
-import type { Pattern } from './rule/pattern.ts';
 import type { Ownership, Tenant } from './tenant.ts';
 
 /** `now` sets `nbf` to the signing time; `none` omits it. */
@@ -236,11 +235,7 @@ export interface RotationPolicy {
   readonly afterLimit: 'stop' | 'activate' | undefined;
   /** What each new version needs before an operator, or a workload in `confirmedBy`, confirms it. */
   readonly needs?: 'certificate' | 'distribution';
-  readonly confirmedBy?: readonly {
-    readonly text: string;
-    readonly segments: readonly string[];
-    readonly exact: boolean;
-  }[];
+  readonly confirmedBy?: readonly Pattern[];
 }
 
 /** A compiled policy. It is immutable; a reload creates a new one. */
@@ -328,4 +323,11 @@ export interface CertificateProfile {
   readonly ca?: { readonly pathLength?: number };
   readonly possession?: 'csr' | 'none';
   readonly crl?: { readonly validity: number; readonly baseUrl?: string };
+}
+
+/** A parsed pattern, as in rule/pattern.ts, whose folder imports this file. */
+interface Pattern {
+  readonly text: string;
+  readonly segments: readonly string[];
+  readonly exact: boolean;
 }

@@ -101,6 +101,7 @@ describe('watching keys', () => {
       keys: ['app/other'],
       call: of.call,
     });
+    expect(await isSettled(one)).toBe(false);
     const asked = vi.spyOn(fixture.log, 'failure', 'get');
     await change('app/k', 1, 'suspended');
     expect(await isSettled(one)).toBe(false);
