@@ -180,11 +180,15 @@ export class AsyncCryptoki {
   /**
    * Reads `types` as one template, and returns a view that answers them for `object` without calling the module. If the
    * module cannot read the template, the view reads each attribute singly.
+   *
+   * A template has one return code, so an unreadable attribute can look absent or empty. The view reads those singly
+   * too, except the `foreign` ones, which the object's class does not have.
    */
   async withTemplate(
     session: SessionHandle,
     object: ObjectHandle,
     types: readonly number[],
+    foreign: readonly number[] = [],
   ): Promise<AsyncCryptoki> {
     let values: Values;
     try {
@@ -195,9 +199,10 @@ export class AsyncCryptoki {
     }
     // Every object has a class. Without it, the module gave up at an earlier attribute, and "absent" proves nothing.
     if (!values.get(CKA.CLASS)?.length) return this;
+    const certain = [...values].filter(([type, value]) => value?.length || foreign.includes(type));
     const view = new AsyncCryptoki(this.#module, this.#slot, this.#writesAlone);
     view.#turns = this.#turns;
-    view.#templates = new Map([...this.#templates, [object, values]]);
+    view.#templates = new Map([...this.#templates, [object, new Map(certain)]]);
     return view;
   }
 

@@ -98,8 +98,9 @@ export interface HiddenLength {
 }
 
 /** The usage flags that a class of key does not have, and that a module may therefore fail to read. */
-const OTHER_CLASSES: Readonly<Record<ReadOptions['kind'], readonly number[]>> = {
+const OTHER_CLASSES: Readonly<Record<ReadOptions['kind'] | 'public', readonly number[]>> = {
   private: [CKA.VERIFY, CKA.ENCRYPT, CKA.WRAP, CKA.VERIFY_RECOVER],
+  public: [CKA.SIGN, CKA.DECRYPT, CKA.UNWRAP, CKA.SIGN_RECOVER],
   secret: [CKA.SIGN_RECOVER, CKA.VERIFY_RECOVER],
 };
 
@@ -161,7 +162,7 @@ export async function readAttributes(
 ): Promise<ObjectAttributes> {
   const { kind, profile, listed } = reading;
   const supported = (types: readonly number[]) => types.filter((type) => !isOmitted(profile, type));
-  let cryptoki = await module.withTemplate(session, handle, supported(TEMPLATES[kind]));
+  let cryptoki = await module.withTemplate(session, handle, supported(TEMPLATES[kind]), OTHER_CLASSES[kind]);
   const ckaId = (await cryptoki.attribute(session, handle, CKA.ID)) ?? Buffer.alloc(0);
   if (ckaId.length > MAX_ID_BYTES)
     throw unusable(`its CKA_ID has ${ckaId.length} bytes: give it one of at most ${MAX_ID_BYTES}`);
@@ -172,7 +173,12 @@ export async function readAttributes(
       ? (reading.beside ?? (await findWithSameId(cryptoki, session, ckaId, CKO.PUBLIC_KEY)))
       : [];
   for (const object of beside)
-    cryptoki = await cryptoki.withTemplate(session, object, supported(TEMPLATES.public));
+    cryptoki = await cryptoki.withTemplate(
+      session,
+      object,
+      supported(TEMPLATES.public),
+      OTHER_CLASSES.public,
+    );
   const publicHandles = await publicObjects(cryptoki, session, ckaId, keyType, beside);
   const isTrue = async (object: ObjectHandle, type: number) =>
     (await cryptoki.optionalAttribute(session, object, type))?.[0] === 1;
