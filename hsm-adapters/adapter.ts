@@ -159,8 +159,9 @@ export interface TokenInfo {
 /** The values that a device reports before login. `firmware` is empty if only the serial was recorded. */
 export type Device = Pick<TokenInfo, 'serial' | 'firmware' | 'mode'>;
 
-/** True for a serial that identifies no device: blank, all zeros or `unknown`. */
+/** True for a serial that identifies no device: blank, all zeros, `unknown`, or empty as a C string (wolfPKCS11). */
 export function isPlaceholderSerial(serial: string): boolean {
+  if (serial.startsWith('\0')) return true;
   return /^(0*|unknown)$/i.test(serial);
 }
 

@@ -5,11 +5,13 @@
  *   single       C_GetAttributeValue fails for more than one attribute.
  *   gives-up     C_GetAttributeValue calls every attribute after the first unavailable.
  *   other-make   The token does not call itself SoftHSM.
+ *   doctor-only  The token is absent for a token worker, which alone sets MALLOC_ARENA_MAX.
  *   wolf         The serial starts with NULs, and C_GetSessionInfo reports no valid slot, as in wolfPKCS11.
  */
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
@@ -32,6 +34,7 @@ static CK_ULONG renumbered(CK_ULONG object) {
 
 static CK_RV GetTokenInfo(CK_ULONG slot, CK_TOKEN_INFO *info) {
   NOTE();
+  if (is_on("doctor-only") && getenv("MALLOC_ARENA_MAX") != NULL) return CKR_TOKEN_NOT_PRESENT;
   CK_RV result = real->C_GetTokenInfo(slot, info);
   if (is_on("other-make")) info->manufacturerID[0] = 'L';
   if (is_on("wolf")) memcpy(info->serialNumber, (char[16]){[14] = '0', '1'}, 16);

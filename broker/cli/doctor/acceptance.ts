@@ -1,5 +1,6 @@
 /** Checks the advice of `lastmile doctor` with the broker's own configuration rules. */
 
+import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { configuredPathProblem } from '../../common/config/file-checks.ts';
 import { ConfigError, parseConfig } from '../../server/config/config.ts';
 
@@ -16,13 +17,25 @@ audit: { directory: audit, origin: example.org/lastmile }
 `;
 
 /** `tokens` is that section of lastmile.yaml. It can be valid and still have findings about its files. */
-export function checkAdvice(tokens: string): { readonly isValid: boolean; readonly findings: string[] } {
+export function checkAdvice(tokens: string): {
+  readonly isValid: boolean;
+  readonly findings: string[];
+  readonly token?: TokenConfig | undefined;
+} {
   try {
-    const { places, isolation } = parseConfig(Buffer.from(SURROUNDINGS + tokens), { file: '/lastmile.yaml' });
+    const {
+      places,
+      isolation,
+      tokens: parsed,
+    } = parseConfig(Buffer.from(SURROUNDINGS + tokens), { file: '/lastmile.yaml' });
     const problems = places
       .filter(({ yaml }) => yaml[0] === 'tokens')
       .flatMap((place) => configuredPathProblem(place, { profile: 'production', isolation }) ?? []);
-    return { isValid: true, findings: [...new Set(problems)].map((why) => `fix before production: ${why}`) };
+    return {
+      isValid: true,
+      token: parsed[0],
+      findings: [...new Set(problems)].map((why) => `fix before production: ${why}`),
+    };
   } catch (error) {
     if (!(error instanceof ConfigError)) throw error;
     const findings = error.issues.map(({ path, message }) => {

@@ -31,6 +31,7 @@ import {
   resolveDoctorTarget,
   withHostSettings,
 } from './target.ts';
+import { workerProblem } from './worker-trial.ts';
 
 /** Never loads the module here. Each phase runs in a child, isolated like a token worker and killed if it hangs. */
 export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
@@ -58,13 +59,21 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     .filter(({ is }) => is === 'closed')
     .map(({ says }) => says);
   const token = chosenToken(target, inventory, closed);
-  const { examined, overrides = target.overrides } =
-    target.pin === undefined || token === undefined
-      ? { examined: undefined }
-      : await examineToken(target, options, profile, token, target.pin);
+  const {
+    examined,
+    mayStartWorker = false,
+    overrides = target.overrides,
+  } = target.pin === undefined || token === undefined
+    ? { examined: undefined }
+    : await examineToken(target, options, profile, token, target.pin);
   const advice = token && recommendedConfig({ ...target, overrides }, profile, token, inventory, examined);
   const checked = advice && checkAdvice(advice.yaml);
   const accepted = checked?.isValid === true ? advice : undefined;
+  const problem =
+    mayStartWorker && checked?.token !== undefined
+      ? await workerProblem(checked.token, target.user, options.hangLimitMs)
+      : undefined;
+  const failure = problem && `a token worker does not start with the recommended settings: ${problem}`;
   return {
     module: target.module,
     user: describeModuleUser(target.user),
@@ -86,7 +95,7 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     },
     tokens: inventory.tokens.map(tokenOf),
     silentSlots: inventory.silentSlots,
-    examined,
+    examined: examined && failure ? { ...examined, end: 'failed', endDetail: failure } : examined,
     recommended: accepted?.yaml,
     initOptions: options.config === undefined ? accepted?.initOptions : undefined,
     overrides: overrides && toWritten(overrides),
@@ -194,10 +203,14 @@ async function examineToken(
   profile: Profile,
   token: InventoryToken,
   pin: PinReference,
-): Promise<{ readonly examined: DoctorExamination; readonly overrides?: object | undefined }> {
+): Promise<{
+  readonly examined: DoctorExamination;
+  readonly mayStartWorker: boolean;
+  readonly overrides?: object | undefined;
+}> {
   if (pin.kind !== 'file')
     throw new CliError(EXIT.usage, 'doctor can read a PIN only from a file: use --pin-file without --config');
-  const { findings, end, detail, left } = await examineAndCleanUp(target, options, {
+  const { findings, end, detail, left, mayLogInAgain } = await examineAndCleanUp(target, options, {
     part: 'examination',
     module: target.module,
     profile: profile.name,
@@ -254,7 +267,12 @@ async function examineToken(
     end,
     endDetail: detail,
   };
-  return { examined, overrides: findings.findLast((finding) => finding.kind === 'fix')?.overrides };
+  const mayStartWorker = mayLogInAgain && end === 'done' && examined.login === 'accepted';
+  return {
+    examined,
+    mayStartWorker,
+    overrides: findings.findLast((finding) => finding.kind === 'fix')?.overrides,
+  };
 }
 
 /** Applies the check that the broker runs on a key before it uses it. */

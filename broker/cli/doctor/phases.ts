@@ -31,7 +31,7 @@ interface PhaseResult {
 
 const STARTING = 'starting';
 /** Minimum timeout until the child reports its first step. A slow start on a busy machine is not a hung module. */
-const START_LIMIT_MS = 30_000;
+export const START_LIMIT_MS = 30_000;
 
 /** Runs one phase. If the module fails, hangs or crashes, the promise still resolves, with the findings so far. */
 export function runDoctorPhase(
@@ -115,7 +115,7 @@ export async function examineAndCleanUp(
   options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
   order: Extract<DoctorCommand, { part: 'examination' }>,
   isRepeat = false,
-): Promise<PhaseResult & { readonly left: readonly string[] }> {
+): Promise<PhaseResult & { readonly left: readonly string[]; readonly mayLogInAgain: boolean }> {
   // A signal ends the examination, but not the removal.
   const interruption = new AbortController();
   const interrupt = (): void => interruption.abort();
@@ -137,7 +137,7 @@ export async function examineAndCleanUp(
       (one) => one.kind === 'login' && one.outcome === 'rejected',
     );
     if (trials.length === 0 || isPinRejected)
-      return { ...examination, left: trials.map(({ ckaId }) => ckaId) };
+      return { ...examination, left: trials.map(({ ckaId }) => ckaId), mayLogInAgain: !isPinRejected };
     const overrides = result.findings.findLast((one) => one.kind === 'fix')?.overrides ?? order.overrides;
     const removal = await remove(trials, overrides);
     const findings = [...result.findings];
@@ -151,7 +151,7 @@ export async function examineAndCleanUp(
     const fixed = findings.findLast((one) => one.kind === 'fix')?.overrides;
     const isClean = removal.end === 'done' && left.length === 0 && !interruption.signal.aborted;
     if (isRepeat || fixed === undefined || !isClean || !mayBeExhausted(findings))
-      return { ...examination, findings, left };
+      return { ...examination, findings, left, mayLogInAgain: isClean };
     const again = await examineAndCleanUp(place, options, { ...order, overrides: fixed }, true);
     const earlier = findings.filter(({ kind }) => kind === 'algorithm' || kind === 'fix');
     return { ...again, findings: [...earlier, ...again.findings] };

@@ -26,6 +26,8 @@ const PEAK_FRACTION = 0.9;
 
 /** Returns the fewest sessions that reach near-peak throughput for every algorithm, below any count that failed. */
 function bestSessions(loads: readonly LoadFinding[]): number | undefined {
+  // Wrong results mean a race in the module, which a short run on fewer sessions can miss.
+  if (loads.some(({ wrong }) => wrong > 0)) return 1;
   const failsFrom = Math.min(
     ...loads.filter(({ wrong, failed }) => wrong + failed > 0).map((run) => run.sessions),
   );
@@ -161,9 +163,12 @@ export function findingsOf(
   if (closed.length === 0 && tokens.length > 0 && !tokens.some(({ initialised }) => initialised))
     findings.push(`no token is initialised: ${INITIALISE_HINT}`);
   const wrong = examined?.loads.filter((load) => load.wrong > 0) ?? [];
+  const remedy = wrong.every(({ sessions }) => sessions > 1)
+    ? 'the module is not thread-safe, so use it only with `sessions: 1`'
+    : 'do not use this module';
   if (wrong.length > 0)
     findings.push(
-      `signatures were wrong under load: ${wrong.map((load) => `${load.algorithm} on ${load.sessions} sessions`).join(', ')}; do not use this module`,
+      `signatures were wrong under load: ${wrong.map((load) => `${load.algorithm} on ${load.sessions} sessions`).join(', ')}; ${remedy}`,
     );
   if (examined?.end === 'crashed') findings.push(`the module crashed while ${examined.endDetail}`);
   if (examined?.end === 'hung') findings.push(`the module hung while ${examined.endDetail}`);

@@ -166,7 +166,14 @@ async function withDoctorsAdvice(
   for (const finding of report.findings)
     context.warn?.(finding.replace('use the `overrides` below', 'adding `overrides`'));
   requireWorkingToken(report);
-  if (report.recommended === undefined || report.examined?.loads.every(({ wrong }) => wrong === 0) !== true)
+  // A module that is wrong only on several sessions is usable with `sessions: 1`.
+  const isSingle = (given.sessions ?? 1) === 1;
+  const relevant = report.examined?.loads.filter(({ sessions }) => !isSingle || sessions === 1) ?? [];
+  if (
+    report.recommended === undefined ||
+    report.examined === undefined ||
+    relevant.some(({ wrong }) => wrong > 0)
+  )
     throw new CliError(EXIT.failed, 'the token is not usable in production: see the warnings');
   const advice = parseYamlSource(report.recommended);
   if (!advice.ok)
@@ -175,7 +182,9 @@ async function withDoctorsAdvice(
     .tokens;
   // So short a measurement can underrate a token. Use up to 8 sessions if they all work, and leave the worker two.
   const { loads, sessions } = report.examined;
-  const usable = loads.some(({ failed }) => failed > 0) ? 0 : Math.min(8, (sessions?.opened ?? 0) - 2);
+  const usable = loads.some(({ failed, wrong }) => failed + wrong > 0)
+    ? 0
+    : Math.min(8, (sessions?.opened ?? 0) - 2);
   return {
     ...given,
     profile: report.profile.name,

@@ -1,11 +1,11 @@
 import { execFileSync } from 'node:child_process';
-import { chmodSync, chownSync, readdirSync, rmSync, statSync } from 'node:fs';
+import { chmodSync, chownSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { diagnose } from '../../../broker/cli/doctor/doctor.ts';
 import type { DoctorOptions } from '../../../broker/cli/shared/doctor-report.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { MODULE, makeDirectory, makeToken } from './soft-token.ts';
+import { MODULE, makeDirectory, makeToken, reconnectingModule } from './soft-token.ts';
 
 /** Under root, the module runs as a worker's user. Otherwise it runs as the current user. */
 const user = roleUsers().worker(7);
@@ -110,3 +110,18 @@ test('doctor suggests ldconfig instead of a configuration if the module needs LD
   expect(report.recommended).toBeUndefined();
   expect(report.findings.join()).toContain('ldconfig');
 });
+
+test.each([
+  ['wolf', { end: 'done', left: [] }],
+  ['doctor-only', { end: 'failed', endDetail: expect.stringContaining('a token worker does not start') }],
+])(
+  'doctor ends by starting a worker with its advice, on the module variant %s',
+  async (variant, expected) => {
+    const { pinFile } = makeToken(directory, 'one', user);
+    writeFileSync(join(directory, variant), '');
+    const report = await diagnose(
+      options({ module: reconnectingModule(directory), profile: 'softhsm2', pinFile }),
+    );
+    expect(report.examined).toMatchObject(expected);
+  },
+);

@@ -1,16 +1,15 @@
 // Key look-ups: what they cost, what they wait for, and how they follow a reconnect.
 
-import { execFileSync } from 'node:child_process';
 import fs from 'node:fs';
 import path from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import {
   failure,
-  MODULE,
   makeDirectory,
   makeToken,
   newId,
+  reconnectingModule,
   type SoftToken,
   TestWorker,
 } from './soft-token.ts';
@@ -51,16 +50,7 @@ async function start(profile = 'generic'): Promise<void> {
 
 beforeAll(async () => {
   token = makeToken(makeDirectory(), 'lookups');
-  execFileSync('gcc', [
-    '-shared',
-    '-fPIC',
-    '-Inode_modules/pkcs11js/includes',
-    `-DTARGET="${MODULE}"`,
-    'test/fakes/reconnecting-cryptoki.c',
-    '-o',
-    file('module.so'),
-  ]);
-  faulty = new FaultyCryptoki(file('module.so'));
+  faulty = new FaultyCryptoki(reconnectingModule(token.directory));
   await start();
   await Promise.all([generateEc(ids.ec), ...[ids.one, ids.two, ids.doomed].map(generate)]);
   await worker.stop();

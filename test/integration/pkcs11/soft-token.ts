@@ -274,3 +274,11 @@ export const newId = (): string => randomBytes(16).toString('hex');
 export async function failure(promise: Promise<unknown>): Promise<WorkerError['failure']> {
   return (await rejectionOf(promise, WorkerError)).failure;
 }
+
+/** Builds test/fakes/reconnecting-cryptoki.c in `directory`, and returns the module's path. */
+export function reconnectingModule(directory: string): string {
+  const module = path.join(directory, 'module.so');
+  const flags = ['-shared', '-fPIC', '-Inode_modules/pkcs11js/includes', `-DTARGET="${MODULE}"`];
+  execFileSync('gcc', [...flags, 'test/fakes/reconnecting-cryptoki.c', '-o', module]);
+  return module;
+}
