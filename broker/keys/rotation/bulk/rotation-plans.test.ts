@@ -400,3 +400,11 @@ describe('changes to a key outside its plan', () => {
     },
   );
 });
+
+it('does not compute a plan’s progress again for each key that it starts', async () => {
+  for (let i = 0; i < 9; i++) await broker.keys.create(`app/${i}`, 'ES256');
+  const progress = vi.spyOn(broker.rotating.plans, 'progress');
+  await start('app/*');
+  expect(broker.keys.catalog.namesWithin('app').map((key) => broker.inUse(key))).toEqual(Array(12).fill(2));
+  expect(progress.mock.calls.length).toBeLessThan(8);
+});

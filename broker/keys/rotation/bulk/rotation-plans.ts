@@ -208,12 +208,13 @@ export class RotationPlans {
     });
   }
 
-  /** Starts one key from each plan. Any rotation change schedules another run. Never rejects. */
+  /** Starts at least one key from each plan. Any rotation change schedules another run. Never rejects. */
   async #startQueued(): Promise<void> {
     const { rotations, onLate, clock, log, cluster } = this.#options;
     const { signal } = this.#closing;
     this.#isScheduled = false;
     const open = this.#open();
+    const plans = this.#plans;
     try {
       for (const plan of open) {
         const isLeader = cluster?.isLeader !== false;
@@ -225,6 +226,7 @@ export class RotationPlans {
         if (key === undefined || signal.aborted || !isLeader) continue;
         await rotations().release(key);
         if (clock.now() - this.#measured.at > MEASURE_MS) await this.#measure(signal);
+        if (open.length === 1 && plan.atMost === 0) await this.#startFollowing(plan, plans);
       }
       this.#problem = '';
     } catch (error) {
@@ -233,6 +235,33 @@ export class RotationPlans {
       this.#problem = problem;
     }
     if (open.length > 0) this.wake(POLL_MS);
+  }
+
+  /**
+   * Starts further keys for one poll interval, because computing a plan's progress visits all its keys. Stops at any
+   * obstacle, or once `plans` is outdated, and leaves the rest to the next run.
+   */
+  async #startFollowing(
+    { id, keys, selectors }: Progress,
+    plans: ReadonlyMap<string, PlanRow>,
+  ): Promise<void> {
+    const { rotations, cluster } = this.#options;
+    const { signal } = this.#closing;
+    const isAffected = affectedToken(selectors);
+    const until = performance.now() + POLL_MS;
+    for (const { key, state } of keys) {
+      if (state !== 'queued') continue;
+      await new Promise(setImmediate);
+      const history = await this.readHistory(signal);
+      if (signal.aborted || performance.now() >= until) return;
+      if (cluster?.isLeader === false) return;
+      if (this.#plans !== plans) return;
+      const rotation = rotations().of(key);
+      if (rotation?.plan !== id || rotation.step !== 'queued') continue;
+      if (rotation.isPaused) return;
+      if (rotationBlocker(rotation, isAffected, history, this.#options) !== undefined) return;
+      await rotations().release(key);
+    }
   }
 
   /** Returns the next key to start. Blocked keys do not count towards `atMost`. */
