@@ -263,6 +263,11 @@ it.each([
   expect(/gains wider.* decrypt/.test(diffLines(diff).join('\n'))).toBe(isWider);
 });
 
+it('`policy diff` reports a renamed guess limit as a gain, because it lifts the lock of a restore', () => {
+  const { diff } = diffPolicies(Buffer.from(text()), Buffer.from(text({ id: 'renamed' })));
+  expect(diff.otherGains).toEqual(['key recovery']);
+});
+
 it('sends no guess to a token if it cannot be counted', async () => {
   const { reserve } = SqliteWriter.prototype;
   using _failing = vi.spyOn(SqliteWriter.prototype, 'reserve').mockImplementation(function (claims, writes) {

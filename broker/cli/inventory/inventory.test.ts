@@ -44,6 +44,7 @@ describe('the plan for adopting existing HSM keys', () => {
     ['same CKA_ID', [rsa(), rsa()]],
     ['public key is not on', [rsa({ keyType: 'EC', algorithms: ['ES256'] })]],
     ['a Lastmile broker created it', [rsa({ ckaId: 'ab'.repeat(16), label: 'lastmile/log#1' })]],
+    ['a Lastmile broker created it', [rsa({ ckaId: 'ab', label: 'app/jwt#1~0123abcd' })]],
     ['copy of first', [rsa(), rsa({ token: 'b', key: 'first' })]],
   ])('skips a key and says why: %s', (why, objects) => {
     const { adopt, skipped } = planAdoption(objects, 'p', []);

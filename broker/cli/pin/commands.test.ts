@@ -241,3 +241,9 @@ it('a restore replaces a missing sealed PIN, but never a newer one', async () =>
   await restoreSealedPins(config, directory, { files });
   expect(readFileSync(path, 'utf8')).toBe(original);
 });
+
+it('does not seal into a directory that has other files', async () => {
+  const { err } = await run(`pin seal --threshold 2 ${CUSTODIANS} --out .`, 'secret PIN');
+  expect(err).toContain('is not empty');
+  expect(existsSync(at('c0.age'))).toBe(false);
+});

@@ -142,6 +142,7 @@ it('the overview shows compromised keys, misuse and freezes first, and says whet
   expect(await lead()).toContain('cannot tell whether a freeze');
   answers.ListFreezes = { freezes: [] };
   expect(await lead()).toMatch(/Suspected misuse.*thief.*Not contained/);
+  expect(renderMarkdown(await show({ scoped: true }))).toContain('cannot tell whether a freeze');
   answers.ListFreezes = { freezes: [{ kind: 'workload', subject: 'thief' }] };
   answers.ListFindings.findings = [{ ...finding, acknowledged: true, misuse: true }];
   for (const operation of ['Admin.CompromiseKeyVersion', 'Admin.Unfreeze'])
