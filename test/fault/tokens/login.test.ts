@@ -59,10 +59,10 @@ it('with `loginPerSession`, signing errors cause no new login, and an outdated P
 
 it('finds a key again after the device forgot its handle', async () => {
   const { module } = await start();
-  module.fail('C_SignInit', 'CKR_KEY_HANDLE_INVALID');
+  module.fail('C_SignInit', 'CKR_KEY_HANDLE_INVALID', ALWAYS);
   expect((await all.sign()).failure).toBeDefined();
-  all.keys.retrySelfTests();
-  await all.keys.settled();
+  module.heal();
+  await all.tick();
   expect((await all.sign()).failure).toBeUndefined();
 });
 

@@ -90,6 +90,7 @@ describe('a lasting fault on one of two tokens', () => {
     ['sign', 'C_Sign'],
     ['mac', 'C_SignInit'],
     ['mac', 'C_Sign'],
+    ['encrypt', 'C_GenerateRandom'],
     ['encrypt', 'C_EncryptInit'],
     ['encrypt', 'C_Encrypt'],
     ['encrypt', 'C_DecryptInit'],
@@ -119,6 +120,12 @@ describe('a lasting fault on one of two tokens', () => {
     await Promise.all(responses);
   }
 
+  /** Encrypts until the worker needs a new block of IVs from the token. */
+  async function useUpIvs(): Promise<never> {
+    const { token, object } = all.keys.bindings('app/box#1').find((one) => one.token === all.adapters[0])!;
+    for (;;) await token.encrypt(object, message, message, callFor());
+  }
+
   function isBack(): boolean {
     const token = all.adapters[0]!;
     const { marks, circuit } = all.pool.load(token);
@@ -135,6 +142,7 @@ describe('a lasting fault on one of two tokens', () => {
       all.log.refusals.length = 0;
       module.fail(call, code, ALWAYS);
       try {
+        if (call === 'C_GenerateRandom') await expect(useUpIvs()).rejects.toMatchObject({ ckr: code });
         await onFirstToken(request);
         await all.pool.marks.settled();
         await all.tick();
