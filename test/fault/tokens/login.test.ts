@@ -8,8 +8,8 @@ import { becomes, FaultyTokens } from './harness.ts';
 let all: FaultyTokens;
 afterEach(() => all?.close());
 
-async function start(overrides = {}) {
-  all = await FaultyTokens.start({ tokens: ['one'], profile: 'generic', overrides });
+async function start(overrides = {}, sessions = 4) {
+  all = await FaultyTokens.start({ tokens: ['one'], profile: 'generic', overrides, sessions });
   return all.tokens[0];
 }
 
@@ -39,12 +39,14 @@ it('does not repeat a login whose error may mean a wrong PIN', async () => {
 });
 
 it('with `loginPerSession`, signing errors cause no new login, and an outdated PIN is tried only once', async () => {
-  const { module, adapter } = await start({ loginPerSession: true });
+  // A larger pool would open another session, because the broker's own test runs beside the retry.
+  const { module, adapter } = await start({ loginPerSession: true }, 1);
   const logins = module.calls('C_Login');
   expect(logins).toBeGreaterThan(1);
   for (let i = 0; i < 5; i++) {
     module.fail('C_Sign', 'CKR_DEVICE_ERROR', 1, 'after');
     expect((await all.sign()).failure).toBeUndefined();
+    await all.pool.marks.settled();
   }
   expect(module.calls('C_Login')).toBe(logins);
   // This fault leaves the operation active in its session.
