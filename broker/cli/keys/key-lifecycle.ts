@@ -180,11 +180,15 @@ function addPrepare(keys: Command, context: CliContext): void {
           }),
         );
         const id = `${key}@${version?.version}`;
+        const hasPublicKey = (version?.publicKeys ?? 0) > 0;
+        const when = hasPublicKey
+          ? `Once every verifier has its public key (${lastmile`public-key ${key} --key-version ${String(version?.version)}`})`
+          : 'To start using it';
         await write(
           context.stdout,
           flags.json === true
             ? json({ version, log })
-            : `${printable(id)} was created and passed its self-test, but is not active yet. Once every verifier has its public key (${lastmile`public-key ${key} --key-version ${String(version?.version)}`}), run ${lastmile`keys activate ${id} --reason '…'`}\n`,
+            : `${printable(id)} was created and passed its self-test, but is not active yet. ${when}, run ${lastmile`keys activate ${id} --reason '…'`}\n`,
         );
       },
     );

@@ -43,7 +43,7 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
           flags.json === true,
           names,
           async (key) => (await client.admin('RotateKey', { ...settings, key })).rotation,
-          describe,
+          describeStarted,
         ),
       );
     });
@@ -118,6 +118,12 @@ function waitsFor({ key, paused, problem, awaited, plan, step }: Rotation__Outpu
     return `an operator: the rotation is paused${ofPlan}; resume it with ${lastmile`keys rotation resume ${key} --reason '…'`}`;
   }
   return step === 'queued' ? `its turn: ${lastmile`rotate status ${plan}`}` : problem || awaited;
+}
+
+/** A rotation with nothing to wait for has ended by the time that the broker responds. */
+function describeStarted(rotation: Rotation__Output | null): string {
+  if (rotation?.step !== '') return describe(rotation);
+  return `${printable(rotation.key)} was rotated, and its new version is active; ${lastmile`keys show ${rotation.key}`} shows its versions`;
 }
 
 function describe(rotation: Rotation__Output | null): string {
