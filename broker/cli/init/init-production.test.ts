@@ -110,6 +110,7 @@ describe('createProductionConfiguration', () => {
 test.each([
   ['generic', 'Ed25519'],
   ['cloudhsm', 'ES256'],
+  ['yubihsm', 'ES256'],
 ])(
   'the printed command to create the audit log key uses an algorithm that the HSM profile %s supports',
   async (profile, algorithm) => {

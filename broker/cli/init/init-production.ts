@@ -160,8 +160,9 @@ function parseOverrides({ overrides }: TokenAdvice): unknown {
   return parsed.source.value;
 }
 
-/** Prefers Ed25519, which every witness accepts. */
-function likelyLogKey({ lacks, makes }: Profile): LogKey {
+/** Prefers Ed25519, which every witness accepts, unless the key status list would outgrow the token's message limit. */
+function likelyLogKey({ lacks, makes, maxMessageBytes }: Profile): LogKey {
+  if (maxMessageBytes !== undefined && makes.includes('ec')) return 'ES256';
   if (makes.includes('ed25519') && !lacks.includes('Ed25519')) return 'Ed25519';
   return makes.includes('ec') ? 'ES256' : 'none';
 }
