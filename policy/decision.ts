@@ -233,6 +233,8 @@ export interface RotationPolicy {
   /** Rotation waits for workloads that fetched the key within this period. */
   readonly lookbackMs: number | undefined;
   readonly afterLimit: 'stop' | 'activate' | undefined;
+  /** True if rotations add replicas on further tokens. False if a single token is intended. */
+  readonly spread?: boolean;
   /** What each new version needs before an operator, or a workload in `confirmedBy`, confirms it. */
   readonly needs?: 'certificate' | 'distribution';
   readonly confirmedBy?: readonly Pattern[];

@@ -43,10 +43,15 @@ import { withNewObject } from './new-object.ts';
 import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
-import { ableTokens, defaultTokens, tokensFor } from './tokens-for-key.ts';
+import { ableTokens, defaultTokens, spareTokens, tokensFor } from './tokens-for-key.ts';
 import type { UnfinishedObjects } from './unfinished-objects.ts';
 
 type AdoptionRequest = NewKeyRequest & Pick<KeyVersion, 'extraUsages'>;
+
+interface Placement {
+  /** Adds the `spareTokens` to the holders. */
+  readonly spread?: boolean | undefined;
+}
 
 const WRAP_MECHANISMS = ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'] as const;
 
@@ -150,12 +155,16 @@ export class KeyAdministration {
     name: string,
     tokens: readonly string[],
     algorithm = '',
+    { spread }: Placement = {},
   ): { readonly next: NewKeyRequest; readonly holders: readonly TokenAdapter[] } {
     const newest = requireRotatable(this.#catalog, name, algorithm);
     const holders = tokensFor(name, this.#keys, tokens, () => holdersOf(newest, this.#keys));
     const next = nextKey(newest, algorithm);
     requireAlgorithmSupport(next, holders);
-    return { next, holders };
+    if (spread !== true) return { next, holders };
+    // Each further token would add a public key, which certificates and pinning verifiers do not expect.
+    if (needsKeyPerToken(next.spec)) return { next, holders };
+    return { next, holders: [...holders, ...spareTokens(next, holders, this.#keys)] };
   }
 
   /** An empty `algorithm` keeps that of the active version. */

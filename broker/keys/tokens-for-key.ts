@@ -53,6 +53,29 @@ export function defaultTokens(request: NewKeyRequest, keys: Tokens): readonly st
 }
 
 /**
+ * Returns the serving tokens that could hold a key's next version alongside `holders`. There are none unless a new key
+ * would get all `holders` too, so a key from a software token never reaches an HSM.
+ */
+export function spareTokens(
+  request: NewKeyRequest,
+  holders: readonly TokenAdapter[],
+  keys: Tokens,
+): readonly TokenAdapter[] {
+  let usual: readonly string[];
+  try {
+    usual = defaultTokens(request, keys);
+  } catch (error) {
+    // No token may generate this key.
+    if (error instanceof Failure) return [];
+    throw error;
+  }
+  if (!holders.every(({ name }) => usual.includes(name))) return [];
+  const others = keys.tokens.filter((token) => usual.includes(token.name) && !holders.includes(token));
+  // The replacement of a compromised version must not wait for a token that the key never had.
+  return others.filter((token) => isServing(token) && token.info !== undefined);
+}
+
+/**
  * Selects `names`, or else `usual`, or else all tokens that need not be named. @throws Failure REQUEST_INVALID for an unknown name; CONFLICT
  * for a residency violation; TOKEN_UNREACHABLE if a token is not serving
  */

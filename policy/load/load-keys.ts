@@ -145,6 +145,7 @@ function loadRotation(
     waitLimit,
     lookback,
     afterLimit,
+    spread,
     needs,
     confirmedBy,
   }: NonNullable<KeyTermsDocument['rotation']>,
@@ -187,6 +188,7 @@ function loadRotation(
     waitLimitMs: milliseconds(waitLimit),
     lookbackMs,
     afterLimit,
+    ...(spread === undefined ? {} : { spread }),
     ...(needs && {
       needs,
       confirmedBy: loadPatterns(confirmedBy ?? [], parseSpiffeIdPattern, path('confirmedBy'), report),

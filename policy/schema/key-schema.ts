@@ -6,7 +6,7 @@ import { REGION, REGION_RULE } from '../names/region.ts';
 import { window } from './rule-schema.ts';
 import { duration, id, keyPatterns, owner, workloadPatterns } from './schema-parts.ts';
 
-export const MAX_KEY_TERMS = 1024;
+export const MAX_KEY_TERMS = 8192;
 
 const verifier = z.strictObject({
   audience: z.string().min(1).max(2048).describe('The `aud` value of JWTs for this verifier.'),
@@ -75,6 +75,12 @@ const rotation = z
       .optional()
       .describe(
         'How long the previous version stays active for callers that pin it. By default it stays until its last JWT or certificate expires or, if it produced anything else, until an operator deactivates it.',
+      ),
+    spread: z
+      .boolean()
+      .optional()
+      .describe(
+        'With `true`, a rotation also replicates the next version to the other tokens that a new key would get. By default a key keeps its tokens, and `status` warns if it has only one. `false` silences that warning.',
       ),
     needs: z
       .enum(['certificate', 'distribution'])

@@ -14,7 +14,7 @@ import { fields, json, printable, printableFile, write } from '../shared/output.
 import { addPolicyStages, followStage, type RolloutFlags, rolloutOf, withRollout } from './policy-stages.ts';
 
 /** Stays below the RPC message size limit. To propose a larger policy, use the broker's own policy file. */
-const MAX_PROPOSAL_BYTES = 1_000_000;
+const MAX_PROPOSAL_BYTES = 2 * 1024 * 1024;
 
 /** UTF-8 keeps its byte-order mark and line endings, so that `content` in `--json` matches the hash. */
 function textOf(content: Buffer): string {

@@ -19,6 +19,20 @@ const mint = (livesMs: number, more: object = {}) =>
   broker.used(KEY, { operation: 'sign-jwt', inputs: { expires: Date.now() + livesMs }, ...more });
 const terms = (yaml: string) => broker.policyIs(`keys: [{ id: k, keys: [${KEY}], ${yaml} }]`);
 
+it.each([
+  ['ES256', '{ spread: true }', 2],
+  ['A256GCM', '{ spread: true }', 2],
+  ['Ed25519', '{ spread: true }', 1],
+  ['ES256', '{ spread: false }', 1],
+  ['ES256', '{}', 1],
+])('rotates an %s key on one token under `rotation: %s` to %i tokens', async (algorithm, rotation, count) => {
+  const key = 'app/single';
+  await broker.keys.create(key, algorithm, { tokens: [broker.keys.tokens[0]!.name] });
+  broker.policyIs(`keys: [{ id: k, keys: [${key}], rotation: ${rotation} }]`);
+  await rotate({ key });
+  expect(broker.keys.catalog.versions(key).map(({ objects }) => objects.length)).toEqual([1, count]);
+});
+
 describe('the previous version', () => {
   it('stays active until its last JWT expires, including later ones and across a restart', async () => {
     mint(HOUR);

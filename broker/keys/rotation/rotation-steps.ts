@@ -166,8 +166,9 @@ export function followStates(
 async function prepareNext(row: RotationRequest, options: RotationStepOptions): Promise<KeyVersion> {
   const { catalog, administration } = options;
   const { key, algorithm } = row;
+  const spread = options.terms(key)?.rotation.spread;
   try {
-    const { holders } = administration.checkNext(key, [], algorithm);
+    const { holders } = administration.checkNext(key, [], algorithm, { spread });
     // The frozen token may be the one that the key was stolen from.
     const frozen = holders.find(({ name }) => options.freezes.isFrozen('token', name));
     if (frozen !== undefined)
@@ -176,7 +177,8 @@ async function prepareNext(row: RotationRequest, options: RotationStepOptions): 
         `token ${frozen.name} is frozen: ${lastmile`keys prepare KEY --token OTHER --reason '…'`} creates the next version without it`,
       );
     return await auditedKeyChange('Admin.PrepareKeyVersion', row, {}, options, () =>
-      administration.prepareNext(key, [], algorithm),
+      // Name the tokens that were checked: a frozen spare token may start serving meanwhile.
+      administration.prepareNext(key, spread === true ? holders.map(({ name }) => name) : [], algorithm),
     );
   } catch (error) {
     const newest = catalog.versions(key).at(-1);

@@ -18,6 +18,18 @@ ${after}`),
   );
 const url = (address?: string) => ({ jwks_file: undefined, jwks_url: address });
 
+test('accepts 256 issuers, and no more', () => {
+  const issuers = Array.from({ length: 257 }, (_, i) =>
+    github.settings({
+      name: `ci-${i}`,
+      issuer: `https://ci-${i}.example.org`,
+      spiffe_id: `spiffe://example.org/ci-${i}/{repository_owner_id}/{repository_id}`,
+    }),
+  );
+  expect(parse(issuers.slice(1)).attestation.issuers).toHaveLength(256);
+  expect(() => parse(issuers)).toThrow(/256/);
+});
+
 test('disables self-signed clients and JWT-SVIDs by default', () => {
   expect(parse([], {}).attestation).toMatchObject({
     selfSigned: false,

@@ -154,7 +154,7 @@ export const attestationSchema = z
       .describe('Accepts JWT-SVIDs, each verified with the JWT keys in the bundle of its own trust domain.'),
     issuers: z
       .array(issuer)
-      .max(32)
+      .max(256)
       .default([])
       .describe('OIDC issuers whose JWTs are accepted as evidence.'),
     hardware: z

@@ -115,6 +115,12 @@ export function checkNextIssuerKey(
   return undefined;
 }
 
+/** True if the profile has an issuer certificate for this SubjectPublicKeyInfo. */
+export function isIssuerKey(profile: CertificateProfile, spki: Uint8Array): boolean {
+  const wanted = digest(spki);
+  return issuerKeys(profile).some(({ sha256 }) => sha256 === wanted);
+}
+
 function digest(spki: Uint8Array): string {
   return createHash('sha256').update(spki).digest('hex');
 }

@@ -128,7 +128,7 @@ function names(holdings: readonly VersionReplicas[]): string {
   return listed(holdings.map(({ version }) => version.id));
 }
 
-function listed(all: readonly string[]): string {
+export function listed(all: readonly string[]): string {
   const rest = all.length - MAX_LISTED;
   return rest <= 0 ? all.join(', ') : `${all.slice(0, MAX_LISTED).join(', ')} and ${rest} more`;
 }

@@ -15,8 +15,10 @@ import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { markWarnings } from '../status/mark-warnings.ts';
+import { messageLimitWarnings } from '../status/message-limits.ts';
 import { quorumWarnings } from '../status/quorums.ts';
 import { rotationWarnings } from '../status/rotations.ts';
+import { singleTokenWarnings } from '../status/single-token.ts';
 import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
 import { wrongHolderWarnings } from '../status/wrong-holders.ts';
 import { anomalyWarnings } from './anomalies.ts';
@@ -72,6 +74,7 @@ export class StatusReport {
     found.push(...tokenWarnings({ tokens, catalog, keys }), ...this.#parts.tokens.workers.warnings());
     found.push(...markWarnings(tokens, this.#parts.pool.marks));
     found.push(...residencyWarnings(catalog, keys), ...this.#parts.administration.warnings());
+    found.push(...singleTokenWarnings(catalog, keys, (key) => policy.current.keyTerms(key)?.rotation.spread));
     found.push(...this.#parts.reconciling.warnings(), ...anomalyWarnings(this.#parts));
     const held = (custody: Custody): string =>
       tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
@@ -79,6 +82,8 @@ export class StatusReport {
     if (software !== '') found.push(`software token: ${software}`);
     if (unknown !== '') found.push(`cannot determine whether the keys are in hardware: ${unknown}`);
     found.push(...logKeyWarnings(config.audit.key, { catalog, keys }, this.#parts.firstLogKey.blockedReason));
+    const statusListKey = config.listen.publication === undefined ? undefined : config.audit.key;
+    found.push(...messageLimitWarnings({ catalog, keys }, statusListKey, policy.current.certificateProfiles));
     found.push(...enforcement.warnings(), ...this.#parts.state.warnings());
     found.push(...wrongHolderWarnings(this.#parts.requests));
     const { stopped } = approvals;

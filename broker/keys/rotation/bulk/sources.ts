@@ -46,7 +46,7 @@ export function rotationBlocker(
   { key, algorithm }: Pick<RotationRow, 'key' | 'algorithm'>,
   isAffected: ReturnType<typeof affectedToken>,
   history: FirmwareHistory,
-  { catalog, administration, freezes }: PlanSources,
+  { catalog, administration, freezes, terms }: PlanSources,
 ): string | undefined {
   const versions = catalog.versions(key);
   // A compromised version needs a successor. One that an operator suspended or deactivated does not.
@@ -64,7 +64,7 @@ export function rotationBlocker(
     );
   }
   try {
-    const { holders } = administration.checkNext(key, [], algorithm);
+    const { holders } = administration.checkNext(key, [], algorithm, { spread: terms(key)?.rotation.spread });
     const frozen = holders.find(({ name }) => freezes.isFrozen('token', name));
     if (frozen !== undefined) return `token ${frozen.name}, which is frozen`;
     if (isAffected === undefined) return undefined;

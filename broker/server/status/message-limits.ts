@@ -1,0 +1,55 @@
+/**
+ * Warns about growing documents whose key sends them whole to a token that limits the message size.
+ *
+ * The warning does not wait for the document to grow: one mass revocation can fill a CRL, and a key change takes days.
+ */
+
+import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
+import type { CertificateProfile } from '../../../policy/decision.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
+import { isInService } from '../../keys/key-state.ts';
+import type { TokenKeys } from '../../keys/token-keys.ts';
+import { isIssuerKey } from '../policy/issuer-validity.ts';
+
+interface Sources {
+  readonly catalog: Pick<KeyCatalog, 'all'>;
+  readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings'>;
+}
+
+/** `statusListKey` names the log key if the broker publishes a key status list. */
+export function messageLimitWarnings(
+  { catalog, keys }: Sources,
+  statusListKey: string | undefined,
+  profiles: readonly CertificateProfile[],
+): readonly string[] {
+  const found: string[] = [];
+  const withCrl = profiles.filter(({ crl }) => crl !== undefined);
+  for (const version of catalog.all()) {
+    if (!isInService(version.state)) continue;
+    for (const { tokenSerial, publicKey } of version.objects) {
+      const token = keys.tokenOf(tokenSerial);
+      if (token === undefined) continue;
+      const limit = profileOf(token)?.maxMessageBytes;
+      if (limit === undefined) continue;
+      if (!signsWholeMessages(version, keys)) continue;
+      const cause = `token ${token.name} signs at most ${limit} bytes with ${version.id}`;
+      if (version.name === statusListKey)
+        found.push(
+          `${cause}, and the key status list is withdrawn once it is longer; ${lastmile`audit rotate-key --algorithm ES256 --reason '…'`} switches to a key that signs a digest`,
+        );
+      const profile = withCrl.find((one) => isIssuerKey(one, publicKey));
+      if (profile !== undefined)
+        found.push(
+          `${cause}, and cannot sign the CRL of certificate profile ${profile.id} once it is longer; move the CA to an ECDSA or RSA key that signs a digest`,
+        );
+    }
+  }
+  return found;
+}
+
+function signsWholeMessages({ id, purpose, spec }: KeyVersion, keys: Sources['keys']): boolean {
+  if (purpose !== 'sign') return false;
+  if (spec.type !== 'ec' && spec.type !== 'rsa') return true;
+  return keys.bindings(id).some(({ permitted }) => Object.values(permitted ?? {}).includes('message'));
+}
