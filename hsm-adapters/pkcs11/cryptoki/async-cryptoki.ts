@@ -50,6 +50,11 @@ export class AsyncCryptoki {
     this.#writesAlone = writesAlone;
   }
 
+  /** Resolves when no search, read or write is running, and lets none start again. */
+  halt(): Promise<void> {
+    return new Promise((halted) => void this.#turns.run(() => new Promise(() => halted()), true));
+  }
+
   async openSession(access: Access): Promise<SessionHandle> {
     const session = Buffer.alloc(WORD_BYTES) as SessionHandle;
     await this.#module.call('C_OpenSession', [word(this.#slot), SESSION_FLAGS[access], 0, 0, session]);

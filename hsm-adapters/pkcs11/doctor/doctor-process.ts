@@ -10,6 +10,7 @@ import {
 import { FrameError } from '../../processes/frame-channel.ts';
 import { findProfile } from '../../profiles/profiles.ts';
 import { type DoctorCommand, type DoctorFinding, DoctorFrame } from '../../protocol/doctor-frames.ts';
+import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import { loadModule } from '../cryptoki/shim.ts';
 import { login, Pin } from '../sessions/login.ts';
 import { asyncCalls, loadToken, openForObjects } from '../sessions/token-access.ts';
@@ -20,12 +21,13 @@ import { runTokenChecks } from './token-checks.ts';
 /** The module is untrusted, so this process is isolated like a worker. `doctor` reports a crash as a finding. */
 const child = readChildArguments();
 await startLifeline();
+let calls: AsyncCryptoki | undefined;
 let isBusy = false;
 let holdsLogin = false;
 
 const channel = connectToParent({
   frame: (type, _id, payload) => {
-    if (type === DoctorFrame.Stop) process.kill(process.pid, 'SIGKILL');
+    if (type === DoctorFrame.Stop) return void stop();
     if (type !== DoctorFrame.Order || isBusy) throw new FrameError(`frame of type ${type}`);
     isBusy = true;
     void execute(JSON.parse(payload.toString('utf8')) as DoctorCommand);
@@ -35,6 +37,12 @@ const channel = connectToParent({
     if (isBusy) process.kill(process.pid, 'SIGKILL');
   },
 });
+
+/** A creation that is cut short can leave an object without a CKA_ID, which the removal would miss. */
+async function stop(): Promise<void> {
+  await calls?.halt();
+  process.kill(process.pid, 'SIGKILL');
+}
 
 function tell(finding: DoctorFinding): void {
   channel.send(DoctorFrame.Finding, 0, Buffer.from(JSON.stringify(finding)));
@@ -79,7 +87,7 @@ async function examineToken(order: Extract<DoctorCommand, { part: 'examination' 
       holdsLogin = finding.outcome === 'accepted' && reached.profile.sharedLogin !== true;
     tell(finding);
   };
-  const calls = asyncCalls(reached.cryptoki, reached.token, reached.profile);
+  calls = asyncCalls(reached.cryptoki, reached.token, reached.profile);
   await runTokenChecks({ ...reached, calls, order, tell: observe });
 }
 
