@@ -99,7 +99,7 @@ describe('a key replicated to all regions', () => {
   });
 
   test("does not count a token outside the key's required region (`residency`) as a fallback", () => {
-    const sources = { ...fixture, tokenLoad: () => ({ serviceMs: 1 }) };
+    const sources = { ...fixture, tokenLoad: () => ({ serviceMs: 1, marks: [] }) };
     expect(tokenLossImpact(sources).get(us)!.soleKeys).toEqual([]);
     inForce('', 'us');
     expect(tokenLossImpact(sources).get(us)!.soleKeys).toEqual(['app/k#1']);

@@ -9,10 +9,12 @@ beforeEach(() => {
 });
 afterEach(() => fixture.close());
 
+const sources = () => ({ ...fixture, tokenLoad: (token) => fixture.pool.load(token) });
+
 function losses(serviceMs: Readonly<Record<string, number>> = {}): Record<string, unknown> {
   const found = tokenLossImpact({
     ...fixture,
-    tokenLoad: ({ name }) => ({ serviceMs: serviceMs[name] ?? 0 }),
+    tokenLoad: (token) => ({ ...fixture.pool.load(token), serviceMs: serviceMs[token.name] ?? 0 }),
   });
   return Object.fromEntries([...found].map(([token, loss]) => [token.name, loss]));
 }
@@ -69,11 +71,27 @@ it('lists the keys, including the log key, that would have no unfrozen replica i
   const without = (...names: string[]) => [
     ...strandedWithout(
       fixture.tokens.filter(({ name }) => names.includes(name)),
-      fixture,
+      sources(),
     ).values(),
   ];
   expect([without('one'), without('two')]).toEqual([[['lastmile/log#1']], []]);
   expect(without('one', 'two')).toEqual([['app/both#1', 'lastmile/log#1'], ['app/both#1']]);
   await fixture.freezes.put({ kind: 'token', subject: 'one', reason: '', by: '', since: '' });
   expect(without('two')).toEqual([['app/both#1']]);
+});
+
+it('does not count a token that fails to encrypt as a fallback, unless all fail', async () => {
+  await fixture.create('app/box', 'A256GCM');
+  const refuseEncryption = (token) => {
+    token.fault = ({ kind }) =>
+      kind === 'encrypt'
+        ? { reason: 'KEY_UNUSABLE', performed: 'no', ckr: 'CKR_MECHANISM_INVALID' }
+        : undefined;
+    return fixture.pool.marks.readmit(token);
+  };
+  await refuseEncryption(fixture.tokens[1]);
+  expect(losses()).toMatchObject({ one: { soleKeys: ['app/box#1'] }, two: { soleKeys: [] } });
+  expect([...strandedWithout([fixture.token], sources()).values()]).toEqual([['app/box#1']]);
+  await refuseEncryption(fixture.token);
+  expect(losses()).toMatchObject({ one: { soleKeys: [] }, two: { soleKeys: [] } });
 });

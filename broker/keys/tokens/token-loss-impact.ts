@@ -24,7 +24,7 @@ export interface LossSources {
     'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'isUntested' | 'test' | 'regions'
   >;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs'>;
+  readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs' | 'marks'>;
 }
 
 /** Tests the keys of `leaving` on the tokens that would take over. Until then, an untested replica does not count. */
@@ -61,6 +61,7 @@ export function tokenLossImpact({
   const soleKeys = new Map<TokenAdapter, string[]>(
     keys.tokens.flatMap((token) => (token.state === 'draining' ? [] : [[token, []]])),
   );
+  const isLastCapable = lastCapableCheck(keys.tokens, tokenLoad);
   for (const version of catalog.all()) {
     // Skip the log key, because a drained token still signs checkpoints.
     if (isReservedKeyName(version.name) || !needsToken(version)) continue;
@@ -68,7 +69,19 @@ export function tokenLossImpact({
       ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
     );
     const live = holders.filter(({ state, token }) => state === 'live' && serving.includes(token!));
-    if (live.length > 1) continue;
+    if (live.length > 1) {
+      const tokens = live.flatMap(({ token }) => token ?? []);
+      for (const token of tokens)
+        if (
+          isLastCapable(
+            version,
+            token,
+            tokens.filter((other) => other !== token),
+          )
+        )
+          soleKeys.get(token)?.push(version.id);
+      continue;
+    }
     // If no token serves the key now, every token that might serve it again counts as its last.
     const last =
       live.length === 1 ? live : holders.filter(({ token }) => !keys.isRefuted(token!, version.id));
@@ -90,22 +103,46 @@ export function tokenLossImpact({
 /** Returns, per token, the `name#version` of each key that only `leaving` serve. Includes the log key. */
 export function strandedWithout<Token extends TokenAdapter>(
   leaving: readonly Token[],
-  { catalog, keys, freezes }: Omit<LossSources, 'tokenLoad'>,
+  { catalog, keys, freezes, tokenLoad }: LossSources,
 ): ReadonlyMap<Token, readonly string[]> {
   const stranded = new Map<Token, string[]>();
   if (leaving.length === 0) return stranded;
   const stays = (token: TokenAdapter) =>
     !leaving.some((one) => one === token) && !freezes.isFrozen('token', token.name);
+  const isLastCapable = lastCapableCheck(keys.tokens, tokenLoad);
   for (const version of catalog.all().filter(needsToken)) {
     const replicas = replicasOf(version, keys).filter(
       ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
     );
-    if (replicas.some(({ state, token }) => state === 'live' && stays(token!))) continue;
-    for (const token of leaving)
-      if (replicas.some((replica) => replica.token === token) && !keys.isRefuted(token, version.id))
-        stranded.set(token, [...(stranded.get(token) ?? []), version.id]);
+    const staying = replicas.flatMap(({ state, token }) =>
+      state === 'live' && token && stays(token) ? token : [],
+    );
+    for (const token of leaving) {
+      if (!replicas.some((replica) => replica.token === token)) continue;
+      if (keys.isRefuted(token, version.id)) continue;
+      if (staying.length > 0 && !isLastCapable(version, token, staying)) continue;
+      stranded.set(token, [...(stranded.get(token) ?? []), version.id]);
+    }
   }
   return stranded;
+}
+
+/** Returns a test of whether `token` performs an operation with the version for which all `others` are marked. */
+function lastCapableCheck(
+  tokens: readonly TokenAdapter[],
+  tokenLoad: LossSources['tokenLoad'],
+): (version: KeyVersion, token: TokenAdapter, others: readonly TokenAdapter[]) => boolean {
+  const marks = new Map(
+    tokens.map((token) => [token, Map.groupBy(tokenLoad(token).marks, ({ version }) => version.id)]),
+  );
+  return ({ id }, token, others) => {
+    const failing = (one: TokenAdapter): readonly string[] =>
+      (marks.get(one)?.get(id) ?? []).map(({ call, algorithm }) => `${call} ${algorithm}`);
+    return others
+      .flatMap(failing)
+      .filter((operation) => !failing(token).includes(operation))
+      .some((operation) => others.every((other) => failing(other).includes(operation)));
+  };
 }
 
 /** Signature verification needs no token. */
