@@ -123,7 +123,12 @@ ${site.broker.output().slice(-3000)}`);
     const findings = report.findings.join('\n');
     expect(report, findings).toMatchObject({
       profile: { name: device.profile, chosen: 'recognised' },
-      examined: { login: 'accepted', end: 'done', logKey: 'Ed25519', left: [] },
+      examined: {
+        login: 'accepted',
+        end: 'done',
+        logKey: device.profile === 'yubihsm' ? 'ES256' : 'Ed25519',
+        left: [],
+      },
     });
     const { algorithms, loads } = report.examined!;
     expect(algorithms.filter(({ unexpected }) => unexpected)).toEqual([]);

@@ -230,6 +230,9 @@ async function examineToken(
   const unsuitable = new Map(tried.map((finding) => [finding.algorithm, unsuitability(finding)]));
   const isUsable = (algorithm: Algorithm): boolean =>
     creatable?.includes(algorithm) === true && unsuitable.get(algorithm) === undefined;
+  // Ed25519 sends the whole key status list to the token, and the list grows.
+  const logKeys =
+    profile.maxMessageBytes === undefined ? (['Ed25519', 'ES256'] as const) : (['ES256', 'Ed25519'] as const);
   const examined: DoctorExamination = {
     token: token.label,
     login: login?.outcome ?? 'not-tried',
@@ -257,7 +260,7 @@ async function examineToken(
     wrapping: findings
       .filter((finding) => finding.kind === 'wrapping')
       .map(({ type, why }) => ({ type, works: why === undefined, why })),
-    logKey: creatable && ((['Ed25519', 'ES256'] as const).find(isUsable) ?? 'none'),
+    logKey: creatable && (logKeys.find(isUsable) ?? 'none'),
     quirks: findings.flatMap((finding): DoctorExamination['quirks'] => {
       if (finding.kind === 'fix') return finding.reasons.map((says) => ({ says, isFixed: true }));
       return finding.kind === 'unfixable' ? [{ says: finding.says, isFixed: false }] : [];

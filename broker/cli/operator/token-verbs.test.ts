@@ -58,6 +58,13 @@ describe('tokens', () => {
     expect((await shell.run(['tokens', 'list'])).out).toContain('a: 2 of 1000 key versions are self-tested;');
   });
 
+  it('list cuts a long list of marks, and names the command that shows all', async () => {
+    shell.answers('ListTokens', { tokens: [{ ...TOKEN, marks: Array(500).fill('encrypt') }] });
+    const { out } = await shell.run(['tokens', 'list']);
+    expect(out.match(/fails to encrypt/g)).toHaveLength(16);
+    expect(out).toContain('a: and 484 more; `lastmile tokens status a` lists all');
+  });
+
   it('list prints hints and escapes control characters in labels', async () => {
     shell.answers('ListTokens', { tokens: [TOKEN] });
     const { out } = await shell.run(['tokens', 'list']);

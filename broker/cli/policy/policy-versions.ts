@@ -106,7 +106,7 @@ function addPropose(policy: Command, context: CliContext): void {
     .command('propose')
     .argument(
       '[file]',
-      "policy file of at most 1 MB (default: the current content of the broker's policy file)",
+      "policy file of at most 2 MiB (default: the current content of the broker's policy file)",
     )
     .description(
       'Propose a new policy, to be activated later by its hash. If the active policy has `governance`, this requests approval. In a cluster it also distributes the policy to all brokers, with or without `governance`. For operators.',

@@ -25,6 +25,7 @@ interface DrainFlags extends ReasonFlags {
 }
 
 const POLL_MS = 200;
+const MAX_NOTES = 16;
 
 export function addTokens(program: Command, context: CliContext): void {
   const tokens = program.command('tokens').description('Manage PKCS#11 tokens. For operators.');
@@ -218,10 +219,18 @@ export function tokenTable(tokens: readonly TokenStatus__Output[]): string {
   const notes = tokens.flatMap((t) => [
     ...(t.advice === '' ? [] : [`${t.name}: ${t.advice}`]),
     ...(t.untestedKeys === 0 ? [] : [`${t.name}: ${selfTestProgress(t)}`]),
-    ...t.unusableKeys.map((key) => `${t.name}: cannot use ${key}`),
-    ...t.marks.map((mark) => `${t.name}: fails to ${mark}`),
+    ...problemNotes(t.name, 'cannot use', t.unusableKeys),
+    ...problemNotes(t.name, 'fails to', t.marks),
   ]);
   return text + notes.map((note) => `${printable(note)}\n`).join('');
+}
+
+/** One device fault can affect thousands of keys. */
+function problemNotes(token: string, verb: string, problems: readonly string[]): readonly string[] {
+  const notes = problems.slice(0, MAX_NOTES).map((problem) => `${token}: ${verb} ${problem}`);
+  const rest = problems.length - notes.length;
+  if (rest === 0) return notes;
+  return [...notes, `${token}: and ${rest} more; ${lastmile`tokens status ${token}`} lists all`];
 }
 
 function selfTestProgress({ keys, unusableKeys, untestedKeys }: TokenStatus__Output): string {

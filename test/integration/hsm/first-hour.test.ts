@@ -39,7 +39,7 @@ const DEVICES: readonly Device[] = [
   { vendor: 'luna', profile: 'luna', logKey: 'Ed25519' },
   { vendor: 'lunaFips', profile: 'luna', example: 1, logKey: 'ES256' },
   { vendor: 'nshield', profile: 'nshield', logKey: 'Ed25519', lacks: ['HS256'] },
-  { vendor: 'yubihsm', profile: 'yubihsm', logKey: 'Ed25519', lacks: ['A256GCM'] },
+  { vendor: 'yubihsm', profile: 'yubihsm', logKey: 'ES256', lacks: ['A256GCM'] },
   {
     vendor: 'nethsm',
     profile: 'nethsm',
