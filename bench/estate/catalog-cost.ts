@@ -9,7 +9,7 @@ import { issueSvid } from '../../test/fakes/instance-clients.ts';
 import { send } from '../../test/journeys/rotation/http.ts';
 import { connection } from '../bench-instance.ts';
 import { cpuMs } from '../linux-processes.ts';
-import { DEADLINE_MS, type Estate, LAST_KEY, teamId } from './estate.ts';
+import { DEADLINE_MS, type Estate, forRange, LAST_KEY, teamId } from './estate.ts';
 
 /** Takes one sample, in CPU milliseconds. */
 type Cost = () => Promise<number>;
@@ -68,14 +68,14 @@ export async function newKeyCost(
 ): Promise<Cost> {
   const owner = await watchAs(0, estate, resources);
   let disturbance: Error | undefined;
-  for (let team = 1; team < watchers; team++) {
+  await forRange(1, watchers, async (team) => {
     const disturbed = (cause: unknown) => {
       disturbance ??= new Error(`the watch of team ${team} returned, though its keys are unchanged`, {
         cause,
       });
     };
     (await watchAs(team, estate, resources)).next().then(disturbed, disturbed);
-  }
+  });
   const { pids } = estate;
   let created = 0;
   return async () => {

@@ -30,6 +30,21 @@ export const LAST_KEY = 'zone/last';
 
 export const teamId = (team: number): string => `spiffe://example.org/ns/team-${team}/sa/api`;
 
+/** Runs set-up work for each number from `first` to `end - 1`, a few at a time, so that the processes work in parallel. */
+export async function forRange(
+  first: number,
+  end: number,
+  work: (i: number) => Promise<void>,
+): Promise<void> {
+  let next = first;
+  const lanes = Array.from({ length: 4 }, async () => {
+    while (next < end) await work(next++);
+  });
+  // No lane may outlast the clean-up after another's failure.
+  await Promise.allSettled(lanes);
+  await Promise.all(lanes);
+}
+
 interface Signature {
   readonly message: string;
   readonly signature: Uint8Array;
@@ -68,7 +83,7 @@ export class Estate {
     await estate.#start();
     await estate.#untilTested();
     await estate.createKey('lastmile/log');
-    for (let i = 0; i < versions - 1; i++) await estate.createKey(`teams/${Math.floor(i / 3)}/key-${i}`);
+    await forRange(0, versions - 1, (i) => estate.createKey(`teams/${Math.floor(i / 3)}/key-${i}`));
     await estate.createKey(LAST_KEY);
     device.delay(ROUND_TRIP_MS);
     return estate;
