@@ -22,6 +22,8 @@ export type Examined =
       readonly isRefused?: boolean;
       /** The object's attributes or results are not those of the catalog. */
       readonly isDifferent?: boolean;
+      /** The device returned an error that says nothing about which key the object is. */
+      readonly isDeviceError?: boolean;
       /** No object has its CKA_ID. */
       readonly isMissing: boolean;
     };
@@ -73,6 +75,8 @@ export async function examineObject(
       finding: ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`,
       isTransient: isTransientTokenError(error),
       isRefused: error instanceof DeviceRefusal && reason !== 'SESSION_LIMIT',
+      isDeviceError:
+        ckr !== undefined && reason !== 'KEY_MISSING_ON_TOKEN' && reason !== 'CIPHERTEXT_REJECTED',
       isMissing: reason === 'KEY_MISSING_ON_TOKEN',
     };
   }

@@ -206,6 +206,6 @@ export class LoginKeys {
 
 function causeOf(examined: Examined & { readonly finding: string }): Cause {
   if (examined.isDifferent === true) return 'different';
-  if (!examined.isTransient) return 'lost';
-  return examined.isRefused === true ? 'refused' : 'failed';
+  if (examined.isTransient) return examined.isRefused === true ? 'refused' : 'failed';
+  return examined.isDeviceError === true ? 'refused' : 'lost';
 }

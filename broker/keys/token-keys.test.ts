@@ -211,6 +211,7 @@ describe('key self-tests', () => {
     expect(fixture.keys.report(fixture.token).unusable.get(version.id)).toContain(
       'CKR_KEY_FUNCTION_NOT_PERMITTED',
     );
+    expect(fixture.keys.isRefuted(fixture.token, version.id)).toBe(false);
     expect(boundOn(version)).toEqual(['two']);
   });
 });

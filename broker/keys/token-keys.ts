@@ -131,7 +131,11 @@ export class TokenKeys {
   }
 
   /** Runs the version's due tests on `tokens`, until it is verified on one. So a slow token holds back no other. */
-  async test(version: KeyVersion, tokens: readonly TokenAdapter[] = this.tokens): Promise<void> {
+  async test(
+    version: KeyVersion,
+    tokens: readonly TokenAdapter[] = this.tokens,
+    requester: string = BROKER,
+  ): Promise<void> {
     const isProven = (): boolean =>
       this.bindings(version.id).some(({ token }) => tokens.includes(token) && isLoggedIn(token));
     if (isProven()) return;
@@ -139,7 +143,7 @@ export class TokenKeys {
     const tests = this.dueTests(version)
       .filter(({ token }) => tokens.includes(token))
       .map(async ({ run }) => {
-        await run(BROKER);
+        await run(requester);
         if (isProven()) passed.resolve();
       });
     await Promise.race([passed.promise, Promise.all(tests)]);

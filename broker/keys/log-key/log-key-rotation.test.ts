@@ -361,3 +361,25 @@ it('tests the log key on demand to sign a checkpoint, and does not warn of it wh
   await expectKeys([1]);
   expect((await log.reader.getCheckpoint())!.note).toContain(`\n${log.size}\n`);
 });
+
+it('looks for the log key again after its token has dropped the handle', async () => {
+  const { token, keys } = fixture.keys;
+  const [before] = keys.bindings(`${key}#1`);
+  token.fault = () => ({ reason: 'KEY_MISSING_ON_TOKEN', performed: 'no', ckr: 'CKR_KEY_HANDLE_INVALID' });
+  await expect(signers.statements()!.sign('a.b')).rejects.toMatchObject({ reason: 'KEY_MISSING_ON_TOKEN' });
+  token.fault = () => undefined;
+  await expectKeys([1]);
+  expect(keys.bindings(`${key}#1`)[0]!.object).not.toBe(before!.object);
+});
+
+it('signs with a copy of the log key if its first token refuses', async () => {
+  const {
+    catalog,
+    tokens: [one, two],
+  } = fixture.keys;
+  const version = catalog.find(key, 0)!;
+  two!.restore(one!.seenAnew());
+  await catalog.addReplica(version, version.objects[0]!, two!.info.serial);
+  one!.fault = () => ({ reason: 'KEY_UNUSABLE', performed: 'no', ckr: 'CKR_MECHANISM_INVALID' });
+  expect(await signers.statements()!.sign('a.b')).toHaveLength(64);
+});

@@ -6,6 +6,7 @@
  * can finish after a crash.
  */
 
+import { AdapterError, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { type CheckpointSigner, signNote, UnsignedError } from '../../audit/publish/signers.ts';
 import { LOG_SUBJECT, type Sequencer } from '../../audit/sequencer.ts';
@@ -31,7 +32,7 @@ import { isInService } from '../key-state.ts';
 import { logKeyAlgorithm } from '../log-key-algorithm.ts';
 import { STATUS_MAX_AGE_SECONDS, type StatementSigner } from '../publication/key-status.ts';
 import { isLost } from '../replicas.ts';
-import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
+import { type Binding, isLoggedIn, type TokenKeys } from '../token-keys.ts';
 
 const SIGN_MS = 5000;
 /** A retired key stays in /jwks.json until the last key-status list that it signed has been replaced and has left the caches. */
@@ -258,20 +259,14 @@ export class LogSigners {
       const serials = now()
         .objects.filter((object) => Buffer.compare(object.publicKey, publicKey) === 0)
         .map(({ tokenSerial }) => tokenSerial);
-      await keys.test(
-        now(),
-        serials.flatMap((serial) => keys.tokenOf(serial) ?? []),
-      );
-      const binding = keys
-        .bindings(version.id)
-        .find(({ token }) => isLoggedIn(token) && serials.includes(token.info?.serial ?? ''));
-      if (binding === undefined)
-        throw new Failure('TOKEN_UNREACHABLE', 'the token that holds the log key is unreachable');
-      const takesDigest = algorithm === 'ES256' && binding.permitted?.ES256 !== 'message';
-      return binding.token.sign(
-        { object: binding.object, algorithm, data: takesDigest ? sha256(message) : message },
-        { deadline: performance.now() + SIGN_MS, isOwn: true },
-      );
+      const holders = serials.flatMap((serial) => keys.tokenOf(serial) ?? []);
+      return await withFailover(keys, now(), holders, ({ token, object, permitted }) => {
+        const takesDigest = algorithm === 'ES256' && permitted?.ES256 !== 'message';
+        return token.sign(
+          { object, algorithm, data: takesDigest ? sha256(message) : message },
+          { deadline: performance.now() + SIGN_MS, isOwn: true },
+        );
+      });
     };
     return {
       version,
@@ -282,6 +277,33 @@ export class LogSigners {
       signRaw,
       sign: algorithm === 'ES256' ? (message) => signRaw(message).then(ecdsaToDer) : signRaw,
     };
+  }
+}
+
+/** Tries each token that holds the log key. It bypasses the pool, because a drained or frozen token signs too. */
+async function withFailover(
+  keys: TokenKeys,
+  version: KeyVersion,
+  holders: readonly TokenAdapter[],
+  sign: (binding: Binding) => Promise<Uint8Array>,
+): Promise<Uint8Array> {
+  let failure: unknown = new Failure('TOKEN_UNREACHABLE', 'the token that holds the log key is unreachable');
+  let untried = holders;
+  for (;;) {
+    await keys.test(version, untried);
+    const binding = keys
+      .bindings(version.id)
+      .find(({ token }) => isLoggedIn(token) && untried.includes(token));
+    if (binding === undefined) throw failure;
+    try {
+      return await sign(binding);
+    } catch (error) {
+      if (!(error instanceof AdapterError)) throw error;
+      // The next checkpoint looks for the object again.
+      if (error.reason === 'KEY_MISSING_ON_TOKEN') keys.refused(binding, version.id, error.message);
+      failure = error;
+      untried = untried.filter((token) => token !== binding.token);
+    }
   }
 }
 

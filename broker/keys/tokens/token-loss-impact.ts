@@ -45,6 +45,8 @@ export async function testOtherReplicas(
       keys.test(
         version,
         staying.filter((token) => keys.regions.admits(version.name, token)),
+        // Its own requester, so that the broker's other tests do not queue behind thousands of these.
+        'drain',
       ),
     );
   await Promise.all(tests);

@@ -208,3 +208,18 @@ describe('a rejected ciphertext', () => {
     },
   );
 });
+
+it('marks a token whose worker refuses the object without a return code', async () => {
+  fail('sign', { reason: 'KEY_UNUSABLE', performed: 'no' });
+  await onToken(() => uses.sign());
+  expect(marked()).toEqual(['sign ES256']);
+});
+
+it('keeps a rejected ciphertext final if a self-test replaced the binding meanwhile', async () => {
+  const version = fixture.catalog.find('app/box', 0)!;
+  const [binding] = fixture.keys.bindings(version.id);
+  await fixture.keys.selfTestAll(token);
+  const error = new AdapterError(REJECTED.reason, 'C_Decrypt', REJECTED);
+  const operation = { version, call: 'decrypt', algorithm: 'A256GCM' } as const;
+  expect(await marks.diagnose(binding!, operation, error, callFor().deadline)).toBe(error);
+});

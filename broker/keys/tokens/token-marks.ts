@@ -92,6 +92,8 @@ export class TokenMarks {
     if (error.ckr === undefined) {
       // The worker has dropped the reference, whatever the input was.
       if (error.reason === 'KEY_MISSING_ON_TOKEN') keys.revoke(binding, id, GONE);
+      // The worker itself refuses the object, as when it finds another key after a reconnect.
+      if (error.reason === 'KEY_UNUSABLE') void this.#trigger(binding, operation);
       return error;
     }
     // In these two cases the supervisor has already seen the broker's own input fail: for the token, or for the key.
@@ -229,8 +231,10 @@ export class TokenMarks {
   }
 
   /** Limits the tests that requests cause. Beyond the limit, the last outcome stands until the next tick. */
-  async #trigger(binding: Binding, operation: KeyOperation): Promise<Outcome> {
-    if (!this.#isCurrent(binding, operation.version.id)) return 'failed';
+  async #trigger({ token }: Binding, operation: KeyOperation): Promise<Outcome> {
+    // A self-test may have replaced the request's binding, which is no failure.
+    const binding = this.#bindingOn(token, operation.version.id);
+    if (binding === undefined) return 'failed';
     const { running, triggered, marks } = this.#record(binding.token);
     const name = nameOf(operation);
     if (!running.has(name)) {

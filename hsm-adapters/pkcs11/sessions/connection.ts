@@ -106,7 +106,12 @@ export class KeyLocation {
   /** `session` must have passed `Connection.check`. Concurrent callers share one search. */
   async current(session: SessionHandle): Promise<ObjectHandle> {
     while (!this.isCurrent) {
-      this.#searching ??= this.#searchAgain(session).finally(() => {
+      if (this.#searching !== undefined) {
+        // Another request's search may fail because of its own session, so this one then searches itself.
+        await Promise.allSettled([this.#searching]);
+        continue;
+      }
+      this.#searching = this.#searchAgain(session).finally(() => {
         this.#searching = undefined;
       });
       await this.#searching;
