@@ -42,14 +42,14 @@ describe('after the token test', () => {
   utimesSync(`${hidden}/pin`, PIN_TIME, PIN_TIME);
   writeFileSync(cli.path('passphrase'), 'a long passphrase', { mode: 0o600 });
 
-  function init(directory: string, examined = {}) {
+  function init(directory: string, examined = {}, sessions = 2) {
     onTestFinished(() => void cli.calls.splice(0));
     cli.doctorReport = {
       tokens: [],
       closed: [],
       findings: [],
       profile: { name: 'generic' },
-      recommended: 'tokens: [{sessions: 2}]',
+      recommended: `tokens: [{sessions: ${sessions}}]`,
       examined: { end: 'done', login: 'accepted', loads: [{ wrong: 0 }], logKey: 'Ed25519', ...examined },
     };
     return cli.run(
@@ -58,11 +58,33 @@ describe('after the token test', () => {
   }
 
   it.each([
-    ['gave a wrong result', { loads: [{ wrong: 0 }, { wrong: 1 }] }, 'not usable in production'],
+    [
+      'gave a wrong result',
+      {
+        loads: [
+          { wrong: 0, sessions: 1 },
+          { wrong: 1, sessions: 1 },
+        ],
+      },
+      'not usable in production',
+    ],
     ['rejected the PIN', { login: 'rejected' }, 'login failed'],
   ])('writes nothing if the token %s', async (_, examined, message) => {
     expect(await init('etc', examined)).toMatchObject({ code: 1, err: expect.stringContaining(message) });
     expect(existsSync(cli.path('etc'))).toBe(false);
+  });
+
+  it('accepts a module that is wrong only under concurrency, and only with one session', async () => {
+    const examined = { sessions: { opened: 10 }, loads: [{ wrong: 1, failed: 0, sessions: 2 }] };
+    expect((await init('single --sessions 2', examined, 1)).err).toContain('not usable in production');
+    expect(await init('single', examined, 1)).toMatchObject({ code: 0 });
+    expect(readFileSync(cli.path('single/lastmile.yaml'), 'utf8')).toMatch(/sessions: 1$/m);
+  });
+
+  it('refuses to repeat the set-up with another administrator', async () => {
+    expect(await init('twice')).toMatchObject({ code: 0 });
+    const { err } = await init('twice --administrator spiffe://prod.example/human/bob');
+    expect(err).toContain('lastmile.yaml already exists with other content');
   });
 
   it.each([

@@ -168,12 +168,9 @@ async function withDoctorsAdvice(
   requireWorkingToken(report);
   // A module that is wrong only on several sessions is usable with `sessions: 1`.
   const isSingle = (given.sessions ?? 1) === 1;
-  const relevant = report.examined?.loads.filter(({ sessions }) => !isSingle || sessions === 1) ?? [];
-  if (
-    report.recommended === undefined ||
-    report.examined === undefined ||
-    relevant.some(({ wrong }) => wrong > 0)
-  )
+  const wrongLoads = report.examined?.loads.filter(({ wrong }) => wrong > 0) ?? [];
+  const isCorrect = wrongLoads.every(({ sessions }) => isSingle && sessions > 1);
+  if (report.recommended === undefined || report.examined === undefined || !isCorrect)
     throw new CliError(EXIT.failed, 'the token is not usable in production: see the warnings');
   const advice = parseYamlSource(report.recommended);
   if (!advice.ok)
