@@ -8,6 +8,8 @@ import { mapInTurn } from '../cryptoki/turns.ts';
 
 /** The limit per object class. A token that reaches this limit is not indexed. */
 const MAX_OBJECTS = 8192;
+/** A request may wait for a bind of the round, so binds wait only for an index of at most this many objects. */
+const MAX_AWAITED = 32;
 
 /** Returns undefined unless exactly one key matches. The caller then searches, which gives the precise error. */
 export type Listing = (
@@ -28,6 +30,21 @@ export async function listKeys(cryptoki: AsyncCryptoki, inSession: InSession): P
   });
   // A truncated list could hide a duplicate CKA_ID.
   if (classes.some(({ length }) => length === MAX_OBJECTS)) return () => undefined;
+  const indexing = indexKeys(cryptoki, inSession, classes);
+  if (classes.flat().length <= MAX_AWAITED) return await indexing;
+  // Binds search until the index is ready, and also if it fails.
+  let index: Listing | undefined;
+  void Promise.allSettled([indexing]).then(([result]) => {
+    if (result.status === 'fulfilled') index = result.value;
+  });
+  return (query) => index?.(query);
+}
+
+async function indexKeys(
+  cryptoki: AsyncCryptoki,
+  inSession: InSession,
+  classes: readonly (readonly ObjectHandle[])[],
+): Promise<Listing> {
   const [privates, secrets, publics] = await mapInTurn(classes, async (handles) => {
     const ids = await mapInTurn(handles, (handle) =>
       inSession((session) => cryptoki.attribute(session, handle, CKA.ID)),
