@@ -162,7 +162,7 @@ export const WORKER_CODE: RoleCode = {
     'hsm-adapters/profiles/',
     'hsm-adapters/protocol/worker-frames',
   ],
-  packages: [NATIVE_PACKAGE, 'graphene-pk11', 'tslib'],
+  packages: [NATIVE_PACKAGE],
 };
 
 export const DOCTOR_CODE: RoleCode = {
