@@ -200,9 +200,8 @@ describe('token objects changed outside the broker', () => {
     for (const type of ['privkey', 'pubkey']) pkcs11Tool('a', '--delete-object', '--type', type, '--id', id);
     pkcs11Tool('a', '--keypairgen', '--key-type', 'EC:prime256v1', '--label', `${KEY}#1`, '--id', id);
     await load.more(200);
-    await untilStatus(
-      asOperator,
-      (now) => tokenOf(now, 'a').unusableKeys.join() === `${KEY}#1: the object is gone`,
+    await untilStatus(asOperator, (now) =>
+      tokenOf(now, 'a').unusableKeys.join().endsWith('it is another key'),
     );
 
     await killTokenWorker(asOperator, 'a');

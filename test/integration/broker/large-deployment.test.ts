@@ -7,7 +7,7 @@ import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { connectOptions, operator, status } from '../../fakes/instance-clients.ts';
 import { editYaml, putFile } from '../../fakes/instance-config.ts';
-import { approve, type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
+import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
 
 const range = (length: number) => Array.from({ length }, (_, i) => i);
 const issuerKey = await generateKeyPair('ES256');
@@ -114,7 +114,9 @@ it('proposes and activates a policy with 3,000 rules and 3,000 `keys` entries', 
   const { policyHash, approval } = JSON.parse(
     await run(`policy propose ${instance.directory}/next.yaml --reason growth --timeout 30 --json`),
   );
-  await approve(instance, alice, approval);
+  const attachment = `--attachment ${instance.directory}/change.txt --timeout 30`;
+  await run(`approvals show ${approval} ${attachment}`, 'alice');
+  await run(`approvals approve ${approval} ${attachment} --jws-key ${alice.keyFile} --yes`, 'alice');
   await run(`policy activate --hash ${policyHash} --reason growth --timeout 30`);
   expect(await status(admin)).toMatchObject({ policyHash });
 });
