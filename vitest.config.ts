@@ -21,6 +21,7 @@ export const SLOW = {
     'test/with-tools/rotation/rotate-all.test.ts',
   ],
   sweeps: [
+    'test/fault/audit/every-step.test.ts',
     'test/fault/broker/destruction.test.ts',
     'test/fault/broker/rotation.test.ts',
     'test/with-tools/tokens/killed-changes.test.ts',
@@ -31,6 +32,7 @@ export const SLOW = {
   long: [
     // Any other file that does not fit the default run's budget.
     'test/fault/cluster/checker.test.ts',
+    'test/journeys/rotation.test.ts',
     'test/with-tools/soak.test.ts',
   ],
 };
@@ -52,7 +54,7 @@ const SMOKE = [
 /** The history checker needs PostgreSQL, and minutes. */
 const CLUSTER_FAULTS = 'test/fault/cluster/**/*.test.ts';
 
-/** Runs after the other journeys, because it reads back all that its load wrote, which grows with elapsed time. */
+/** Runs after the other files of its suite, because it reads back all that its load wrote, which grows with elapsed time. */
 const ROTATION_JOURNEY = 'test/journeys/rotation.test.ts';
 
 /** Integration tests of the sandbox around the sources, which need child processes that run from them. */
