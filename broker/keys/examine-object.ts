@@ -10,7 +10,12 @@ import type { AuditLog } from '../audit/entry/entry.ts';
 import type { Log } from '../common/telemetry/log.ts';
 import { catalogMismatch, kindOf, wasExtractable } from './expected-attributes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
-import { isTransientTokenError, type SelfTestOptions, selfTestKey } from './key-self-test.ts';
+import {
+  isTransientTokenError,
+  type KeyOperation,
+  type SelfTestOptions,
+  selfTestKey,
+} from './key-self-test.ts';
 import type { Binding } from './token-keys.ts';
 
 export type Examined =
@@ -95,6 +100,7 @@ export async function auditSelfTest(
     isRefused,
   }: { readonly finding: string | undefined; readonly isTransient?: boolean; readonly isRefused?: boolean },
   { audit, log }: { readonly audit: Pick<AuditLog, 'append'>; readonly log: Log },
+  operation?: KeyOperation,
 ): Promise<void> {
   try {
     await audit.append({
@@ -103,6 +109,7 @@ export async function auditSelfTest(
       operation: 'prove',
       key: version.name,
       version: version.version,
+      ...(operation && { algorithm: operation.algorithm }),
       decision: finding === undefined ? 'allow' : 'deny',
       ...(isTransient === true && isRefused !== true && { reason: 'TOKEN_UNREACHABLE' }),
       performed: finding === undefined ? 'yes' : 'unknown',
@@ -110,6 +117,7 @@ export async function auditSelfTest(
         token: token.info?.serial ?? '',
         custody: token.info?.custody ?? 'unknown',
         login: token.loginGeneration,
+        ...(operation && { tested: operation.call }),
         ...(finding === undefined ? {} : { finding: finding.slice(0, 256) }),
       },
     });

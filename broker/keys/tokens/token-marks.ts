@@ -4,6 +4,7 @@ import { AdapterError, DeviceRefusal, type TokenAdapter } from '../../../hsm-ada
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { deviceErrorText } from '../../common/errors/adapter-failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { auditSelfTest } from '../examine-object.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import {
   isTransientTokenError,
@@ -266,7 +267,8 @@ export class TokenMarks {
       // The token was not called, such as when the encryption could not be counted.
       if (!(error instanceof AdapterError)) return 'unknown';
       const outcome = this.#applyError(binding, operation, error);
-      await this.#audit(token, operation, deviceErrorText(error), 'TOKEN_UNREACHABLE');
+      const incomplete = { finding: deviceErrorText(error), isTransient: true };
+      await auditSelfTest(token, operation.version, incomplete, this.#options, operation);
       return outcome;
     }
     if (finding === undefined) this.#unmark(token, operation);
@@ -274,7 +276,7 @@ export class TokenMarks {
       this.#options.keys.refused(binding, id, finding);
       if (!isCoveredBySelfTest(operation)) this.#mark(token, operation, finding);
     }
-    await this.#audit(token, operation, finding);
+    await auditSelfTest(token, operation.version, { finding }, this.#options, operation);
     return finding === undefined ? 'passed' : 'failed';
   }
 
@@ -309,41 +311,6 @@ export class TokenMarks {
         token: token.name,
         operation: name,
       });
-  }
-
-  /** As in a self-test's entry, `reason` marks a failure that reveals nothing about the key material. */
-  async #audit(
-    token: TokenAdapter,
-    { version, call, algorithm }: KeyOperation,
-    finding: string | undefined,
-    reason?: 'TOKEN_UNREACHABLE',
-  ): Promise<void> {
-    const { audit, log } = this.#options;
-    try {
-      await audit.append({
-        kind: 'key-proof',
-        subject: 'lastmile',
-        operation: 'prove',
-        key: version.name,
-        version: version.version,
-        algorithm,
-        decision: finding === undefined ? 'allow' : 'deny',
-        ...(reason !== undefined && { reason }),
-        performed: finding === undefined ? 'yes' : 'unknown',
-        detail: {
-          token: token.info?.serial ?? '',
-          custody: token.info?.custody ?? 'unknown',
-          login: token.loginGeneration,
-          tested: call,
-          ...(finding !== undefined && { finding: finding.slice(0, 256) }),
-        },
-      });
-    } catch (error) {
-      log('error', 'cannot write a key self-test to the audit log', {
-        key: version.id,
-        error: String(error),
-      });
-    }
   }
 }
 
