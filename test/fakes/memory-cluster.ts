@@ -42,6 +42,7 @@ export class MemoryCluster {
       origin,
       privateKey: this.privateKeys.get(origin)!,
       members: () => this.members,
+      reviewMembershipChange: async () => undefined,
       acceptsLoss: () => false,
       scratchFile: join(this.#directory, `${this.#stores.size}-${encodeURIComponent(origin)}.db`),
       pollIntervalMs: 20,

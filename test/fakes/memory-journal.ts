@@ -45,6 +45,7 @@ export function emptyContent(): Content {
 export class MemoryDatabase {
   content = emptyContent();
   epoch = 1;
+  timeline = 1;
   durability: Durability = 'single';
   readonly #listeners = new Map<Line, () => void>();
 
@@ -57,7 +58,17 @@ export class MemoryDatabase {
     return structuredClone(this.content);
   }
 
-  /** Simulates a restore, or a failover to a lagging standby. */
+  /** Simulates the promotion of a standby that has `content`. */
+  promote(content: Content = this.content): void {
+    this.content = structuredClone(content);
+    this.timeline++;
+  }
+
+  get #epoch(): string {
+    return `memory/${this.timeline}/${this.epoch}`;
+  }
+
+  /** Simulates a restore. */
   restore(content: Content, timeline: 'new timeline' | 'same timeline' = 'new timeline'): void {
     this.content = structuredClone(content);
     if (timeline === 'new timeline') this.epoch++;
@@ -78,7 +89,7 @@ export class MemoryDatabase {
   #page(from: number): Page {
     const { cluster, base, records } = this.content;
     return {
-      epoch: String(this.epoch),
+      epoch: this.#epoch,
       cluster,
       base: base.version,
       head: this.head,
@@ -141,7 +152,7 @@ export class MemoryDatabase {
         }),
       rewrite: ({ epoch, headVersion, cluster, base }) =>
         reach(() => {
-          if (epoch !== String(this.epoch) || headVersion !== this.head.version) return;
+          if (epoch !== this.#epoch || headVersion !== this.head.version) return;
           this.restore({ ...emptyContent(), cluster, base });
           this.#notify();
         }),

@@ -1,6 +1,6 @@
 /** Creates and reads `cluster.key`, with which a broker signs its messages to the other brokers. */
 
-import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
+import { createPrivateKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { uninterrupted } from '../../common/fs/unfinished-files.ts';
 import { readText } from '../../common/text/read-file.ts';
@@ -36,9 +36,4 @@ export async function readMemberKey(file: string): Promise<KeyObject> {
 
 export function publicKeyText(privateKey: KeyObject): string {
   return Buffer.from(privateKey.export({ format: 'jwk' }).x!, 'base64url').toString('base64');
-}
-
-export function publicKeyOf(text: string): KeyObject {
-  const x = Buffer.from(text, 'base64').toString('base64url');
-  return createPublicKey({ format: 'jwk', key: { kty: 'OKP', crv: 'Ed25519', x } });
 }

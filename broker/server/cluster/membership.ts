@@ -8,12 +8,13 @@ import { lastmile } from '../../common/command-hint.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Arrival } from '../../state/cluster/cluster.ts';
 import { Member } from '../../state/cluster/member/member.ts';
+import { publicKeyOf } from '../../state/cluster/member/roster.ts';
 import { PostgresJournal } from '../../state/cluster/postgres/postgres-journal.ts';
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
 import type { ClusterConfig } from '../config/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
-import { publicKeyOf, publicKeyText, readMemberKey } from './member-key.ts';
+import { publicKeyText, readMemberKey } from './member-key.ts';
 import { repairsOf } from './repairs.ts';
 
 interface MembershipOptions {
@@ -63,6 +64,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     origin,
     privateKey,
     members: () => members,
+    reviewMembershipChange: async () => 'this broker cannot verify it',
     acceptsLoss: () => acceptsLoss,
     scratchFile: join(config.state, 'cluster-snapshot.db'),
     seenVersion,

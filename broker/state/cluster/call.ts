@@ -23,6 +23,14 @@ export function callOf<T extends object, K extends keyof T & string>(
   return { port: nameOfPort(Rows), method, parameters };
 }
 
+export function isCallOf<T extends object, K extends keyof T & string>(
+  call: Call,
+  Rows: RowsClass<T>,
+  method: K,
+): call is Call & Extract<CallOf<T>, { readonly method: K }> {
+  return call.method === method && call.port === nameOfPort(Rows);
+}
+
 /**
  * Encodes lists and non-JSON values as tagged arrays. Iterables become lists, and undefined properties are omitted.
  * @throws TypeError for a function, a symbol or a class instance, which would not survive a round trip

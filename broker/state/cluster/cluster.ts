@@ -1,6 +1,7 @@
 /** The interface through which the broker's modules use the cluster. A standalone broker has no `Cluster`. */
 
 import type { RowsClass } from '../sqlite/database.ts';
+import type { LastHeartbeat } from '../tables/member-rows.ts';
 import type { Call, CallOf } from './call.ts';
 import type { Durability } from './journal.ts';
 
@@ -24,6 +25,20 @@ export interface Peer {
   readonly reports: Readonly<Record<string, unknown>>;
 }
 
+/** A broker that has been a member, and is none now. Its audit log has uses that no member can report. */
+export interface FormerMember {
+  readonly origin: string;
+  /** Unix milliseconds. Undefined if it was only dropped from `cluster.members`, and so may return. */
+  readonly removedAt: number | undefined;
+  readonly lastHeartbeat: LastHeartbeat | undefined;
+}
+
+/** Why a broker must stop. With `rejoins`, it returns to the cluster at its next start. */
+export interface Exclusion {
+  readonly message: string;
+  readonly rejoins: boolean;
+}
+
 export interface Cluster {
   /** The origin of this broker's audit log. */
   readonly origin: string;
@@ -40,8 +55,13 @@ export interface Cluster {
    * This is not a lock. There can briefly be no leader or two, so the leader's work must use conditional writes.
    */
   readonly isLeader: boolean;
-  /** Returns the other brokers in `cluster.members`. */
+  /** True once the cluster may write what releases before 0.5.0 cannot read. */
+  readonly isSwitchedOver: boolean;
+  /** Returns the other members. */
   peers(): readonly Peer[];
+  formerMembers(): readonly FormerMember[];
+  /** By origin, when a removed member last wrote to the database, in Unix milliseconds. It had no effect. */
+  readonly removedWriters: ReadonlyMap<string, number>;
   /**
    * Subscribes to changes of the tables of `Rows`. `listener` is called once initially, with an empty list. After that
    * it gets each call whose outcome no local caller received: other brokers' calls, and this broker's calls whose
@@ -78,7 +98,7 @@ export interface Cluster {
 
 /** Operator actions for when the database and the brokers have diverged. */
 export interface ClusterRepair {
-  /** Returns the members that have not reported their records since a suspected database rollback. */
+  /** Returns the members that have not reported their records since a failover or a suspected database rollback. */
   awaited(): readonly string[];
   /**
    * Stops waiting for `origins`, whose unshared records are lost. The same record applies `alongside`, before any

@@ -31,6 +31,12 @@ export function nextRoot(root: string, id: string): string {
   return hash('sha256', Buffer.from(root + id, 'hex'));
 }
 
+/** True if only the timeline differs, as after a standby's promotion. An epoch is `SYSTEM/TIMELINE/STORAGE`. */
+export function isFailover(before: string, after: string): boolean {
+  const withoutTimeline = (epoch: string): string => epoch.split('/').toSpliced(1, 1).join('/');
+  return before !== after && withoutTimeline(before) === withoutTimeline(after);
+}
+
 /**
  * Whether a commit survives a database failover.
  *

@@ -8,6 +8,7 @@
  */
 
 import type { RowsClass } from '../sqlite/database.ts';
+import { AbsenceRows } from '../tables/absence-rows.ts';
 import { ActivationRows } from '../tables/activation-rows.ts';
 import { ApprovalRows } from '../tables/approval-rows.ts';
 import { BearerRows } from '../tables/bearer-rows.ts';
@@ -17,10 +18,12 @@ import { ConsumerRows } from '../tables/consumer-rows.ts';
 import { CrlRows } from '../tables/crl-rows.ts';
 import { DestructionRows } from '../tables/destruction-rows.ts';
 import { EncryptionRows } from '../tables/encryption-rows.ts';
+import { FormatRows } from '../tables/format-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
 import { GuardRows } from '../tables/guard-rows.ts';
 import { KeyRows } from '../tables/key-rows.ts';
 import { KeySetAgeRows } from '../tables/key-set-age-rows.ts';
+import { MemberRows } from '../tables/member-rows.ts';
 import { MinDecryptRows } from '../tables/min-decrypt-rows.ts';
 import { PinRows } from '../tables/pin-rows.ts';
 import { PlanRows } from '../tables/plan-rows.ts';
@@ -55,6 +58,14 @@ function port<T extends object>(Rows: RowsClass<T>, steps: NoInfer<Record<keyof 
 
 /** The keys are the port names in journal records. */
 export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
+  absences: port(AbsenceRows, {
+    all: 'local',
+    unresolved: 'local',
+    begin: 'change',
+    end: 'restrict',
+    markLost: 'restrict',
+    skip: 'change',
+  }),
   approvals: port(ApprovalRows, {
     inStates: 'local',
     find: 'local',
@@ -127,6 +138,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     addUsed: 'spend',
     putCount: 'spend',
   }),
+  format: port(FormatRows, { switchOver: 'change' }),
   freezes: port(FreezeRows, { all: 'local', put: 'restrict', putClaim: 'restrict', remove: 'change' }),
   guards: port(GuardRows, {
     progress: 'local',
@@ -154,6 +166,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     putSettings: 'change',
   }),
   keySetAges: port(KeySetAgeRows, { handOut: 'spend' }),
+  members: port(MemberRows, { all: 'local', change: 'change' }),
   minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: 'change' }),
   pins: port(PinRows, { all: 'local', put: 'local' }),
   plans: port(PlanRows, { all: 'local', add: 'change', pause: 'change', cancel: 'change' }),
@@ -249,6 +262,8 @@ export const LOCAL_TABLES: Readonly<Record<string, string>> = {
   certificate_unsent: 'the outbox of certificates that this broker has issued',
   cluster_copy: "this broker's last observation of the database, used to detect a rollback",
   cluster_record: "this broker's copy of the journal, used to restore the database",
+  cluster_rejoin:
+    'the last version of the history that this broker gave up, to which its audit log may refer',
   cluster_unsent: 'the outbox of restrictions that are pending replication',
 };
 

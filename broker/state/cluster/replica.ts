@@ -3,9 +3,10 @@
 import { randomBytes } from 'node:crypto';
 import { StateError, type StateStore } from '../sqlite/database.ts';
 import { CertificateRows } from '../tables/certificate-rows.ts';
+import { FormatRows } from '../tables/format-rows.ts';
 import { RequestRows, SPARE_SECRET_BYTES } from '../tables/request-rows.ts';
 import { UnsentCertificateRows } from '../tables/unsent-certificate-rows.ts';
-import { type Call, decodeCall } from './call.ts';
+import { type Call, decodeCall, isCallOf } from './call.ts';
 import { nextRoot, type Position, recordId, type StoredRecord } from './journal.ts';
 import { LOCAL_TABLES, SHARED_PORTS } from './ports.ts';
 
@@ -17,6 +18,8 @@ export interface ReplicaMetadata {
   readonly epoch: string;
   /** True during rollback recovery: the database may have lost records, and not all peers have reported theirs. */
   readonly isInDoubt: boolean;
+  /** True if that recovery follows a failover in a cluster that has switched over, so that a majority may end it. */
+  readonly isFailover: boolean;
   /** The number of a heartbeat that the database has acknowledged. */
   readonly beat: number;
   /** When the replica was last known to be current, in Unix milliseconds. */
@@ -26,6 +29,8 @@ export interface ReplicaMetadata {
 /** The result or error of a call, which is the same on every broker. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
+/** A value of `cluster_copy.in_doubt`, beside 0 and 1. */
+const AFTER_FAILOVER = 2;
 const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
 /** TOOBIG, CONSTRAINT, MISMATCH and RANGE depend only on parameters and rows (sqlite.org/rescode.html). */
 const DETERMINISTIC_ERRORS = [18, 19, 20, 25];
@@ -42,15 +47,18 @@ export class Replica {
   /** Returns undefined if the state does not belong to a cluster. */
   remembered(): ReplicaMetadata | undefined {
     const row = this.store
-      .sql('SELECT cluster, epoch, in_doubt AS isInDoubt, beat, fresh_at AS freshAt FROM cluster_copy')
-      .get() as (Omit<ReplicaMetadata, 'isInDoubt'> & { readonly isInDoubt: number }) | undefined;
-    return row && { ...row, isInDoubt: row.isInDoubt !== 0 };
+      .sql('SELECT cluster, epoch, in_doubt AS doubt, beat, fresh_at AS freshAt FROM cluster_copy')
+      .get() as (Omit<ReplicaMetadata, 'isInDoubt' | 'isFailover'> & { readonly doubt: number }) | undefined;
+    if (row === undefined) return undefined;
+    const { doubt, ...rest } = row;
+    return { ...rest, isInDoubt: doubt !== 0, isFailover: doubt === AFTER_FAILOVER };
   }
 
-  remember({ cluster, epoch, isInDoubt, beat, freshAt }: ReplicaMetadata): void {
+  remember({ cluster, epoch, isInDoubt, isFailover, beat, freshAt }: ReplicaMetadata): void {
+    const doubt = isInDoubt && isFailover ? AFTER_FAILOVER : Number(isInDoubt);
     this.store
       .sql('REPLACE INTO cluster_copy VALUES (1, ?, ?, ?, ?, ?)')
-      .run(cluster, epoch, Number(isInDoubt), beat, Math.floor(freshAt));
+      .run(cluster, epoch, doubt, beat, Math.floor(freshAt));
   }
 
   /** Makes the current state version 0 of a new cluster. */
@@ -69,7 +77,7 @@ export class Replica {
   beginAt(cluster: string, { version, root }: Position): void {
     this.store.sql('DELETE FROM cluster_record').run();
     this.store.sql("INSERT INTO cluster_record VALUES (?, ?, '', x'', x'')").run(version, root);
-    this.remember({ cluster, epoch: '', isInDoubt: false, beat: 0, freshAt: 0 });
+    this.remember({ cluster, epoch: '', isInDoubt: false, isFailover: false, beat: 0, freshAt: 0 });
     this.protect();
   }
 
@@ -101,15 +109,26 @@ export class Replica {
       for (const call of this.unsent()) this.run(decodeCall(call));
       for (const table of ['copy', 'record', 'origin', 'unsent'])
         this.store.sql(`DELETE FROM cluster_${table}`).run();
+      if (!this.store.isSwitchedOver) return;
+      for (const table of ['member', 'absence', 'rejoin']) {
+        this.store.sql(`DELETE FROM cluster_${table}`).run();
+      }
     });
   }
 
   sharedTables(): readonly string[] {
+    return this.#tables().filter((name) => !Object.hasOwn(LOCAL_TABLES, name));
+  }
+
+  localTables(): readonly string[] {
+    return this.#tables().filter((name) => Object.hasOwn(LOCAL_TABLES, name));
+  }
+
+  #tables(): readonly string[] {
     return this.store
       .sql("SELECT name FROM main.sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
       .all()
-      .map(({ name }) => String(name))
-      .filter((name) => !Object.hasOwn(LOCAL_TABLES, name));
+      .map(({ name }) => String(name));
   }
 
   get position(): Position {
@@ -134,6 +153,11 @@ export class Replica {
     return row && String(row['root']);
   }
 
+  /** True if the position is part of this replica's history, or too old to tell. */
+  contains({ version, root }: Position): boolean {
+    return version < this.base.version || this.rootAt(version) === root;
+  }
+
   recordsAfter(version: number, limit: number): readonly StoredRecord[] {
     return this.store
       .sql(
@@ -156,28 +180,68 @@ export class Replica {
     );
   }
 
-  /**
-   * Stores and applies the next record. The caller opens a transaction, and has verified the signature and basis.
-   * Returns undefined for an abandoned record, whose `number` is not above its origin's last one.
-   * @throws on a local storage error, which is not an outcome because other brokers would not get it
-   */
-  apply(record: StoredRecord, number: number, calls: readonly Call[]): readonly Outcome[] | undefined {
+  /** Returns the origins of all brokers that have appended a record. */
+  authors(): readonly string[] {
+    return this.store
+      .sql('SELECT origin FROM cluster_origin ORDER BY origin')
+      .all()
+      .map(({ origin }) => String(origin));
+  }
+
+  /** The last version of a history that this broker gave up to rejoin the cluster, or 0. */
+  get abandonedVersion(): number {
+    if (!this.store.isSwitchedOver) return 0;
+    return Number(this.store.sql('SELECT version FROM cluster_rejoin').get()?.['version'] ?? 0);
+  }
+
+  /** Puts `resent` before the calls in the outbox, which are newer. Call it before `beginAt`, in one transaction. */
+  abandonHistory(resent: readonly string[]): void {
+    this.store.sql('REPLACE INTO cluster_rejoin VALUES (1, ?)').run(this.position.version);
+    const newer = this.unsent();
+    this.store.sql('DELETE FROM cluster_unsent').run();
+    for (const call of [...resent, ...newer]) this.keepUnsent(call);
+  }
+
+  /** Stores the next record without applying it. The caller opens a transaction. */
+  append(record: StoredRecord): void {
     const { version, origin, body, signature } = record;
     this.store
       .sql('INSERT INTO cluster_record VALUES (?, ?, ?, ?, ?)')
       .run(version, nextRoot(this.position.root, recordId(record)), origin, body, signature);
-    if (number <= this.numberOf(origin)) return undefined;
-    return this.store.applying(() => {
-      this.store.sql('REPLACE INTO cluster_origin VALUES (?, ?)').run(origin, number);
-      return calls.map((call) => {
-        try {
-          return { value: this.store.transaction(() => this.run(call)) };
-        } catch (error) {
-          if (isLocalError(error)) throw error;
-          return { error };
-        }
-      });
+  }
+
+  /**
+   * Stores and applies the next record. The caller opens a transaction, and has verified the signature and basis.
+   * Returns undefined for an abandoned record, whose `number` is not above its origin's last one.
+   * @param refusalOf returns the outcome of a call that must not run. It must be the same on every broker.
+   * @throws on a local storage error, which is not an outcome because other brokers would not get it
+   */
+  apply(
+    record: StoredRecord,
+    number: number,
+    calls: readonly Call[],
+    refusalOf: (call: Call) => Error | undefined,
+  ): readonly Outcome[] | undefined {
+    this.append(record);
+    if (number <= this.numberOf(record.origin)) return undefined;
+    const outcomes = this.store.applying(() => {
+      this.store.sql('REPLACE INTO cluster_origin VALUES (?, ?)').run(record.origin, number);
+      return calls.map((call) => this.#outcomeOf(call, refusalOf));
     });
+    if (calls.some((call) => isCallOf(call, FormatRows, 'switchOver'))) this.protect();
+    return outcomes;
+  }
+
+  #outcomeOf(call: Call, refusalOf: (call: Call) => Error | undefined): Outcome {
+    try {
+      const refusal = refusalOf(call);
+      return refusal === undefined
+        ? { value: this.store.transaction(() => this.run(call)) }
+        : { error: refusal };
+    } catch (error) {
+      if (isLocalError(error)) throw error;
+      return { error };
+    }
   }
 
   /** Runs a call on the local replica only. */

@@ -12,12 +12,13 @@ import { type DatabaseIdentity, ForeignDatabaseError, headerOf } from '../../com
 import { describeDatabaseError, openPrivateDatabase } from '../../common/fs/private-database.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { MIGRATIONS } from './migrations.ts';
+import { SWITCHED_SCHEMA, SWITCHED_TABLES } from './switched-schema.ts';
 
 export class StateError extends Error {
   override readonly name = 'StateError';
 }
 
-/** The current schema version, stored in `PRAGMA user_version`. */
+/** The schema version to which opening migrates a state, stored in `PRAGMA user_version`. See also `switchOver`. */
 export const STATE_SCHEMA: number = MIGRATIONS.length;
 
 /**
@@ -86,13 +87,13 @@ export class StateStore {
 
   #migrate(): void {
     const { user_version: found } = this.#db.prepare('PRAGMA user_version').get() as { user_version: number };
-    if (found > MIGRATIONS.length) {
+    if (found > SWITCHED_SCHEMA) {
       const [writer] =
         this.#db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'written_by'").get() === undefined
           ? []
           : this.#db.prepare('SELECT version FROM written_by').all();
       throw new StateError(
-        `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'version unknown'}, schema ${found}; ${VERSION} supports schema ${MIGRATIONS.length}): run that version, or restore the copy of state.db from before the upgrade; later restrictions are recovered from the audit log`,
+        `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'version unknown'}, schema ${found}; ${VERSION} supports schema ${SWITCHED_SCHEMA}): run that version, or restore the copy of state.db from before the upgrade; later restrictions are recovered from the audit log`,
       );
     }
     // Migrate atomically, so that the previous version can still open the file after a failure.
@@ -105,6 +106,21 @@ export class StateStore {
     this.#db.function('without_arguments', (name) => redactPinCommand(String(name)));
     // Also takes the exclusive lock now rather than at the first write.
     this.transaction(() => this.#db.exec(RENAME_PIN_COMMANDS));
+  }
+
+  /** True once the state's cluster has switched over. It stays true after the broker leaves. */
+  get isSwitchedOver(): boolean {
+    return this.sql('PRAGMA user_version').get()?.['user_version'] === SWITCHED_SCHEMA;
+  }
+
+  /** Adds `SWITCHED_TABLES`, after which no earlier release opens the state. Idempotent. */
+  switchOver(): void {
+    if (this.isSwitchedOver) return;
+    this.transaction(() => {
+      for (const tables of SWITCHED_TABLES) this.#db.exec(tables);
+      this.#db.exec(`PRAGMA user_version = ${SWITCHED_SCHEMA}`);
+      this.sql('REPLACE INTO written_by VALUES (1, ?)').run(VERSION);
+    });
   }
 
   /** A nested call uses a savepoint: it commits with the outer one, but an error undoes only its own changes. */

@@ -31,6 +31,7 @@ export function throughJournal(name: string, empty: () => Promise<Journal>): Way
       origin: 'a',
       privateKey,
       members: () => members,
+      reviewMembershipChange: async () => undefined,
       acceptsLoss: () => false,
       scratchFile: join(directory, 'snapshot.db'),
       log: () => undefined,

@@ -29,6 +29,6 @@ test('every state database table is either covered by a storage conformance test
     behindPorts.some((source) => new RegExp(`(INTO|UPDATE|FROM) ${table}\\b`).test(source));
   expect(tables.filter((table) => !isWritten(table) || Object.hasOwn(LOCAL_TABLES, table)).sort()).toEqual(
     // cluster_origin is replicated, and written with every record.
-    [...Object.keys(LOCAL_TABLES), 'cluster_origin'].sort(),
+    [...Object.keys(LOCAL_TABLES).filter((table) => tables.includes(table)), 'cluster_origin'].sort(),
   );
 });

@@ -1,6 +1,7 @@
 /** Compacts the journal: takes periodic snapshots, and prunes the records that no member needs. */
 
 import type { Log } from '../../../common/telemetry/log.ts';
+import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { RequestRows } from '../../tables/request-rows.ts';
 import type { JournalPoll } from '../journal.ts';
 import type { Peers } from './peers.ts';
@@ -55,11 +56,17 @@ export class JournalCompactor {
     if (isLeader && floor > poll.base) this.#start(() => journal.prune(floor));
   }
 
-  /** A change needs a new snapshot: a joiner cannot verify a removed member, and an erased secret must not stay. */
+  /**
+   * A change needs a new snapshot: a joiner cannot verify a removed member, an absent member rejoins from one that
+   * names it, and an erased secret must not stay.
+   */
   #basis(): string {
     const { replica, statements } = this.#options;
     const secret = Buffer.from(new RequestRows(replica.store).secret() ?? []);
-    return [...statements.members().keys(), secret.toString('hex')].join(' ');
+    const absences = new AbsenceRows(replica.store).all().length;
+    const members = [...statements.members().keys()];
+    const former = this.#options.roster.former().length;
+    return JSON.stringify([members, former, absences, replica.store.isSwitchedOver, secret.toString('hex')]);
   }
 
   #start(work: () => Promise<void>): void {

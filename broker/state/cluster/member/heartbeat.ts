@@ -20,6 +20,11 @@ export class HeartbeatSender {
     this.acknowledged = acknowledged;
   }
 
+  /** True once the database has acknowledged a heartbeat of this run. */
+  get hasBeaten(): boolean {
+    return this.#signature !== undefined;
+  }
+
   /** @throws JournalError */
   async beat(journal: Journal, fields: HeartbeatFields, isUrgent: boolean): Promise<void> {
     const time = Date.now();

@@ -1,10 +1,16 @@
 /** Founds or joins a cluster at startup, and checks that it is safe for this broker to do so. */
 
+import { randomUUID } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { StateError } from '../../sqlite/database.ts';
+import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { callOf, encodeCall } from '../call.ts';
 import type { Arrival } from '../cluster.ts';
 import { JournalError, type JournalPoll } from '../journal.ts';
-import type { ReplicaMetadata } from '../replica.ts';
+import type { Replica, ReplicaMetadata } from '../replica.ts';
+import { forkPoint } from './exclusion.ts';
+import { Peers } from './peers.ts';
+import { hasForked, rejoin } from './rejoining.ts';
 import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
 
 /** Joining replaces the shared tables, so it is refused if any of these has a row. */
@@ -13,45 +19,27 @@ const MUST_BE_EMPTY = ['key_version', 'freeze', 'limit_budget', 'guard_history',
 const DUPLICATE_WATCH_MS = 2500;
 const DUPLICATE_POLL_MS = 250;
 
+export interface JoinOptions extends SnapshotParts {
+  readonly name: string;
+  /** The journal version at which this broker was added. An older snapshot may name members that were since removed. */
+  readonly addedAt?: number | undefined;
+  /** False founds a cluster in the format of 0.4.0. */
+  readonly foundsSwitchedOver?: boolean | undefined;
+  /** Called before a state first enters the cluster. It throws to refuse. */
+  readonly onArrival?: ((arrival: Arrival) => Promise<void>) | undefined;
+}
+
 /** Founds, joins or rejoins the cluster. Only an existing member can start without the database. @throws StateError */
-export async function foundOrJoin(
-  parts: SnapshotParts,
-  name: string,
-  onArrival?: (arrival: Arrival) => Promise<void>,
-): Promise<ReplicaMetadata> {
-  const { replica, journal, statements } = parts;
+export async function foundOrJoin(parts: JoinOptions): Promise<ReplicaMetadata> {
+  const { replica, journal, name } = parts;
   const known = replica.remembered();
   if (known !== undefined && nameOf(known.cluster) !== name)
     throw new StateError(
       `this state belongs to the cluster \`${nameOf(known.cluster)}\`, but cluster.name is \`${name}\``,
     );
-  const version = known === undefined ? 0 : replica.position.version;
   try {
-    const poll = await journal.poll(version);
-    if (poll.cluster === undefined) {
-      const [first] = statements.members().keys();
-      if (known === undefined && first !== statements.origin)
-        throw new StateError(
-          `the shared database is empty: start the first of cluster.members, ${first}, which founds the cluster`,
-        );
-      if (known === undefined) {
-        await onArrival?.('founds');
-        replica.found(name);
-      }
-    } else {
-      if (known === undefined ? nameOf(poll.cluster) !== name : poll.cluster !== known.cluster)
-        throw new StateError(
-          `the shared database belongs to another cluster (${JSON.stringify(poll.cluster.slice(0, 200))}): correct cluster.database`,
-        );
-      await refuseDuplicateBroker(parts, poll.cluster, poll);
-      if (known === undefined) {
-        requireNothingToLose(parts);
-        const wasMember = poll.heartbeats.some(({ origin }) => origin === statements.origin);
-        await onArrival?.(wasMember ? 'returns' : 'joins');
-      }
-      if (known === undefined || poll.base > version)
-        await adoptSnapshot(parts, poll.cluster, known === undefined ? -1 : version);
-    }
+    if (known === undefined) await arrive(parts, await journal.poll(0));
+    else await resume(parts, known.cluster, await journal.poll(replica.position.version));
   } catch (cause) {
     if (!(cause instanceof JournalError)) throw cause;
     if (known === undefined || cause.kind === 'unfit') throw new StateError(cause.message, { cause });
@@ -59,6 +47,60 @@ export async function foundOrJoin(
   // Also protect the tables that this version has added.
   replica.protect();
   return replica.remembered()!;
+}
+
+async function arrive(parts: JoinOptions, poll: JournalPoll): Promise<void> {
+  const { replica, statements, addedAt } = parts;
+  const { origin } = statements;
+  if (poll.cluster === undefined) return found(parts);
+  if (nameOf(poll.cluster) !== parts.name) throw otherCluster(poll.cluster);
+  await refuseDuplicateBroker(parts, poll.cluster, poll);
+  requireNothingToLose(parts);
+  const hasHeartbeat = poll.heartbeats.some((one) => one.origin === origin);
+  await parts.onArrival?.(hasHeartbeat ? 'returns' : 'joins');
+  await adoptSnapshot(parts, poll.cluster, { awaitedVersion: addedAt ?? 0 });
+  // An empty state cannot tell what this origin spent before a failover.
+  declareLost(replica, origin, Number.MAX_SAFE_INTEGER);
+}
+
+async function found(parts: JoinOptions): Promise<void> {
+  const { replica, statements } = parts;
+  const [first] = statements.members().keys();
+  if (first !== statements.origin) {
+    throw new StateError(
+      `the shared database is empty: start the first of cluster.members, ${first}, which founds the cluster`,
+    );
+  }
+  await parts.onArrival?.('founds');
+  replica.store.transaction(() => {
+    if (parts.foundsSwitchedOver !== false) replica.store.switchOver();
+    replica.found(parts.name);
+  });
+}
+
+async function resume(parts: JoinOptions, cluster: string, poll: JournalPoll): Promise<void> {
+  const { replica, statements } = parts;
+  if (poll.cluster === undefined) return;
+  if (poll.cluster !== cluster) throw otherCluster(poll.cluster);
+  await refuseDuplicateBroker(parts, cluster, poll);
+  const peers = new Peers(statements, () => performance.now());
+  peers.hear(cluster, poll.heartbeats);
+  const fork = hasForked(replica, poll) ? forkPoint(peers, replica, statements.origin) : undefined;
+  const { version } = replica.position;
+  if (fork !== undefined) await rejoin(parts, cluster, fork);
+  else if (poll.base > version) await adoptSnapshot(parts, cluster, { leastVersion: version + 1 });
+}
+
+/** Keeps this broker from ending its absence, because it may have acted on records that its state lacks. */
+export function declareLost(replica: Replica, origin: string, seenVersion: number): void {
+  if (!replica.store.isSwitchedOver) return;
+  replica.keepUnsent(encodeCall(callOf(AbsenceRows, 'markLost', origin, seenVersion, randomUUID())));
+}
+
+function otherCluster(cluster: string): StateError {
+  return new StateError(
+    `the shared database belongs to another cluster (${JSON.stringify(cluster.slice(0, 200))}): correct cluster.database`,
+  );
 }
 
 function nameOf(cluster: string): string {

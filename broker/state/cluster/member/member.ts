@@ -3,28 +3,35 @@
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import type { ReplicatedCalls, RowsClass, StateStore } from '../../sqlite/database.ts';
-import { type Call, type CallOf, decodeCall, encodeCall } from '../call.ts';
-import type { Arrival, Cluster, ClusterRepair, Peer } from '../cluster.ts';
+import { type ReplicatedCalls, type RowsClass, StateError, type StateStore } from '../../sqlite/database.ts';
+import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { type Call, type CallOf, callOf, decodeCall, encodeCall } from '../call.ts';
+import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer } from '../cluster.ts';
+import { heldCallFailure } from '../holds.ts';
 import { type Durability, type Journal, JournalError } from '../journal.ts';
 import { nameOfPort, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
-import { foundOrJoin } from './joining.ts';
+import { recordedExclusion } from './exclusion.ts';
+import { declareLost, foundOrJoin, type JoinOptions } from './joining.ts';
+import type { MembershipReview } from './record-applier.ts';
+import { Roster } from './roster.ts';
 import { unavailable } from './sender.ts';
+import type { SnapshotParts } from './snapshots.ts';
 import { type Members, Statements } from './statements.ts';
 import { SyncLoop } from './sync-loop.ts';
 
-export interface MemberOptions {
-  /** Called before a state first enters the cluster. It throws to refuse. */
-  readonly onArrival?: ((arrival: Arrival) => Promise<void>) | undefined;
+export interface MemberOptions extends Omit<JoinOptions, 'replica' | 'roster' | 'statements'> {
   readonly store: StateStore;
   /** The member closes it, even if `open` fails. */
   readonly journal: Journal;
-  readonly name: string;
   readonly origin: string;
   /** An Ed25519 key. `members` lists its public key under `origin`. */
   readonly privateKey: KeyObject;
+  /** The list in lastmile.yaml, which applies until the journal records the members. */
   readonly members: () => Members;
+  readonly reviewMembershipChange: MembershipReview;
+  /** How long after a failover a majority waits for the other members. */
+  readonly absentAfterMs?: number;
   /** Returns true if writes are allowed even though a database failover could lose them. */
   readonly acceptsLoss: () => boolean;
   /** A temporary file for snapshots, in a directory that other users cannot read. */
@@ -43,10 +50,12 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
   readonly origin: string;
   readonly #journal: Journal;
   readonly #replica: Replica;
+  readonly #roster: Roster;
   readonly #syncLoop: SyncLoop;
 
-  private constructor({ origin, journal }: MemberOptions, replica: Replica, syncLoop: SyncLoop) {
-    this.origin = origin;
+  private constructor({ statements, journal, replica, roster }: SnapshotParts, syncLoop: SyncLoop) {
+    this.origin = statements.origin;
+    this.#roster = roster;
     this.#journal = journal;
     this.#replica = replica;
     this.#syncLoop = syncLoop;
@@ -59,31 +68,36 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
       journal,
       seenVersion = 0,
       snapshotEvery = 10_000,
-      pollIntervalMs: lookEveryMs = 500,
+      pollIntervalMs = 500,
+      absentAfterMs = 10_000,
     } = options;
     await using opening = new AsyncDisposableStack();
     opening.defer(() => journal.close());
     const replica = new Replica(store);
-    const statements = new Statements(options.origin, options.privateKey, options.members);
-    const parts = {
-      ...options,
-      replica,
-      statements,
-      seenVersion,
-      snapshotEvery,
-      pollIntervalMs: lookEveryMs,
-    };
+    const roster = new Roster(replica, options.members);
+    const removal = roster.removed(options.origin) && recordedExclusion(roster, options.origin);
+    if (removal !== undefined) throw new StateError(removal);
+    const statements = new Statements(options.origin, options.privateKey, () => roster.members());
+    const parts = { ...options, replica, roster, statements, snapshotEvery, pollIntervalMs, absentAfterMs };
     const isNew = replica.remembered() === undefined;
+    const storedVersion = isNew ? seenVersion : Math.max(replica.position.version, replica.abandonedVersion);
+    if (seenVersion > storedVersion) declareLost(replica, options.origin, seenVersion);
+    const remembered = await foundOrJoin(parts);
     const syncLoop = new SyncLoop({
       ...parts,
-      remembered: await foundOrJoin(parts, options.name, options.onArrival),
+      remembered,
+      seenVersion: seenVersion > replica.abandonedVersion ? seenVersion : 0,
     });
     await syncLoop.start();
+    if (syncLoop.exclusion !== undefined) {
+      await syncLoop.close();
+      throw new StateError(syncLoop.exclusion.message);
+    }
     // If the first poll started a snapshot, wait for it: the next broker needs it to join.
     if (isNew) await syncLoop.compactor.settled();
     await syncLoop.followers.notify();
     opening.move();
-    const member = new Member(options, replica, syncLoop);
+    const member = new Member(parts, syncLoop);
     store.sharing = member;
     return member;
   }
@@ -100,6 +114,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     if (step === 'restrict') syncLoop.sender.keep(text);
     const writeBlockedReason = step === 'restrict' ? syncLoop.cutOff : syncLoop.writeBlockedReason;
     if (writeBlockedReason !== undefined) throw unavailable(writeBlockedReason);
+    const held = step === 'restrict' ? undefined : heldCallFailure(this.#replica.store, call);
+    if (held !== undefined) throw held;
     const outcome = syncLoop.sender.add(text, step);
     syncLoop.wake();
     return outcome;
@@ -135,6 +151,23 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
 
   peers(): readonly Peer[] {
     return this.#syncLoop.peers.list();
+  }
+
+  formerMembers(): readonly FormerMember[] {
+    return this.#roster.former();
+  }
+
+  get removedWriters(): ReadonlyMap<string, number> {
+    return this.#syncLoop.removedSenders.lastWrites;
+  }
+
+  get isSwitchedOver(): boolean {
+    return this.#replica.store.isSwitchedOver;
+  }
+
+  /** Resolves when this broker must stop. From then on it writes nothing, and its replica counts as stale. */
+  get excluded(): Promise<Exclusion> {
+    return this.#syncLoop.excluded.promise;
   }
 
   follow<T extends object>(
@@ -210,7 +243,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
 
   awaited(): readonly string[] {
     const { replicator } = this.#syncLoop;
-    return [...new Set([...replicator.awaited(), ...replicator.ahead()])];
+    const absent = new AbsenceRows(this.#replica.store).unresolved().map(({ origin }) => origin);
+    return [...new Set([...replicator.awaited(), ...replicator.ahead(), ...absent])];
   }
 
   goOnWithout(origins: readonly string[], alongside: readonly Call[]): Promise<void> {
@@ -225,7 +259,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
       const others = awaited.filter((origin) => !origins.includes(origin));
       if (others.length > 0)
         throw new Failure('CONFLICT', `the cluster is also waiting for ${others.join(', ')}`);
-      return syncLoop.goOn(alongside);
+      const skip = this.isSwitchedOver ? [callOf(AbsenceRows, 'skip', origins)] : [];
+      return syncLoop.goOn([...alongside, ...skip]);
     });
   }
 

@@ -5,45 +5,28 @@
  * A broker persists every record before acting on it, so every record that had an effect is in some replica. After a
  * failover or a restore, the longest replica is therefore authoritative, provided that no broker appends until all have
  * reported. This recovery period is called "doubt" in the code. It begins at any sign of a database rollback, and ends
- * when every peer has answered this broker's challenge.
+ * when every peer has answered this broker's challenge. After a failover, a majority ends it by recording the others as
+ * absent, and only what those could have spent keeps waiting.
  */
 
 import { randomUUID } from 'node:crypto';
-import type { Log } from '../../../common/telemetry/log.ts';
-import { type Call, decodeCall } from '../call.ts';
-import {
-  type Journal,
-  JournalError,
-  type JournalPoll,
-  type Page,
-  recordId,
-  type StoredRecord,
-} from '../journal.ts';
-import { stepOf } from '../ports.ts';
-import type { Outcome, Replica, ReplicaMetadata } from '../replica.ts';
+import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { isCallOf } from '../call.ts';
+import { isFailover, type Journal, JournalError, type JournalPoll, type Page } from '../journal.ts';
+import type { ReplicaMetadata } from '../replica.ts';
+import type { CleanStops } from './clean-stops.ts';
 import type { Peers } from './peers.ts';
-import type { Statement, Statements } from './statements.ts';
+import { type Applied, type ApplierOptions, RecordApplier, tampered } from './record-applier.ts';
+import type { Statement } from './statements.ts';
 
-/** A record that has been persisted locally. */
-export interface Applied {
-  readonly id: string;
-  readonly calls: readonly Call[];
-  /** Undefined if the record was superseded and had no effect. */
-  readonly outcomes: readonly Outcome[] | undefined;
-}
-
-interface ViewOptions {
-  readonly replica: Replica;
+interface ViewOptions extends ApplierOptions {
   readonly remembered: ReplicaMetadata;
   readonly journal: Journal;
-  readonly statements: Statements;
   readonly peers: Peers;
+  readonly cleanStops: CleanStops;
   /** The highest journal version recorded in this broker's audit log. */
   readonly seenVersion: number;
-  /** Recognises the record that this broker has just signed, which needs no verification. */
-  readonly signedHere: (id: string, signature: Uint8Array) => Statement<'record'> | undefined;
   readonly onApplied: (applied: Applied) => void;
-  readonly log: Log;
 }
 
 const RESTORE_BATCH_SIZE = 200;
@@ -51,6 +34,7 @@ const RUNBOOK = 'docs/runbooks/database-restored.md';
 
 export class Replicator {
   readonly #options: ViewOptions;
+  readonly #applier: RecordApplier;
   #remembered: ReplicaMetadata;
   #seenVersion: number;
   /** This broker's challenge to its peers. Set only during rollback recovery. */
@@ -66,6 +50,7 @@ export class Replicator {
 
   constructor(options: ViewOptions) {
     this.#options = options;
+    this.#applier = new RecordApplier(options, options.remembered.cluster);
     this.#remembered = options.remembered;
     this.#seenVersion = options.seenVersion;
     this.version = options.replica.position.version;
@@ -115,18 +100,44 @@ export class Replicator {
 
   /** Returns the peers yet to answer. A broker that never took part has no records, and is not awaited. */
   awaited(): readonly string[] {
-    const { peers, replica } = this.#options;
+    const { peers, replica, cleanStops } = this.#options;
     if (this.asks === undefined) return [];
+    const absent = new AbsenceRows(replica.store).unresolved().filter(({ epoch }) => epoch === this.epoch);
     return peers.origins.filter((origin) => {
-      const heartbeat = peers.heartbeatOf(origin);
-      if (heartbeat === undefined) return replica.numberOf(origin) > 0;
-      return !heartbeat.answers.includes(this.asks!) || !this.#has(heartbeat.position);
+      if (absent.some((one) => one.origin === origin)) return false;
+      if (peers.heartbeatOf(origin) === undefined) return replica.numberOf(origin) > 0;
+      return !this.#hasAnswered(origin) && !cleanStops.isExcused(origin);
     });
   }
 
-  #has({ version, root }: Statement<'heartbeat'>['position']): boolean {
-    const { replica } = this.#options;
-    return version < replica.base.version || replica.rootAt(version) === root;
+  #hasAnswered(origin: string): boolean {
+    const heartbeat = this.#options.peers.heartbeatOf(origin);
+    if (heartbeat === undefined || this.asks === undefined) return false;
+    return heartbeat.answers.includes(this.asks) && this.#has(heartbeat.position);
+  }
+
+  /** Returns the awaited peers if a majority has answered after a failover, and none of them is about to. */
+  absentees(): readonly string[] {
+    const { peers } = this.#options;
+    if (!this.#remembered.isFailover || this.fault !== undefined) return [];
+    if (this.isBehindLog || this.#peerBehindItsLog() !== undefined) return [];
+    const awaited = this.awaited();
+    if (awaited.some((origin) => peers.isLive(origin) && !peers.heartbeatOf(origin)?.hasParted)) return [];
+    const answers = 1 + peers.origins.filter((origin) => this.#hasAnswered(origin)).length;
+    return 2 * answers > 1 + peers.origins.length ? awaited : [];
+  }
+
+  /** Returns the last heartbeats of the peers that have stopped, and hold no record that this broker lacks. */
+  stoppedPeers(): readonly Statement<'heartbeat'>[] {
+    const { peers, replica } = this.#options;
+    if (!replica.store.isSwitchedOver || this.asks !== undefined) return [];
+    return peers.heartbeats
+      .filter(({ hasStopped, hasParted, isBehindLog }) => hasStopped && !hasParted && isBehindLog !== true)
+      .filter(({ position }) => this.#has(position));
+  }
+
+  #has(position: Statement<'heartbeat'>['position']): boolean {
+    return this.#options.replica.contains(position);
   }
 
   /** Starts rollback recovery with a new challenge, because earlier answers may predate the latest rollback. */
@@ -153,7 +164,8 @@ export class Replicator {
 
   #endRecovery(): void {
     if (this.asks !== undefined) this.#options.log('info', 'the shared database is trusted again');
-    this.remember({ isInDoubt: false });
+    this.remember({ isInDoubt: false, isFailover: false });
+    this.#options.cleanStops.endRecovery();
     this.asks = undefined;
   }
 
@@ -178,11 +190,11 @@ export class Replicator {
       previousHead = `${poll.epoch} ${poll.head.version}`;
       const before = replica.position.version;
       if (await this.#repairJournal(poll)) continue;
-      if (this.fault === undefined) this.take(poll);
+      if (this.fault === undefined) await this.take(poll);
       const { version } = replica.position;
       if (this.fault === undefined && version < poll.head.version) {
         if (version > before) continue;
-        this.fault = this.#tampered(`record ${version + 1} is missing`);
+        this.fault = tampered(`record ${version + 1} is missing`);
       }
       if (this.fault === undefined) this.#answerChallenges();
       else this.answers = [];
@@ -200,12 +212,13 @@ export class Replicator {
 
   /**
    * Returns the peers that report records missing from the database, which has lost, withheld or forked them. A peer
-   * that reports its own divergence is excluded, and blocks no other broker.
+   * that is absent or reports its own divergence is excluded, and blocks no other broker.
    */
   ahead(): readonly string[] {
-    const { peers } = this.#options;
+    const { peers, replica } = this.#options;
+    const absent = new AbsenceRows(replica.store).unresolved().map(({ origin }) => origin);
     return peers.heartbeats
-      .filter(({ hasParted }) => !hasParted)
+      .filter(({ origin, hasParted }) => !hasParted && !absent.includes(origin))
       .filter(
         ({ origin, position }) =>
           position.version > this.version || (peers.isLive(origin) && !this.#has(position)),
@@ -234,10 +247,7 @@ export class Replicator {
       await journal.rewrite({ epoch: poll.epoch, headVersion: 0, cluster: this.cluster, base });
       return true;
     }
-    if (poll.epoch !== this.epoch) {
-      if (this.epoch !== '') this.beginRollbackRecovery('it has another timeline, or was recreated');
-      this.remember({ epoch: poll.epoch });
-    }
+    if (poll.epoch !== this.epoch) this.#enterEpoch(poll.epoch);
     const { epoch, head } = poll;
     const isShort = poll.cluster === undefined || head.version < position.version;
     if (!isShort) {
@@ -271,62 +281,42 @@ export class Replicator {
     return true;
   }
 
+  #enterEpoch(epoch: string): void {
+    const { replica, cleanStops } = this.#options;
+    const isFirst = this.epoch === '';
+    const hasFailedOver = !isFirst && replica.store.isSwitchedOver && isFailover(this.epoch, epoch);
+    if (!isFirst) this.beginRollbackRecovery('it has another timeline, or was recreated');
+    cleanStops.enterEpoch(hasFailedOver);
+    this.remember({ epoch, isFailover: hasFailedOver });
+  }
+
   /** Returns true if a page requested from the replica's position extends its history. */
   continues(page: Page): boolean {
     return page.epoch === this.epoch && page.rootAtFrom === this.#options.replica.position.root;
   }
 
   /** Stops at the first invalid record and sets `fault`. @throws if the state cannot be written */
-  take({ records }: Page): void {
-    if (records.length === 0) return;
-    const { replica, onApplied, peers } = this.#options;
-    const applied: Applied[] = [];
-    let goesOn = false;
-    replica.store.transaction(() => {
-      for (const record of records) {
-        const id = recordId(record);
-        const checked = this.#check(record, id);
-        if (typeof checked === 'string') {
-          this.fault = checked;
-          return;
-        }
-        const { statement, calls } = checked;
-        const outcomes = replica.apply(record, statement.number, calls);
-        if (outcomes !== undefined && statement.origin === this.#options.statements.origin)
-          for (const call of statement.calls) replica.dropUnsent(call);
-        goesOn ||= outcomes !== undefined && statement.goesOn === this.epoch;
-        applied.push({ id, calls, outcomes });
-      }
-    });
-    this.version += applied.length;
-    for (const one of applied) onApplied(one);
-    if (!goesOn) return;
-    for (const { origin, beat } of peers.heartbeats) this.#skippedUpTo.set(origin, beat);
-    this.#seenVersion = 0;
-    this.#endRecovery();
+  async take({ records }: Page): Promise<void> {
+    for (let rest = records; rest.length > 0 && this.fault === undefined; ) {
+      const { applied, fault } = await this.#applier.applyNext(rest);
+      rest = rest.slice(applied.length);
+      this.fault = fault;
+      this.version += applied.length;
+      for (const one of applied) this.#options.onApplied(one);
+      for (const one of applied) if (one.goesOn === this.epoch) this.#goOn(one);
+    }
   }
 
-  #check(record: StoredRecord, id: string): { statement: Statement<'record'>; calls: Call[] } | string {
-    const { replica, statements, signedHere } = this.#options;
-    const version = replica.position.version + 1;
-    if (record.version !== version) return this.#tampered(`record ${version} is missing`);
-    const own = record.origin === statements.origin ? signedHere(id, record.signature) : undefined;
-    const statement = own ?? statements.read('record', this.cluster, record);
-    if (typeof statement === 'string') return this.#tampered(`record ${version} ${statement}`);
-    if (!this.#has(statement.basis))
-      return this.#tampered(`record ${version} is based on a different history from this broker's`);
-    const calls = statement.calls.map(decodeCall);
-    const unknown = calls.find(({ port, method }) => stepOf(port, method) === undefined);
-    if (unknown !== undefined)
-      return `record ${version}, from ${record.origin}, has a step that this version of Lastmile does not know (${unknown.port}.${unknown.method}): upgrade this broker`;
-    return { statement, calls };
+  /** Only an operator gives records up. A majority keeps waiting for them, in the table of absences. */
+  #goOn({ calls }: Applied): void {
+    if (!calls.some((call) => isCallOf(call, AbsenceRows, 'begin'))) {
+      for (const { origin, beat } of this.#options.peers.heartbeats) this.#skippedUpTo.set(origin, beat);
+      this.#seenVersion = 0;
+    }
+    this.#endRecovery();
   }
 
   #forked(): string {
     return `the database's history has diverged from this broker, which is at version ${this.#options.replica.position.version}: see ${RUNBOOK}`;
-  }
-
-  #tampered(what: string): string {
-    return `in the shared database, ${what}: see ${RUNBOOK}`;
   }
 }

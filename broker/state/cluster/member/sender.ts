@@ -11,7 +11,7 @@ import { type Call, encodeCall } from '../call.ts';
 import { recordId, type Signed } from '../journal.ts';
 import type { Step } from '../ports.ts';
 import type { Replica } from '../replica.ts';
-import type { Applied } from './replicator.ts';
+import type { Applied } from './record-applier.ts';
 import type { Statement, Statements } from './statements.ts';
 
 type WriteStep = Exclude<Step, 'local' | 'fresh'>;

@@ -5,7 +5,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { StateError } from '../../sqlite/database.ts';
 import type { Journal, Snapshot } from '../journal.ts';
 import type { Replica } from '../replica.ts';
-import { installSnapshot, takeSnapshot } from '../snapshot-file.ts';
+import { type ForkReplacement, installSnapshot, takeSnapshot } from '../snapshot-file.ts';
+import type { Roster } from './roster.ts';
 import type { Statements } from './statements.ts';
 
 /** Long enough for the leader to retry a failed snapshot. */
@@ -15,6 +16,7 @@ const POLL_MS = 250;
 export interface SnapshotParts {
   readonly replica: Replica;
   readonly journal: Journal;
+  readonly roster: Roster;
   readonly statements: Statements;
   readonly scratchFile: string;
 }
@@ -26,13 +28,21 @@ export async function publishSnapshot(parts: SnapshotParts, cluster: string): Pr
   await parts.journal.putSnapshot({ version: position.version, statement, content });
 }
 
-/** @throws StateError if there is no valid snapshot newer than `afterVersion`; JournalError */
+interface Adoption {
+  /** An older snapshot is refused. */
+  readonly leastVersion?: number;
+  /** The leader is about to publish a snapshot of at least this version. */
+  readonly awaitedVersion?: number;
+  readonly replacesFork?: ForkReplacement;
+}
+
+/** @throws StateError if there is no valid snapshot that is new enough; JournalError */
 export async function adoptSnapshot(
   parts: SnapshotParts,
   cluster: string,
-  afterVersion: number,
+  { awaitedVersion = 0, leastVersion = awaitedVersion, replacesFork }: Adoption,
 ): Promise<void> {
-  const snapshot = await waitForSnapshot(parts.journal);
+  const snapshot = await waitForSnapshot(parts.journal, awaitedVersion);
   const statement = parts.statements.read('snapshot', cluster, snapshot.statement);
   if (typeof statement === 'string') throw new StateError(`the snapshot in the shared database ${statement}`);
   const { position, sha256 } = statement;
@@ -40,20 +50,23 @@ export async function adoptSnapshot(
     throw new StateError(
       `the snapshot in the shared database does not match the hash that ${statement.origin} signed`,
     );
-  if (position.version <= afterVersion)
+  if (position.version < leastVersion) {
     throw new StateError(
-      `the snapshot in the shared database is at version ${position.version}, but this broker has seen ${afterVersion}`,
+      `the snapshot in the shared database is at version ${position.version}, but this broker needs at least ${leastVersion}`,
     );
-  await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content: snapshot.content });
+  }
+  const { content } = snapshot;
+  await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content }, replacesFork);
+  parts.roster.reload();
 }
 
 /** Brokers often start together, and the founder may serve before it publishes a snapshot. @throws StateError */
-async function waitForSnapshot(journal: Journal): Promise<Snapshot> {
+async function waitForSnapshot(journal: Journal, version: number): Promise<Snapshot> {
   for (const until = performance.now() + SNAPSHOT_WAIT_MS; performance.now() < until; await sleep(POLL_MS)) {
     const snapshot = await journal.snapshot();
-    if (snapshot !== undefined) return snapshot;
+    if (snapshot !== undefined && snapshot.version >= version) return snapshot;
   }
   throw new StateError(
-    `the shared database has no snapshot after ${SNAPSHOT_WAIT_MS / 1000} s: start an existing member, which creates one, then start this broker again`,
+    `the shared database has no current snapshot after ${SNAPSHOT_WAIT_MS / 1000} s: start an existing member, which creates one, then start this broker again`,
   );
 }

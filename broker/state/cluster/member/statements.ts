@@ -20,7 +20,7 @@ const SCHEMAS = {
     time: z.number(),
     /** Encoded by `encodeCall`. */
     calls: z.array(z.string()),
-    /** Set when an operator ends rollback recovery for this epoch. */
+    /** Set when an operator or a majority ends rollback recovery for this epoch. */
     goesOn: z.string().optional(),
   }),
   heartbeat: z.object({
@@ -48,6 +48,12 @@ const SCHEMAS = {
     asks: z.string().optional(),
     /** The peers' challenges that this broker answers: it has since seen all its own records in the database. */
     answers: z.array(z.string()),
+    /** The origins that the broker counts as members. */
+    members: z.array(z.string()).optional(),
+    /** The stopped members that the broker would not await after a failover. See `CleanStops`. */
+    excuses: z.array(z.string()).optional(),
+    /** The members that the majority went on without, and the position at which it did. */
+    absent: z.array(position.extend({ origin: z.string() })).optional(),
     reports: z.record(z.string(), z.unknown()),
   }),
   snapshot: z.object({ ...common, position, sha256: z.string() }),
@@ -56,7 +62,7 @@ const SCHEMAS = {
 type Kind = keyof typeof SCHEMAS;
 export type Statement<K extends Kind> = z.infer<(typeof SCHEMAS)[K]>;
 
-/** The members' public keys by origin, in configuration order. */
+/** The members' public keys by origin, in the order in which they become leader. */
 export type Members = ReadonlyMap<string, KeyObject>;
 
 export class Statements {
@@ -77,20 +83,40 @@ export class Statements {
   }
 
   /** Returns the verified statement, or a rejection reason to append to a subject ("record 7 …"). */
-  read<K extends Kind>(kind: K, cluster: string, { origin, body, signature }: Signed): Statement<K> | string {
-    const key = this.members().get(origin);
+  read<K extends Kind>(kind: K, cluster: string, signed: Signed): Statement<K> | string {
+    const key = this.members().get(signed.origin);
     // The origin is untrusted input until the signature is verified.
-    if (key === undefined)
-      return `is from ${JSON.stringify(origin.slice(0, 200))}, which is not among cluster.members`;
-    if (!verify(null, body, key, signature)) return `was not signed by ${origin}`;
-    const text = Buffer.from(body).toString('utf8');
-    const parsed = text.startsWith(prefixOf(kind))
-      ? SCHEMAS[kind].safeParse(JSON.parse(text.slice(prefixOf(kind).length)))
-      : undefined;
-    if (parsed?.data === undefined) return `is not a ${kind} that this version of Lastmile can read`;
-    if (parsed.data.origin !== origin) return `was not signed by ${origin}`;
-    if (parsed.data.cluster !== cluster) return 'belongs to another cluster';
-    return parsed.data as Statement<K>;
+    if (key === undefined) {
+      return `is from ${JSON.stringify(signed.origin.slice(0, 200))}, which is not among cluster.members`;
+    }
+    return readStatement(kind, cluster, signed, key);
+  }
+}
+
+/** Like `Statements.read`, with the signer's key given. */
+export function readStatement<K extends Kind>(
+  kind: K,
+  cluster: string,
+  { origin, body, signature }: Signed,
+  key: KeyObject,
+): Statement<K> | string {
+  if (!verify(null, body, key, signature)) return `was not signed by ${origin}`;
+  const text = Buffer.from(body).toString('utf8');
+  const parsed = text.startsWith(prefixOf(kind))
+    ? SCHEMAS[kind].safeParse(jsonOf(text.slice(prefixOf(kind).length)))
+    : undefined;
+  if (parsed?.data === undefined) return `is not a ${kind} that this version of Lastmile can read`;
+  if (parsed.data.origin !== origin) return `was not signed by ${origin}`;
+  if (parsed.data.cluster !== cluster) return 'belongs to another cluster';
+  return parsed.data as Statement<K>;
+}
+
+/** A removed member can sign anything, and must not be able to stop the reader with it. */
+function jsonOf(text: string): unknown {
+  try {
+    return JSON.parse(text);
+  } catch {
+    return undefined;
   }
 }
 

@@ -1,17 +1,23 @@
 /** Runs a broker's database loop, one call at a time: poll the journal, send records, send a heartbeat. */
 
+import { setTimeout as sleep } from 'node:timers/promises';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import type { Call } from '../call.ts';
-import { ASYNCHRONOUS_STANDBY } from '../cluster.ts';
+import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { type Call, callOf, encodeCall } from '../call.ts';
+import { ASYNCHRONOUS_STANDBY, type Exclusion } from '../cluster.ts';
 import { type Durability, JournalError, type JournalPoll } from '../journal.ts';
 import { stepOf } from '../ports.ts';
 import type { ReplicaMetadata } from '../replica.ts';
+import { CleanStops } from './clean-stops.ts';
 import { JournalCompactor } from './compaction.ts';
+import { exclusionOf } from './exclusion.ts';
 import { Followers } from './followers.ts';
 import { HeartbeatSender } from './heartbeat.ts';
 import { Peers } from './peers.ts';
-import { type Applied, Replicator } from './replicator.ts';
+import type { Applied, MembershipReview } from './record-applier.ts';
+import { RemovedSenders } from './removed-senders.ts';
+import { Replicator } from './replicator.ts';
 import { type Outgoing, Sender, unavailable } from './sender.ts';
 import type { SnapshotParts } from './snapshots.ts';
 
@@ -21,6 +27,8 @@ interface ExchangeOptions extends SnapshotParts {
   readonly acceptsLoss: () => boolean;
   readonly snapshotEvery: number;
   readonly pollIntervalMs: number;
+  readonly absentAfterMs: number;
+  readonly reviewMembershipChange: MembershipReview;
   readonly log: Log;
 }
 
@@ -31,6 +39,9 @@ const RETRY_MS = 100;
 /** The interval at which the replica's freshness and the last heartbeat number are persisted. */
 const PERSIST_MS = 10_000;
 const DUPLICATE_BROKER_MS = 5000;
+/** How long a start waits for live peers to confirm it. They need milliseconds, and a dead one is live for 5 s. */
+const START_MS = 10_000;
+const START_POLL_MS = 20;
 
 const now = (): number => performance.now();
 
@@ -42,6 +53,14 @@ export class SyncLoop {
   readonly followers: Followers;
   readonly heartbeatSender: HeartbeatSender;
   readonly compactor: JournalCompactor;
+  readonly removedSenders: RemovedSenders;
+  readonly excluded = Promise.withResolvers<Exclusion>();
+  exclusion: Exclusion | undefined;
+  readonly #cleanStops: CleanStops;
+  /** Why this run may not append yet. See `CleanStops`. */
+  #unconfirmedStart: string | undefined = 'this broker has not announced its start yet';
+  /** When this run first saw the database's present epoch, on the monotonic clock. */
+  #epochSince = now();
   readonly watchers = new Set<() => void>();
   durability: Durability | undefined;
   /** On the monotonic clock, in milliseconds. */
@@ -74,10 +93,14 @@ export class SyncLoop {
     this.sender = new Sender(replica, statements);
     this.followers = new Followers(log);
     this.heartbeatSender = new HeartbeatSender(statements, remembered.beat);
+    this.#cleanStops = new CleanStops(this.peers, now);
+    this.removedSenders = new RemovedSenders(options.roster, log);
     this.compactor = new JournalCompactor({ ...options, peers: this.peers, now });
     this.replicator = new Replicator({
       ...options,
       peers: this.peers,
+      cleanStops: this.#cleanStops,
+      removedSenders: this.removedSenders,
       signedHere: (id, signature) => this.sender.signedHere(id, signature),
       onApplied: (applied) => this.#applied(applied),
     });
@@ -88,16 +111,31 @@ export class SyncLoop {
     this.freshAt = isKnown ? now() - ageMs : Number.NEGATIVE_INFINITY;
   }
 
-  /** Resolves after the first cycle, even if it failed. */
+  /** Resolves after the first cycle, even if it failed, and once the live peers have confirmed this start. */
   async start(): Promise<void> {
     this.#options.journal.listen(() => this.#pollSoon());
+    this.#isBeatUrgent = true;
     await this.#cycle();
+    for (const until = now() + START_MS; this.#awaitsLivePeers() && now() < until; ) {
+      this.#due.poll = 0;
+      await this.#cycle();
+      if (this.#awaitsLivePeers()) await sleep(START_POLL_MS);
+    }
     this.#running = this.#run();
+  }
+
+  #awaitsLivePeers(): boolean {
+    if (this.#unconfirmedStart === undefined || this.#connectionProblem !== undefined) return false;
+    if (this.exclusion !== undefined || this.replicator.fault !== undefined) return false;
+    const relying = this.#cleanStops.relyingOn(this.#options.statements.origin);
+    return relying.length === 0 || relying.some((origin) => this.peers.isLive(origin));
   }
 
   /** The reason why nothing can be sent, not even a restriction. */
   get cutOff(): string | undefined {
-    return this.#connectionProblem ?? this.#inconsistency;
+    return (
+      this.exclusion?.message ?? this.#connectionProblem ?? this.#inconsistency ?? this.#unconfirmedStart
+    );
   }
 
   get isConnected(): boolean {
@@ -180,6 +218,7 @@ export class SyncLoop {
     const isPolling = this.#connectionProblem !== undefined || now() >= this.#due.poll;
     try {
       const poll = isPolling ? await this.#poll() : undefined;
+      if (poll !== undefined) await this.#goOnAsMajority();
       await this.#send();
       for (let task = tasks.shift(); task !== undefined; task = tasks.shift())
         await task.run(poll!).catch(task.reject);
@@ -221,21 +260,93 @@ export class SyncLoop {
       if (own === 'lost') replicator.beginRollbackRecovery('it has lost a heartbeat that it acknowledged');
       if (this.#connectionProblem !== undefined) replicator.joinRollbackRecovery(seen);
       if (own === 'twin') this.#duplicateUntil = now() + DUPLICATE_BROKER_MS;
+      if (seen.epoch !== replicator.epoch) this.#leaveEpoch();
     });
     if (this.#connectionProblem !== undefined && this.durability !== undefined)
       this.#options.log('info', 'the shared database is available again');
     this.#connectionProblem = undefined;
     this.durability = poll.durability;
     this.#updateInconsistency();
-    if (stateBefore !== recoveryState()) this.announce();
+    this.removedSenders.hearHeartbeats(poll.heartbeats);
+    this.#checkExclusion(poll);
+    if (replicator.fault === undefined) this.#confirmStart();
+    if (this.#inconsistency === undefined) this.#afterConsistentPoll();
+    if (stateBefore !== recoveryState() || this.#cleanStops.owesWithdrawal) this.announce();
     this.#owesConfirmation ||= this.peers.heartbeats.some(
       ({ awaits = 0 }) => awaits > this.#reportedVersion && awaits <= replicator.version,
     );
     // This primary's standby may have been promoted, and the other brokers may have moved to it.
     const mayBeStalePrimary = poll.durability === 'standby-away' && !this.peers.isMajority;
-    this.#notifyListeners(this.#inconsistency === undefined && !mayBeStalePrimary ? began : undefined);
-    if (this.#inconsistency === undefined) this.compactor.after(poll, replicator.cluster, this.peers.isFirst);
+    const isFollowing = this.#inconsistency === undefined && this.exclusion === undefined;
+    this.#notifyListeners(isFollowing && !mayBeStalePrimary ? began : undefined);
+    if (this.#isLeftBehind()) this.freshAt = Number.NEGATIVE_INFINITY;
+    if (isFollowing) this.compactor.after(poll, replicator.cluster, this.peers.isFirst);
     return poll;
+  }
+
+  /** A call from before a failover was not checked against the absences that the new epoch may record. */
+  #leaveEpoch(): void {
+    const why = 'the shared database has failed over or was restored';
+    this.#epochSince = now();
+    this.sender.refuseWaiting(why);
+    this.sender.giveUp(why);
+  }
+
+  /** True if a peer goes on with records that this broker rejects, so that this broker misses its freezes. */
+  #isLeftBehind(): boolean {
+    const { replicator, peers } = this;
+    if (replicator.fault === undefined) return false;
+    return peers.heartbeats.some(
+      ({ origin, isInTouch, position }) =>
+        peers.isLive(origin) && isInTouch && position.version > replicator.version,
+    );
+  }
+
+  #checkExclusion(poll: JournalPoll): void {
+    if (this.exclusion !== undefined || this.replicator.isOtherCluster) return;
+    this.exclusion = exclusionOf({ ...this.#options, peers: this.peers }, poll, this.replicator.fault);
+    if (this.exclusion === undefined) return;
+    this.freshAt = Number.NEGATIVE_INFINITY;
+    this.excluded.resolve(this.exclusion);
+  }
+
+  #afterConsistentPoll(): void {
+    const { replica, statements } = this.#options;
+    this.#cleanStops.follow();
+    const open = new AbsenceRows(replica.store)
+      .unresolved()
+      .filter(({ origin, state }) => origin === statements.origin && state === 'open');
+    if (open.length === 0) return;
+    // The replica equals the database, so this broker has no other record. Any `markLost` is ahead in the outbox.
+    const epochs = open.map(({ epoch }) => epoch);
+    this.sender.keep(encodeCall(callOf(AbsenceRows, 'end', statements.origin, epochs, 'returned')));
+  }
+
+  #confirmStart(): void {
+    if (this.#unconfirmedStart === undefined) return;
+    this.#unconfirmedStart = this.#startObstacle();
+    if (this.#unconfirmedStart === undefined) this.announce();
+  }
+
+  #startObstacle(): string | undefined {
+    const { replica, statements } = this.#options;
+    if (!replica.store.isSwitchedOver) return undefined;
+    if (!this.heartbeatSender.hasBeaten) return this.#unconfirmedStart;
+    const relying = this.#cleanStops.relyingOn(statements.origin);
+    if (relying.length === 0) return undefined;
+    return `${relying.join(', ')} has not confirmed the start of this broker, which waits for about a minute at most`;
+  }
+
+  /** Records the awaited members as absent, which ends the recovery. */
+  async #goOnAsMajority(): Promise<void> {
+    const { replica, absentAfterMs, log } = this.#options;
+    if (this.exclusion !== undefined || now() - this.#epochSince < absentAfterMs) return;
+    const origins = this.replicator.absentees();
+    if (origins.length === 0) return;
+    log('warn', 'a majority goes on without absent members', { origins: origins.join(' ') });
+    const absence = { ...replica.position, epoch: this.replicator.epoch, since: Date.now() };
+    await this.#endRecovery([callOf(AbsenceRows, 'begin', origins, absence)]);
+    this.#due.poll = 0;
   }
 
   #updateInconsistency(): void {
@@ -263,7 +374,9 @@ export class SyncLoop {
     void this.followers.notify().then((isApplied) => {
       if (!isApplied) return;
       this.#appliedVersion = version;
-      if (freshAt !== undefined) this.freshAt = Math.max(this.freshAt, freshAt);
+      if (freshAt !== undefined && this.exclusion === undefined) {
+        this.freshAt = Math.max(this.freshAt, freshAt);
+      }
       if (confirms) this.announce();
     });
   }
@@ -299,7 +412,9 @@ export class SyncLoop {
       if (error instanceof JournalError && error.kind !== 'unknown') outgoing.wasSent = wasSent;
       throw error;
     });
-    if (replicator.continues(page)) replicator.take(page);
+    if (replicator.continues(page)) await replicator.take(page);
+    // Stop at once if the page had this broker's removal.
+    if (this.#options.roster.removed(this.#options.statements.origin) !== undefined) this.#due.poll = 0;
     this.#notifyListeners(undefined);
     if (this.sender.outgoing !== outgoing) return;
     // The record is beyond this page, or the journal has changed. The next poll will show which.
@@ -310,30 +425,39 @@ export class SyncLoop {
 
   /** Ends rollback recovery without the awaited brokers. Call it within `afterPoll`. @throws Failure */
   async goOn(alongside: readonly Call[]): Promise<void> {
+    const { replicator } = this;
+    const obstacle = this.exclusion?.message ?? replicator.fault;
+    if (obstacle !== undefined) throw new Failure('CONFLICT', obstacle);
+    await this.#endRecovery(alongside);
+    if (replicator.doubt !== undefined) throw unavailable(replicator.doubt, 'unknown');
+  }
+
+  async #endRecovery(calls: readonly Call[]): Promise<void> {
     const { replicator, sender } = this;
-    if (replicator.fault !== undefined) throw new Failure('CONFLICT', replicator.fault);
-    const outgoing = sender.recoveryEndRecord(replicator.cluster, now(), replicator.epoch, alongside);
+    const why = 'the rollback recovery is ending';
+    sender.giveUp(why);
     try {
-      await this.#append(outgoing);
+      await this.#append(sender.recoveryEndRecord(replicator.cluster, now(), replicator.epoch, calls));
     } finally {
-      sender.giveUp('an operator has ended the rollback recovery');
+      sender.giveUp(why);
     }
     this.#updateInconsistency();
     this.announce();
-    if (replicator.doubt !== undefined) throw unavailable(replicator.doubt, 'unknown');
   }
 
   async #beat(hasStopped: boolean): Promise<void> {
     const { replicator } = this;
+    const { replica, statements, journal } = this.#options;
     const isUrgent = this.#isBeatUrgent;
     this.#isBeatUrgent = false;
     this.#due.beat = now() + BEAT_MS;
     this.#reportedVersion = this.#appliedVersion;
     // Never write to another cluster's database.
-    if (replicator.isOtherCluster) return;
+    if (replicator.isOtherCluster || this.exclusion !== undefined) return;
+    const open = new AbsenceRows(replica.store).unresolved().filter(({ state }) => state === 'open');
     const pulse = {
       cluster: replicator.cluster,
-      position: this.#options.replica.position,
+      position: replica.position,
       inForce: this.#appliedVersion,
       awaits: this.#awaits,
       isInTouch: this.writeBlockedReason === undefined,
@@ -343,8 +467,12 @@ export class SyncLoop {
       isBehindLog: replicator.isBehindLog,
       asks: replicator.asks,
       answers: [...replicator.answers],
+      members: [...statements.members().keys()],
+      absent: open.map(({ origin, version, root }) => ({ origin, version, root })),
     };
-    await this.heartbeatSender.beat(this.#options.journal, pulse, isUrgent || hasStopped);
+    await this.#cleanStops.publish(replicator.stoppedPeers(), (excuses) =>
+      this.heartbeatSender.beat(journal, { ...pulse, excuses }, isUrgent || hasStopped),
+    );
   }
 
   #persist(): void {

@@ -1,0 +1,67 @@
+/** Decides whether this broker must stop, because it is not a member or the majority has gone on without its records. */
+
+import { lastmile } from '../../../common/command-hint.ts';
+import type { Exclusion } from '../cluster.ts';
+import type { Page, Position } from '../journal.ts';
+import type { Replica } from '../replica.ts';
+import type { Peers } from './peers.ts';
+import { hasForked } from './rejoining.ts';
+import type { Roster } from './roster.ts';
+import type { Statements } from './statements.ts';
+
+const RUNBOOK = 'docs/runbooks/broker-lost.md';
+
+interface ExclusionParts {
+  readonly replica: Replica;
+  readonly roster: Roster;
+  readonly peers: Peers;
+  readonly statements: Pick<Statements, 'origin'>;
+}
+
+/** @param fault the reason why this broker cannot follow the journal, if any */
+export function exclusionOf(
+  { replica, roster, peers, statements: { origin } }: ExclusionParts,
+  page: Page,
+  fault: string | undefined,
+): Exclusion | undefined {
+  const knowsMembers = roster.isRecorded && fault === undefined;
+  const message =
+    recordedExclusion(roster, origin) ?? (knowsMembers ? undefined : exclusionByPeers(peers, origin));
+  if (message !== undefined) return { message, rejoins: false };
+  if (fault === undefined || !hasForked(replica, page)) return undefined;
+  if (forkPoint(peers, replica, origin) === undefined) return undefined;
+  return {
+    message: `after a failover, the majority went on without the last records of ${origin}, which resends them at its next start`,
+    rejoins: true,
+  };
+}
+
+/** Returns why the recorded membership excludes `origin`. */
+export function recordedExclusion(roster: Roster, origin: string): string | undefined {
+  const removal = roster.removed(origin)?.removal;
+  if (removal !== undefined) {
+    return `${origin} was removed from the cluster on ${new Date(removal.at).toISOString()}, which is final: keep its audit log, and see ${RUNBOOK}`;
+  }
+  if (roster.members().has(origin)) return undefined;
+  return `${origin} is not a member of the cluster, which no longer reads cluster.members: run ${lastmile`cluster add`} at a member`;
+}
+
+/** Returns a reason if every running peer has dropped `origin`. Its records would stop them all. */
+function exclusionByPeers(peers: Peers, origin: string): string | undefined {
+  const running = peers.heartbeats.filter((one) => peers.isLive(one.origin) && !one.hasParted);
+  if (running.length === 0) return undefined;
+  if (running.some(({ members }) => members === undefined || members.includes(origin))) return undefined;
+  const origins = running.map((one) => one.origin).join(', ');
+  return `the running brokers (${origins}) do not count ${origin} as a member: if it was removed, keep its audit log and see ${RUNBOOK}; otherwise add it there first`;
+}
+
+/** Returns the latest position at which the peers went on without `origin`, if its replica continues past it. */
+export function forkPoint(peers: Peers, replica: Replica, origin: string): Position | undefined {
+  return peers.heartbeats
+    .filter(({ hasParted }) => !hasParted)
+    .flatMap(({ absent = [] }) => absent)
+    .filter((one) => one.origin === origin && one.version < replica.position.version)
+    .filter(({ version, root }) => replica.rootAt(version) === root)
+    .sort((a, b) => a.version - b.version)
+    .at(-1);
+}

@@ -1,0 +1,23 @@
+/**
+ * The tables that a state gains when its cluster switches over. Releases before 0.5.0 refuse the resulting schema, so
+ * opening a state never adds them.
+ */
+
+import { MIGRATIONS } from './migrations.ts';
+
+export const SWITCHED_SCHEMA: number = MIGRATIONS.length + 1;
+
+const MEMBERS = `
+  CREATE TABLE cluster_member (
+    place INTEGER PRIMARY KEY, origin TEXT NOT NULL UNIQUE, public_key TEXT NOT NULL, added_by TEXT NOT NULL,
+    removal TEXT
+  ) STRICT;`;
+
+const ABSENCES = `
+  CREATE TABLE cluster_absence (
+    epoch TEXT NOT NULL, origin TEXT NOT NULL, version INTEGER NOT NULL, root TEXT NOT NULL, since INTEGER NOT NULL,
+    state TEXT NOT NULL, PRIMARY KEY (epoch, origin)
+  ) STRICT;
+  CREATE TABLE cluster_rejoin (one INTEGER PRIMARY KEY CHECK (one = 1), version INTEGER NOT NULL) STRICT;`;
+
+export const SWITCHED_TABLES: readonly string[] = [MEMBERS, ABSENCES];
