@@ -229,7 +229,7 @@ export const TOP_LEVEL_COMMANDS: readonly TopLevelCommand[] = [
   broker(
     'cluster',
     'create a member key, or repair or leave a cluster',
-    async () => (await import('./commands/cluster.ts')).addCluster,
+    async () => (await import('./commands/cluster/cluster.ts')).addCluster,
   ),
   broker(
     'demo',

@@ -101,7 +101,7 @@ const IMPORTERS: Record<string, string[]> = {
   // Other commands are plain clients of the API.
   'broker/server/': [
     'broker/main.ts',
-    'broker/cli/commands/cluster.ts',
+    'broker/cli/commands/cluster/cluster.ts',
     ...[
       'backup.ts',
       'ca/',

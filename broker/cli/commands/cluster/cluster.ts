@@ -2,15 +2,15 @@
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
-import { lastmile } from '../../common/command-hint.ts';
-import type { ExhaustedAllowances } from '../../server/backup/reports.ts';
-import { collect } from '../input/arguments.ts';
-import { instanceOption, jsonOption } from '../shared/common-options.ts';
-import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
-import type { CliContext } from '../shared/context.ts';
-import { tasks } from '../shared/local-tasks.ts';
-import { fields, json, write } from '../shared/output.ts';
-import { rejectUnusedOptions } from '../shared/unused-options.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import type { ExhaustedAllowances } from '../../../server/backup/reports.ts';
+import { collect } from '../../input/arguments.ts';
+import { instanceOption, jsonOption } from '../../shared/common-options.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { tasks } from '../../shared/local-tasks.ts';
+import { fields, json, write } from '../../shared/output.ts';
+import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 
 interface Decision {
   readonly reason: string;
