@@ -56,6 +56,11 @@ export class LogReader implements VersionUses {
     return this.#publisher.durableSize;
   }
 
+  /** Number of published entries. */
+  get treeSize(): number {
+    return this.#publisher.treeSize;
+  }
+
   /** With `fresh`, covers all entries that were durable at the call. Undefined if none was ever signed. */
   async getCheckpoint({ fresh = false } = {}): Promise<SignedCheckpoint | undefined> {
     if (fresh && this.size > 0) return await this.#schedule.checkpointCovering(this.size);

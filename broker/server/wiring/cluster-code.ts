@@ -3,6 +3,7 @@
 import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
 import { SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { shareKeys } from '../cluster/keys.ts';
+import { reportLog } from '../cluster/log-report.ts';
 import { openMembership, requireOwnKey } from '../cluster/membership.ts';
 import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
 
@@ -11,6 +12,7 @@ export const CLUSTER_CODE = {
   SharedApprovals,
   SharedUses,
   openMembership,
+  reportLog,
   requireOwnKey,
   shareKeys,
 };
