@@ -8,8 +8,8 @@
  */
 
 import { execFile } from 'node:child_process';
-import { rm, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { cp, rm, writeFile } from 'node:fs/promises';
+import { dirname, join, relative } from 'node:path';
 import { promisify } from 'node:util';
 import type { Document } from 'yaml';
 import { ensureMemberKey } from '../../broker/server/cluster/member-key.ts';
@@ -18,15 +18,15 @@ import { fixPorts, MAIN, type RunningInstance, serveInstance, startInstance } fr
 import { operator, type ProfileName, workload } from './instance-clients.ts';
 import { editYaml } from './instance-config.ts';
 import { NetworkPath } from './network-path.ts';
-import { PASSWORD, Postgres } from './postgres.ts';
+import { PASSWORD, Postgres, type Standby } from './postgres.ts';
 import { type Ended, typeIn } from './terminal.ts';
 
 export interface ClusterSettings {
   /** Default: 3. Each takes some seconds. */
   readonly brokers?: number;
-  /** Each broker's entry point. Default: this build's. */
+  /** Each broker's entry point. Default: this build's. An old release cannot join a cluster that this build founded. */
   readonly programs?: readonly string[];
-  readonly standby?: 'synchronous' | 'asynchronous';
+  readonly standby?: Standby;
   /** Uses this server instead of starting one. The caller stops it. */
   readonly postgres?: Postgres;
   /** Brokers connect directly to the database, so `path` cannot cut or delay their traffic. */
@@ -77,6 +77,12 @@ export class ClusterBroker {
       : serveInstance({ parent: directory, directory, program: `--import=${preload}`, args }));
   }
 
+  /** Starts the broker with this entry point, which `start` then keeps. */
+  async startWith(program: string): Promise<void> {
+    const { directory } = this;
+    this.instance = await serveInstance({ parent: directory, directory, program });
+  }
+
   /** The caller closes it. */
   workload(
     name: ProfileName = 'payments',
@@ -100,6 +106,8 @@ export interface RunningCluster extends AsyncDisposable {
   readonly postgres: Postgres;
   /** In the order of `cluster.members`. */
   readonly brokers: readonly ClusterBroker[];
+  /** Sets up another host like the first, with its own origin and key. No member knows it yet, and it is not started. */
+  newHost(): Promise<{ readonly broker: ClusterBroker; readonly publicKey: string }>;
 }
 
 /** Resolves when every broker is serving. */
@@ -110,6 +118,7 @@ export async function startCluster(settings: ClusterSettings = {}): Promise<Runn
   while (paths.length < (settings.brokers ?? 3))
     paths.push(opened.use(await NetworkPath.to(postgres.servers.map(({ port }) => port))));
   let brokers: readonly ClusterBroker[] = [];
+  const newHosts: ClusterBroker[] = [];
   const founder = await startInstance({
     program: settings.programs?.[0],
     prepare: async (directory) => {
@@ -120,20 +129,43 @@ export async function startCluster(settings: ClusterSettings = {}): Promise<Runn
   });
   // This also removes every broker's directory.
   opened.defer(async () => void (await founder.stop()));
-  opened.defer(async () => void (await Promise.all(brokers.map(({ instance }) => instance?.end()))));
+  opened.defer(async () => {
+    await Promise.all([...brokers, ...newHosts].map(({ instance }) => instance?.end()));
+  });
   brokers[0]!.instance = founder;
   const starts = await Promise.allSettled(
-    brokers.slice(1).map(async (broker, i) => {
-      broker.instance = await serveInstance({
-        parent: broker.directory,
-        directory: broker.directory,
-        program: settings.programs?.[i + 1] ?? MAIN,
-      });
-    }),
+    brokers.slice(1).map((broker, i) => broker.startWith(settings.programs?.[i + 1] ?? MAIN)),
   );
   for (const start of starts) if (start.status === 'rejected') throw start.reason;
   const closing = opened.move();
-  return { postgres, brokers, [Symbol.asyncDispose]: () => closing.disposeAsync() };
+  async function newHost() {
+    const path = closing.use(await NetworkPath.to(postgres.servers.map(({ port }) => port)));
+    const broker = laterBroker(founder.directory, brokers.length + newHosts.length + 1, path);
+    newHosts.push(broker);
+    return { broker, publicKey: await copyHost(founder.directory, broker) };
+  }
+  return { postgres, brokers, newHost, [Symbol.asyncDispose]: () => closing.disposeAsync() };
+}
+
+function laterBroker(first: string, number: number, path: NetworkPath): ClusterBroker {
+  return new ClusterBroker(join(dirname(first), `broker-${number}`), `example.org/lastmile/${number}`, path);
+}
+
+/** Returns the public key of the new host's cluster key. */
+async function copyHost(first: string, broker: ClusterBroker): Promise<string> {
+  const own = ['state', 'audit', 'tokens', 'secrets/cluster.key'];
+  await cp(first, broker.directory, {
+    recursive: true,
+    filter: (path) => !own.includes(relative(first, path)),
+  });
+  await editYaml(broker, (yaml) => {
+    const hosts = broker.path.ports.map((port) => `127.0.0.1:${port}`);
+    yaml.setIn(['audit', 'origin'], broker.origin);
+    yaml.setIn(['cluster', 'database', 'hosts'], hosts);
+    for (const listener of ['workloads', 'control']) yaml.setIn(['listen', listener], '127.0.0.1:0');
+  });
+  await fixPorts(broker.directory);
+  return ensureMemberKey(join(broker.directory, 'secrets/cluster.key'));
 }
 
 async function layOut(
@@ -151,9 +183,7 @@ async function layOut(
       if (!directory.startsWith('/')) yaml.setIn(['tokens', i, 'directory'], join(first, directory));
   });
   const brokers = paths.map((path, i) =>
-    i === 0
-      ? new ClusterBroker(first, origin, path)
-      : new ClusterBroker(join(dirname(first), `broker-${i + 1}`), `example.org/lastmile/${i + 1}`, path),
+    i === 0 ? new ClusterBroker(first, origin, path) : laterBroker(first, i + 1, path),
   );
   for (const { directory } of brokers.slice(1)) {
     await promisify(execFile)('cp', ['-a', first, directory]);

@@ -1,4 +1,4 @@
-/** PostgreSQL for one test: a primary and perhaps a standby, on free ports of the loopback, as a user that is not root. */
+/** PostgreSQL for one test: a primary and up to two standbys, on free ports of the loopback, as a user that is not root. */
 
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -127,8 +127,11 @@ export class PostgresServer {
   }
 }
 
+/** `quorum` is two standbys, of which either one confirms a commit. */
+export type Standby = 'synchronous' | 'asynchronous' | 'quorum';
+
 export class Postgres {
-  /** The first primary, and its standby. */
+  /** The first primary, and its standbys. */
   readonly servers: PostgresServer[] = [];
   readonly directory: string;
   #primary = 0;
@@ -138,16 +141,18 @@ export class Postgres {
     this.directory = directory;
   }
 
-  static async start(standby?: 'synchronous' | 'asynchronous'): Promise<Postgres> {
+  static async start(standby?: Standby): Promise<Postgres> {
     await using starting = new AsyncDisposableStack();
     const postgres = starting.use(new Postgres(await mkdtemp(join(tmpdir(), 'lastmile-postgres-'))));
     if (NOBODY !== undefined) await chown(postgres.directory, NOBODY, NOBODY);
     const [first, second] = [join(postgres.directory, '1'), join(postgres.directory, '2')];
     await initialise(first);
     await writeFile(postgres.settings.passwordFile, PASSWORD);
-    if (standby !== undefined) await run('cp', ['-a', first, second]);
+    const isPair = standby === 'synchronous' || standby === 'asynchronous';
+    if (isPair) await run('cp', ['-a', first, second]);
     const primary = await postgres.#add(first);
-    if (standby !== undefined) {
+    if (standby === 'quorum') await postgres.#addQuorum();
+    if (isPair) {
       await primary.query("SELECT pg_create_physical_replication_slot('standby')");
       await writeFile(join(second, 'standby.signal'), '');
       await appendFile(
@@ -172,6 +177,31 @@ export class Postgres {
     return server;
   }
 
+  async #addQuorum(): Promise<void> {
+    await this.primary.set('synchronous_standby_names', 'ANY 1 (*)');
+    for (const name of ['2', '3']) {
+      const server = new PostgresServer(join(this.directory, name), await freePort());
+      this.servers.push(server);
+      await this.rebuild(server);
+    }
+  }
+
+  /** Replaces a server of a quorum with a new standby. After a promotion, the others may be past the new timeline's start. */
+  async rebuild(server: PostgresServer): Promise<void> {
+    const { primary } = this;
+    await server.stop();
+    await rm(server.data, { recursive: true, force: true });
+    const source = `host=${primary.data} port=${primary.port} user=postgres application_name=${server.port}`;
+    const options = ['--no-sync', '--no-manifest', '--checkpoint=fast', '--write-recovery-conf'];
+    const copy = unprivileged('pg_basebackup', ...options, `--dbname=${source}`, `--pgdata=${server.data}`);
+    await run('setpriv', copy, { cwd: '/' });
+    await rm(join(server.data, `.s.PGSQL.${primary.port}.lock`), { force: true });
+    await server.start();
+    await primary.until(
+      `SELECT FROM pg_stat_replication WHERE application_name = '${server.port}' AND sync_state = 'quorum'`,
+    );
+  }
+
   /** For a `PostgresJournal` in the test's own process, with time for a slow machine. */
   get settings(): DatabaseSettings & { readonly passwordFile: string } {
     const hosts = this.servers.map(({ port }) => ({ host: '127.0.0.1', port }));
@@ -185,9 +215,14 @@ export class Postgres {
 
   /** Stop it, and it falls behind. */
   get standby(): PostgresServer {
-    const standby = this.servers[this.#primary + 1];
+    const [standby] = this.standbys;
     if (standby === undefined) throw new Error('there is no standby');
     return standby;
+  }
+
+  /** Includes former primaries, which stay stopped until they are rebuilt. */
+  get standbys(): PostgresServer[] {
+    return this.servers.filter((server) => server !== this.primary);
   }
 
   /** Resolves when the standby has all that the primary has now. */
@@ -203,7 +238,7 @@ export class Postgres {
     await standby.start();
     await standby.query('SELECT pg_promote(false) WHERE pg_is_in_recovery()');
     await standby.until('SELECT WHERE NOT pg_is_in_recovery()');
-    this.#primary++;
+    this.#primary = this.servers.indexOf(standby);
   }
 
   /** @returns the file of a dump */

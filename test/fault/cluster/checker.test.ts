@@ -1,6 +1,6 @@
 /**
- * Runs real brokers and a PostgreSQL pair under load and random faults. See README.md for the invariants and longer
- * runs.
+ * Runs real brokers and PostgreSQL under load and random faults. history.ts has the invariants, and
+ * docs/contributing/testing.md explains longer runs.
  */
 
 import { randomInt } from 'node:crypto';
@@ -10,6 +10,8 @@ import { runRound } from './round.ts';
 
 const MINUTE = 60_000;
 const LONGEST_ROUND_MINUTES = 5;
+/** A round with a quorum of standbys also changes members and loses zones. */
+const STANDBYS = ['synchronous', 'asynchronous', 'quorum'] as const;
 
 function whole(name: string): number | undefined {
   const text = process.env[name];
@@ -19,15 +21,15 @@ function whole(name: string): number | undefined {
 }
 
 const asked = whole('CLUSTER_MINUTES');
-const minutes = Math.max(2, asked ?? 2);
+const minutes = Math.max(STANDBYS.length, asked ?? 0);
 // The default run is deterministic. Setting a duration picks a random seed, to find new failures.
 const seed = whole('CLUSTER_SEED') ?? (asked === undefined ? SEED : randomInt(1, 2 ** 31));
-const count = 2 * Math.ceil(minutes / LONGEST_ROUND_MINUTES / 2);
+const count = STANDBYS.length * Math.ceil(minutes / LONGEST_ROUND_MINUTES / STANDBYS.length);
 const lengthMs = (minutes * MINUTE) / count;
 const rounds = Array.from({ length: count }, (_, i) => ({
   seed: seed + i,
   lengthMs,
-  standby: i % 2 === 0 ? ('synchronous' as const) : ('asynchronous' as const),
+  standby: STANDBYS[i % STANDBYS.length]!,
 }));
 process.stdout.write(`to repeat: CLUSTER_MINUTES=${minutes} CLUSTER_SEED=${seed}\n`);
 

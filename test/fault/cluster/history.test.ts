@@ -2,7 +2,7 @@
 
 import { expect, test } from 'vitest';
 import { emptyHistory, type History, type Kind, RULES, type Try, violations } from './history.ts';
-import { schedule } from './schedule.ts';
+import { schedule, zoneSchedule } from './schedule.ts';
 
 let requests = 0;
 function signed(kind: Kind, more: Partial<Try> = {}): Try {
@@ -14,6 +14,7 @@ const times = (count: number, kind: Kind, more?: Partial<Try>) =>
 const use = (number: number, request: string) => ({ approval: 'x', use: number, request });
 const voted = new Set(['x']);
 const freezes = [{ confirmed: ['a'], from: 10, until: 20 }];
+const removals = [{ origin: 'c', at: 10, stoppedAt: 20 }];
 
 test.each<[RegExp, Partial<History>]>([
   [/budget 1 of 12 was used 13 times/, { tries: times(RULES.budget + 1, 'budget') }],
@@ -40,6 +41,8 @@ test.each<[RegExp, Partial<History>]>([
   ],
   [/leased limit/, { tries: times(RULES.leased.max + 1, 'leased') }],
   [/freeze it had confirmed/, { freezes, tries: [signed('plain', { asked: 11, answered: 12 })] }],
+  [/kind budget after its removal/, { removals, tries: [signed('budget', { origin: 'c', asked: 11 })] }],
+  [/kind plain after its removal/, { removals, tries: [signed('plain', { origin: 'c', asked: 21 })] }],
 ])('the cluster history checker reports the invariant violation %s', (what, history) => {
   expect(violations({ ...emptyHistory(), ...history })).toEqual([expect.stringMatching(what)]);
 });
@@ -55,8 +58,11 @@ test('the cluster history checker reports no violation for retries, refusals or 
     signed('small', { answered: RULES.small.perMs }),
     signed('plain', { asked: 9, answered: 12 }),
     signed('plain', { asked: 11, answered: 12, origin: 'b' }),
+    signed('plain', { asked: 11, answered: 12, origin: 'c' }),
+    signed('unique', { asked: 9, answered: 12, origin: 'c' }),
   ];
-  expect(violations({ tries, freezes, voted, approvalUses: [use(1, 'one'), use(1, 'one')] })).toEqual([]);
+  const approvalUses = [use(1, 'one'), use(1, 'one')];
+  expect(violations({ tries, freezes, voted, approvalUses, removals })).toEqual([]);
 });
 
 test('the fault schedule is determined by its seed, and includes every kind of fault within one minute', () => {
@@ -67,4 +73,10 @@ test('the fault schedule is determined by its seed, and includes every kind of f
   expect(new Set([...brokers, ...database].map(({ what }) => what))).toEqual(
     new Set(['kill', 'skew', 'cut', 'black hole', 'fail-over', 'restore']),
   );
+});
+
+test('two consecutive seeds include every zone fault, and give a member up last', () => {
+  const faults = [7, 8].map((seed) => zoneSchedule(seed, 3).map(({ what }) => what));
+  expect(new Set(faults.flat())).toEqual(new Set(['replacement', 'crash', 'partition', 'loss']));
+  expect(faults.map((round) => round.at(-1))).toEqual(['loss', 'loss']);
 });

@@ -18,7 +18,7 @@ export interface Try {
   readonly kind: Kind;
   /** Its `request_id`. */
   readonly request: string;
-  /** Which budget, or the guarded value. */
+  /** Which budget or approval, or the guarded value. */
   readonly value: number;
   readonly origin: string;
   readonly asked: number;
@@ -35,6 +35,13 @@ interface Freeze {
   readonly until: number;
 }
 
+/** A member was removed by `at`, and its process had ended by `stoppedAt`. */
+interface Removal {
+  readonly origin: string;
+  readonly at: number;
+  readonly stoppedAt: number;
+}
+
 /** Read from the audit entry of a use that was, or may have been, performed. */
 export interface ApprovalUse {
   readonly approval: string;
@@ -49,10 +56,11 @@ export interface History {
   /** Approvals for which a vote was sent. */
   readonly voted: Set<string>;
   readonly approvalUses: ApprovalUse[];
+  readonly removals: Removal[];
 }
 
 export function emptyHistory(): History {
-  return { tries: [], freezes: [], voted: new Set(), approvalUses: [] };
+  return { tries: [], freezes: [], voted: new Set(), approvalUses: [], removals: [] };
 }
 
 /** Requests that were signed, each once: it was admitted at some moment between its first try and its first result. */
@@ -82,7 +90,9 @@ export function fullestWindow(uses: readonly Pick<Try, 'asked' | 'answered'>[], 
 
 /** Describes each violated invariant. */
 export function violations(history: History): string[] {
-  return [budgets, guards, contents, approvals, windows, freezes].flatMap((check) => [...check(history)]);
+  return [budgets, guards, contents, approvals, windows, freezes, removals].flatMap((check) => [
+    ...check(history),
+  ]);
 }
 
 function* budgets(history: History): Iterable<string> {
@@ -135,6 +145,18 @@ function* windows(history: History): Iterable<string> {
     const { max, perMs } = RULES[kind];
     const most = fullestWindow(usesOf(history, kind), perMs);
     if (most > max) yield `the ${kind} limit of ${max} in ${perMs} ms admitted ${most}`;
+  }
+}
+
+/** A removed broker may serve from its replica and its lease until it learns of the removal, but can spend nothing new. */
+function* removals(history: History): Iterable<string> {
+  const uses = KINDS.flatMap((kind) => usesOf(history, kind));
+  for (const { origin, at, stoppedAt } of history.removals) {
+    const late = uses.find((use) => {
+      const needsRecord = use.kind !== 'plain' && use.kind !== 'leased';
+      return use.origin === origin && use.asked > (needsRecord ? at : stoppedAt);
+    });
+    if (late !== undefined) yield `${origin} signed a request of kind ${late.kind} after its removal`;
   }
 }
 

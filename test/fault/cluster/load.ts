@@ -8,11 +8,14 @@ import { type LastmileClient, LastmileError } from '../../../broker/client/clien
 import { type ControlClient, connectControl } from '../../../broker/client/control-client.ts';
 import { Person } from '../../fakes/approval-fixture.ts';
 import type { ClusterBroker } from '../../fakes/cluster.ts';
-import { connectOptions, entries, issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
-import { emptyHistory, type History, KINDS, type Kind, RULES, type Try } from './history.ts';
+import { connectOptions, issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { typeIn } from '../../fakes/terminal.ts';
+import { emptyHistory, type History, KINDS, type Kind, RULES, type Try, usesOf } from './history.ts';
 import { dice } from './schedule.ts';
 
 const BUDGETS = 40;
+/** A stake is a budget, a unique value and an approval that only one lost zone uses. They are numbered from 1. */
+const STAKES = 2;
 /** Between the requests of one client. */
 const PAUSE_MS = 100;
 /** The time allowed for recovery after the last fault, on a slow machine. */
@@ -36,7 +39,7 @@ export async function addRules(directory: string): Promise<void> {
     rule('approved', { quorum: { approvals: 1, of: 'people', within: '4h', uses: RULES.uses } }),
     rule('leased', window(RULES.leased)),
     rule('small', window(RULES.small)),
-    ...Array.from({ length: BUDGETS + 1 }, (_, i) =>
+    ...Array.from({ length: BUDGETS + 1 + STAKES }, (_, i) =>
       rule(
         'budget',
         { when: `request.jwt.sub == "${i}"`, limits: [{ max: RULES.budget, per: 'life', by: 'key' }] },
@@ -52,11 +55,11 @@ export async function addRules(directory: string): Promise<void> {
 }
 
 interface Clients {
+  readonly broker: ClusterBroker;
   readonly origin: string;
   readonly workload: LastmileClient;
   readonly operator: ControlClient;
   readonly approver: ControlClient;
-  readonly auditor: ControlClient;
 }
 
 /** Returns undefined if the call is refused or gets no response. */
@@ -71,46 +74,48 @@ async function attempt<T>(call: Promise<T>): Promise<T | undefined> {
 
 export class Load {
   readonly history: History = emptyHistory();
-  readonly #clients: readonly Clients[];
+  readonly #clients: Clients[] = [];
   readonly #roll: (below: number) => number;
-  readonly #began = performance.now();
+  #began = 0;
   readonly #values = { monotonic: 0, unique: 0 };
-  /** The approval id from the latest refusal. */
-  #asked: string | undefined;
+  /** By the request's value, the approval id from the latest refusal. */
+  readonly #asked = new Map<number, string>();
   #stoppedAt = Number.POSITIVE_INFINITY;
 
-  private constructor(clients: readonly Clients[], seed: number) {
-    this.#clients = clients;
+  private constructor(seed: number) {
     this.#roll = dice(`load ${seed}`);
   }
 
   static async open(brokers: readonly ClusterBroker[], seed: number): Promise<Load> {
-    const clients: Clients[] = [];
-    for (const broker of brokers) {
-      await issueSvid(broker, alice.id, { spiffeId: alice.spiffeId });
-      const pki = (name: string): string => join(broker.directory, 'pki', name);
-      const svid = {
-        certificateFile: pki('alice.crt'),
-        keyFile: pki('alice.key'),
-        trustBundleFile: pki('ca.crt'),
-      };
-      // If a broker is down, move to another instead of retrying.
-      const control = { ...connectOptions(broker, 'operator', 'control'), maxAttempts: 1 };
-      clients.push({
-        origin: broker.origin,
-        workload: await broker.workload('payments', { maxAttempts: 1 }),
-        operator: await connectControl(control),
-        approver: await connectControl({ ...control, svid }),
-        auditor: await broker.operator('auditor'),
-      });
-    }
+    const load = new Load(seed);
+    for (const broker of brokers) await load.connect(broker);
     for (const kind of KINDS)
-      await clients[0]!.operator.admin(
+      await load.#clients[0]!.operator.admin(
         'CreateKey',
         { key: keyOf(kind), purpose: 'sign', algorithms: ['ES256'] },
         { deadlineMs: 60_000 },
       );
-    return new Load(clients, seed);
+    load.#began = performance.now();
+    return load;
+  }
+
+  async connect(broker: ClusterBroker): Promise<void> {
+    await issueSvid(broker, alice.id, { spiffeId: alice.spiffeId });
+    const pki = (name: string): string => join(broker.directory, 'pki', name);
+    const svid = {
+      certificateFile: pki('alice.crt'),
+      keyFile: pki('alice.key'),
+      trustBundleFile: pki('ca.crt'),
+    };
+    // If a broker is down, move to another instead of retrying.
+    const control = { ...connectOptions(broker, 'operator', 'control'), maxAttempts: 1 };
+    this.#clients.push({
+      broker,
+      origin: broker.origin,
+      workload: await broker.workload('payments', { maxAttempts: 1 }),
+      operator: await connectControl(control),
+      approver: await connectControl({ ...control, svid }),
+    });
   }
 
   get now(): number {
@@ -150,20 +155,43 @@ export class Load {
     this.#stoppedAt = Math.min(this.#stoppedAt, this.now);
   }
 
-  /** Sends each kind of request to each broker with unused values. @returns descriptions of the refusals */
-  async probe(): Promise<string[]> {
+  hasSigned(origin: string, kind: Kind, from: number): boolean {
+    return this.history.tries.some(
+      (one) => one.origin === origin && one.kind === kind && one.signed !== undefined && one.asked >= from,
+    );
+  }
+
+  /** Requests a stake's approval at `broker` and votes for it. Returns true on success. */
+  async approveStake(stake: number, broker: ClusterBroker): Promise<boolean> {
+    const clients = this.#clientsOf(broker);
+    const { signed } = await this.#try('approved', stake, randomBytes(16), clients);
+    return signed !== undefined || (await this.#vote(stake, clients));
+  }
+
+  /** Tries to spend all of a stake at each broker. Returns true if each of its parts has ever been signed. */
+  async spendStake(stake: number, brokers: readonly ClusterBroker[]): Promise<boolean> {
+    const parts = [
+      { kind: 'budget', value: BUDGETS + stake, uses: RULES.budget },
+      { kind: 'unique', value: -stake, uses: 1 },
+      { kind: 'approved', value: stake, uses: RULES.uses },
+    ] as const;
+    for (const clients of brokers.map((broker) => this.#clientsOf(broker))) {
+      for (const { kind, value, uses } of parts) {
+        await Promise.all(
+          Array.from({ length: uses }, () => this.#try(kind, value, randomBytes(16), clients)),
+        );
+      }
+    }
+    return parts.every(({ kind, value }) => usesOf(this.history, kind).some((use) => use.value === value));
+  }
+
+  /** Sends each kind of request to each member with unused values. @returns descriptions of the refusals */
+  async probe(kinds: readonly Exclude<Kind, 'approved'>[]): Promise<string[]> {
     const missing: string[] = [];
     const fresh = { plain: 0, small: 0, leased: 0, budget: BUDGETS };
     for (const clients of this.#clients)
-      for (const kind of ['plain', 'small', 'leased', 'budget', 'monotonic', 'unique'] as const) {
-        const isDone = this.history.tries.some(
-          (one) =>
-            one.kind === kind &&
-            one.origin === clients.origin &&
-            one.signed !== undefined &&
-            one.asked >= this.#stoppedAt,
-        );
-        if (isDone) continue;
+      for (const kind of kinds) {
+        if (this.#isRemoved(clients) || this.hasSigned(clients.origin, kind, this.#stoppedAt)) continue;
         const value = kind === 'monotonic' || kind === 'unique' ? ++this.#values[kind] : fresh[kind];
         const { refusal } = await this.#try(kind, value, randomBytes(16), clients);
         if (refusal !== undefined) missing.push(`${kind} at ${clients.origin}: ${refusal}`);
@@ -171,26 +199,41 @@ export class Load {
     return missing;
   }
 
-  /** Adds the approval uses in the brokers' audit logs to the history. */
+  /** Adds the approval uses in the brokers' audit logs to the history. It reads the files, because some brokers are gone. */
   async readLogs(): Promise<void> {
-    for (const { auditor } of this.#clients)
-      for (let before = 0; ; ) {
-        const found = await entries(auditor, { key: keyOf('approved'), kind: 'key-use', before });
-        for (const { inputs, performed, request = '' } of found) {
-          const cited = inputs?.['approval'] as { id: string; use: number } | undefined;
-          if (cited !== undefined && performed !== 'no')
-            this.history.approvalUses.push({ approval: cited.id, use: cited.use, request });
-        }
-        if (found.length === 0) break;
-        before = found.at(-1)!.leaf;
+    const query = `audit query --directory audit --key ${keyOf('approved')} --kind key-use --decision allow --all --format jsonl`;
+    for (const { broker } of this.#clients) {
+      const { code, out, err } = await typeIn(broker.directory, query.split(' '));
+      // 5 says that the other members' logs are missing.
+      if (code !== 0 && code !== 5) throw new Error(err);
+      for (const line of out.split('\n').filter(Boolean)) {
+        const { inputs, performed, request = '' } = JSON.parse(line);
+        const cited = inputs?.approval as { id: string; use: number } | undefined;
+        if (cited === undefined || performed === 'no') continue;
+        this.history.approvalUses.push({ approval: cited.id, use: cited.use, request });
       }
+    }
   }
 
   [Symbol.dispose](): void {
-    for (const { workload, operator, approver, auditor } of this.#clients)
-      for (const client of [workload, operator, approver, auditor]) client.close();
+    for (const { workload, operator, approver } of this.#clients)
+      for (const client of [workload, operator, approver]) client.close();
   }
 
+  #clientsOf(broker: ClusterBroker): Clients {
+    return this.#clients.find((clients) => clients.broker === broker)!;
+  }
+
+  #isRemoved({ origin }: Clients): boolean {
+    return this.history.removals.some((removal) => removal.origin === origin);
+  }
+
+  #anyMember(): Clients {
+    const members = this.#clients.filter((clients) => !this.#isRemoved(clients));
+    return members[this.#roll(members.length)]!;
+  }
+
+  /** Includes removed brokers. */
   #anyBroker(): Clients {
     return this.#clients[this.#roll(this.#clients.length)]!;
   }
@@ -210,7 +253,7 @@ export class Load {
     let outcome: Pick<Try, 'signed' | 'refusal'>;
     try {
       if (kind === 'approved') {
-        await workload.sign({ key, algorithm: 'ES256', message: Buffer.from('pay') }, { requestId });
+        await workload.sign({ key, algorithm: 'ES256', message: Buffer.from(`pay ${value}`) }, { requestId });
         outcome = { signed: 'pay' };
       } else {
         const claims = { sub: String(value), value };
@@ -219,7 +262,8 @@ export class Load {
       }
     } catch (error) {
       if (!(error instanceof LastmileError)) throw error;
-      this.#asked = error.metadata['approval'] ?? this.#asked;
+      const { approval } = error.metadata;
+      if (approval !== undefined) this.#asked.set(value, approval);
       outcome = { refusal: error.reason };
     }
     const done = { kind, request, value, origin, asked, answered: this.now, ...outcome };
@@ -229,20 +273,25 @@ export class Load {
 
   /** Votes at one broker, then sends more requests than the approval allows, to random brokers. */
   async #approve(): Promise<void> {
-    const id = this.#asked;
-    const { approver } = this.#anyBroker();
-    const shown = id === undefined ? undefined : await attempt(approver.approvals('Get', { id }));
-    if (id !== undefined && shown?.approval) {
-      const { signature: jws } = (await alice.sign(shown.approval.act)) as { signature: string };
-      this.history.voted.add(id);
-      await attempt(approver.approvals('Approve', { id, jws }));
-    }
+    await this.#vote(0, this.#anyMember());
     await Promise.all(Array.from({ length: RULES.uses + 1 }, () => this.#request('approved', 0)));
   }
 
-  /** Unfreezes at the same broker, so that a delayed Unfreeze cannot lift the next freeze. */
+  /** Returns true if the vote was accepted. */
+  async #vote(value: number, { approver }: Clients): Promise<boolean> {
+    const id = this.#asked.get(value);
+    if (id === undefined) return false;
+    const shown = await attempt(approver.approvals('Get', { id }));
+    if (!shown?.approval) return false;
+    const { signature: jws } = (await alice.sign(shown.approval.act)) as { signature: string };
+    this.history.voted.add(id);
+    return (await attempt(approver.approvals('Approve', { id, jws }))) !== undefined;
+  }
+
+  /** Unfreezes at the same broker unless it is removed, so that a delayed Unfreeze cannot lift the next freeze. */
   async #freeze(): Promise<void> {
-    const { operator } = this.#anyBroker();
+    let clients = this.#anyMember();
+    const { operator } = clients;
     const request = { kind: 'key', subject: keyOf('plain'), reason: 'drill' };
     let confirmed: readonly string[] = [];
     operator.onConfirmation = (confirmation) => {
@@ -254,8 +303,10 @@ export class Load {
     await pause(1000);
     this.history.freezes.push({ confirmed, from, until: this.now });
     for (let isLifted = false; !isLifted; ) {
-      await attempt(operator.admin('Unfreeze', request));
-      isLifted = (await attempt(operator.admin('ListFreezes', {})))?.freezes.length === 0;
+      if (this.#isRemoved(clients)) clients = this.#anyMember();
+      await attempt(clients.operator.admin('Unfreeze', request));
+      const listed = await attempt(clients.operator.admin('ListFreezes', {}));
+      isLifted = listed?.freezes.every(({ subject }) => subject !== request.subject) === true;
       await pause(isLifted ? 1500 : 250);
       if (!isLifted && this.now > this.#stoppedAt + PATIENCE_MS) throw new Error('a freeze cannot be lifted');
     }

@@ -2,20 +2,24 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import type { Standby } from '../../fakes/postgres.ts';
+import { Fleet } from './fleet.ts';
 import { fullestWindow, KINDS, RULES, usesOf, violations } from './history.ts';
 import { addRules, Load, PATIENCE_MS } from './load.ts';
-import { type BrokerFault, type DatabaseFault, schedule } from './schedule.ts';
+import { type BrokerFault, type DatabaseFault, schedule, zoneSchedule } from './schedule.ts';
+import { WENT_ON, Zones } from './zones.ts';
 
 const BROKERS = 3;
-const SKEWED_CLOCK = new URL('./skewed-clock.ts', import.meta.url);
 /** No injected fault justifies these errors. */
 const NEVER = /^(INTERNAL|AUDIT_INCONSISTENT|REQUEST_INVALID)$/;
 const NOTICED = /the shared database may have lost records/g;
+/** Giving a member up exhausts the budgets and freezes the rules with guards, but leaves these. */
+const RENEWING = ['plain', 'small', 'leased'] as const;
 
 interface RoundSettings {
   readonly seed: number;
   readonly lengthMs: number;
-  readonly standby: 'synchronous' | 'asynchronous';
+  readonly standby: Standby;
   /** Receives the report line by line. */
   readonly say: (text: string) => void;
 }
@@ -37,34 +41,36 @@ class Round {
   readonly #cluster: RunningCluster;
   readonly #load: Load;
   readonly #wrong: string[] = [];
-  /** Each broker's output, one getter per start. */
-  readonly #said: Map<ClusterBroker, (() => string)[]>;
-  readonly #skews = new Map<ClusterBroker, number>();
+  readonly #fleet: Fleet;
+  /** Settles after the broker faults and undisturbed actions that have begun. */
+  #turns: Promise<unknown> = Promise.resolve();
 
   constructor(settings: RoundSettings, cluster: RunningCluster, load: Load) {
     this.#settings = settings;
     this.#cluster = cluster;
     this.#load = load;
-    this.#said = new Map(cluster.brokers.map((broker) => [broker, [broker.instance.output]]));
+    this.#fleet = new Fleet(cluster.brokers, (what) => this.#wrong.push(what));
   }
 
   async run(): Promise<string[]> {
-    const { seed, lengthMs } = this.#settings;
+    const { seed, lengthMs, standby } = this.#settings;
+    const hasZones = standby === 'quorum';
     const load = this.#load;
     const { brokers, database } = schedule(seed, lengthMs, BROKERS);
     const faults = Promise.all([
-      this.#inTurn(brokers, (fault) => this.#befallBrokers(fault)),
-      this.#inTurn(database, (fault) => this.#befallDatabase(fault)),
+      this.#inTurn(brokers, (fault) => this.#exclusively(() => this.#befallBrokers(fault))),
+      hasZones ? this.#loseZones() : this.#inTurn(database, (fault) => this.#befallDatabase(fault)),
       pause(lengthMs),
     ]).finally(() => load.stop());
     await Promise.all([faults, load.run(lengthMs).catch((error) => this.#wrong.push(String(error)))]);
     let missing: readonly string[] = [];
     const isAllSigned = async (): Promise<boolean> => {
-      missing = await load.probe();
+      missing = await load.probe(hasZones ? RENEWING : [...RENEWING, 'budget', 'monotonic', 'unique']);
       return missing.length === 0;
     };
     if (!(await this.#until(isAllSigned)))
       this.#wrong.push(`when all was mended, this was refused: ${missing.join('; ')}`);
+    await this.#fleet.stopWatching();
     await load.readLogs().catch((error) => this.#wrong.push(`the logs cannot be read: ${error}`));
     const wrong = [...violations(load.history), ...this.#wrong, ...this.#lacking()];
     this.#settings.say(this.#report(wrong));
@@ -95,25 +101,50 @@ class Round {
     return false;
   }
 
+  async #require(failure: string, holds: () => boolean | Promise<boolean>): Promise<void> {
+    if (!(await this.#until(holds))) throw new Error(failure);
+  }
+
+  #exclusively<T>(action: () => Promise<T>): Promise<T> {
+    const result = this.#turns.then(action);
+    this.#turns = result.catch(() => undefined);
+    return result;
+  }
+
+  #loseZones(): Promise<void> {
+    const zones = new Zones({
+      cluster: this.#cluster,
+      fleet: this.#fleet,
+      load: this.#load,
+      require: (failure, holds) => this.#require(failure, holds),
+      undisturbed: (action) => this.#exclusively(action),
+      note: (what) => this.#note(what),
+    });
+    const faults = zoneSchedule(this.#settings.seed, BROKERS).map((fault) => ({ ...fault, atMs: 0 }));
+    return this.#inTurn(faults, (fault) => zones.befall(fault));
+  }
+
   #note(what: string): void {
     this.#settings.say(`${(this.#load.now / 1000).toFixed(1).padStart(7)} s  ${what}`);
   }
 
   async #befallBrokers({ what, brokers, forMs, skewMs }: BrokerFault): Promise<void> {
+    const fleet = this.#fleet;
+    const victims = fleet.members.filter((_, i) => brokers.includes(i));
+    if (victims.length === 0) return;
     this.#note(
-      `${what}${what === 'skew' ? ` by ${skewMs / 1000} s` : ''}: broker ${brokers.map((i) => i + 1).join(' and ')}, for ${forMs} ms`,
+      `${what}${what === 'skew' ? ` by ${skewMs / 1000} s` : ''}: ${victims.map(({ origin }) => origin).join(' and ')}, for ${forMs} ms`,
     );
     const befall = async (broker: ClusterBroker): Promise<void> => {
       if (what === 'cut') broker.path.cut();
       else if (what === 'black hole') broker.path.blackHole();
-      else await broker.kill();
+      else await fleet.kill(broker);
       await pause(forMs);
       if (what === 'cut' || what === 'black hole') return broker.path.mend();
-      if (what === 'skew') this.#skews.set(broker, skewMs);
-      await broker.start(`${SKEWED_CLOCK}?ms=${this.#skews.get(broker) ?? 0}`);
-      this.#said.get(broker)!.push(broker.instance.output);
+      if (what === 'skew') fleet.skews.set(broker, skewMs);
+      await fleet.start(broker);
     };
-    const ended = await Promise.allSettled(brokers.map((i) => befall(this.#cluster.brokers[i]!)));
+    const ended = await Promise.allSettled(victims.map(befall));
     for (const one of ended) if (one.status === 'rejected') throw one.reason;
   }
 
@@ -127,29 +158,25 @@ class Round {
     if (what === 'fail-over' && isLosing) await postgres.standby.stop();
     const kept = await head();
     await pause(forMs);
-    if (!(await this.#until(async () => (await head()) > kept)))
-      throw new Error(`nothing is spent before the ${what}`);
+    await this.#require(`nothing is spent before the ${what}`, async () => (await head()) > kept);
     const before = this.#noticed();
+    const absences = this.#fleet.count(WENT_ON);
     this.#note(isLosing ? `${what}, which loses ${(await head()) - kept} records or more` : what);
     await (backup === undefined ? postgres.promote() : postgres.restore(backup));
     const from = this.#load.now;
-    const isNoticed = (): boolean => this.#noticed().every((count, i) => count > before[i]!);
-    if (!(await this.#until(isNoticed))) throw new Error(`not every broker has noticed the ${what}`);
+    // An absent member may rejoin from a snapshot, which already has the new timeline.
+    const isNoticed = (): boolean =>
+      this.#fleet.count(WENT_ON) > absences || this.#noticed().every((count, i) => count > before[i]!);
+    await this.#require(`not every broker has noticed the ${what}`, isNoticed);
     // Wait for recovery: a broker that still suspects data loss would not report the next one.
-    const spendsAgain = ({ origin }: ClusterBroker): boolean =>
-      this.#load.history.tries.some(
-        (one) =>
-          one.origin === origin && one.kind === 'unique' && one.signed !== undefined && one.asked > from,
-      );
-    if (!(await this.#until(() => this.#cluster.brokers.every(spendsAgain))))
-      throw new Error(`not every broker spends again after the ${what}`);
+    await this.#require(`not every broker spends again after the ${what}`, () =>
+      this.#fleet.members.every(({ origin }) => this.#load.hasSigned(origin, 'unique', from)),
+    );
     this.#note(`all have noticed the ${what}, and spend again`);
   }
 
   #noticed(): number[] {
-    return [...this.#said.values()].map(
-      (lives) => lives.flatMap((said) => said().match(NOTICED) ?? []).length,
-    );
+    return this.#cluster.brokers.map((broker) => this.#fleet.count(NOTICED, broker));
   }
 
   /** A history with too few signatures, or no exhausted limit, proves nothing. */
@@ -177,9 +204,7 @@ class Round {
     const windows = (['leased', 'small'] as const).map(
       (kind) => `${fullestWindow(usesOf(history, kind), RULES[kind].perMs)} of ${RULES[kind].max} (${kind})`,
     );
-    const lastWords = [...this.#said].map(
-      ([{ origin }, lives]) => `${origin} said last:\n${lives.at(-1)!().split('\n').slice(-12).join('\n')}`,
-    );
+    const lastWords = this.#fleet.lastWords();
     return [
       ...kinds,
       `  ${history.tries.length} tries, ${history.voted.size} approvals, ${history.freezes.length} freezes; fullest windows: ${windows.join(', ')}`,

@@ -27,6 +27,16 @@ export interface DatabaseFault extends Timed {
   readonly what: 'fail-over' | 'restore';
 }
 
+export interface ZoneFault {
+  /**
+   * `replacement` adds a member and removes a running one. The others lose a zone, whose broker returns after a `crash`
+   * or a `partition`, and is given up after a `loss`.
+   */
+  readonly what: 'replacement' | 'crash' | 'partition' | 'loss';
+  /** The broker's index among the members at that time. */
+  readonly place: number;
+}
+
 /** Returns a seeded generator of integers in [0, below). */
 export function dice(seed: string): (below: number) => number {
   let rolls = 0;
@@ -61,4 +71,12 @@ export function schedule(seed: number, lengthMs: number, brokerCount: number) {
     }),
   );
   return { brokers, database };
+}
+
+/** These take the place of the database faults, one after the other. A `loss` is last, because it exhausts the budgets. */
+export function zoneSchedule(seed: number, brokerCount: number): ZoneFault[] {
+  const roll = dice(`zones ${seed}`);
+  const recoverable: ZoneFault['what'][] = [seed % 2 === 0 ? 'crash' : 'partition'];
+  recoverable.splice(roll(2), 0, 'replacement');
+  return [...recoverable, 'loss' as const].map((what) => ({ what, place: roll(brokerCount) }));
 }

@@ -1,46 +1,29 @@
 /** Rolls back rotations in a cluster of this build and release 0.2.0, which comes from the git history. */
 
-import { execFileSync, spawnSync } from 'node:child_process';
-import { cpSync, mkdtempDisposableSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { startCluster } from '../../fakes/cluster.ts';
 import { MAIN } from '../../fakes/instance.ts';
+import { OldRelease } from './old-release.ts';
 
-const ROOT = join(import.meta.dirname, '../../..');
 const [DATA, JWT] = ['payments/data', 'payments/jwt'];
 const message = Buffer.from('hello');
-const checkout = mkdtempDisposableSync(join(tmpdir(), 'lastmile-release-'));
-const RELEASE = join(checkout.path, 'broker/main.ts');
+const release = new OldRelease('143a45c1');
 
-/** A shallow clone or a source archive lacks the commit, and reports these tests as skipped. */
-const hasRelease = spawnSync('git', ['cat-file', '-e', '143a45c1^{commit}'], { cwd: ROOT }).status === 0;
-if (!hasRelease) checkout.remove();
+beforeAll(() => release.checkOut());
+afterAll(() => release.remove());
 
-beforeAll(() => {
-  execFileSync('bash', ['-o', 'pipefail', '-c', 'git archive 143a45c1 | tar -xC "$0"', checkout.path], {
-    cwd: ROOT,
-  });
-  // Child processes may not follow a symbolic link out of the checkout. Hard links fail across file systems.
-  execFileSync(
-    'sh',
-    ['-c', 'cp -al node_modules/ "$0" 2>/dev/null || cp -a node_modules/ "$0"', checkout.path],
-    { cwd: ROOT },
-  );
-  cpSync(join(ROOT, 'native'), join(checkout.path, 'native'), { recursive: true });
-});
-afterAll(() => checkout.remove());
-
-it.runIf(hasRelease).each([
-  ['the leader', [RELEASE, MAIN]],
-  ['a follower', [MAIN, RELEASE]],
+it.runIf(release.isAvailable).each([
+  ['the leader', 0],
+  ['a follower', 1],
 ])(
   'after a key rotation is undone, a 0.2.0 broker (%s) still decrypts and verifies with that version, and obeys suspend and resume',
   { timeout: 300_000 },
-  async (_, programs) => {
-    await using cluster = await startCluster({ brokers: 2, programs });
-    const [current, old] = [MAIN, RELEASE].map((program) => cluster.brokers[programs.indexOf(program)]);
+  async (_, place) => {
+    await using cluster = await startCluster({ brokers: 2, programs: [release.program, release.program] });
+    const old = cluster.brokers[place];
+    const current = cluster.brokers[1 - place];
+    await current.stop();
+    await current.startWith(MAIN);
     await using operator = await current.operator();
     await using atOld = await old.workload('payments', { deadlineMs: 28_000 });
     await using atCurrent = await current.workload('payments', { deadlineMs: 28_000 });
