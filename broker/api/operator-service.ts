@@ -24,6 +24,7 @@ import {
 import { serveBudgets } from './control/budget-service.ts';
 import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
+import { type MembershipControl, serveMembership } from './control/cluster/membership-service.ts';
 import { type OperatorConfiguration, serveConfiguration } from './control/config-service.ts';
 import { describeFreezes, type FreezeServices, serveFreezes } from './control/freeze-service.ts';
 import { serveInventory } from './control/inventory-service.ts';
@@ -77,6 +78,8 @@ export interface OperatorServices
   readonly snapshots?: StateSnapshots | undefined;
   /** Absent on a standalone broker. */
   readonly repairs?: Repairs | undefined;
+  /** Absent on a standalone broker. */
+  readonly membership?: MembershipControl | undefined;
   readonly adoption?: UnknownVersionParts;
   readonly reconciler?: Reconciler | undefined;
   readonly anomalies?: AnomalyMonitor | undefined;
@@ -128,6 +131,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
     services.storedPolicy,
   );
   serveRepairs(methods, services.repairs);
+  serveMembership(methods, services.membership);
   serveExport(methods, services);
   serveAudit(methods, services);
   if (services.attestation !== undefined) serveBrokerAttestation(methods, services.attestation, services);

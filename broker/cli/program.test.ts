@@ -235,6 +235,9 @@ describe('help', async () => {
       'backup verify',
       'restore',
       'cluster key',
+      'cluster add',
+      'cluster remove',
+      'cluster switch-over',
       'cluster go-on',
       'cluster rewrite-journal',
       'cluster leave',
@@ -371,6 +374,7 @@ describe('help', async () => {
         5  incomplete: an audit log or a copy of one is valid but has missing data,
            a broker in the cluster has not confirmed a restrictive change,
            or re-encrypt skipped a symbolic link
+        6  serve: the broker was removed from its cluster
 
       "
     `);

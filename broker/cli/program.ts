@@ -22,6 +22,7 @@ Exit codes:
   5  incomplete: an audit log or a copy of one is valid but has missing data,
      a broker in the cluster has not confirmed a restrictive change,
      or re-encrypt skipped a symbolic link
+  6  serve: the broker was removed from its cluster
 `;
 
 /** Loads only `verb`, if given, and lists the other commands by name. Usage errors may quote `argv`. */

@@ -66,6 +66,8 @@ interface ControlTraits {
   readonly tenant?: 'key' | 'open' | 'custom';
   /** A `lifecycle` rule of the policy can require approval for it. */
   readonly approval?: true;
+  /** Only the `administrators` in lastmile.yaml may call it. No role includes it, not even through `Admin.*`. */
+  readonly administrator?: true;
 }
 
 /** The most objects in one adoption or dismissal. They must fit an approval request and an audit entry. */
@@ -139,6 +141,9 @@ const ADMIN = {
   SnapshotState: { effect: 'none' },
   GoOnWithout: { effect: 'none' },
   RewriteJournal: { effect: 'none' },
+  SwitchOverCluster: { effect: 'permissive', administrator: true },
+  AddClusterMember: { effect: 'mixed', administrator: true },
+  RemoveClusterMember: { effect: 'restrictive', administrator: true },
   DiffConfiguration: { effect: 'none' },
   ReloadConfiguration: { effect: 'none' },
   ListOwners: { effect: 'none', tenant: 'custom' },

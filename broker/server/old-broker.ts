@@ -71,6 +71,7 @@ export async function handOver(
       indexFormat: INDEX_FORMAT,
       readsCompressed: true,
       readsSeats: true,
+      readsSwitchedOver: true,
     });
     reportUpgradeStep('offered', log);
     await untilHolding(peer, core, checkPins);

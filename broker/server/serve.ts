@@ -15,6 +15,7 @@ import { waitForStopSignal } from './process/signals.ts';
 import { closeSockets, openSockets, type Sockets } from './process/sockets.ts';
 import { activatedSockets, systemdNotifier } from './process/systemd.ts';
 import { type ProcessContext, type Serving, startServing, stopLimitOf, stopServing } from './serving.ts';
+import { stopExcluded } from './stop-excluded.ts';
 import { UpgradeControl } from './upgrade/control.ts';
 import { SupervisorLink } from './upgrade/link.ts';
 import { type FromSupervisor, START_VARIABLE, type Start } from './upgrade/messages.ts';
@@ -108,18 +109,20 @@ function createProcessContext(
   };
 }
 
-/** Serves until this broker is told to stop or another broker takes over. */
+/** Serves until this broker is told to stop, its cluster excludes it, or another broker takes over. */
 async function run(first: Serving, context: ProcessContext): Promise<void> {
   const { link, control, log } = context;
   for (let serving: Serving | undefined = first; serving !== undefined; ) {
     const { core } = serving;
     link.onHangUp = () => reloadFiles(core, log);
     link.post({ type: 'settled', stopLimitMs: stopLimitOf(core.config) });
-    const upgrade = await Promise.race([link.stopped, control.asked]);
+    const excluded = core.state.membership?.member.excluded ?? link.stopped;
+    const event = await Promise.race([link.stopped, excluded, control.asked]);
     // Ignore SIGHUP while stopping or handing over. The file watchers still detect changes.
     link.onHangUp = () => undefined;
-    if (upgrade === undefined) return stopServing(serving, context);
-    serving = await handOver(serving, upgrade, context);
+    if (event === undefined) return stopServing(serving, context);
+    if ('rejoins' in event) return stopExcluded(serving, event, context);
+    serving = await handOver(serving, event, context);
   }
 }
 

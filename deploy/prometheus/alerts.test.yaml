@@ -661,6 +661,19 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileMayLoseSpends",alertstate="firing"})'
         eval_time: 5m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileRemovedBrokerWrites
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_removed_writers{job="lastmile",instance="bad"}'
+        values: "1x60"
+      - series: 'lastmile_cluster_removed_writers{job="lastmile",instance="near"}'
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileRemovedBrokerWrites",alertstate="firing"})'
+        eval_time: 0m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileRemovedBrokerWrites",alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: LastmileDown fires when the scrape target is missing
     interval: 1m
     alert_rule_test:

@@ -406,3 +406,10 @@ groups:
         annotations:
           summary: "The database standby is asynchronous, so a failover may lose committed records"
           runbook: docs/runbooks/alerts.md#lastmilemaylosespends
+      - alert: LastmileRemovedBrokerWrites
+        expr: lastmile_cluster_removed_writers > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A broker that was removed from the cluster still writes to its database"
+          runbook: docs/runbooks/alerts.md#lastmileremovedbrokerwrites

@@ -5,7 +5,12 @@ import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import type { RoleDocument } from '../schema/schema.ts';
-import { ROLE_METHODS, roleMethodMatches, TENANT_METHODS } from '../schema/vocabulary.ts';
+import {
+  ADMINISTRATOR_METHODS,
+  ROLE_METHODS,
+  roleMethodMatches,
+  TENANT_METHODS,
+} from '../schema/vocabulary.ts';
 import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
@@ -39,7 +44,14 @@ export function administratorRole(administrators: readonly string[], report: Rep
     {
       id: ADMINISTRATORS_ROLE,
       members,
-      methods: ['Admin.*', 'Audit.*', 'Approvals.List', 'Approvals.Withdraw', 'Approvals.AcceptState'],
+      methods: [
+        'Admin.*',
+        'Audit.*',
+        'Approvals.List',
+        'Approvals.Withdraw',
+        'Approvals.AcceptState',
+        ...ADMINISTRATOR_METHODS,
+      ],
       scope: undefined,
     },
   ];

@@ -21,9 +21,14 @@ export const KEY_USAGES = [
   'cRLSign',
 ] as const;
 
+/** The methods that only the administrators in lastmile.yaml may call. */
+export const ADMINISTRATOR_METHODS: readonly string[] = methodsWith('administrator');
+
 /** The methods that a role may allow. Only rules allow key use, and the other Approvals methods are for approvers. */
 export const ROLE_METHODS: readonly string[] = [
-  ...methodsWith('effect').filter((method) => !method.startsWith('Approvals.')),
+  ...methodsWith('effect').filter(
+    (method) => !method.startsWith('Approvals.') && !ADMINISTRATOR_METHODS.includes(method),
+  ),
   'Approvals.List',
   'Approvals.Withdraw',
   'Approvals.AcceptState',
@@ -35,6 +40,7 @@ export const TENANT_METHODS = methodsWith('tenant');
 export const ROLE_METHOD_PATTERNS: readonly string[] = ['Admin.*', 'Audit.*', ...ROLE_METHODS];
 
 export function roleMethodMatches(pattern: string, method: string): boolean {
+  if (ADMINISTRATOR_METHODS.includes(method)) return pattern === method;
   if (!ROLE_METHODS.includes(method)) return false;
   return pattern === method || (pattern.endsWith('.*') && method.startsWith(pattern.slice(0, -1)));
 }

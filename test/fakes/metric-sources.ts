@@ -57,6 +57,7 @@ export const sources: MetricSources = {
     isInTouch: false,
     mayLoseSpends: false,
     unsent: 1,
+    removedWriters: 0,
     peers: [{ origin: 'b', isLive: true, aheadSeconds: -90 }],
   }),
   stalledSchedule: () => 0,

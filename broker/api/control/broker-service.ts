@@ -8,6 +8,7 @@ export interface BrokerControl {
   /** Queries the stored approval requests before a rollback. Set when the state opens. */
   hasBoundOrManifest?: () => boolean;
   hasSeats?: () => boolean;
+  isSwitchedOver?: () => boolean;
   readonly isDraining: boolean;
   /** Starts an upgrade or a rollback. @throws Failure CONFLICT */
   replace(by: 'installed' | 'previous'): Promise<{ readonly id: string; readonly program: string }>;

@@ -2,7 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import type { MethodDecision, PolicySet } from '../../../policy/decision.ts';
-import { POLICY_CHOOSING_METHOD } from '../../../policy/schema/vocabulary.ts';
+import { ADMINISTRATOR_METHODS, POLICY_CHOOSING_METHOD } from '../../../policy/schema/vocabulary.ts';
 import { type AddAuditDetail, auditedChange } from '../../audit/entry/audited-change.ts';
 import { AuditError, type AuditLog, type EntryDraft, type EntryValue } from '../../audit/entry/entry.ts';
 import { isDiskFull } from '../../common/errors/disk-full.ts';
@@ -192,6 +192,9 @@ export function operatorMethods(
 /** Distinguishes a caller with no role from one whose role lacks the method. Reveals nothing about other callers. */
 function denialReason({ decision, caller, method }: Permission): string {
   const who = caller.identity.spiffeId.id;
+  if (decision.isMember === true && ADMINISTRATOR_METHODS.includes(method)) {
+    return `no role of ${who} allows ${method}, which is only for the \`administrators\` in lastmile.yaml`;
+  }
   return decision.isMember === true
     ? `no role of ${who} allows ${method}`
     : `${method} is for operators and auditors, and ${who} has no role in the policy`;

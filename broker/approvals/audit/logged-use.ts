@@ -305,12 +305,17 @@ function reportOf(
         content: { shownSha256, typed: { type: 'policy', members: { before, after } } },
       };
     }
-    default:
-      return {
-        ...common,
-        content: { shownSha256, typed: { type: 'key', members: keyMembers(common.key, detail) } },
-      };
+    default: {
+      const typed = /^Admin\.(Add|Remove)ClusterMember$/.test(common.operation ?? '')
+        ? { type: 'membership', members: membershipMembers(detail) }
+        : { type: 'key', members: keyMembers(common.key, detail) };
+      return { ...common, content: { shownSha256, typed } };
+    }
   }
+}
+
+function membershipMembers({ member = '', publicKey = '', replaces }: LoggedValue): LoggedValue {
+  return { member, publicKey, ...(replaces !== undefined && { replaces }) };
 }
 
 /** Returns the fields of a new key's entry that are complete. The entry truncates long lists and names. */

@@ -202,6 +202,11 @@ export function describeChange({ operation, kind, key, version, detail }: Change
   if (operation === 'log.restore') return 'Restore from a backup';
   const name = operation.replace(/^\w+\.(?=[A-Z])/, '').replace(/(?<=.)[A-Z]/g, (c) => ` ${c.toLowerCase()}`);
   const named = [detail['keys'], detail['ids'], key ? [] : detail['tokens']].flatMap(listOf);
-  const single = [key && (version ? `${key}@${version}` : key), detail['token'], detail['tenant']];
+  const single = [
+    key && (version ? `${key}@${version}` : key),
+    detail['token'],
+    detail['tenant'],
+    detail['member'],
+  ];
   return `${name} ${(named.length > 0 ? named : single).filter(Boolean).join(', ')}`.trim();
 }

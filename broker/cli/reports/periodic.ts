@@ -121,7 +121,8 @@ function isAccessChange({ kind, operation, detail }: Change): boolean {
   if (kind === 'software-generation') return true;
   if (kind === 'policy') return operation === 'activate' && detail['before'] !== detail['after'];
   return (
-    kind.endsWith('freeze') || /^Admin\.(SetTenantPolicy|ReloadConfiguration|ExpectFindings)$/.test(operation)
+    kind.endsWith('freeze') ||
+    /^Admin\.(SetTenantPolicy|ReloadConfiguration|ExpectFindings|(Add|Remove)ClusterMember)$/.test(operation)
   );
 }
 

@@ -355,6 +355,7 @@ const RULES = {
   'cluster.members[]': ADDING_WEAKENS,
   'cluster.members[].origin': ITEM_NAME,
   'cluster.members[].public_key': ANY,
+  'cluster.added_at': irrelevant('it applies only while the broker joins'),
   'cluster.database.hosts': ANY_MEMBER,
   'cluster.database.name': ANY,
   'cluster.database.user': OWN_CREDENTIAL,

@@ -56,6 +56,16 @@ export function logOrigin() {
   return z.string().regex(/^[^\s+]{1,255}$/u, 'must be 1 to 255 characters without spaces and plus signs');
 }
 
+/** The public key of a cluster member. */
+export function memberKey() {
+  return z
+    .string()
+    .regex(
+      /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/,
+      'must be the 32 bytes of an Ed25519 public key in base64',
+    );
+}
+
 export interface ListenAddress {
   /** An IP address. Host names are not allowed, because a name could later resolve to another interface. */
   readonly host: string;

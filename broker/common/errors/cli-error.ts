@@ -13,6 +13,8 @@ export const EXIT = {
   unverified: 4,
   /** No error was found, but something is missing, such as audit log files or a broker's confirmation. */
   incomplete: 5,
+  /** `serve` does not start, because the broker was removed from its cluster. */
+  removed: 6,
 } as const;
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 

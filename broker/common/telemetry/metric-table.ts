@@ -116,6 +116,7 @@ export interface ClusterMetrics {
   readonly isInTouch: boolean;
   readonly mayLoseSpends: boolean;
   readonly unsent: number;
+  readonly removedWriters: number;
   readonly peers: readonly {
     readonly origin: string;
     readonly isLive: boolean;
@@ -454,6 +455,11 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     'lastmile.cluster.unsent',
     'Restrictive changes, such as freezes, that are pending replication to the other brokers',
     (c) => c.unsent,
+  );
+  clusterGauge(
+    'lastmile.cluster.removed.writers',
+    'Removed brokers that have written to the database in the last hour',
+    (c) => c.removedWriters,
   );
   gauge(
     'lastmile.cluster.peer.live',

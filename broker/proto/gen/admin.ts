@@ -15,6 +15,8 @@ import type { ActivateKeyVersionRequest as _lastmile_v1_ActivateKeyVersionReques
 import type { ActivateKeyVersionResponse as _lastmile_v1_ActivateKeyVersionResponse, ActivateKeyVersionResponse__Output as _lastmile_v1_ActivateKeyVersionResponse__Output } from './lastmile/v1/ActivateKeyVersionResponse.ts';
 import type { ActivatePolicyRequest as _lastmile_v1_ActivatePolicyRequest, ActivatePolicyRequest__Output as _lastmile_v1_ActivatePolicyRequest__Output } from './lastmile/v1/ActivatePolicyRequest.ts';
 import type { ActivatePolicyResponse as _lastmile_v1_ActivatePolicyResponse, ActivatePolicyResponse__Output as _lastmile_v1_ActivatePolicyResponse__Output } from './lastmile/v1/ActivatePolicyResponse.ts';
+import type { AddClusterMemberRequest as _lastmile_v1_AddClusterMemberRequest, AddClusterMemberRequest__Output as _lastmile_v1_AddClusterMemberRequest__Output } from './lastmile/v1/AddClusterMemberRequest.ts';
+import type { AddClusterMemberResponse as _lastmile_v1_AddClusterMemberResponse, AddClusterMemberResponse__Output as _lastmile_v1_AddClusterMemberResponse__Output } from './lastmile/v1/AddClusterMemberResponse.ts';
 import type { AdminClient as _lastmile_v1_AdminClient, AdminDefinition as _lastmile_v1_AdminDefinition } from './lastmile/v1/Admin.ts';
 import type { AdoptUnknownVersionsRequest as _lastmile_v1_AdoptUnknownVersionsRequest, AdoptUnknownVersionsRequest__Output as _lastmile_v1_AdoptUnknownVersionsRequest__Output } from './lastmile/v1/AdoptUnknownVersionsRequest.ts';
 import type { AdoptUnknownVersionsResponse as _lastmile_v1_AdoptUnknownVersionsResponse, AdoptUnknownVersionsResponse__Output as _lastmile_v1_AdoptUnknownVersionsResponse__Output } from './lastmile/v1/AdoptUnknownVersionsResponse.ts';
@@ -30,6 +32,7 @@ import type { ChangePinResponse as _lastmile_v1_ChangePinResponse, ChangePinResp
 import type { CheckPolicyRequest as _lastmile_v1_CheckPolicyRequest, CheckPolicyRequest__Output as _lastmile_v1_CheckPolicyRequest__Output } from './lastmile/v1/CheckPolicyRequest.ts';
 import type { CheckPolicyResponse as _lastmile_v1_CheckPolicyResponse, CheckPolicyResponse__Output as _lastmile_v1_CheckPolicyResponse__Output } from './lastmile/v1/CheckPolicyResponse.ts';
 import type { ClockStatus as _lastmile_v1_ClockStatus, ClockStatus__Output as _lastmile_v1_ClockStatus__Output } from './lastmile/v1/ClockStatus.ts';
+import type { ClusterMember as _lastmile_v1_ClusterMember, ClusterMember__Output as _lastmile_v1_ClusterMember__Output } from './lastmile/v1/ClusterMember.ts';
 import type { CompromiseKeyVersionRequest as _lastmile_v1_CompromiseKeyVersionRequest, CompromiseKeyVersionRequest__Output as _lastmile_v1_CompromiseKeyVersionRequest__Output } from './lastmile/v1/CompromiseKeyVersionRequest.ts';
 import type { CompromiseKeyVersionResponse as _lastmile_v1_CompromiseKeyVersionResponse, CompromiseKeyVersionResponse__Output as _lastmile_v1_CompromiseKeyVersionResponse__Output } from './lastmile/v1/CompromiseKeyVersionResponse.ts';
 import type { ConfigurationChange as _lastmile_v1_ConfigurationChange, ConfigurationChange__Output as _lastmile_v1_ConfigurationChange__Output } from './lastmile/v1/ConfigurationChange.ts';
@@ -155,6 +158,9 @@ import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequ
 import type { ReloadConfigurationResponse as _lastmile_v1_ReloadConfigurationResponse, ReloadConfigurationResponse__Output as _lastmile_v1_ReloadConfigurationResponse__Output } from './lastmile/v1/ReloadConfigurationResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from './lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from './lastmile/v1/ReloadPolicyResponse.ts';
+import type { RemoveClusterMemberRequest as _lastmile_v1_RemoveClusterMemberRequest, RemoveClusterMemberRequest__Output as _lastmile_v1_RemoveClusterMemberRequest__Output } from './lastmile/v1/RemoveClusterMemberRequest.ts';
+import type { RemoveClusterMemberResponse as _lastmile_v1_RemoveClusterMemberResponse, RemoveClusterMemberResponse__Output as _lastmile_v1_RemoveClusterMemberResponse__Output } from './lastmile/v1/RemoveClusterMemberResponse.ts';
+import type { RemovedClusterMember as _lastmile_v1_RemovedClusterMember, RemovedClusterMember__Output as _lastmile_v1_RemovedClusterMember__Output } from './lastmile/v1/RemovedClusterMember.ts';
 import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from './lastmile/v1/ReplenishKeyRequest.ts';
 import type { ReplenishKeyResponse as _lastmile_v1_ReplenishKeyResponse, ReplenishKeyResponse__Output as _lastmile_v1_ReplenishKeyResponse__Output } from './lastmile/v1/ReplenishKeyResponse.ts';
 import type { Replica as _lastmile_v1_Replica, Replica__Output as _lastmile_v1_Replica__Output } from './lastmile/v1/Replica.ts';
@@ -195,6 +201,8 @@ import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest,
 import type { SuspendKeyVersionResponse as _lastmile_v1_SuspendKeyVersionResponse, SuspendKeyVersionResponse__Output as _lastmile_v1_SuspendKeyVersionResponse__Output } from './lastmile/v1/SuspendKeyVersionResponse.ts';
 import type { SwapModuleRequest as _lastmile_v1_SwapModuleRequest, SwapModuleRequest__Output as _lastmile_v1_SwapModuleRequest__Output } from './lastmile/v1/SwapModuleRequest.ts';
 import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleResponse__Output as _lastmile_v1_SwapModuleResponse__Output } from './lastmile/v1/SwapModuleResponse.ts';
+import type { SwitchOverClusterRequest as _lastmile_v1_SwitchOverClusterRequest, SwitchOverClusterRequest__Output as _lastmile_v1_SwitchOverClusterRequest__Output } from './lastmile/v1/SwitchOverClusterRequest.ts';
+import type { SwitchOverClusterResponse as _lastmile_v1_SwitchOverClusterResponse, SwitchOverClusterResponse__Output as _lastmile_v1_SwitchOverClusterResponse__Output } from './lastmile/v1/SwitchOverClusterResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from './lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from './lastmile/v1/TakeOffReplicasResponse.ts';
 import type { TenantRecord as _lastmile_v1_TenantRecord, TenantRecord__Output as _lastmile_v1_TenantRecord__Output } from './lastmile/v1/TenantRecord.ts';
@@ -241,6 +249,8 @@ export interface ProtoGrpcType {
       ActivateKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_ActivateKeyVersionResponse, _lastmile_v1_ActivateKeyVersionResponse__Output>
       ActivatePolicyRequest: MessageTypeDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyRequest__Output>
       ActivatePolicyResponse: MessageTypeDefinition<_lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyResponse__Output>
+      AddClusterMemberRequest: MessageTypeDefinition<_lastmile_v1_AddClusterMemberRequest, _lastmile_v1_AddClusterMemberRequest__Output>
+      AddClusterMemberResponse: MessageTypeDefinition<_lastmile_v1_AddClusterMemberResponse, _lastmile_v1_AddClusterMemberResponse__Output>
       Admin: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AdminClient> & { service: _lastmile_v1_AdminDefinition }
       AdoptUnknownVersionsRequest: MessageTypeDefinition<_lastmile_v1_AdoptUnknownVersionsRequest, _lastmile_v1_AdoptUnknownVersionsRequest__Output>
       AdoptUnknownVersionsResponse: MessageTypeDefinition<_lastmile_v1_AdoptUnknownVersionsResponse, _lastmile_v1_AdoptUnknownVersionsResponse__Output>
@@ -256,6 +266,7 @@ export interface ProtoGrpcType {
       CheckPolicyRequest: MessageTypeDefinition<_lastmile_v1_CheckPolicyRequest, _lastmile_v1_CheckPolicyRequest__Output>
       CheckPolicyResponse: MessageTypeDefinition<_lastmile_v1_CheckPolicyResponse, _lastmile_v1_CheckPolicyResponse__Output>
       ClockStatus: MessageTypeDefinition<_lastmile_v1_ClockStatus, _lastmile_v1_ClockStatus__Output>
+      ClusterMember: MessageTypeDefinition<_lastmile_v1_ClusterMember, _lastmile_v1_ClusterMember__Output>
       CompromiseKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionRequest, _lastmile_v1_CompromiseKeyVersionRequest__Output>
       CompromiseKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_CompromiseKeyVersionResponse, _lastmile_v1_CompromiseKeyVersionResponse__Output>
       ConfigurationChange: MessageTypeDefinition<_lastmile_v1_ConfigurationChange, _lastmile_v1_ConfigurationChange__Output>
@@ -381,6 +392,9 @@ export interface ProtoGrpcType {
       ReloadConfigurationResponse: MessageTypeDefinition<_lastmile_v1_ReloadConfigurationResponse, _lastmile_v1_ReloadConfigurationResponse__Output>
       ReloadPolicyRequest: MessageTypeDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyRequest__Output>
       ReloadPolicyResponse: MessageTypeDefinition<_lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyResponse__Output>
+      RemoveClusterMemberRequest: MessageTypeDefinition<_lastmile_v1_RemoveClusterMemberRequest, _lastmile_v1_RemoveClusterMemberRequest__Output>
+      RemoveClusterMemberResponse: MessageTypeDefinition<_lastmile_v1_RemoveClusterMemberResponse, _lastmile_v1_RemoveClusterMemberResponse__Output>
+      RemovedClusterMember: MessageTypeDefinition<_lastmile_v1_RemovedClusterMember, _lastmile_v1_RemovedClusterMember__Output>
       ReplenishKeyRequest: MessageTypeDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyRequest__Output>
       ReplenishKeyResponse: MessageTypeDefinition<_lastmile_v1_ReplenishKeyResponse, _lastmile_v1_ReplenishKeyResponse__Output>
       Replica: MessageTypeDefinition<_lastmile_v1_Replica, _lastmile_v1_Replica__Output>
@@ -421,6 +435,8 @@ export interface ProtoGrpcType {
       SuspendKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionResponse__Output>
       SwapModuleRequest: MessageTypeDefinition<_lastmile_v1_SwapModuleRequest, _lastmile_v1_SwapModuleRequest__Output>
       SwapModuleResponse: MessageTypeDefinition<_lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleResponse__Output>
+      SwitchOverClusterRequest: MessageTypeDefinition<_lastmile_v1_SwitchOverClusterRequest, _lastmile_v1_SwitchOverClusterRequest__Output>
+      SwitchOverClusterResponse: MessageTypeDefinition<_lastmile_v1_SwitchOverClusterResponse, _lastmile_v1_SwitchOverClusterResponse__Output>
       TakeOffReplicasRequest: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasRequest__Output>
       TakeOffReplicasResponse: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasResponse__Output>
       TenantRecord: MessageTypeDefinition<_lastmile_v1_TenantRecord, _lastmile_v1_TenantRecord__Output>

@@ -4,17 +4,24 @@ import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Repairs } from '../../api/control/repair-service.ts';
+import type { Approvals } from '../../approvals/request/approval-requirement.ts';
 import { lastmile } from '../../common/command-hint.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Arrival } from '../../state/cluster/cluster.ts';
 import { Member } from '../../state/cluster/member/member.ts';
 import { publicKeyOf } from '../../state/cluster/member/roster.ts';
 import { PostgresJournal } from '../../state/cluster/postgres/postgres-journal.ts';
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { MemberRows } from '../../state/tables/member-rows.ts';
 import type { ClusterConfig } from '../config/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
 import { publicKeyText, readMemberKey } from './member-key.ts';
+import { reviewMembershipChange } from './membership-approval.ts';
+import { announceMemberList, MembershipChanges } from './membership-changes.ts';
 import { repairsOf } from './repairs.ts';
 
 interface MembershipOptions {
@@ -29,6 +36,7 @@ interface MembershipOptions {
 
 export interface Membership extends ReloadableComponent {
   readonly member: Member;
+  readonly changes: (approvals: Pick<Approvals, 'take'>) => MembershipChanges;
   readonly repairs: (policyText: () => Promise<Uint8Array | undefined>) => Repairs;
 }
 
@@ -49,13 +57,20 @@ export async function requireOwnKey(cluster: Keys, origin: string): Promise<KeyO
   return privateKey;
 }
 
+/** A restart cannot help a removed broker, so its own exit code tells the service manager to give up. */
+function withRemovalStatus(error: unknown, store: StateStore, origin: string): unknown {
+  if (!(error instanceof StateError)) return error;
+  const own = new MemberRows(store).all().find((row) => row.origin === origin);
+  return own?.removal === undefined ? error : new CliError(EXIT.removed, error.message, { cause: error });
+}
+
 export async function openMembership(options: MembershipOptions): Promise<Membership> {
   const { config, cluster, store, seenVersion, log } = options;
   const { origin } = config.audit;
   const privateKey = await requireOwnKey(cluster, origin);
   const keysOf = ({ members }: ClusterConfig) =>
     new Map(members.map((one) => [one.origin, publicKeyOf(one.publicKey)]));
-  let { database, acceptsLoss } = cluster;
+  let { database, acceptsLoss, members: list } = cluster;
   let members = keysOf(cluster);
   const member = await Member.open({
     store,
@@ -64,22 +79,28 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     origin,
     privateKey,
     members: () => members,
-    reviewMembershipChange: async () => 'this broker cannot verify it',
+    addedAt: cluster.addedAt,
+    reviewMembershipChange: (change, id) => reviewMembershipChange(store, change, id),
     acceptsLoss: () => acceptsLoss,
     scratchFile: join(config.state, 'cluster-snapshot.db'),
     seenVersion,
     onArrival: options.onArrival,
     log,
+  }).catch((error: unknown) => {
+    throw withRemovalStatus(error, store, origin);
   });
+  const listed = () => list;
+  announceMemberList(member, listed);
   return {
     member,
+    changes: (approvals) =>
+      new MembershipChanges({ member, store, listed, approvals, votes: portOf(ApprovalRows, store) }),
     repairs: (policyText) => repairsOf({ cluster: member, store, policyText }),
     // Adding or removing `cluster` requires a restart.
     objections: async ({ cluster: next = cluster }) => [
       ...keyMismatchErrors(next, origin, privateKey),
       // Removing an awaited broker would end the wait as if it had confirmed that no records are lost.
-      ...member
-        .awaited()
+      ...(member.hasRecordedMembers ? [] : member.awaited())
         .filter((awaited) => !next.members.some((one) => one.origin === awaited))
         .map(
           (awaited) =>
@@ -96,6 +117,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
       return {
         commit: () => {
           members = keys;
+          list = next.members;
           acceptsLoss = next.acceptsLoss;
           // Assign only on a change, because a new object causes a reconnect.
           if (isChanged) database = next.database;

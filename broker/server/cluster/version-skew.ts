@@ -26,11 +26,11 @@ export function peersWithoutKeyFreezes(cluster: Pick<Cluster, 'peers'> | undefin
 }
 
 export class VersionSkewMonitor implements Disposable {
-  readonly #cluster: Pick<Cluster, 'report' | 'peers'>;
+  readonly #cluster: Pick<Cluster, 'report' | 'peers' | 'hasRecordedMembers'>;
   readonly #sources: SoftwareSources;
   readonly #reporting: Disposable;
 
-  constructor(cluster: Pick<Cluster, 'report' | 'peers'>, sources: SoftwareSources) {
+  constructor(cluster: Pick<Cluster, 'report' | 'peers' | 'hasRecordedMembers'>, sources: SoftwareSources) {
     this.#cluster = cluster;
     this.#sources = sources;
     this.#reporting = cluster.report(REPORT, () => this.#digests());
@@ -81,7 +81,7 @@ export class VersionSkewMonitor implements Disposable {
         },
       ],
       ['`limits`', limits],
-      ['`cluster.members`', cluster?.members],
+      ...(this.#cluster.hasRecordedMembers ? [] : [['`cluster.members`', cluster?.members] as const]),
       ['`cluster.grace`', cluster?.graceMs],
       ...tokens.all.flatMap(({ info }) =>
         info === undefined ? [] : [[`the module of token ${info.serial}`, info.moduleSha256] as const],

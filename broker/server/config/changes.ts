@@ -249,6 +249,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'cluster.members[]': LIVE,
   'cluster.members[].origin': LIVE,
   'cluster.members[].public_key': LIVE,
+  'cluster.added_at': LIVE,
   'cluster.database.hosts': LIVE,
   'cluster.database.name': LIVE,
   'cluster.database.user': LIVE,

@@ -4,20 +4,14 @@ import { isIP } from 'node:net';
 import { z } from 'zod';
 import type { Findings } from '../../common/config/file-checks.ts';
 import { credential, credentialFile, path } from '../../common/config/paths.ts';
-import { duration, isLoopback, logOrigin } from '../../common/config/values.ts';
+import { duration, isLoopback, logOrigin, memberKey } from '../../common/config/values.ts';
 
 const HOST = /^(?:([A-Za-z0-9._-]{1,253})|\[([0-9A-Fa-f:.]{2,45})\])(?::([1-9]\d{0,4}))?$/;
 const POSTGRES_PORT = 5432;
 
 const member = z.strictObject({
   origin: logOrigin().describe('The member’s `audit.origin`.'),
-  public_key: z
-    .string()
-    .regex(
-      /^[A-Za-z0-9+/]{42}[AEIMQUYcgkosw048]=$/,
-      'must be the 32 bytes of an Ed25519 public key in base64',
-    )
-    .describe('The public key of the member’s `cluster.key`: 32 bytes in base64.'),
+  public_key: memberKey().describe('The public key of the member’s `cluster.key`: 32 bytes in base64.'),
 });
 
 const database = z.strictObject({
@@ -105,8 +99,13 @@ export const clusterSchema = z
       .min(1)
       .max(32)
       .describe(
-        'All brokers, including this one, in the same order on every broker. The first member initialises the cluster from its state.',
+        'All brokers, including this one, in the same order on every broker. The first member initialises the cluster from its state. After the first `cluster add` or `cluster remove`, a broker uses the list only to verify its first snapshot.',
       ),
+    added_at: z
+      .int()
+      .min(1)
+      .optional()
+      .describe('The journal version that `cluster add` prints. A joining broker refuses an older snapshot.'),
     database: database.describe(
       'PostgreSQL 14 or later. The database is untrusted: it only orders the records that brokers sign.',
     ),
@@ -133,6 +132,7 @@ export interface ClusterConfig {
   readonly key: string;
   /** Public keys in base64. */
   readonly members: readonly { readonly origin: string; readonly publicKey: string }[];
+  readonly addedAt?: number | undefined;
   readonly database: {
     readonly hosts: readonly { readonly host: string; readonly port: number }[];
     readonly name: string;
@@ -209,6 +209,7 @@ export function toCluster(
     name: cluster.name,
     key: at(cluster.key),
     members: cluster.members.map(({ origin, public_key: publicKey }) => ({ origin, publicKey })),
+    addedAt: cluster.added_at,
     database: {
       hosts: hosts.map(hostOf),
       name,

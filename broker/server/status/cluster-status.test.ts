@@ -4,6 +4,7 @@ import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memo
 import { ANNA, file, person } from '../../../test/fakes/quorum-policy.ts';
 import { ruleOf } from '../../../test/fakes/tenant-policy.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
+import { announceFeatures } from '../../state/cluster/features.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { ClusterStatus } from './cluster-status.ts';
 
@@ -40,6 +41,7 @@ function warnings(
   const live = { silentMs: 0, hasStopped: false, isLive: true, version: 0, skewMs: 0, reports: {} };
   const cluster = {
     unsentCount: 0,
+    removedWriters: new Map(),
     peers: () => peers.map((peer, i) => ({ ...live, origin: 'bcd'[i]!, ...peer })),
     report: a.cluster.report.bind(a.cluster),
     announce: () => undefined,
@@ -104,4 +106,40 @@ test('warns in advance which policy rules would stop working during a database o
   expect(statusOf(a.cluster, 0, [], new Map(allowRules)).warnings()).toContainEqual(
     expect.stringMatching(/need the database.*: limited.signs, guarded.signs, approved.signs, fresh.signs$/),
   );
+});
+
+test("reports a removed broker's write and a rejected change of membership for an hour", () => {
+  const seen = (ageMs: number) => {
+    const at = Date.now() - ageMs;
+    return {
+      removedWriters: new Map([['c', at]]),
+      rejectedChange: { broker: 'b', why: 'has no approval', at },
+    };
+  };
+  expect(warnings(seen(0))).toEqual([
+    expect.stringMatching(/removed broker c wrote .* change the database password/),
+    expect.stringMatching(/membership from b was rejected, because it has no approval/),
+  ]);
+  expect(warnings(seen(3_600_000))).toEqual([]);
+  const count = (ageMs: number) => {
+    Object.defineProperty(a.cluster, 'removedWriters', {
+      value: seen(ageMs).removedWriters,
+      configurable: true,
+    });
+    return statusOf(a.cluster).metrics().removedWriters;
+  };
+  expect([count(0), count(3_600_000)]).toEqual([1, 0]);
+});
+
+test('offers the switch-over only while it is possible, and not as a warning', async () => {
+  await using old = new MemoryCluster(['a', 'b']);
+  const [first, second] = (await old.startAll({ foundsSwitchedOver: false })) as [MemoryMember, MemoryMember];
+  const status = statusOf(first.cluster);
+  expect(status.status().canSwitchOver).toBe(false);
+  announceFeatures(second.cluster);
+  second.cluster.announce();
+  await once(first, () => status.status().canSwitchOver);
+  expect(status.warnings()).toEqual([]);
+  first.store.switchOver();
+  expect(status.status().canSwitchOver).toBe(false);
 });

@@ -3,11 +3,12 @@
 import { z } from 'zod';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
 import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
 import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer } from '../../state/cluster/cluster.ts';
+import { howToRemove, membersWithout } from '../../state/cluster/features.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
 
 const REPORT = 'status';
@@ -15,6 +16,8 @@ const STALE_REPLICA_MS = 2000;
 const SHOWN_RULES = 50;
 /** The clock skew that triggers a warning. It is well above a heartbeat's latency on a busy machine. */
 const CLOCK_SKEW_WARNING_MS = 10_000;
+/** How long a removed broker's write or a rejected change of membership is reported. */
+const INCIDENT_MS = 3_600_000;
 
 const count = z.int().nonnegative();
 const REPORTED = z.object({
@@ -72,7 +75,11 @@ export class ClusterStatus implements Disposable {
     const { cluster } = this.#options;
     const own = this.#own();
     const self = { ...own, origin: cluster.origin, state: servingState(own), viewVersion: cluster.version };
-    return { brokers: [self, ...cluster.peers().map(peerStatus)], durability: cluster.durability ?? '' };
+    return {
+      brokers: [self, ...cluster.peers().map(peerStatus)],
+      durability: cluster.durability ?? '',
+      canSwitchOver: !cluster.isSwitchedOver && membersWithout(cluster, 'switch-over').length === 0,
+    };
   }
 
   warnings(): readonly string[] {
@@ -96,7 +103,10 @@ export class ClusterStatus implements Disposable {
     if (durability === 'asynchronous' && writeBlockedReason === undefined) found.push(ASYNCHRONOUS_STANDBY);
     found.push(...databaseRuleWarnings(this.#options.policy().allowRules, graceMs));
     // Heartbeats travel through the database, so a broker with a stale replica cannot tell whether its peers are down.
-    if (ageMs < STALE_REPLICA_MS) found.push(...cluster.peers().flatMap(peerWarnings));
+    if (ageMs < STALE_REPLICA_MS) {
+      found.push(...cluster.peers().flatMap((peer) => peerWarnings(peer, cluster)));
+    }
+    found.push(...membershipWarnings(cluster));
     return [...found, ...clockWarnings(cluster.peers())].map((warning) => `cluster: ${warning}`);
   }
 
@@ -109,6 +119,7 @@ export class ClusterStatus implements Disposable {
       isInTouch: cluster.writeBlockedReason === undefined,
       mayLoseSpends: cluster.durability === 'asynchronous',
       unsent: cluster.unsentCount,
+      removedWriters: recentRemovedWriters(cluster).length,
       peers: cluster
         .peers()
         .map(({ origin, isLive, skewMs }) => ({ origin, isLive, aheadSeconds: skewMs / 1000 })),
@@ -157,14 +168,32 @@ function peerStatus(peer: Peer) {
   };
 }
 
-function peerWarnings(peer: Peer): readonly string[] {
+function recentRemovedWriters({ removedWriters }: Cluster): readonly (readonly [string, number])[] {
+  return [...removedWriters].filter(([, at]) => Date.now() - at < INCIDENT_MS);
+}
+
+function membershipWarnings(cluster: Cluster): readonly string[] {
+  const found = recentRemovedWriters(cluster).map(
+    ([origin, at]) =>
+      `the removed broker ${origin} wrote to the database at ${new Date(at).toISOString()}, without effect: stop it and change the database password; this warning ends an hour after its last write`,
+  );
+  const rejected = cluster.rejectedChange;
+  if (rejected === undefined || Date.now() - rejected.at >= INCIDENT_MS) return found;
+  return [
+    ...found,
+    `a change of membership from ${rejected.broker} was rejected, because it ${rejected.why}: unless an administrator requested it, treat that broker as compromised and use ${commandName('cluster remove')}`,
+  ];
+}
+
+function peerWarnings(peer: Peer, cluster: Cluster): readonly string[] {
   const { origin, silentMs, isLive, hasStopped } = peer;
   if (!Number.isFinite(silentMs)) return [`${origin} is listed, but has never sent a heartbeat`];
   if (hasStopped) return [`${origin} stopped ${roughly(silentMs)} ago`];
-  if (!isLive)
+  if (!isLive) {
     return [
-      `${origin} has been silent for ${roughly(silentMs)}: if it is running, it serves from a stale replica; ${lastmile`status --all`}`,
+      `${origin} has been silent for ${roughly(silentMs)}: if it is running, it serves from a stale replica; ${lastmile`status --all`}; if it is lost, remove it ${howToRemove(cluster)}`,
     ];
+  }
   const obstacle = reportOf(peer)?.obstacle ?? '';
   return obstacle === '' ? [] : [`${origin} says: ${obstacle}`];
 }

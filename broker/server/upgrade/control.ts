@@ -28,6 +28,7 @@ interface ControlOptions {
 export class UpgradeControl implements BrokerControl {
   hasBoundOrManifest = (): boolean => false;
   hasSeats = (): boolean => false;
+  isSwitchedOver = (): boolean => false;
   readonly #options: ControlOptions;
   #requested = Promise.withResolvers<Upgrade>();
   #last:
@@ -38,6 +39,7 @@ export class UpgradeControl implements BrokerControl {
   /** Set if the replaced build reads only plain entry bundles. Such a build also predates `bind` and checksum lists. */
   #plainLogDirectory: string | undefined;
   #previousReadsSeats = true;
+  #previousReadsSwitchedOver = true;
   #isDraining = false;
 
   constructor(options: ControlOptions) {
@@ -82,13 +84,14 @@ export class UpgradeControl implements BrokerControl {
 
   /** `noWayBack` is the reason why a rollback is impossible, or empty. */
   markAsNewBroker(
-    upgrade: Upgrade & Pick<Offer, 'logDirectory' | 'readsCompressed' | 'readsSeats'>,
+    upgrade: Upgrade & Pick<Offer, 'logDirectory' | 'readsCompressed' | 'readsSeats' | 'readsSwitchedOver'>,
     noWayBack: string,
   ): void {
     this.#last = { upgrade, state: 'running', problem: '' };
     this.#previous = noWayBack === '' ? upgrade.previous : '';
     this.#noWayBack = noWayBack;
     this.#previousReadsSeats = upgrade.readsSeats === true;
+    this.#previousReadsSwitchedOver = upgrade.readsSwitchedOver === true;
     this.#plainLogDirectory = upgrade.readsCompressed ? undefined : upgrade.logDirectory;
   }
 
@@ -126,13 +129,14 @@ export class UpgradeControl implements BrokerControl {
   describe() {
     const { upgrade, state, problem } = this.#last ?? {};
     const { program, installed } = this.#options;
+    const noWayBack = this.#rollbackBlocker();
     return exactly<ResponseOf<'Admin', 'GetUpgrade'>>()({
       version: VERSION,
       program,
       installed,
       pid: process.pid,
-      previous: this.#previous,
-      noWayBack: this.#noWayBack,
+      previous: noWayBack === '' ? this.#previous : '',
+      noWayBack,
       id: upgrade?.id,
       state,
       problem,
@@ -148,8 +152,15 @@ export class UpgradeControl implements BrokerControl {
     ];
   }
 
+  /** Returns why a rollback is permanently impossible, or an empty string. */
+  #rollbackBlocker(): string {
+    if (this.#previousReadsSwitchedOver || !this.isSwitchedOver()) return this.#noWayBack;
+    return 'the previous build cannot read the state, because the cluster has switched over: stay on this build or a later one';
+  }
+
   async #requireWayBack(): Promise<void> {
-    if (this.#noWayBack !== '') throw this.#conflict(this.#noWayBack);
+    const blocker = this.#rollbackBlocker();
+    if (blocker !== '') throw this.#conflict(blocker);
     if (this.#previous === '') {
       throw this.#conflict(
         `it has not replaced another build: install the one you want as ${this.#options.installed}, then ${lastmile`upgrade --reason '…'`}`,

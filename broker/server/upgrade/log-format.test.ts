@@ -88,3 +88,25 @@ it('closing the audit log deletes its completed write-ahead file, so the next br
   expect(await fixture.storage.list('segments')).toEqual([expect.not.stringContaining(first!)]);
   await fixture.close();
 });
+
+it.each([
+  [{}, true, 'because the cluster has switched over'],
+  [{}, false, 'the previous build cannot be run'],
+  [{ readsSwitchedOver: true } as const, true, 'the previous build cannot be run'],
+])(
+  'a switch-over ends rollback only to a build that cannot read it: %j, %s',
+  async (offered, isSwitchedOver, why) => {
+    const control = new UpgradeControl({
+      installed: 'new',
+      program: 'new',
+      isProduction: false,
+      stop: () => undefined,
+      log: () => undefined,
+    });
+    const upgrade = { id: '1', program: 'new', previous: join(directory, 'absent'), logDirectory: directory };
+    control.markAsNewBroker({ ...upgrade, readsCompressed: true, ...offered }, '');
+    control.isSwitchedOver = () => isSwitchedOver;
+    await expect(control.replace('previous')).rejects.toThrow(why);
+    expect(control.describe().noWayBack !== '').toBe(why.includes('switched over'));
+  },
+);

@@ -52,6 +52,8 @@ export interface Offer extends Upgrade {
   readonly readsCompressed?: true;
   /** Not sent by versions that cannot read the approval requests of a quorum with `all`. */
   readonly readsSeats?: true;
+  /** Not sent by versions that cannot read the state of a cluster that has switched over. */
+  readonly readsSwitchedOver?: true;
 }
 
 export interface TokenReport {

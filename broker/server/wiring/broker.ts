@@ -220,6 +220,7 @@ async function openStorage(startup: Startup) {
   if (cluster !== undefined) clusterCode?.reportLog(cluster, audit.reader);
   catalog.retryWith(writes);
   await catalog.share(cluster);
+  if (startup.control) startup.control.isSwitchedOver = () => store.isSwitchedOver;
   const base = { store, cluster, catalog, audit, log };
   return { ...startup, ...base, base, clusterCode, dataId, verifier, signedLog, writes, state };
 }

@@ -120,6 +120,7 @@ export function createRouter(
         administrators: () => parts.configuration.current.administrators,
         clock: enforcement.clock,
         control: parts.control,
+        membership: parts.state.membership?.changes(approvals),
         snapshots: parts.state.snapshots,
         repairs: parts.state.repairs?.(() => policy.read(policy.current.hash)),
       }),

@@ -11,6 +11,7 @@ import { describeOverrides } from '../../../hsm-adapters/profiles/token-profile.
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { ConfigReloader } from '../reload/config-reloader.ts';
 import type { IssuerReloader } from '../reload/issuer-reloader.ts';
@@ -36,6 +37,7 @@ interface RuntimeManifestOptions {
 export function openRuntimeManifest(
   sources: Pick<RuntimeManifestOptions, 'audit' | 'log'> & {
     readonly config: LastmileConfig;
+    readonly cluster: Pick<Cluster, 'peers' | 'watch'> | undefined;
     readonly policy: { readonly current: { readonly hash: string } };
     readonly tls: TlsReloader;
     readonly issuers: IssuerReloader;
@@ -44,7 +46,7 @@ export function openRuntimeManifest(
     readonly tokens: { readonly all: readonly TokenAdapter[] };
   },
 ): { readonly configuration: ConfigReloader; readonly manifest: RuntimeManifest } {
-  const { config, audit, policy, tls, issuers, tokens, opened, log } = sources;
+  const { config, cluster, audit, policy, tls, issuers, tokens, opened, log } = sources;
   const configuration = new ConfigReloader({ config, audit, announce: () => manifest.announce(), log });
   const holders = { configuration, tls, issuers };
   const manifest: RuntimeManifest = new RuntimeManifest({
@@ -53,10 +55,7 @@ export function openRuntimeManifest(
     policyHash: () => policy.current.hash,
     trustBundle: () => tls.bundleSha256,
     trustFiles: () => trustFileDigests(holders),
-    peers: () =>
-      configuration.current.cluster?.members
-        .map(({ origin }) => origin)
-        .filter((origin) => origin !== config.audit.origin),
+    peers: () => cluster?.peers().map(({ origin }) => origin),
     tokens: tokens.all,
     log,
   });
@@ -64,12 +63,14 @@ export function openRuntimeManifest(
     if (isBundleNew) manifest.trustBundleChanged();
   });
   opened.use(watchTrustFiles(holders, () => manifest.checkTrustFiles(), log));
+  opened.use(cluster?.watch(() => manifest.checkPeers()));
   return { configuration, manifest };
 }
 
 /**
  * Records the digests of the software, configuration, policy and trust bundle, and each token's reported identity.
- * Written at every start and when a token, the bundle, a trust file or lastmile.yaml changes. All other entries refer to it.
+ * Written at every start and when a token, the bundle, a trust file, the cluster's members or lastmile.yaml change.
+ * All other entries refer to it.
  */
 export class RuntimeManifest {
   readonly #options: RuntimeManifestOptions;
@@ -77,6 +78,8 @@ export class RuntimeManifest {
   #current = 0;
   /** As of the latest manifest. */
   #trustFiles: Record<string, string> | undefined;
+  /** As of the latest manifest. */
+  #peers: readonly string[] | undefined;
   /**
    * Cached, because the running code does not change with its files. Caching also lets a later manifest be appended
    * synchronously, before any key is created on the token it describes. `FirmwareHistory` relies on that order.
@@ -98,13 +101,14 @@ export class RuntimeManifest {
     for (const token of tokens) this.#announced.set(token, tokenFingerprint(token));
     this.#program ??= await describeProgram();
     this.#trustFiles = this.#options.trustFiles();
+    this.#peers = this.#options.peers?.();
     const draft = softwareGeneration({
       program: this.#program,
       configSha256: configSha256(),
       policyHash: policyHash(),
       trustBundle: trustBundle(),
       trustFiles: this.#trustFiles,
-      peers: this.#options.peers?.(),
+      peers: this.#peers,
       tokens,
     });
     // Concurrent calls may finish out of order.
@@ -128,6 +132,12 @@ export class RuntimeManifest {
   checkTrustFiles(): void {
     if (this.#trustFiles === undefined) return;
     if (!isDeepStrictEqual(this.#trustFiles, this.#options.trustFiles())) this.#announceAgain();
+  }
+
+  /** Appends a new manifest in the background if the cluster's members differ from the last manifest. */
+  checkPeers(): void {
+    if (this.#peers === undefined) return;
+    if (!isDeepStrictEqual(this.#peers, this.#options.peers?.())) this.#announceAgain();
   }
 
   #announceAgain(): void {

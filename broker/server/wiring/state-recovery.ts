@@ -102,6 +102,10 @@ export class StateRecovery {
     return this.#membership?.member;
   }
 
+  get membership(): Membership | undefined {
+    return this.#membership;
+  }
+
   get repairs(): Membership['repairs'] | undefined {
     return this.#membership?.repairs;
   }

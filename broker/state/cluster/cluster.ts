@@ -33,6 +33,16 @@ export interface FormerMember {
   readonly lastHeartbeat: LastHeartbeat | undefined;
 }
 
+/** A change of membership that this broker did not apply, because it was malformed or not authorised. */
+export interface RejectedChange {
+  /** The origin of the broker that signed it. */
+  readonly broker: string;
+  /** Phrased to follow "the change". */
+  readonly why: string;
+  /** When this broker rejected it, in Unix milliseconds. */
+  readonly at: number;
+}
+
 /** Why a broker must stop. With `rejoins`, it returns to the cluster at its next start. */
 export interface Exclusion {
   readonly message: string;
@@ -57,6 +67,10 @@ export interface Cluster {
   readonly isLeader: boolean;
   /** True once the cluster may write what releases before 0.5.0 cannot read. */
   readonly isSwitchedOver: boolean;
+  /** True once the journal has the members, after which `cluster.members` is ignored. */
+  readonly hasRecordedMembers: boolean;
+  /** The latest since this broker started, unless its author has been removed. */
+  readonly rejectedChange: RejectedChange | undefined;
   /** Returns the other members. */
   peers(): readonly Peer[];
   formerMembers(): readonly FormerMember[];

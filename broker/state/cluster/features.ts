@@ -1,5 +1,6 @@
 /** Announces the features that every member of a cluster must have before any member uses them. */
 
+import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster, Peer } from './cluster.ts';
 
@@ -11,6 +12,7 @@ const FEATURES = [
   'limits.zone',
   'named limits',
   'Admin.ListBudgets',
+  'switch-over',
 ] as const;
 type Feature = (typeof FEATURES)[number];
 
@@ -33,15 +35,30 @@ export function requireFeature(cluster: Pick<Cluster, 'peers'>, feature: Feature
   }
 }
 
+/** Returns the origins of the peers, also stopped ones, whose last heartbeat did not announce the feature. */
+export function membersWithout(cluster: Pick<Cluster, 'peers'>, feature: Feature): readonly string[] {
+  return cluster
+    .peers()
+    .filter(({ reports }) => !announces(reports, feature))
+    .map(({ origin }) => origin);
+}
+
 /** @throws Failure CONFLICT unless the last heartbeat of every peer, also a stopped one, announced the feature */
-export function requireOfEveryMember(cluster: Pick<Cluster, 'peers'>, feature: Feature): void {
-  const lacking = cluster.peers().filter(({ reports }) => !announces(reports, feature));
+export function requireOfEveryMember(
+  cluster: Pick<Cluster, 'peers' | 'isSwitchedOver'>,
+  feature: Feature,
+): void {
+  const lacking = membersWithout(cluster, feature);
   if (lacking.length === 0) return;
-  const origins = lacking.map(({ origin }) => origin).join(', ');
   throw new Failure(
     'CONFLICT',
-    `not every member has announced support for \`${feature}\`: upgrade and start ${origins}, or remove a lost member from cluster.members`,
+    `not every member has announced support for \`${feature}\`: upgrade and start ${lacking.join(', ')}, or remove a lost member ${howToRemove(cluster)}`,
   );
+}
+
+/** Completes the advice "remove the member …". */
+export function howToRemove({ isSwitchedOver }: Pick<Cluster, 'isSwitchedOver'>): string {
+  return isSwitchedOver ? `with ${commandName('cluster remove')}` : 'from cluster.members';
 }
 
 function announces(reports: Peer['reports'], feature: Feature): boolean {

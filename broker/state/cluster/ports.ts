@@ -166,7 +166,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     putSettings: 'change',
   }),
   keySetAges: port(KeySetAgeRows, { handOut: 'spend' }),
-  members: port(MemberRows, { all: 'local', change: 'change' }),
+  members: port(MemberRows, { all: 'local', changedAt: 'local', change: 'change' }),
   minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: 'change' }),
   pins: port(PinRows, { all: 'local', put: 'local' }),
   plans: port(PlanRows, { all: 'local', add: 'change', pause: 'change', cancel: 'change' }),

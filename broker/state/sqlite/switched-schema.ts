@@ -10,7 +10,7 @@ export const SWITCHED_SCHEMA: number = MIGRATIONS.length + 1;
 const MEMBERS = `
   CREATE TABLE cluster_member (
     place INTEGER PRIMARY KEY, origin TEXT NOT NULL UNIQUE, public_key TEXT NOT NULL, added_by TEXT NOT NULL,
-    removal TEXT
+    removal TEXT, version INTEGER NOT NULL
   ) STRICT;`;
 
 const ABSENCES = `

@@ -33,8 +33,15 @@ export interface MemberRow extends ListedMember {
   readonly removal: Removal | undefined;
 }
 
+interface RemovedMember {
+  readonly origin: string;
+  readonly lastHeartbeat?: LastHeartbeat | undefined;
+}
+
 export interface MembershipChange extends ListedMember, Removal {
   readonly action: 'add' | 'remove';
+  /** The member that an addition removes. */
+  readonly replaces?: RemovedMember | undefined;
   /** The list in lastmile.yaml if none is recorded yet, and otherwise empty. */
   readonly firstList: readonly ListedMember[];
   /** The origin of the broker that signs the record. */
@@ -66,57 +73,81 @@ export class MemberRows {
       }));
   }
 
+  /** Returns the journal version of the latest change, or 0. The leader publishes a snapshot after each change. */
+  changedAt(): number {
+    if (!this.#store.isSwitchedOver) return 0;
+    return Number(this.#store.sql('SELECT max(version) AS last FROM cluster_member').get()?.['last'] ?? 0);
+  }
+
   /** Every broker reviews the change before it applies this call. @throws Failure CONFLICT */
   change(change: MembershipChange): void {
     if (!this.#store.isSwitchedOver) throw conflict('the cluster has not switched over');
     this.#store.transaction(() => {
-      const isRecorded = this.all().length > 0;
-      if (isRecorded === change.firstList.length > 0) {
-        throw conflict("the cluster's members have changed in the meantime: repeat the command");
+      const before = this.all();
+      for (const row of rowsAfter(before, change)) {
+        if (!before.includes(row)) this.#put(row);
       }
-      for (const member of change.firstList) this.#insert(member, '');
-      if (change.action === 'add') this.#add(change);
-      else this.#remove(change);
     });
   }
 
-  #add(change: MembershipChange): void {
-    const { origin, publicKey } = change;
-    const rows = this.all();
-    const known = rows.find((row) => row.origin === origin);
-    if (known?.removal !== undefined) {
-      throw conflict(`${origin} was removed, which is final: give the broker a new origin, key and state`);
-    }
-    if (known?.publicKey === publicKey) return;
-    if (known !== undefined) throw conflict(`${origin} is already a member, with another key`);
-    const owner = rows.find((row) => row.publicKey === publicKey);
-    if (owner !== undefined) throw conflict(`that key belongs to ${owner.origin}: create a new one`);
-    if (current(rows).length >= MAX_MEMBERS) throw conflict(`a cluster has at most ${MAX_MEMBERS} brokers`);
-    this.#insert(change, change.broker);
-  }
-
-  #remove(change: MembershipChange): void {
-    const { origin, publicKey, at, lastHeartbeat } = change;
-    if (origin === change.broker) throw conflict('a broker cannot remove itself: call another member');
-    const known = this.all().find((row) => row.origin === origin);
-    if (known?.removal !== undefined) return;
-    if (known === undefined) this.#insert(change, '');
-    else if (known.publicKey !== publicKey) throw conflict(`${origin} has another key`);
-    const removal: Removal = { at, lastHeartbeat };
+  /** The replica's last record is the one that is being applied, so every broker stores the same version. */
+  #put({ origin, publicKey, addedBy, removal }: MemberRow): void {
     this.#store
-      .sql('UPDATE cluster_member SET removal = ? WHERE origin = ?')
-      .run(JSON.stringify(removal), origin);
-  }
-
-  #insert({ origin, publicKey }: ListedMember, addedBy: string): void {
-    this.#store
-      .sql('INSERT INTO cluster_member (origin, public_key, added_by) VALUES (?, ?, ?)')
-      .run(origin, publicKey, addedBy);
+      .sql(
+        `INSERT INTO cluster_member (origin, public_key, added_by, removal, version)
+         VALUES (?, ?, ?, ?, (SELECT coalesce(max(version), 0) FROM cluster_record))
+         ON CONFLICT (origin) DO UPDATE SET removal = excluded.removal, version = excluded.version`,
+      )
+      .run(origin, publicKey, addedBy, removal === undefined ? null : JSON.stringify(removal));
   }
 }
 
-function current(rows: readonly MemberRow[]): readonly MemberRow[] {
+/** Returns `rows` itself if the change has no effect, and keeps the objects of unchanged rows. @throws Failure CONFLICT */
+export function rowsAfter(rows: readonly MemberRow[], change: MembershipChange): readonly MemberRow[] {
+  const { firstList, replaces } = change;
+  if (rows.length > 0 === firstList.length > 0) {
+    throw conflict("the cluster's members have changed in the meantime: repeat the command");
+  }
+  const recorded = rows.length > 0 ? rows : firstList.map((member) => rowOf(member, ''));
+  if (change.action === 'remove') return withRemoved(recorded, change, change);
+  return withAdded(replaces === undefined ? recorded : withRemoved(recorded, replaces, change), change);
+}
+
+export function presentMembers(rows: readonly MemberRow[]): readonly MemberRow[] {
   return rows.filter(({ removal }) => removal === undefined);
+}
+
+function withAdded(rows: readonly MemberRow[], change: MembershipChange): readonly MemberRow[] {
+  const { origin, publicKey } = change;
+  const known = rows.find((row) => row.origin === origin);
+  if (known?.removal !== undefined) {
+    throw conflict(`the removal of ${origin} is final: give the broker a new origin, key and state`);
+  }
+  if (known?.publicKey === publicKey) return rows;
+  if (known !== undefined) throw conflict(`${origin} is already a member, with another key`);
+  const owner = rows.find((row) => row.publicKey === publicKey);
+  if (owner !== undefined) throw conflict(`that key belongs to ${owner.origin}: create a new one`);
+  if (presentMembers(rows).length >= MAX_MEMBERS) {
+    throw conflict(`a cluster has at most ${MAX_MEMBERS} brokers`);
+  }
+  return [...rows, rowOf(change, change.broker)];
+}
+
+function withRemoved(
+  rows: readonly MemberRow[],
+  { origin, lastHeartbeat }: RemovedMember,
+  { broker, at }: MembershipChange,
+): readonly MemberRow[] {
+  if (origin === broker) throw conflict('a broker cannot remove itself: call another member');
+  const known = rows.find((row) => row.origin === origin);
+  if (known?.removal !== undefined) return rows;
+  const removal: Removal = { at, lastHeartbeat };
+  if (known === undefined) return [...rows, { origin, publicKey: '', addedBy: '', removal }];
+  return rows.with(rows.indexOf(known), { ...known, removal });
+}
+
+function rowOf({ origin, publicKey }: ListedMember, addedBy: string): MemberRow {
+  return { origin, publicKey, addedBy, removal: undefined };
 }
 
 function conflict(message: string): Failure {

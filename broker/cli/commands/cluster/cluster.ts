@@ -1,4 +1,4 @@
-/** Defines `lastmile cluster`, which creates member keys and runs manual recovery steps. */
+/** Defines `lastmile cluster`, which creates member keys, changes the members and runs manual recovery steps. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -9,8 +9,10 @@ import { instanceOption, jsonOption } from '../../shared/common-options.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { tasks } from '../../shared/local-tasks.ts';
-import { fields, json, write } from '../../shared/output.ts';
+import { fields, json, printable, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
+import { addAddMember, addRemoveMember, memberEntry } from './members.ts';
+import { addSwitchOver } from './switch-over.ts';
 
 interface Decision {
   readonly reason: string;
@@ -23,6 +25,9 @@ export function addCluster(program: Command, context: CliContext): void {
     .command('cluster')
     .description('Manage a cluster of brokers that share a database. See docs/guides/cluster.md.');
   addKey(cluster, context);
+  addAddMember(cluster, context);
+  addRemoveMember(cluster, context);
+  addSwitchOver(cluster, context);
   addGoOn(cluster, context);
   addRewriteJournal(cluster, context);
   addLeave(cluster, context);
@@ -32,7 +37,7 @@ function addKey(cluster: Command, context: CliContext): void {
   cluster
     .command('key')
     .description(
-      "Create a broker's cluster signing key and print its entry for cluster.members. The broker signs its journal records with this key. An existing key file is reused. Run it on that broker's machine.",
+      "Create a broker's cluster signing key and print its entry for cluster.members. Standard error shows the command that adds the broker to a cluster. The broker signs its journal records with this key. An existing key file is reused. Run it on that broker's machine.",
     )
     .argument('<file>', 'key file, as set by cluster.key in lastmile.yaml')
     .requiredOption('--origin <origin>', "the broker's audit.origin")
@@ -44,8 +49,14 @@ function addKey(cluster: Command, context: CliContext): void {
     .action(async (file: string, flags: { readonly origin: string; readonly json?: boolean }) => {
       const { origin } = flags;
       const publicKey = await tasks.memberKey(resolve(context.cwd, file));
-      const line = `- { origin: ${JSON.stringify(origin)}, public_key: "${publicKey}" }\n`;
-      await write(context.stdout, flags.json === true ? json({ origin, publicKey }) : line);
+      if (flags.json === true) return await write(context.stdout, json({ origin, publicKey }));
+      await write(context.stdout, memberEntry({ origin, publicKey }));
+      // A YAML comment, so that a script which merges both streams can still parse them.
+      const add = lastmile`cluster add --origin ${origin} --public-key ${publicKey} --reason '…'`;
+      await write(
+        context.stderr,
+        `# To join a running cluster, have an administrator run ${printable(add)}\n`,
+      );
     });
 }
 

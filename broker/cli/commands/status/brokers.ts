@@ -1,12 +1,13 @@
 /** Formats the cluster section of `lastmile status`, and the table of brokers for `--all`. */
 
+import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { BrokerStatus__Output } from '../../../proto/gen/lastmile/v1/BrokerStatus.ts';
 import type { GetStatusResponse__Output } from '../../../proto/gen/lastmile/v1/GetStatusResponse.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 
-type Status = Pick<GetStatusResponse__Output, 'brokers' | 'durability' | 'warnings'>;
+type Status = Pick<GetStatusResponse__Output, 'brokers' | 'durability' | 'warnings' | 'canSwitchOver'>;
 
 const DURABILITY: Readonly<Record<string, string>> = {
   '': 'unreachable',
@@ -16,6 +17,8 @@ const DURABILITY: Readonly<Record<string, string>> = {
   'standby-away': 'waiting for its standby',
 };
 
+const SWITCH_OVER_HINT = `every member is upgraded: once you need no rollback, run ${lastmile`cluster switch-over --reason '…'`}`;
+
 const seconds = (milliseconds: number): string => `${(milliseconds / 1000).toFixed(1)} s`;
 const isServing = ({ state }: BrokerStatus__Output): boolean => state === 'serving';
 
@@ -23,21 +26,25 @@ function viewAge(broker: BrokerStatus__Output): string {
   return Object.hasOwn(broker, 'viewAgeMs') ? seconds(Number(broker.viewAgeMs)) : 'unknown';
 }
 
-export function clusterText({ brokers, durability }: Status): readonly string[] {
+export function clusterText({ brokers, durability, canSwitchOver }: Status): readonly string[] {
   const [own] = brokers;
   if (own === undefined) return [];
   return [
     `${brokers.filter(isServing).length} of ${brokers.length} brokers are known to be serving`,
     `local replica: version ${own.viewVersion}, age ${viewAge(own)}`,
     `database: ${DURABILITY[durability] ?? durability}${own.obstacle === '' ? '' : ', as last seen'}`,
+    ...(canSwitchOver ? [SWITCH_OVER_HINT] : []),
   ];
 }
 
 /** @throws CliError unless every broker is known to be serving */
 export async function showAllBrokers({ stdout }: CliContext, status: Status, isJson: boolean): Promise<void> {
-  const { brokers, durability } = status;
+  const { brokers, durability, canSwitchOver } = status;
   const warnings = status.warnings.filter((warning) => warning.startsWith('cluster: '));
-  await write(stdout, isJson ? json({ warnings, durability, brokers }) : allText({ ...status, warnings }));
+  await write(
+    stdout,
+    isJson ? json({ warnings, durability, brokers, canSwitchOver }) : allText({ ...status, warnings }),
+  );
   const others = brokers.filter((broker) => !isServing(broker));
   if (others.length > 0)
     throw new CliError(EXIT.failed, others.map(({ origin, state }) => `${origin} is ${state}`).join(', '));

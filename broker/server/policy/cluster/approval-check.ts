@@ -1,5 +1,5 @@
 /**
- * Verifies the approvers' signatures on a policy change instead of trusting the broker that counted them. Only that
+ * Verifies the approvers' signatures on a governed change instead of trusting the broker that counted them. Only that
  * broker knows the freezes and the time of approval, so they are not rechecked.
  */
 
@@ -28,9 +28,24 @@ import type { Activation, ActivationApproval } from '../../../state/tables/activ
 import { documentedRollout } from '../proposal.ts';
 
 /** Returns the problem, phrased to follow "the activation", or undefined if there is none. */
-export async function checkActivationApproval(
+export function checkActivationApproval(
   active: ApprovalPolicy,
   { hash, by, agreement }: Pick<Activation, 'hash' | 'by' | 'agreement'>,
+): Promise<string | undefined> {
+  const attachment = Buffer.from(agreement?.attached ?? '', 'base64');
+  const change = { by, before: active.hash, after: hash };
+  return checkGovernanceApproval(
+    active,
+    agreement,
+    (act) => documentedRollout({ ...act, attachment }, change) !== undefined,
+  );
+}
+
+/** Returns the problem, phrased to follow the name of the change, or undefined if there is none. */
+export async function checkGovernanceApproval(
+  active: ApprovalPolicy,
+  agreement: ActivationApproval | undefined,
+  isForChange: (act: ApprovalRequest) => boolean,
 ): Promise<string | undefined> {
   if (active.governance === undefined) return undefined;
   const quorum = governanceQuorum(active.governance);
@@ -42,11 +57,8 @@ export async function checkActivationApproval(
     if (error instanceof ActError) return `has an approval whose request ${error.message}`;
     throw error;
   }
-  const attachment = Buffer.from(agreement.attached ?? '', 'base64');
   const isOfThis =
-    approvalId(agreement.act) === agreement.id &&
-    act.rule === GOVERNANCE_RULE &&
-    documentedRollout({ ...act, attachment }, { by, before: active.hash, after: hash }) !== undefined;
+    approvalId(agreement.act) === agreement.id && act.rule === GOVERNANCE_RULE && isForChange(act);
   if (!isOfThis) return 'has an approval for a different change';
   const verified = await verifiedVotes(agreement);
   const context = { policy: active, isFrozen: () => false, isBrokerHeldKey: () => false };

@@ -16,14 +16,16 @@ export interface VerifiedActivations {
   readonly rejectionReason: string | undefined;
 }
 
+type Cursor = Pick<PolicyCursorRows, 'number' | 'put'>;
+
 export class ActivationChain {
   readonly #store: ActivationStore;
-  readonly #followed: PolicyCursorRows;
+  readonly #followed: Cursor;
   #number: number;
   /** Returns this broker's active policy, to avoid compiling it again. */
   activePolicy: () => ApprovalPolicy | undefined = () => undefined;
 
-  private constructor(store: ActivationStore, followed: PolicyCursorRows, number: number) {
+  private constructor(store: ActivationStore, followed: Cursor, number: number) {
     this.#store = store;
     this.#followed = followed;
     this.#number = number;
@@ -35,7 +37,7 @@ export class ActivationChain {
    */
   static async open(
     store: ActivationStore,
-    followed: PolicyCursorRows,
+    followed: Cursor,
     own: KnownPolicy | undefined,
   ): Promise<ActivationChain> {
     const last = await store.number();

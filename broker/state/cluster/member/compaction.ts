@@ -65,7 +65,7 @@ export class JournalCompactor {
     const secret = Buffer.from(new RequestRows(replica.store).secret() ?? []);
     const absences = new AbsenceRows(replica.store).all().length;
     const members = [...statements.members().keys()];
-    const former = this.#options.roster.former().length;
+    const former = [this.#options.roster.former().length, this.#options.roster.isRecorded];
     return JSON.stringify([members, former, absences, replica.store.isSwitchedOver, secret.toString('hex')]);
   }
 

@@ -1,6 +1,6 @@
 /** Decides whether this broker must stop, because it is not a member or the majority has gone on without its records. */
 
-import { lastmile } from '../../../common/command-hint.ts';
+import { commandName } from '../../../common/command-hint.ts';
 import type { Exclusion } from '../cluster.ts';
 import type { Page, Position } from '../journal.ts';
 import type { Replica } from '../replica.ts';
@@ -15,12 +15,12 @@ interface ExclusionParts {
   readonly replica: Replica;
   readonly roster: Roster;
   readonly peers: Peers;
-  readonly statements: Pick<Statements, 'origin'>;
+  readonly statements: Pick<Statements, 'origin' | 'publicKey'>;
 }
 
 /** @param fault the reason why this broker cannot follow the journal, if any */
 export function exclusionOf(
-  { replica, roster, peers, statements: { origin } }: ExclusionParts,
+  { replica, roster, peers, statements: { origin, publicKey } }: ExclusionParts,
   page: Page,
   fault: string | undefined,
 ): Exclusion | undefined {
@@ -28,6 +28,13 @@ export function exclusionOf(
   const message =
     recordedExclusion(roster, origin) ?? (knowsMembers ? undefined : exclusionByPeers(peers, origin));
   if (message !== undefined) return { message, rejoins: false };
+  // Its records would not verify, which stops every member.
+  if (roster.members().get(origin)?.equals(publicKey) === false) {
+    return {
+      message: `the cluster has another key for ${origin} than cluster.key: restore that key, or see ${RUNBOOK}`,
+      rejoins: false,
+    };
+  }
   if (fault === undefined || !hasForked(replica, page)) return undefined;
   if (forkPoint(peers, replica, origin) === undefined) return undefined;
   return {
@@ -43,7 +50,7 @@ export function recordedExclusion(roster: Roster, origin: string): string | unde
     return `${origin} was removed from the cluster on ${new Date(removal.at).toISOString()}, which is final: keep its audit log, and see ${RUNBOOK}`;
   }
   if (roster.members().has(origin)) return undefined;
-  return `${origin} is not a member of the cluster, which no longer reads cluster.members: run ${lastmile`cluster add`} at a member`;
+  return `${origin} is not a member of the cluster, which no longer reads cluster.members: run ${commandName('cluster add')} at a member`;
 }
 
 /** Returns a reason if every running peer has dropped `origin`. Its records would stop them all. */

@@ -5,8 +5,9 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { type ReplicatedCalls, type RowsClass, StateError, type StateStore } from '../../sqlite/database.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
+import type { LastHeartbeat } from '../../tables/member-rows.ts';
 import { type Call, type CallOf, callOf, decodeCall, encodeCall } from '../call.ts';
-import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer } from '../cluster.ts';
+import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer, RejectedChange } from '../cluster.ts';
 import { heldCallFailure } from '../holds.ts';
 import { type Durability, type Journal, JournalError } from '../journal.ts';
 import { nameOfPort, stepOf } from '../ports.ts';
@@ -155,6 +156,26 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
 
   formerMembers(): readonly FormerMember[] {
     return this.#roster.former();
+  }
+
+  /** The cluster's name and a random id. Every signed message has it. */
+  get id(): string {
+    return this.#syncLoop.replicator.cluster;
+  }
+
+  get hasRecordedMembers(): boolean {
+    return this.#roster.isRecorded;
+  }
+
+  get rejectedChange(): RejectedChange | undefined {
+    return this.#roster.rejectedChange;
+  }
+
+  lastHeartbeatOf(origin: string): LastHeartbeat | undefined {
+    const heartbeat = this.#syncLoop.peers.heartbeatOf(origin);
+    return (
+      heartbeat && { time: heartbeat.time, hasStopped: heartbeat.hasStopped, log: heartbeat.reports['log'] }
+    );
   }
 
   get removedWriters(): ReadonlyMap<string, number> {

@@ -131,6 +131,7 @@ export class RecordApplier {
         formProblem(change, origin) ?? (await this.#options.reviewMembershipChange(change, this.#cluster));
       if (why === undefined) continue;
       this.#options.log('error', 'a change of membership was rejected', { broker: origin, why });
+      this.#options.roster.rejectedChange = { broker: origin, why, at: Date.now() };
       refusals.set(call, new Failure('CONFLICT', `the change of membership ${why}`));
     }
     return refusals;
@@ -160,6 +161,9 @@ export class RecordApplier {
 function formProblem(change: MembershipChange, author: string): string | undefined {
   try {
     if (change.broker !== author) return `names ${change.broker} as its author, but ${author} signed it`;
+    if (!['add', 'remove'].includes(change.action) || Number.isNaN(new Date(change.at).getTime())) {
+      return 'is malformed';
+    }
     for (const { publicKey } of change.firstList) publicKeyOf(publicKey);
     if (change.action === 'add' || change.publicKey !== '') publicKeyOf(change.publicKey);
     return undefined;

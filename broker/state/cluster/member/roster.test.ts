@@ -71,6 +71,15 @@ describe('a cluster that has switched over', () => {
     await expect(joining).rejects.toThrow('needs at least');
   });
 
+  test('a broker with another key than the recorded one does not start, and writes nothing', async () => {
+    newHost('d');
+    await change(b, 'add', 'd');
+    const list = newHost('d', 'a', 'b', 'c');
+    const joining = all.start('d', { members: () => list, addedAt: b.cluster.version });
+    await expect(joining).rejects.toThrow('has another key for d');
+    expect(all.database.content.heartbeats.has('d')).toBe(false);
+  });
+
   test('a broker that only its own list names does not start, and writes nothing', async () => {
     await change(a, 'add', 'c');
     const list = newHost('d', 'a', 'b', 'c');
@@ -132,6 +141,8 @@ describe('a cluster that has switched over', () => {
   test.each([
     ['another author', { broker: 'b' }, 'a signed it'],
     ['an invalid key', { publicKey: 'AAAA' }, 'malformed'],
+    ['an invalid time', { at: Number.NaN }, 'malformed'],
+    ['an unknown action', { action: 'promote' }, 'malformed'],
     ["a member's key", { origin: 'e', publicKey: undefined }, 'belongs to c'],
   ])('an addition with %s has no effect', async (_, more, why) => {
     newHost('d');

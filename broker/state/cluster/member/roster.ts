@@ -1,8 +1,8 @@
 /** Knows the cluster's members: those recorded in the journal, or the list in lastmile.yaml until there are any. */
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import { type MemberRow, MemberRows } from '../../tables/member-rows.ts';
-import type { FormerMember } from '../cluster.ts';
+import { type MemberRow, MemberRows, presentMembers } from '../../tables/member-rows.ts';
+import type { FormerMember, RejectedChange } from '../cluster.ts';
 import type { Replica } from '../replica.ts';
 import type { Members } from './statements.ts';
 
@@ -17,6 +17,7 @@ export class Roster {
   readonly #listed: () => Members;
   #rows: readonly MemberRow[] = [];
   #recorded: Members | undefined;
+  rejectedChange: RejectedChange | undefined;
 
   constructor(replica: Replica, listed: () => Members) {
     this.#replica = replica;
@@ -27,9 +28,11 @@ export class Roster {
   /** Call it whenever the table may have changed. */
   reload(): void {
     this.#rows = new MemberRows(this.#replica.store).all();
-    const current = this.#rows.filter(({ removal }) => removal === undefined);
-    const keys = current.map(({ origin, publicKey }) => [origin, publicKeyOf(publicKey)] as const);
+    const keys = presentMembers(this.#rows).map(
+      ({ origin, publicKey }) => [origin, publicKeyOf(publicKey)] as const,
+    );
     this.#recorded = this.#rows.length === 0 ? undefined : new Map(keys);
+    if (this.rejectedChange && this.removed(this.rejectedChange.broker)) this.rejectedChange = undefined;
   }
 
   get isRecorded(): boolean {

@@ -1,6 +1,6 @@
 /** Signs and verifies records, heartbeats and snapshot descriptors. Each broker has its own Ed25519 key. */
 
-import { type KeyObject, sign, verify } from 'node:crypto';
+import { createPublicKey, type KeyObject, sign, verify } from 'node:crypto';
 import { z } from 'zod';
 import type { Signed } from '../journal.ts';
 
@@ -67,11 +67,13 @@ export type Members = ReadonlyMap<string, KeyObject>;
 
 export class Statements {
   readonly origin: string;
+  readonly publicKey: KeyObject;
   readonly members: () => Members;
   readonly #privateKey: KeyObject;
 
   constructor(origin: string, privateKey: KeyObject, members: () => Members) {
     this.origin = origin;
+    this.publicKey = createPublicKey(privateKey);
     this.members = members;
     this.#privateKey = privateKey;
   }

@@ -16,6 +16,8 @@ import type { ActivateKeyVersionRequest as _lastmile_v1_ActivateKeyVersionReques
 import type { ActivateKeyVersionResponse as _lastmile_v1_ActivateKeyVersionResponse, ActivateKeyVersionResponse__Output as _lastmile_v1_ActivateKeyVersionResponse__Output } from '../../lastmile/v1/ActivateKeyVersionResponse.ts';
 import type { ActivatePolicyRequest as _lastmile_v1_ActivatePolicyRequest, ActivatePolicyRequest__Output as _lastmile_v1_ActivatePolicyRequest__Output } from '../../lastmile/v1/ActivatePolicyRequest.ts';
 import type { ActivatePolicyResponse as _lastmile_v1_ActivatePolicyResponse, ActivatePolicyResponse__Output as _lastmile_v1_ActivatePolicyResponse__Output } from '../../lastmile/v1/ActivatePolicyResponse.ts';
+import type { AddClusterMemberRequest as _lastmile_v1_AddClusterMemberRequest, AddClusterMemberRequest__Output as _lastmile_v1_AddClusterMemberRequest__Output } from '../../lastmile/v1/AddClusterMemberRequest.ts';
+import type { AddClusterMemberResponse as _lastmile_v1_AddClusterMemberResponse, AddClusterMemberResponse__Output as _lastmile_v1_AddClusterMemberResponse__Output } from '../../lastmile/v1/AddClusterMemberResponse.ts';
 import type { AdoptUnknownVersionsRequest as _lastmile_v1_AdoptUnknownVersionsRequest, AdoptUnknownVersionsRequest__Output as _lastmile_v1_AdoptUnknownVersionsRequest__Output } from '../../lastmile/v1/AdoptUnknownVersionsRequest.ts';
 import type { AdoptUnknownVersionsResponse as _lastmile_v1_AdoptUnknownVersionsResponse, AdoptUnknownVersionsResponse__Output as _lastmile_v1_AdoptUnknownVersionsResponse__Output } from '../../lastmile/v1/AdoptUnknownVersionsResponse.ts';
 import type { BindKeyVersionRequest as _lastmile_v1_BindKeyVersionRequest, BindKeyVersionRequest__Output as _lastmile_v1_BindKeyVersionRequest__Output } from '../../lastmile/v1/BindKeyVersionRequest.ts';
@@ -124,6 +126,8 @@ import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequ
 import type { ReloadConfigurationResponse as _lastmile_v1_ReloadConfigurationResponse, ReloadConfigurationResponse__Output as _lastmile_v1_ReloadConfigurationResponse__Output } from '../../lastmile/v1/ReloadConfigurationResponse.ts';
 import type { ReloadPolicyRequest as _lastmile_v1_ReloadPolicyRequest, ReloadPolicyRequest__Output as _lastmile_v1_ReloadPolicyRequest__Output } from '../../lastmile/v1/ReloadPolicyRequest.ts';
 import type { ReloadPolicyResponse as _lastmile_v1_ReloadPolicyResponse, ReloadPolicyResponse__Output as _lastmile_v1_ReloadPolicyResponse__Output } from '../../lastmile/v1/ReloadPolicyResponse.ts';
+import type { RemoveClusterMemberRequest as _lastmile_v1_RemoveClusterMemberRequest, RemoveClusterMemberRequest__Output as _lastmile_v1_RemoveClusterMemberRequest__Output } from '../../lastmile/v1/RemoveClusterMemberRequest.ts';
+import type { RemoveClusterMemberResponse as _lastmile_v1_RemoveClusterMemberResponse, RemoveClusterMemberResponse__Output as _lastmile_v1_RemoveClusterMemberResponse__Output } from '../../lastmile/v1/RemoveClusterMemberResponse.ts';
 import type { ReplenishKeyRequest as _lastmile_v1_ReplenishKeyRequest, ReplenishKeyRequest__Output as _lastmile_v1_ReplenishKeyRequest__Output } from '../../lastmile/v1/ReplenishKeyRequest.ts';
 import type { ReplenishKeyResponse as _lastmile_v1_ReplenishKeyResponse, ReplenishKeyResponse__Output as _lastmile_v1_ReplenishKeyResponse__Output } from '../../lastmile/v1/ReplenishKeyResponse.ts';
 import type { ResumeKeyVersionRequest as _lastmile_v1_ResumeKeyVersionRequest, ResumeKeyVersionRequest__Output as _lastmile_v1_ResumeKeyVersionRequest__Output } from '../../lastmile/v1/ResumeKeyVersionRequest.ts';
@@ -156,6 +160,8 @@ import type { SuspendKeyVersionRequest as _lastmile_v1_SuspendKeyVersionRequest,
 import type { SuspendKeyVersionResponse as _lastmile_v1_SuspendKeyVersionResponse, SuspendKeyVersionResponse__Output as _lastmile_v1_SuspendKeyVersionResponse__Output } from '../../lastmile/v1/SuspendKeyVersionResponse.ts';
 import type { SwapModuleRequest as _lastmile_v1_SwapModuleRequest, SwapModuleRequest__Output as _lastmile_v1_SwapModuleRequest__Output } from '../../lastmile/v1/SwapModuleRequest.ts';
 import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleResponse__Output as _lastmile_v1_SwapModuleResponse__Output } from '../../lastmile/v1/SwapModuleResponse.ts';
+import type { SwitchOverClusterRequest as _lastmile_v1_SwitchOverClusterRequest, SwitchOverClusterRequest__Output as _lastmile_v1_SwitchOverClusterRequest__Output } from '../../lastmile/v1/SwitchOverClusterRequest.ts';
+import type { SwitchOverClusterResponse as _lastmile_v1_SwitchOverClusterResponse, SwitchOverClusterResponse__Output as _lastmile_v1_SwitchOverClusterResponse__Output } from '../../lastmile/v1/SwitchOverClusterResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from '../../lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from '../../lastmile/v1/TakeOffReplicasResponse.ts';
 import type { UnblockTokenRequest as _lastmile_v1_UnblockTokenRequest, UnblockTokenRequest__Output as _lastmile_v1_UnblockTokenRequest__Output } from '../../lastmile/v1/UnblockTokenRequest.ts';
@@ -230,6 +236,15 @@ export interface AdminClient extends grpc.Client {
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
   activatePolicy(argument: _lastmile_v1_ActivatePolicyRequest, callback: grpc.requestCallback<_lastmile_v1_ActivatePolicyResponse__Output>): grpc.ClientUnaryCall;
+  
+  AddClusterMember(argument: _lastmile_v1_AddClusterMemberRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AddClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  AddClusterMember(argument: _lastmile_v1_AddClusterMemberRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AddClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  AddClusterMember(argument: _lastmile_v1_AddClusterMemberRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AddClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  AddClusterMember(argument: _lastmile_v1_AddClusterMemberRequest, callback: grpc.requestCallback<_lastmile_v1_AddClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  addClusterMember(argument: _lastmile_v1_AddClusterMemberRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AddClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  addClusterMember(argument: _lastmile_v1_AddClusterMemberRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AddClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  addClusterMember(argument: _lastmile_v1_AddClusterMemberRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AddClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  addClusterMember(argument: _lastmile_v1_AddClusterMemberRequest, callback: grpc.requestCallback<_lastmile_v1_AddClusterMemberResponse__Output>): grpc.ClientUnaryCall;
   
   AdoptUnknownVersions(argument: _lastmile_v1_AdoptUnknownVersionsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AdoptUnknownVersionsResponse__Output>): grpc.ClientUnaryCall;
   AdoptUnknownVersions(argument: _lastmile_v1_AdoptUnknownVersionsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AdoptUnknownVersionsResponse__Output>): grpc.ClientUnaryCall;
@@ -717,6 +732,15 @@ export interface AdminClient extends grpc.Client {
   reloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   reloadPolicy(argument: _lastmile_v1_ReloadPolicyRequest, callback: grpc.requestCallback<_lastmile_v1_ReloadPolicyResponse__Output>): grpc.ClientUnaryCall;
   
+  RemoveClusterMember(argument: _lastmile_v1_RemoveClusterMemberRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RemoveClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  RemoveClusterMember(argument: _lastmile_v1_RemoveClusterMemberRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RemoveClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  RemoveClusterMember(argument: _lastmile_v1_RemoveClusterMemberRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RemoveClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  RemoveClusterMember(argument: _lastmile_v1_RemoveClusterMemberRequest, callback: grpc.requestCallback<_lastmile_v1_RemoveClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  removeClusterMember(argument: _lastmile_v1_RemoveClusterMemberRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RemoveClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  removeClusterMember(argument: _lastmile_v1_RemoveClusterMemberRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RemoveClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  removeClusterMember(argument: _lastmile_v1_RemoveClusterMemberRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RemoveClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  removeClusterMember(argument: _lastmile_v1_RemoveClusterMemberRequest, callback: grpc.requestCallback<_lastmile_v1_RemoveClusterMemberResponse__Output>): grpc.ClientUnaryCall;
+  
   ReplenishKey(argument: _lastmile_v1_ReplenishKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
   ReplenishKey(argument: _lastmile_v1_ReplenishKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
   ReplenishKey(argument: _lastmile_v1_ReplenishKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReplenishKeyResponse__Output>): grpc.ClientUnaryCall;
@@ -861,6 +885,15 @@ export interface AdminClient extends grpc.Client {
   swapModule(argument: _lastmile_v1_SwapModuleRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
   swapModule(argument: _lastmile_v1_SwapModuleRequest, callback: grpc.requestCallback<_lastmile_v1_SwapModuleResponse__Output>): grpc.ClientUnaryCall;
   
+  SwitchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
+  SwitchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
+  SwitchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
+  SwitchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
+  switchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
+  switchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
+  switchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
+  switchOverCluster(argument: _lastmile_v1_SwitchOverClusterRequest, callback: grpc.requestCallback<_lastmile_v1_SwitchOverClusterResponse__Output>): grpc.ClientUnaryCall;
+  
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
   TakeOffReplicas(argument: _lastmile_v1_TakeOffReplicasRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_TakeOffReplicasResponse__Output>): grpc.ClientUnaryCall;
@@ -922,6 +955,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   ActivateKeyVersion: grpc.handleUnaryCall<_lastmile_v1_ActivateKeyVersionRequest__Output, _lastmile_v1_ActivateKeyVersionResponse>;
   
   ActivatePolicy: grpc.handleUnaryCall<_lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse>;
+  
+  AddClusterMember: grpc.handleUnaryCall<_lastmile_v1_AddClusterMemberRequest__Output, _lastmile_v1_AddClusterMemberResponse>;
   
   AdoptUnknownVersions: grpc.handleUnaryCall<_lastmile_v1_AdoptUnknownVersionsRequest__Output, _lastmile_v1_AdoptUnknownVersionsResponse>;
   
@@ -1031,6 +1066,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ReloadPolicy: grpc.handleUnaryCall<_lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse>;
   
+  RemoveClusterMember: grpc.handleUnaryCall<_lastmile_v1_RemoveClusterMemberRequest__Output, _lastmile_v1_RemoveClusterMemberResponse>;
+  
   ReplenishKey: grpc.handleUnaryCall<_lastmile_v1_ReplenishKeyRequest__Output, _lastmile_v1_ReplenishKeyResponse>;
   
   ResumeKeyVersion: grpc.handleUnaryCall<_lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse>;
@@ -1063,6 +1100,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   SwapModule: grpc.handleUnaryCall<_lastmile_v1_SwapModuleRequest__Output, _lastmile_v1_SwapModuleResponse>;
   
+  SwitchOverCluster: grpc.handleUnaryCall<_lastmile_v1_SwitchOverClusterRequest__Output, _lastmile_v1_SwitchOverClusterResponse>;
+  
   TakeOffReplicas: grpc.handleUnaryCall<_lastmile_v1_TakeOffReplicasRequest__Output, _lastmile_v1_TakeOffReplicasResponse>;
   
   UnblockToken: grpc.handleUnaryCall<_lastmile_v1_UnblockTokenRequest__Output, _lastmile_v1_UnblockTokenResponse>;
@@ -1083,6 +1122,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   AcknowledgeFindings: MethodDefinition<_lastmile_v1_AcknowledgeFindingsRequest, _lastmile_v1_AcknowledgeFindingsResponse, _lastmile_v1_AcknowledgeFindingsRequest__Output, _lastmile_v1_AcknowledgeFindingsResponse__Output>
   ActivateKeyVersion: MethodDefinition<_lastmile_v1_ActivateKeyVersionRequest, _lastmile_v1_ActivateKeyVersionResponse, _lastmile_v1_ActivateKeyVersionRequest__Output, _lastmile_v1_ActivateKeyVersionResponse__Output>
   ActivatePolicy: MethodDefinition<_lastmile_v1_ActivatePolicyRequest, _lastmile_v1_ActivatePolicyResponse, _lastmile_v1_ActivatePolicyRequest__Output, _lastmile_v1_ActivatePolicyResponse__Output>
+  AddClusterMember: MethodDefinition<_lastmile_v1_AddClusterMemberRequest, _lastmile_v1_AddClusterMemberResponse, _lastmile_v1_AddClusterMemberRequest__Output, _lastmile_v1_AddClusterMemberResponse__Output>
   AdoptUnknownVersions: MethodDefinition<_lastmile_v1_AdoptUnknownVersionsRequest, _lastmile_v1_AdoptUnknownVersionsResponse, _lastmile_v1_AdoptUnknownVersionsRequest__Output, _lastmile_v1_AdoptUnknownVersionsResponse__Output>
   BindKeyVersion: MethodDefinition<_lastmile_v1_BindKeyVersionRequest, _lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionRequest__Output, _lastmile_v1_BindKeyVersionResponse__Output>
   CancelRotationPlan: MethodDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanResponse, _lastmile_v1_CancelRotationPlanRequest__Output, _lastmile_v1_CancelRotationPlanResponse__Output>
@@ -1137,6 +1177,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ReleaseLogins: MethodDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse__Output>
   ReloadConfiguration: MethodDefinition<_lastmile_v1_ReloadConfigurationRequest, _lastmile_v1_ReloadConfigurationResponse, _lastmile_v1_ReloadConfigurationRequest__Output, _lastmile_v1_ReloadConfigurationResponse__Output>
   ReloadPolicy: MethodDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse__Output>
+  RemoveClusterMember: MethodDefinition<_lastmile_v1_RemoveClusterMemberRequest, _lastmile_v1_RemoveClusterMemberResponse, _lastmile_v1_RemoveClusterMemberRequest__Output, _lastmile_v1_RemoveClusterMemberResponse__Output>
   ReplenishKey: MethodDefinition<_lastmile_v1_ReplenishKeyRequest, _lastmile_v1_ReplenishKeyResponse, _lastmile_v1_ReplenishKeyRequest__Output, _lastmile_v1_ReplenishKeyResponse__Output>
   ResumeKeyVersion: MethodDefinition<_lastmile_v1_ResumeKeyVersionRequest, _lastmile_v1_ResumeKeyVersionResponse, _lastmile_v1_ResumeKeyVersionRequest__Output, _lastmile_v1_ResumeKeyVersionResponse__Output>
   ResumeRotation: MethodDefinition<_lastmile_v1_ResumeRotationRequest, _lastmile_v1_ResumeRotationResponse, _lastmile_v1_ResumeRotationRequest__Output, _lastmile_v1_ResumeRotationResponse__Output>
@@ -1153,6 +1194,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   StartRotationPlan: MethodDefinition<_lastmile_v1_StartRotationPlanRequest, _lastmile_v1_StartRotationPlanResponse, _lastmile_v1_StartRotationPlanRequest__Output, _lastmile_v1_StartRotationPlanResponse__Output>
   SuspendKeyVersion: MethodDefinition<_lastmile_v1_SuspendKeyVersionRequest, _lastmile_v1_SuspendKeyVersionResponse, _lastmile_v1_SuspendKeyVersionRequest__Output, _lastmile_v1_SuspendKeyVersionResponse__Output>
   SwapModule: MethodDefinition<_lastmile_v1_SwapModuleRequest, _lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleRequest__Output, _lastmile_v1_SwapModuleResponse__Output>
+  SwitchOverCluster: MethodDefinition<_lastmile_v1_SwitchOverClusterRequest, _lastmile_v1_SwitchOverClusterResponse, _lastmile_v1_SwitchOverClusterRequest__Output, _lastmile_v1_SwitchOverClusterResponse__Output>
   TakeOffReplicas: MethodDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasRequest__Output, _lastmile_v1_TakeOffReplicasResponse__Output>
   UnblockToken: MethodDefinition<_lastmile_v1_UnblockTokenRequest, _lastmile_v1_UnblockTokenResponse, _lastmile_v1_UnblockTokenRequest__Output, _lastmile_v1_UnblockTokenResponse__Output>
   UndrainToken: MethodDefinition<_lastmile_v1_UndrainTokenRequest, _lastmile_v1_UndrainTokenResponse, _lastmile_v1_UndrainTokenRequest__Output, _lastmile_v1_UndrainTokenResponse__Output>

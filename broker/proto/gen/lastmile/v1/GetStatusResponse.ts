@@ -38,6 +38,7 @@ export interface GetStatusResponse {
   'sinks'?: (_lastmile_v1_SinkStatus)[];
   'brokers'?: (_lastmile_v1_BrokerStatus)[];
   'durability'?: (string);
+  'canSwitchOver'?: (boolean);
 }
 
 export interface GetStatusResponse__Output {
@@ -67,4 +68,5 @@ export interface GetStatusResponse__Output {
   'sinks': (_lastmile_v1_SinkStatus__Output)[];
   'brokers': (_lastmile_v1_BrokerStatus__Output)[];
   'durability': (string);
+  'canSwitchOver': (boolean);
 }

@@ -1,0 +1,142 @@
+/** Defines `lastmile cluster add` and `lastmile cluster remove`. */
+
+import type { Command } from 'commander';
+import { lastmile } from '../../../common/command-hint.ts';
+import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
+import type { ClusterMember__Output } from '../../../proto/gen/lastmile/v1/ClusterMember.ts';
+import type { RemovedClusterMember__Output } from '../../../proto/gen/lastmile/v1/RemovedClusterMember.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { fields, json, printable, write } from '../../shared/output.ts';
+
+interface RemoveFlags extends ConnectionFlags {
+  readonly reason: string;
+}
+
+interface AddFlags extends RemoveFlags {
+  readonly origin: string;
+  readonly publicKey: string;
+  readonly replaces?: string;
+}
+
+const SECRETS = [
+  "the database password, or the host's database certificate",
+  'the PIN of every token that the host could reach',
+  "the host's X.509-SVID",
+  'the credentials of sinks, webhooks and other egress destinations',
+];
+
+/** Formats an entry of `cluster.members`, with a line feed. */
+export function memberEntry({ origin, publicKey }: ClusterMember__Output): string {
+  return `${printable(`- { origin: ${JSON.stringify(origin)}, public_key: ${JSON.stringify(publicKey)} }`)}\n`;
+}
+
+export function addAddMember(cluster: Command, context: CliContext): void {
+  const command = cluster
+    .command('add')
+    .description(
+      "Add a broker to the cluster, and print the lines for its lastmile.yaml. They hold no secret, and no other broker's file changes. Under `governance`, repeat the command once it is approved. For administrators.",
+    )
+    .requiredOption('--origin <origin>', "the new broker's audit.origin")
+    .requiredOption('--public-key <key>', 'the public key that `cluster key` printed on its host')
+    .option('--replaces <origin>', 'also remove this member, as `cluster remove` does')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .addHelpText(
+      'after',
+      '\nExample:\n  lastmile cluster add --origin example.org/lastmile/4 --public-key KEY --replaces example.org/lastmile/3 --reason INC-81\n',
+    )
+    .action(async (flags: AddFlags) => {
+      const { origin, publicKey, replaces, reason } = flags;
+      const change = { added: origin, removes: replaces !== undefined };
+      const response = await withControlClient(confirming(context, change), flags, (client) =>
+        client.admin('AddClusterMember', { origin, publicKey, replaces: replaces ?? '', reason }),
+      );
+      const { members, addedAt, removed, log } = response;
+      const removal = removed ? { removed: removalJson(removed) } : {};
+      await write(
+        context.stdout,
+        flags.json === true ? json({ members, addedAt, ...removal, log }) : addedText(origin, response),
+      );
+    });
+  withConnection(command, context);
+}
+
+export function addRemoveMember(cluster: Command, context: CliContext): void {
+  const command = cluster
+    .command('remove')
+    .description(
+      'Remove a broker from the cluster permanently. It stops when it learns of this, and its origin and key cannot be added again. Lists the members that it added, and the secrets to change. Under `governance`, repeat the command once it is approved. For administrators.',
+    )
+    .argument('<origin>', "the broker's audit.origin")
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .addHelpText(
+      'after',
+      "\nExample:\n  lastmile cluster remove example.org/lastmile/3 --reason 'its zone is closed'\n",
+    )
+    .action(async (origin: string, flags: RemoveFlags) => {
+      const { removed, log } = await withControlClient(
+        confirming(context, { removes: true }),
+        flags,
+        (client) => client.admin('RemoveClusterMember', { origin, reason: flags.reason }),
+      );
+      if (!removed) throw new Error('the response to RemoveClusterMember has no member');
+      const text = fields([...removalFields(removed), ['log entry', log?.leafIndex]]);
+      await write(context.stdout, flags.json === true ? json({ ...removalJson(removed), log }) : text);
+    });
+  withConnection(command, context);
+}
+
+/**
+ * Only a running broker that lags makes a removal incomplete. Any other reads the removal before the removed member's
+ * later records. A new member cannot confirm anything yet.
+ */
+function confirming(
+  context: CliContext,
+  { added, removes }: { readonly added?: string; readonly removes: boolean },
+): CliContext {
+  return {
+    ...context,
+    onConfirmation: (confirmation) => {
+      const unconfirmed = confirmation.unconfirmed.filter(({ origin }) => origin !== added);
+      const takesAway = removes && unconfirmed.some(({ state }) => state === 'behind');
+      context.onConfirmation?.({ ...confirmation, unconfirmed, takesAway });
+    },
+  };
+}
+
+/** The text is YAML, with everything else as comments. */
+function addedText(
+  origin: string,
+  { members, addedAt, removed, log }: AddClusterMemberResponse__Output,
+): string {
+  const report = fields([
+    ['added', origin],
+    ...(removed ? removalFields(removed) : []),
+    ['log entry', log?.leafIndex],
+  ]);
+  return [
+    report.replace(/^(?=.)/gm, '# '),
+    '# Put these lines under `cluster` in the lastmile.yaml of the new broker, and start it with an empty state.\n',
+    'members:\n',
+    ...members.map((member) => `  ${memberEntry(member)}`),
+    `added_at: ${addedAt}\n`,
+  ].join('');
+}
+
+function removalJson({ origin, addedMembers, isAwaited }: RemovedClusterMember__Output): object {
+  return { origin, addedMembers, isAwaited, secrets: SECRETS };
+}
+
+function removalFields({
+  origin,
+  addedMembers,
+  isAwaited,
+}: RemovedClusterMember__Output): Parameters<typeof fields>[0] {
+  const goOn = `the cluster still waits for its records: run ${lastmile`cluster go-on --without ${origin} --reason '…'`}`;
+  return [
+    ['removed', origin],
+    ['members that it added', addedMembers.length === 0 ? 'none' : addedMembers],
+    ['secrets to change', SECRETS],
+    ['next', [...(isAwaited ? [goOn] : []), 'keep its audit log, and see docs/runbooks/broker-lost.md']],
+  ];
+}

@@ -1,0 +1,184 @@
+/** Carries out an administrator's switch-over, and additions and removals of members. */
+
+import { hash } from 'node:crypto';
+import type {
+  MembershipControl,
+  MembershipRequest,
+  RemovedMember,
+} from '../../api/control/cluster/membership-service.ts';
+import type { Approvals } from '../../approvals/request/approval-requirement.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { requireOfEveryMember } from '../../state/cluster/features.ts';
+import type { Member } from '../../state/cluster/member/member.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import type { ActivationApproval } from '../../state/tables/activation-rows.ts';
+import type { ApprovalStore } from '../../state/tables/approval-rows.ts';
+import { FormatRows } from '../../state/tables/format-rows.ts';
+import {
+  type ListedMember,
+  MemberRows,
+  type MembershipChange,
+  presentMembers,
+  rowsAfter,
+} from '../../state/tables/member-rows.ts';
+import { acceptedPolicy, checkMembershipApproval, membershipRequirement } from './membership-approval.ts';
+
+const REPORT = 'member list';
+
+interface MembershipChangesOptions {
+  readonly member: Member;
+  readonly store: StateStore;
+  /** Returns `cluster.members`. */
+  readonly listed: () => readonly ListedMember[];
+  readonly approvals: Pick<Approvals, 'take'>;
+  readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
+}
+
+type Subject = Pick<MembershipChange, 'action' | 'origin' | 'publicKey' | 'lastHeartbeat' | 'replaces'>;
+
+/** Reports a digest of `cluster.members` in every heartbeat, also the last one before a stop. */
+export function announceMemberList(member: Member, listed: MembershipChangesOptions['listed']): void {
+  member.report(REPORT, () => digestOf(listed()));
+  member.announce();
+}
+
+export class MembershipChanges implements MembershipControl {
+  readonly #options: MembershipChangesOptions;
+  readonly #rows: MemberRows;
+
+  constructor(options: MembershipChangesOptions) {
+    this.#options = options;
+    this.#rows = new MemberRows(options.store);
+  }
+
+  async switchOver(): Promise<boolean> {
+    const { member, store } = this.#options;
+    await member.catchUp();
+    if (member.isSwitchedOver) return false;
+    requireOfEveryMember(member, 'switch-over');
+    await portOf(FormatRows, store).switchOver();
+    return true;
+  }
+
+  async add(
+    { origin, publicKey }: ListedMember,
+    replaced: string | undefined,
+    request: MembershipRequest,
+  ): ReturnType<MembershipControl['add']> {
+    await this.#requireSwitchedOver();
+    const replaces = replaced === undefined ? undefined : this.#removalOf(replaced);
+    await this.#change({ action: 'add', origin, publicKey, replaces }, replaced, request);
+    return {
+      members: presentMembers(this.#rows.all()).map((row) => ({
+        origin: row.origin,
+        publicKey: row.publicKey,
+      })),
+      addedAt: this.#rows.changedAt(),
+      removed: replaced === undefined ? undefined : this.#describeRemoved(replaced),
+    };
+  }
+
+  async remove(origin: string, request: MembershipRequest): Promise<RemovedMember> {
+    await this.#requireSwitchedOver();
+    const known = this.#options.member.hasRecordedMembers ? this.#rows.all() : this.#options.listed();
+    const publicKey = known.find((one) => one.origin === origin)?.publicKey ?? '';
+    request.note({ publicKey });
+    await this.#change({ ...this.#removalOf(origin), action: 'remove', publicKey }, origin, request);
+    return this.#describeRemoved(origin);
+  }
+
+  async #requireSwitchedOver(): Promise<void> {
+    const { member } = this.#options;
+    await member.catchUp();
+    if (member.isSwitchedOver) return;
+    throw new Failure(
+      'CONFLICT',
+      `the cluster has not switched over: upgrade every member and run ${lastmile`cluster switch-over --reason '…'`}, or edit cluster.members on every broker`,
+    );
+  }
+
+  /** A removal is final, so a mistyped origin is refused. */
+  #removalOf(origin: string): NonNullable<MembershipChange['replaces']> {
+    const { member } = this.#options;
+    const known = [member, ...member.peers(), ...member.formerMembers()].map((one) => one.origin);
+    if (!known.includes(origin)) {
+      throw new Failure(
+        'REQUEST_INVALID',
+        `${origin} has never been a member: ${lastmile`status --all`} lists them`,
+      );
+    }
+    return { origin, lastHeartbeat: member.lastHeartbeatOf(origin) };
+  }
+
+  async #change(subject: Subject, removed: string | undefined, request: MembershipRequest): Promise<void> {
+    const { member, store, listed, approvals } = this.#options;
+    const { by, why, note } = request;
+    const firstList = member.hasRecordedMembers ? [] : listed();
+    const change = { ...subject, firstList, broker: member.origin, by, why, at: Date.now() };
+    const rows = this.#rows.all();
+    // Refuse an impossible change before anybody is asked to approve it.
+    if (rowsAfter(rows, change) === rows) return note({ isChanged: false });
+    if (firstList.length > 0) this.#requireIdenticalLists(removed);
+    const policy = await acceptedPolicy(store);
+    if (policy === undefined) throw new Failure('CONFLICT', 'the cluster has no policy yet');
+    const requirement = membershipRequirement(policy, change, member.id);
+    const use = requirement && (await approvals.take(requirement));
+    if (use !== undefined) note({ approval: use.record });
+    try {
+      const approved = { ...change, approval: use && (await this.#signedApproval(use.id)) };
+      const problem = await checkMembershipApproval(policy, approved, member.id);
+      if (problem !== undefined) throw new Failure('CONFLICT', `the change of membership ${problem}`);
+      const rejection = use?.rejectionReason();
+      if (rejection !== undefined) throw rejection;
+      await portOf(MemberRows, store).change(approved);
+    } catch (error) {
+      if (error instanceof Failure && error.performed === 'no') await use?.release();
+      else use?.keep();
+      throw error;
+    }
+    use?.keep();
+    note({ isChanged: true });
+  }
+
+  /** A member that has never run has no list to compare. */
+  #requireIdenticalLists(removed: string | undefined): void {
+    const { member, listed } = this.#options;
+    const own = digestOf(listed());
+    const differing = member
+      .peers()
+      .filter(({ origin, silentMs }) => origin !== removed && Number.isFinite(silentMs))
+      .filter(({ reports }) => reports[REPORT] !== own)
+      .map(({ origin }) => origin);
+    if (differing.length === 0) return;
+    throw new Failure(
+      'CONFLICT',
+      `the first change records cluster.members, but ${differing.join(', ')} has not reported the same list as this broker: make the lists identical, then reload or start each broker`,
+    );
+  }
+
+  async #signedApproval(id: string): Promise<ActivationApproval> {
+    const { votes: rows } = this.#options;
+    const act = (await rows.find(id))?.act ?? '';
+    const votes = await rows.votes([id]);
+    return { id, act, votes: votes.map(({ approver, key, signature }) => ({ approver, key, signature })) };
+  }
+
+  #describeRemoved(origin: string): RemovedMember {
+    const added = presentMembers(this.#rows.all()).filter(({ addedBy }) => addedBy === origin);
+    return {
+      origin,
+      addedMembers: added.map((row) => row.origin),
+      isAwaited: this.#options.member.awaited().includes(origin),
+    };
+  }
+}
+
+function digestOf(members: readonly ListedMember[]): string {
+  return hash(
+    'sha256',
+    JSON.stringify(members.map(({ origin, publicKey }) => [origin, publicKey])),
+    'base64url',
+  );
+}
