@@ -15,6 +15,7 @@ const SINGLE_FILES = [
   ...ROLES.map(({ program }) => program),
   'broker/server/policy/reader-thread',
   'broker/common/crypto/verifier-thread',
+  'broker/state/cluster/vacuum-thread',
   'broker/cli/commands/demo/demo-client',
   'broker/cli/commands/demo/tour/tour-client',
   'hsm-adapters/pkcs11/doctor/token-init',

@@ -10,7 +10,7 @@ import {
   type Position,
   recordId,
   type Signed,
-  type Snapshot,
+  type SnapshotDescriptor,
   type StoredRecord,
 } from '../../broker/state/cluster/journal.ts';
 
@@ -19,7 +19,7 @@ interface Content {
   base: Position;
   records: (StoredRecord & Position)[];
   heartbeats: Map<string, Signed & { readonly at: number }>;
-  snapshot: Snapshot | undefined;
+  snapshot: (SnapshotDescriptor & { readonly content: Uint8Array }) | undefined;
 }
 
 /** One broker's connection to the database. */
@@ -31,6 +31,7 @@ export interface Line extends Journal {
 }
 
 const PAGE = 100;
+const PIECE = 4096;
 
 export function emptyContent(): Content {
   return {
@@ -101,6 +102,17 @@ export class MemoryDatabase {
     };
   }
 
+  #descriptor(): SnapshotDescriptor | undefined {
+    const { snapshot } = this.content;
+    return snapshot && { version: snapshot.version, statement: snapshot.statement };
+  }
+
+  #storedAs(statement: Signed | undefined): Content['snapshot'] {
+    const { snapshot } = this.content;
+    if (snapshot === undefined || statement === undefined) return undefined;
+    return Buffer.compare(snapshot.statement.signature, statement.signature) === 0 ? snapshot : undefined;
+  }
+
   #notify(): void {
     for (const [line, notice] of this.#listeners) if (!line.isCut) notice();
   }
@@ -111,6 +123,7 @@ export class MemoryDatabase {
       if (line.isCut) throw new JournalError('away', 'the shared database cannot be reached');
       return step();
     };
+    const contentOf = (statement: Signed) => this.#storedAs(statement)?.content ?? new Uint8Array();
     const line: Line = {
       isCut: false,
       mishap: undefined,
@@ -123,7 +136,7 @@ export class MemoryDatabase {
             ...signed,
             ageMs: performance.now() - at,
           })),
-          snapshotVersion: this.content.snapshot?.version,
+          snapshot: this.#descriptor(),
         })),
       append: ({ epoch, from, records, isAtHead, isUrgent }) =>
         reach(() => {
@@ -156,11 +169,19 @@ export class MemoryDatabase {
           this.restore({ ...emptyContent(), cluster, base });
           this.#notify();
         }),
-      snapshot: () => reach(() => this.content.snapshot),
-      putSnapshot: (snapshot) =>
-        reach(() => {
-          if (snapshot.version >= (this.content.snapshot?.version ?? 0)) this.content.snapshot = snapshot;
-        }),
+      async *readSnapshot(statement) {
+        const content = await reach(() => contentOf(statement));
+        for (let at = 0; at < content.length; at += PIECE) {
+          yield await reach(() => content.subarray(at, at + PIECE));
+        }
+      },
+      putSnapshot: async ({ version, statement, content: pieces, replaces }) => {
+        const content = Buffer.concat(await Array.fromAsync(pieces));
+        await reach(() => {
+          const isNewer = version >= (this.content.snapshot?.version ?? 0);
+          if (isNewer || this.#storedAs(replaces)) this.content.snapshot = { version, statement, content };
+        });
+      },
       prune: (version) =>
         reach(() => {
           const { content } = this;

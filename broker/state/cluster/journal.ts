@@ -66,7 +66,7 @@ export interface JournalPoll extends Page {
   readonly durability: Durability;
   /** Each broker's latest heartbeat, with its age on the database's clock. */
   readonly heartbeats: readonly (Signed & { readonly ageMs: number })[];
-  readonly snapshotVersion: number | undefined;
+  readonly snapshot: SnapshotDescriptor | undefined;
 }
 
 interface AppendRequest {
@@ -91,12 +91,22 @@ interface RewriteRequest {
   readonly base: Position;
 }
 
-/** All shared tables at one version, for a broker that is new or has fallen behind `base`. */
-export interface Snapshot {
+/** Describes a snapshot: all shared tables at one version, for a broker that is new or has fallen behind `base`. */
+export interface SnapshotDescriptor {
   readonly version: number;
   readonly statement: Signed;
-  readonly content: Uint8Array;
 }
+
+export interface SnapshotUpload extends SnapshotDescriptor {
+  /** In pieces of at most `PIECE_BYTES`. */
+  readonly content: AsyncIterable<Uint8Array>;
+  /** If false, the database keeps the content as the one value that releases before 0.5.0 read. */
+  readonly isSwitchedOver: boolean;
+  /** An invalid snapshot, which is replaced whatever version it claims. */
+  readonly replaces?: Signed | undefined;
+}
+
+export const PIECE_BYTES: number = 2 ** 20;
 
 export class JournalError extends Error {
   override readonly name = 'JournalError';
@@ -115,8 +125,9 @@ export class JournalError extends Error {
 }
 
 /**
- * Each method is atomic, is durable when it resolves, and settles within a few seconds even if the network hangs. All
- * reject with `JournalError`. A broker makes one call at a time, plus at most one concurrent snapshot or prune call.
+ * Each method is atomic, is durable when it resolves, and settles within a few seconds, or that long for each piece of
+ * a snapshot, even if the network hangs. All reject with `JournalError`. A broker makes one call at a time, plus at most
+ * one concurrent snapshot or prune call.
  */
 export interface Journal {
   poll(fromVersion: number): Promise<JournalPoll>;
@@ -126,9 +137,10 @@ export interface Journal {
   beat(heartbeat: Signed, isUrgent: boolean): Promise<void>;
   /** Deletes all records, heartbeats and the snapshot, and starts an epoch at `base`. Waits for no standby. */
   rewrite(rewriting: RewriteRequest): Promise<void>;
-  snapshot(): Promise<Snapshot | undefined>;
+  /** Yields the content in pieces, even if it is replaced meanwhile. Yields nothing if it has been replaced already. */
+  readSnapshot(statement: Signed): AsyncIterable<Uint8Array>;
   /** Replaces the stored snapshot, unless that has a higher version. */
-  putSnapshot(snapshot: Snapshot): Promise<void>;
+  putSnapshot(upload: SnapshotUpload): Promise<void>;
   /** Advances the base to `version`, if that is above the base and not above the snapshot's version. */
   prune(version: number): Promise<void>;
   /** Calls `notice` after an urgent write. Delivery is best effort. */

@@ -1,31 +1,107 @@
 /** Creates and installs snapshots: the state's SQLite file without the broker's local rows, gzipped. */
 
-import { readFile, writeFile } from 'node:fs/promises';
-import { promisify } from 'node:util';
-import { gunzip, gzip } from 'node:zlib';
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import { createReadStream, createWriteStream } from 'node:fs';
+import { rename, rm, writeFile } from 'node:fs/promises';
+import { pipeline } from 'node:stream/promises';
+import { Worker } from 'node:worker_threads';
+import { createGunzip, createGzip } from 'node:zlib';
 import { removeStateCopy, StateError, StateStore } from '../sqlite/database.ts';
-import type { Position } from './journal.ts';
+import { PIECE_BYTES, type Position } from './journal.ts';
 import { Replica } from './replica.ts';
 
-/** @param file a temporary file, in a directory that other users cannot read */
+/** Uses this file's own extension, so that it works both from source and from a build. */
+const VACUUM_THREAD = new URL(
+  import.meta.url.endsWith('.ts') ? './vacuum-thread.ts' : './vacuum-thread.js',
+  import.meta.url,
+);
+const NEW_PRIVATE_FILE = { mode: 0o600, flags: 'wx' } as const;
+const ZLIB_OPTIONS = { chunkSize: 256 * 1024 } as const;
+
+interface Digest {
+  readonly sha256: string;
+  readonly bytes: number;
+}
+
+/** A snapshot's compressed content, in a temporary file. */
+export class SnapshotContent implements AsyncDisposable {
+  readonly #file: string;
+
+  /** @param scratchFile the temporary file of the uncompressed snapshot */
+  constructor(scratchFile: string) {
+    this.#file = `${scratchFile}.gz`;
+  }
+
+  /** Stops before the piece that exceeds `maxBytes`. The digest includes that piece, and so matches no shorter content. */
+  async write(pieces: AsyncIterable<Uint8Array>, maxBytes = Number.POSITIVE_INFINITY): Promise<Digest> {
+    const hash = createHash('sha256');
+    let bytes = 0;
+    async function* counted(): AsyncIterable<Uint8Array> {
+      for await (const piece of pieces) {
+        hash.update(piece);
+        bytes += piece.length;
+        if (bytes > maxBytes) return;
+        yield piece;
+      }
+    }
+    await rm(this.#file, { force: true });
+    await pipeline(counted, createWriteStream(this.#file, NEW_PRIVATE_FILE));
+    return { sha256: hash.digest('hex'), bytes };
+  }
+
+  /** Opens the file only when the first piece is requested. */
+  async *pieces(): AsyncIterable<Uint8Array> {
+    yield* createReadStream(this.#file, { highWaterMark: PIECE_BYTES });
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await rm(this.#file, { force: true });
+  }
+}
+
+interface TakenSnapshot extends Digest {
+  readonly position: Position;
+  readonly isSwitchedOver: boolean;
+}
+
+/** Writes a snapshot to `content`. @param file a temporary file, in a directory that other users cannot read */
 export async function takeSnapshot(
   { store }: Replica,
   file: string,
-): Promise<{ readonly position: Position; readonly content: Uint8Array }> {
+  content: SnapshotContent,
+): Promise<TakenSnapshot> {
   await using cleanup = new AsyncDisposableStack();
   cleanup.defer(() => removeStateCopy(file));
   await store.copyTo(file);
   const copy = cleanup.adopt(new StateStore(file), (open) => open.close());
   const replica = new Replica(copy);
   const { position } = replica;
-  // Overwrite deleted rows with zeros, which compress to almost nothing.
-  copy.sql('PRAGMA secure_delete = ON').run();
+  const { isSwitchedOver } = copy;
   copy.sql('PRAGMA synchronous = OFF').run();
   for (const table of replica.localTables()) {
     if (table !== 'written_by') copy.sql(`DELETE FROM ${table}`).run();
   }
+  const hasFreePages = copy.sql('PRAGMA freelist_count').get()?.['freelist_count'] !== 0;
   copy.close();
-  return { position, content: await promisify(gzip)(await readFile(file)) };
+  if (hasFreePages) await removeFreePages(file);
+  const source = createReadStream(file, { highWaterMark: PIECE_BYTES });
+  const digest = await pipeline(source, createGzip(ZLIB_OPTIONS), (gzipped) => content.write(gzipped));
+  return { ...digest, position, isSwitchedOver };
+}
+
+/** Free pages still hold deleted rows. A thread rewrites the file, which would stop the event loop for seconds. */
+async function removeFreePages(file: string): Promise<void> {
+  const target = `${file}.compact`;
+  await using cleanup = new AsyncDisposableStack();
+  cleanup.defer(() => removeStateCopy(target));
+  await removeStateCopy(target);
+  await writeFile(target, '', { mode: 0o600, flag: 'wx' });
+  const options = { name: 'snapshot-vacuum', env: {}, execArgv: [], workerData: { file, target } };
+  const [code] = await once(new Worker(VACUUM_THREAD, options), 'exit');
+  if (code !== 0) throw new StateError(`the thread that compacts the snapshot exited with code ${code}`);
+  await removeStateCopy(file);
+  await rename(target, file);
 }
 
 /**
@@ -41,14 +117,18 @@ export type ForkReplacement = (snapshot: Replica) => readonly string[];
 export async function installSnapshot(
   replica: Replica,
   file: string,
-  snapshot: { readonly cluster: string; readonly position: Position; readonly content: Uint8Array },
+  snapshot: { readonly cluster: string; readonly position: Position; readonly content: SnapshotContent },
   replacesFork?: ForkReplacement,
 ): Promise<void> {
   const { store } = replica;
   await using cleanup = new AsyncDisposableStack();
   cleanup.defer(() => removeStateCopy(file));
   await removeStateCopy(file);
-  await writeFile(file, await promisify(gunzip)(snapshot.content), { mode: 0o600, flag: 'wx' });
+  await pipeline(
+    snapshot.content.pieces(),
+    createGunzip(ZLIB_OPTIONS),
+    createWriteStream(file, NEW_PRIVATE_FILE),
+  );
   // Opening the file migrates it to the current schema.
   const copy = cleanup.adopt(new StateStore(file), (open) => open.close());
   const { isSwitchedOver } = copy;

@@ -5,15 +5,28 @@ import { describe, expect, onTestFinished, test } from 'vitest';
 import {
   type Journal,
   nextRoot,
+  PIECE_BYTES,
   type Position,
   recordId,
   type Signed,
+  type SnapshotUpload,
 } from '../../../broker/state/cluster/journal.ts';
 
 export const BASE: Position = { version: 0, root: 'ab'.repeat(32) };
 
 export function signed(text: string, origin = 'a'): Signed {
   return { origin, body: Buffer.from(text), signature: Buffer.alloc(64, text) };
+}
+
+export function upload(version: number, content: Uint8Array, isSwitchedOver = true): SnapshotUpload {
+  async function* pieces(): AsyncIterable<Uint8Array> {
+    for (let at = 0; at < content.length; at += PIECE_BYTES) yield content.subarray(at, at + PIECE_BYTES);
+  }
+  return { version, statement: signed(`snapshot ${version}`), content: pieces(), isSwitchedOver };
+}
+
+export async function download(journal: Journal, statement: Signed): Promise<Buffer> {
+  return Buffer.concat(await Array.fromAsync(journal.readSnapshot(statement)));
 }
 
 /** Initialises the journal, as a cluster's first broker does. */
@@ -50,7 +63,7 @@ export function describeJournal(name: string, empty: () => Promise<() => Journal
     return both;
   }
   const [A, B, C] = [signed('first'), signed('\0second é', 'b"{,}\\'), signed('third')];
-  const snapshot = (version: number) => ({ version, statement: A, content: Buffer.from(`of ${version}`) });
+  const snapshot = (version: number) => upload(version, Buffer.from(`of ${version}`));
 
   describe(`the journal: ${name}`, () => {
     test('starts empty, rejects records until initialised, and is initialised only once', async () => {
@@ -65,7 +78,8 @@ export function describeJournal(name: string, empty: () => Promise<() => Journal
       };
       expect(looks).toMatchObject([nothing, nothing]);
       expect((await append(both[0], [A])).records).toEqual([]);
-      expect(await both[0].snapshot()).toBeUndefined();
+      expect(looks[0]?.snapshot).toBeUndefined();
+      expect(await Array.fromAsync(both[0].readSnapshot(A))).toEqual([]);
       const { epoch } = looks[0]!;
       await both[0].rewrite({ epoch, headVersion: 0, cluster: 'first', base: BASE });
       await both[1].rewrite({ epoch, headVersion: 0, cluster: 'second', base: BASE });
@@ -170,13 +184,59 @@ export function describeJournal(name: string, empty: () => Promise<() => Journal
       expect((await one.poll(0)).base).toBe(0);
       await one.putSnapshot(snapshot(2));
       await other.putSnapshot(snapshot(1));
-      expect(await other.snapshot()).toEqual(snapshot(2));
+      const { statement } = snapshot(2);
+      expect(String(await download(other, statement))).toBe('of 2');
       for (const version of [3, 2, 1]) await one.prune(version);
-      expect(await other.poll(2)).toEqual({ ...before, base: 2, snapshotVersion: 2 });
+      expect(await other.poll(2)).toEqual({ ...before, base: 2, snapshot: { version: 2, statement } });
       expect((await other.poll(1)).rootAtFrom).toBeUndefined();
       await one.putSnapshot(snapshot(3));
       await one.prune(3);
       expect((await other.poll(3)).head).toEqual(before.head);
+    });
+
+    describe.each([
+      ['before', false],
+      ['after', true],
+    ])('a snapshot from %s the switch-over', (_, isSwitchedOver) => {
+      const large = randomBytes(2 * PIECE_BYTES + 5);
+
+      test('is read in pieces to its end, although it is replaced meanwhile', async () => {
+        const [one, other] = await two();
+        const first = upload(1, large, isSwitchedOver);
+        await one.putSnapshot(first);
+        const pieces: Uint8Array[] = [];
+        for await (const piece of other.readSnapshot(first.statement)) {
+          if (pieces.push(piece) === 1) await one.putSnapshot(snapshot(2));
+        }
+        expect(Buffer.concat(pieces).equals(large)).toBe(true);
+        expect(Math.max(...pieces.map(({ length }) => length))).toBeLessThanOrEqual(PIECE_BYTES);
+        expect(await download(other, first.statement)).toHaveLength(0);
+        expect(String(await download(other, snapshot(2).statement))).toBe('of 2');
+      });
+
+      test('changes nothing if its upload is interrupted', async () => {
+        const [one, other] = await two();
+        const first = upload(1, Buffer.from('first'), isSwitchedOver);
+        await one.putSnapshot(first);
+        async function* failing(): AsyncIterable<Uint8Array> {
+          yield large.subarray(0, PIECE_BYTES);
+          throw new Error('the disk has failed');
+        }
+        const second = { ...upload(2, large, isSwitchedOver), content: failing() };
+        await expect(one.putSnapshot(second)).rejects.toThrow('the disk has failed');
+        expect(String(await download(other, first.statement))).toBe('first');
+      });
+
+      test('replaces a higher version only if it names that snapshot as invalid', async () => {
+        const [one, other] = await two();
+        const invalid = upload(9, large, isSwitchedOver);
+        await one.putSnapshot(invalid);
+        await other.putSnapshot({ ...upload(1, large, isSwitchedOver), replaces: A });
+        expect((await one.poll(0)).snapshot?.version).toBe(9);
+        const valid = upload(1, Buffer.from('valid'), isSwitchedOver);
+        await other.putSnapshot({ ...valid, replaces: invalid.statement });
+        expect(String(await download(one, valid.statement))).toBe('valid');
+      });
     });
 
     test('resets the journal to a given position only if it has not changed since the caller last read it', async () => {
@@ -200,7 +260,7 @@ export function describeJournal(name: string, empty: () => Promise<() => Journal
         head: rewriting.base,
         records: [],
         heartbeats: [],
-        snapshotVersion: undefined,
+        snapshot: undefined,
       });
       expect(look.epoch).not.toBe(epoch);
     });

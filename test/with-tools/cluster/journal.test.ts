@@ -1,15 +1,16 @@
 /** Runs the journal's conformance suite on real PostgreSQL servers, plus the faults that only they can cause. */
 
 import { execFileSync } from 'node:child_process';
+import { hash, randomBytes } from 'node:crypto';
 import { chownSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import pg from 'pg';
 import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test } from 'vitest';
-import { JournalError } from '../../../broker/state/cluster/journal.ts';
+import { JournalError, PIECE_BYTES } from '../../../broker/state/cluster/journal.ts';
 import { PostgresJournal } from '../../../broker/state/cluster/postgres/postgres-journal.ts';
 import { MIGRATIONS } from '../../../broker/state/cluster/postgres/schema.ts';
 import type { DatabaseSettings } from '../../../broker/state/cluster/postgres/session.ts';
-import { append, describeJournal, found, signed } from '../../conformance/state/journal.ts';
+import { append, describeJournal, download, found, signed, upload } from '../../conformance/state/journal.ts';
 import { NetworkPath } from '../../fakes/network-path.ts';
 import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
 import { rejectionOf } from '../../fakes/rejection.ts';
@@ -40,6 +41,41 @@ const failureOf = async (step: Promise<unknown>) => {
 const HANGING = "SELECT FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
 
 describeJournal('PostgreSQL', async () => () => journalOn(postgres));
+
+describe('a stored snapshot', () => {
+  const content = randomBytes(2 * PIECE_BYTES);
+
+  async function expectOneValue(): Promise<void> {
+    const [row] = await postgres.primary.query(
+      "SELECT encode(sha256(content), 'hex') AS hash, to_regclass('lastmile.snapshot_piece') AS pieces FROM lastmile.snapshot",
+    );
+    expect(row).toEqual({ hash: hash('sha256', content), pieces: null });
+  }
+
+  test('is one value before the switch-over, which adds no table', async () => {
+    await journalOn(postgres).putSnapshot(upload(1, content, false));
+    await expectOneValue();
+  });
+
+  test('is stored before the switch-over by a role that may not create temporary tables', async () => {
+    const { name, user } = postgres.settings;
+    await postgres.primary.query(`REVOKE TEMPORARY ON DATABASE ${name} FROM PUBLIC, ${user}`);
+    onTestFinished(async () => {
+      await postgres.primary.query(`GRANT TEMPORARY ON DATABASE ${name} TO PUBLIC, ${user}`);
+    });
+    await journalOn(postgres).putSnapshot(upload(1, content, false));
+    await expectOneValue();
+  });
+
+  test('keeps only the pieces of the newest of several concurrent uploads', async () => {
+    const journal = journalOn(postgres);
+    const newest = upload(3, content);
+    const uploads = [upload(1, randomBytes(3 * PIECE_BYTES)), newest, upload(2, randomBytes(PIECE_BYTES))];
+    await Promise.all(uploads.map((one) => journal.putSnapshot(one)));
+    expect((await download(journal, newest.statement)).equals(content)).toBe(true);
+    expect(await postgres.primary.query('SELECT number FROM lastmile.snapshot_piece')).toHaveLength(2);
+  });
+});
 
 describe('the schema', () => {
   const adding = { sql: 'CREATE TABLE lastmile.more (one int);', serves: 1 };

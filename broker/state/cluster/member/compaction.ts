@@ -3,14 +3,17 @@
 import type { Log } from '../../../common/telemetry/log.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { RequestRows } from '../../tables/request-rows.ts';
-import type { JournalPoll } from '../journal.ts';
+import type { JournalPoll, Signed } from '../journal.ts';
 import type { Peers } from './peers.ts';
-import { publishSnapshot, type SnapshotParts } from './snapshots.ts';
+import { publishSnapshot } from './snapshots.ts';
+import { StoredSnapshot, type StoredSnapshotOptions } from './stored-snapshot.ts';
 
-/** The minimum interval between periodic snapshots. The pause after a failure is a twelfth of it. */
+/** The minimum interval between periodic snapshots. */
 const PAUSE_MS = 60_000;
+/** The pause after a failure, and between two replacements of an invalid snapshot. */
+const RETRY_MS = 5000;
 
-interface CompactionOptions extends SnapshotParts {
+interface CompactionOptions extends StoredSnapshotOptions {
   readonly peers: Peers;
   /** The number of records between snapshots. */
   readonly snapshotEvery: number;
@@ -20,7 +23,11 @@ interface CompactionOptions extends SnapshotParts {
 
 export class JournalCompactor {
   readonly #options: CompactionOptions;
+  readonly #stored: StoredSnapshot;
   #work: Promise<void> | undefined;
+  /** True while this broker takes and uploads a snapshot. */
+  isPublishing = false;
+  #replacedAt = Number.NEGATIVE_INFINITY;
   #notBefore = Number.NEGATIVE_INFINITY;
   #hasFailed = false;
   /** `#basis` at the last snapshot. */
@@ -28,30 +35,56 @@ export class JournalCompactor {
 
   constructor(options: CompactionOptions) {
     this.#options = options;
+    this.#stored = new StoredSnapshot(options);
   }
 
   /** Starts a snapshot or a prune if one is due. Call it after a poll that is consistent with the replica. */
   after(poll: JournalPoll, cluster: string, isLeader: boolean): void {
+    const snapshotVersion = this.#stored.validVersion(poll, cluster);
     if (this.#work !== undefined) return;
-    const { replica, journal, peers, snapshotEvery, now } = this.#options;
-    const { snapshotVersion } = poll;
-    const basis = this.#basis();
+    const { snapshotEvery, now } = this.#options;
     const isPausing = now() < this.#notBefore;
     if (isPausing && this.#hasFailed) return;
-    const isMissing = snapshotVersion === undefined || basis !== this.#published;
-    if (isLeader && (isMissing || (!isPausing && poll.head.version - snapshotVersion >= snapshotEvery))) {
-      this.#start(async () => {
-        await publishSnapshot(this.#options, cluster);
-        this.#published = basis;
-        if (!isMissing) this.#notBefore = now() + PAUSE_MS;
-      });
+    if (snapshotVersion === undefined) {
+      if (isLeader) this.#replace(cluster, poll.snapshot?.statement);
       return;
     }
+    const isDue = !isPausing && poll.head.version - snapshotVersion >= snapshotEvery;
+    if (isLeader && this.#basis() !== this.#published) this.#publish(cluster);
+    else if (isLeader && isDue) this.#publish(cluster, { pauseMs: PAUSE_MS });
+    else this.#prune(poll, snapshotVersion, isLeader);
+  }
+
+  /** Somebody who keeps overwriting the snapshot must not keep the leader busy. */
+  #replace(cluster: string, invalid: Signed | undefined): void {
+    const now = this.#options.now();
+    if (invalid !== undefined) {
+      if (now < this.#replacedAt + RETRY_MS) return;
+      this.#replacedAt = now;
+    }
+    this.#publish(cluster, { replaces: invalid });
+  }
+
+  #publish(
+    cluster: string,
+    { replaces, pauseMs }: { replaces?: Signed | undefined; pauseMs?: number } = {},
+  ): void {
+    const basis = this.#basis();
+    this.isPublishing = true;
+    this.#start(async () => {
+      await publishSnapshot(this.#options, cluster, replaces);
+      this.#published = basis;
+      if (pauseMs !== undefined) this.#notBefore = this.#options.now() + pauseMs;
+    });
+  }
+
+  #prune(poll: JournalPoll, snapshotVersion: number, isLeader: boolean): void {
+    const { replica, journal, peers } = this.#options;
     const needed = peers.origins.map(
       (origin) =>
         peers.heartbeatOf(origin)?.position.version ?? (replica.numberOf(origin) > 0 ? 0 : poll.head.version),
     );
-    const floor = Math.min(snapshotVersion ?? 0, ...needed);
+    const floor = Math.min(snapshotVersion, ...needed);
     if (floor > replica.base.version) replica.prune(floor);
     if (isLeader && floor > poll.base) this.#start(() => journal.prune(floor));
   }
@@ -74,11 +107,12 @@ export class JournalCompactor {
     this.#work = work()
       .catch((error) => {
         this.#hasFailed = true;
-        this.#notBefore = this.#options.now() + PAUSE_MS / 12;
+        this.#notBefore = this.#options.now() + RETRY_MS;
         this.#options.log('warn', 'the shared journal could not be compacted', { error: String(error) });
       })
       .finally(() => {
         this.#work = undefined;
+        this.isPublishing = false;
       });
   }
 

@@ -88,7 +88,7 @@ async function resume(parts: JoinOptions, cluster: string, poll: JournalPoll): P
   const fork = hasForked(replica, poll) ? forkPoint(peers, replica, statements.origin) : undefined;
   const { version } = replica.position;
   if (fork !== undefined) await rejoin(parts, cluster, fork);
-  else if (poll.base > version) await adoptSnapshot(parts, cluster, { leastVersion: version + 1 });
+  else if (poll.base > version) await adoptSnapshot(parts, cluster, { awaitedVersion: version + 1 });
 }
 
 /** Keeps this broker from ending its absence, because it may have acted on records that its state lacks. */

@@ -115,8 +115,11 @@ describe('a healthy cluster', () => {
     await all.stop(c);
     const journal = all.database.connect();
     let asked = 0;
-    const snapshot = async () => (++asked < 3 ? undefined : journal.snapshot());
-    c = await all.start('c', { journal: { ...journal, snapshot } });
+    const poll = async (from: number) => ({
+      ...(await journal.poll(from)),
+      ...(++asked < 4 && { snapshot: undefined }),
+    });
+    c = await all.start('c', { journal: { ...journal, poll } });
     expect(frozen(c)).toEqual(['k']);
   });
 });

@@ -66,8 +66,10 @@ describe('a cluster that has switched over', () => {
     const old = all.database.content.snapshot!;
     await change(b, 'add', 'd');
     const journal = all.database.connect();
-    journal.snapshot = async () => ({ ...old, version: b.cluster.version });
-    const joining = all.start('d', { members: () => list, addedAt: b.cluster.version, journal });
+    const { poll } = journal;
+    journal.poll = async (from) => ({ ...(await poll(from)), snapshot: old });
+    const addedAt = b.cluster.version;
+    const joining = all.start('d', { members: () => list, addedAt, journal, snapshotWaitMs: 0 });
     await expect(joining).rejects.toThrow('needs at least');
   });
 

@@ -56,7 +56,14 @@ const SCHEMAS = {
     absent: z.array(position.extend({ origin: z.string() })).optional(),
     reports: z.record(z.string(), z.unknown()),
   }),
-  snapshot: z.object({ ...common, position, sha256: z.string() }),
+  snapshot: z.object({
+    ...common,
+    position,
+    sha256: z.string(),
+    /** The length of the compressed content. Releases before 0.5.0 sign neither this nor `time`. */
+    bytes: count.optional(),
+    time: z.number().optional(),
+  }),
 };
 
 type Kind = keyof typeof SCHEMAS;

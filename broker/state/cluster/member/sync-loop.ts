@@ -19,7 +19,7 @@ import type { Applied, MembershipReview } from './record-applier.ts';
 import { RemovedSenders } from './removed-senders.ts';
 import { Replicator } from './replicator.ts';
 import { type Outgoing, Sender, unavailable } from './sender.ts';
-import type { SnapshotParts } from './snapshots.ts';
+import { PUBLISHING_REPORT, type SnapshotParts } from './snapshots.ts';
 
 interface ExchangeOptions extends SnapshotParts {
   readonly remembered: ReplicaMetadata;
@@ -95,7 +95,13 @@ export class SyncLoop {
     this.heartbeatSender = new HeartbeatSender(statements, remembered.beat);
     this.#cleanStops = new CleanStops(this.peers, now);
     this.removedSenders = new RemovedSenders(options.roster, log);
-    this.compactor = new JournalCompactor({ ...options, peers: this.peers, now });
+    this.compactor = new JournalCompactor({
+      ...options,
+      peers: this.peers,
+      removedSenders: this.removedSenders,
+      now,
+    });
+    this.heartbeatSender.reports.set(PUBLISHING_REPORT, () => this.compactor.isPublishing || undefined);
     this.replicator = new Replicator({
       ...options,
       peers: this.peers,

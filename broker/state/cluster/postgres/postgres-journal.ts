@@ -7,7 +7,7 @@ import {
   type JournalPoll,
   type Page,
   type Signed,
-  type Snapshot,
+  type SnapshotUpload,
 } from '../journal.ts';
 import {
   HAS_FAILOVER_CANDIDATE,
@@ -18,6 +18,7 @@ import {
   WAL_ARCHIVERS,
 } from './schema.ts';
 import { type DatabaseSettings, Session } from './session.ts';
+import { downloadSnapshot, uploadSnapshot } from './snapshot-transfer.ts';
 
 const count = z.int().nonnegative();
 const bytes = z.string().transform((text) => Buffer.from(text, 'base64'));
@@ -36,19 +37,20 @@ const PAGE = z.object({
 const POLL_SCHEMA = z.object({
   page: PAGE,
   durability: z.enum(['single', 'synchronous', 'asynchronous', 'standby-away']),
-  snapshotVersion: orNone(count),
   heartbeats: z.array(z.object({ ...signed, ageMs: z.number() })),
 });
-const column = z.instanceof(Buffer);
-const SNAPSHOT = z.object({
-  version: z.string().transform(Number).pipe(count),
-  origin: z.string(),
-  body: column,
-  signature: column,
-  content: column,
+const POLL_ROW = z.object({
+  answer: POLL_SCHEMA,
+  // Any version is accepted here, so that the leader can replace a snapshot with a nonsensical one.
+  snapshot: orNone(z.object({ version: z.number(), statement: z.object(signed) })),
 });
 
-/** Multiplies `timeoutMs` for statements that transfer a snapshot or delete thousands of records. */
+/** One statement, so that the snapshot's descriptor is of the same moment as the page. */
+const LOOK = `SELECT lastmile.look($1) AS answer, (
+  SELECT json_build_object('version', version, 'statement', json_build_object('origin', origin,
+    'body', encode(body, 'base64'), 'signature', encode(signature, 'base64'))) FROM lastmile.snapshot) AS snapshot`;
+
+/** Multiplies `timeoutMs` for statements that store a snapshot or delete thousands of records. */
 const BULK_TIMEOUT_FACTOR = 10;
 /** The interval between probes for a newly promoted primary. */
 const PRIMARY_PROBE_MS = 5000;
@@ -70,11 +72,13 @@ export class PostgresJournal implements Journal {
   }
 
   async poll(fromVersion: number): Promise<JournalPoll> {
-    const { page, ...more } = read(POLL_SCHEMA, await this.#call('reads', 'look', [fromVersion]));
+    const row = await this.#run('reads', 'look', LOOK, [fromVersion]);
+    const { answer, snapshot } = read(POLL_ROW, row);
+    const { page, ...more } = answer;
     if (more.durability === 'asynchronous' && !(await this.#hasFailoverCandidate()))
       more.durability = 'single';
     if (more.durability !== 'synchronous') this.#probeForNewPrimary();
-    return { ...this.#checkSchema(page), ...more };
+    return { ...this.#checkSchema(page), ...more, snapshot };
   }
 
   async #hasFailoverCandidate(): Promise<boolean> {
@@ -103,7 +107,7 @@ export class PostgresJournal implements Journal {
 
   async append(appending: Parameters<Journal['append']>[0]): Promise<Page> {
     const { epoch, from, records, isAtHead, isUrgent, waitsForStandby } = appending;
-    const answer = await this.#call('writes', 'append', [
+    const answer = await this.#call('append', [
       epoch,
       from.version,
       Buffer.from(from.root, 'hex'),
@@ -120,32 +124,30 @@ export class PostgresJournal implements Journal {
   }
 
   async beat({ origin, body, signature }: Signed, isUrgent: boolean): Promise<void> {
-    await this.#call('writes', 'beat', [origin, body, signature, isUrgent]);
+    await this.#call('beat', [origin, body, signature, isUrgent]);
   }
 
   async rewrite({ epoch, headVersion, cluster, base }: Parameters<Journal['rewrite']>[0]): Promise<void> {
     const values = [epoch, headVersion, cluster, base.version, Buffer.from(base.root, 'hex')];
-    await this.#runSeparately('writes', 'SELECT lastmile.rewrite($1, $2, $3, $4, $5)', values);
+    await this.#runSeparately('SELECT lastmile.rewrite($1, $2, $3, $4, $5)', values);
   }
 
-  async snapshot(): Promise<Snapshot | undefined> {
-    const row = await this.#runSeparately('reads', 'SELECT * FROM lastmile.snapshot', []);
-    if (row === undefined) return undefined;
-    const { version, content, ...statement } = read(SNAPSHOT, row);
-    return { version, statement, content };
+  async *readSnapshot(statement: Signed): AsyncIterable<Uint8Array> {
+    const session = await this.#connectSeparately();
+    try {
+      yield* downloadSnapshot(session, statement);
+    } finally {
+      session.close();
+    }
   }
 
-  async putSnapshot({ version, statement, content }: Snapshot): Promise<void> {
-    await this.#runSeparately(
-      'writes',
-      `INSERT INTO lastmile.snapshot VALUES (true, $1, $2, $3, $4, $5) ON CONFLICT (one) DO UPDATE
-       SET (version, origin, body, signature, content) = ($1, $2, $3, $4, $5) WHERE snapshot.version <= $1`,
-      [version, statement.origin, statement.body, statement.signature, content],
-    );
+  async putSnapshot(upload: SnapshotUpload): Promise<void> {
+    const session = await this.#connectSeparately();
+    await uploadSnapshot(session, upload).finally(() => session.close());
   }
 
   async prune(version: number): Promise<void> {
-    await this.#runSeparately('writes', 'SELECT lastmile.prune($1)', [version]);
+    await this.#runSeparately('SELECT lastmile.prune($1)', [version]);
   }
 
   listen(notice: () => void): void {
@@ -161,7 +163,17 @@ export class PostgresJournal implements Journal {
     return page;
   }
 
-  async #call(effect: 'reads' | 'writes', name: string, values: unknown[]): Promise<unknown> {
+  async #call(name: string, values: unknown[]): Promise<unknown> {
+    const text = `SELECT lastmile.${name}(${values.map((_, i) => `$${i + 1}`)}) AS answer`;
+    return (await this.#run('writes', name, text, values))?.['answer'];
+  }
+
+  async #run(
+    effect: 'reads' | 'writes',
+    name: string,
+    text: string,
+    values: unknown[],
+  ): ReturnType<Session['run']> {
     const settings = this.#settings();
     if (
       this.#open?.settings !== settings ||
@@ -173,15 +185,18 @@ export class PostgresJournal implements Journal {
       this.#open = { session, settings };
       await session.listen('lastmile', () => this.#notice?.());
     }
-    const text = `SELECT lastmile.${name}(${values.map((_, i) => `$${i + 1}`)}) AS answer`;
-    return (await this.#open.session.run(effect, { name, text, values }))?.['answer'];
+    return this.#open.session.run(effect, { name, text, values });
   }
 
-  /** Runs a statement on a separate connection, so that it does not delay heartbeats and records. */
-  async #runSeparately(effect: 'reads' | 'writes', text: string, values: unknown[]): Promise<unknown> {
+  async #runSeparately(text: string, values: unknown[]): Promise<void> {
+    const session = await this.#connectSeparately();
+    await session.run('writes', { text, values }).finally(() => session.close());
+  }
+
+  /** Bulk work has its own connection, so that it does not delay heartbeats and records. */
+  #connectSeparately(): Promise<Session> {
     const settings = this.#settings();
-    const session = await this.#connect(settings, settings.timeoutMs * BULK_TIMEOUT_FACTOR);
-    return session.run(effect, { text, values }).finally(() => session.close());
+    return this.#connect(settings, settings.timeoutMs * BULK_TIMEOUT_FACTOR);
   }
 
   /** Migrates and checks the schema on every connection, because the database may be new or restored from a backup. */

@@ -8,7 +8,7 @@ export interface Migration {
   readonly serves: number;
 }
 
-/** Each `Journal` method is one function call, so no transaction holds a lock across a network round trip. */
+/** Each write to the journal is one function call, so no transaction holds its lock across a network round trip. */
 const FIRST = `
 CREATE TABLE lastmile.journal (
   one boolean PRIMARY KEY DEFAULT true CHECK (one),
@@ -190,6 +190,16 @@ export const MIGRATIONS: readonly Migration[] = [{ sql: FIRST, serves: 1 }];
 
 /** The advisory lock (`LMst`) that serialises the migrations of brokers that start together. */
 const MIGRATION_LOCK = 0x4c4d7374;
+
+/** `upload` tells a snapshot's pieces from those of the one that it replaces. */
+export const PIECE_COLUMNS =
+  '(number int, upload uuid, content bytea NOT NULL, PRIMARY KEY (number, upload))';
+
+/** Not a migration, because a cluster gains no table before it has switched over. */
+export const CREATE_PIECE_TABLE: string = `DO $$ BEGIN
+  PERFORM pg_advisory_xact_lock(${MIGRATION_LOCK});
+  CREATE TABLE IF NOT EXISTS lastmile.snapshot_piece ${PIECE_COLUMNS};
+END $$`;
 
 /**
  * Builds one atomic statement that applies any missing migrations. It creates the schema only if it is missing, so a

@@ -102,7 +102,7 @@ export class Session {
          set_config('default_transaction_isolation', 'read committed', false), set_config('synchronous_commit', 'local', false),
          set_config('statement_timeout', $1, false), set_config('lock_timeout', $2, false), set_config('jit', 'off', false),
          set_config('tcp_keepalives_idle', '5', false), set_config('tcp_keepalives_interval', '1', false),
-         set_config('tcp_keepalives_count', '5', false),
+         set_config('tcp_keepalives_count', '5', false), set_config('idle_in_transaction_session_timeout', $1, false),
          CASE WHEN pg_is_in_recovery() THEN '0' ELSE left(pg_walfile_name(pg_current_wal_lsn()), 8) END AS timeline,
          pg_control_system()`,
         [this.#limitMs, Math.ceil(this.#limitMs / 2)],
@@ -136,7 +136,7 @@ export class Session {
   }
 
   /**
-   * Runs one transaction in one round trip, and returns its first row. The server keeps a named statement prepared. A
+   * Runs one statement in one round trip, and returns its first row. The server keeps a named statement prepared. A
    * failure closes the session. @throws JournalError
    */
   async run(

@@ -1,0 +1,98 @@
+/**
+ * Moves a snapshot's content to and from PostgreSQL, one piece per statement.
+ *
+ * After the switch-over, the pieces are rows of `lastmile.snapshot_piece`, and `lastmile.snapshot.content` is empty.
+ * Before it, the server joins them into that value. Each transfer has its own session and takes effect in one
+ * transaction, so an interrupted upload leaves nothing, and a download does not see a replacement.
+ */
+
+import { randomUUID } from 'node:crypto';
+import { buffer } from 'node:stream/consumers';
+import { PIECE_BYTES, type Signed, type SnapshotUpload } from '../journal.ts';
+import { CREATE_PIECE_TABLE, PIECE_COLUMNS } from './schema.ts';
+import type { Session } from './session.ts';
+
+const PIECE_ROW = 'SELECT content FROM lastmile.snapshot_piece WHERE number = $1';
+const PIECE_OF_VALUE = `SELECT substring(content FROM $1::int * ${PIECE_BYTES} + 1 FOR ${PIECE_BYTES}) AS content
+  FROM lastmile.snapshot`;
+const JOINED_PIECES = "(SELECT string_agg(content, '' ORDER BY number) FROM pg_temp.snapshot_piece)";
+
+/** @throws JournalError */
+export async function* downloadSnapshot(session: Session, { signature }: Signed): AsyncIterable<Uint8Array> {
+  await session.run('reads', { text: 'BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY' });
+  const stored = await session.run('reads', {
+    text: 'SELECT length(content) = 0 AS has_rows FROM lastmile.snapshot WHERE signature = $1',
+    values: [signature],
+  });
+  if (stored === undefined) return;
+  const text = stored['has_rows'] === true ? PIECE_ROW : PIECE_OF_VALUE;
+  for (let number = 0; ; number++) {
+    const piece = (await session.run('reads', { text, values: [number] }))?.['content'];
+    if (!(piece instanceof Uint8Array) || piece.length === 0) break;
+    yield piece;
+  }
+  await session.run('reads', { text: 'COMMIT' });
+}
+
+/** @throws JournalError, or the error of `upload.content` */
+export function uploadSnapshot(session: Session, upload: SnapshotUpload): Promise<void> {
+  return upload.isSwitchedOver ? uploadAsRows(session, upload) : uploadAsValue(session, upload);
+}
+
+async function uploadAsRows(session: Session, upload: SnapshotUpload): Promise<void> {
+  await session.run('writes', { text: CREATE_PIECE_TABLE });
+  await session.run('writes', { text: 'BEGIN' });
+  const id = await sendPieces(session, 'lastmile.snapshot_piece', upload);
+  // This locks the descriptor, so the deletion sees the pieces of every upload that has committed before.
+  if (!(await putDescriptor(session, upload, "''"))) {
+    await session.run('writes', { text: 'ROLLBACK' });
+    return;
+  }
+  await session.run('writes', {
+    text: 'DELETE FROM lastmile.snapshot_piece WHERE upload <> $1',
+    values: [id],
+  });
+  await session.run('writes', { text: 'COMMIT' });
+}
+
+/** Collects the pieces in a temporary table, which no other session sees and which ends with this one. */
+async function uploadAsValue(session: Session, upload: SnapshotUpload): Promise<void> {
+  const role = await session.run('reads', {
+    text: "SELECT has_database_privilege(current_database(), 'TEMPORARY') AS may_collect",
+  });
+  // Releases before 0.5.0 did not need that privilege.
+  if (role?.['may_collect'] !== true) {
+    await putDescriptor(session, upload, '$6', await buffer(upload.content));
+    return;
+  }
+  await session.run('writes', { text: `CREATE TEMPORARY TABLE snapshot_piece ${PIECE_COLUMNS}` });
+  await sendPieces(session, 'pg_temp.snapshot_piece', upload);
+  await putDescriptor(session, upload, JOINED_PIECES);
+}
+
+/** Returns the id of the upload. */
+async function sendPieces(session: Session, table: string, { content }: SnapshotUpload): Promise<string> {
+  const id = randomUUID();
+  const text = `INSERT INTO ${table} VALUES ($1, $2, $3)`;
+  let number = 0;
+  for await (const piece of content) {
+    await session.run('writes', { text, values: [number++, id, piece] });
+  }
+  return id;
+}
+
+/** Returns false if the stored snapshot stays. @param contentSql an expression, which may refer to `more` from `$6` */
+async function putDescriptor(
+  session: Session,
+  { version, statement, replaces }: SnapshotUpload,
+  contentSql: string,
+  ...more: readonly Uint8Array[]
+): Promise<boolean> {
+  const row = await session.run('writes', {
+    text: `INSERT INTO lastmile.snapshot VALUES (true, $1, $2, $3, $4, ${contentSql}) ON CONFLICT (one) DO UPDATE
+      SET (version, origin, body, signature, content) = ($1, $2, $3, $4, excluded.content)
+      WHERE snapshot.version <= $1 OR snapshot.signature = $5 RETURNING version`,
+    values: [version, statement.origin, statement.body, statement.signature, replaces?.signature, ...more],
+  });
+  return row !== undefined;
+}
