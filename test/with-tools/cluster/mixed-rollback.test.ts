@@ -9,7 +9,7 @@ const [DATA, JWT] = ['payments/data', 'payments/jwt'];
 const message = Buffer.from('hello');
 const release = new OldRelease('143a45c1');
 
-beforeAll(() => release.checkOut());
+beforeAll(() => release.build(), 300_000);
 afterAll(() => release.remove());
 
 it.runIf(release.isAvailable).each([

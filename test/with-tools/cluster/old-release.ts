@@ -1,4 +1,4 @@
-/** An earlier release, run from its sources in the git history. */
+/** An earlier release, built from the git history. */
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -10,8 +10,8 @@ const ROOT = join(import.meta.dirname, '../../..');
 
 export class OldRelease {
   readonly directory = join(realpathSync(tmpdir()), `lastmile-release-${randomUUID()}`);
-  /** The entry point, which exists after `checkOut`. */
-  readonly program = join(this.directory, 'broker/main.ts');
+  /** The entry point, which exists after `build`. */
+  readonly program = join(this.directory, 'dist/broker/main.js');
   /** A shallow clone or a source archive lacks the commit, and reports the tests as skipped. */
   readonly isAvailable: boolean;
   readonly #commit: string;
@@ -21,12 +21,16 @@ export class OldRelease {
     this.isAvailable = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0;
   }
 
-  checkOut(): void {
+  build(): void {
     mkdirSync(this.directory);
     this.#shell(`git archive ${this.#commit} | tar -xC "$0"`);
     // Child processes may not follow a symbolic link out of the checkout. Hard links fail across file systems.
     this.#shell('cp -al node_modules/ "$0" 2>/dev/null || cp -a node_modules/ "$0"');
     cpSync(join(ROOT, 'native'), join(this.directory, 'native'), { recursive: true });
+    // A bundle starts several times faster than the sources. `npm run build` would also compile the types.
+    const build = "await (await import('./deploy/build/build.ts')).buildTree(process.cwd(), process.argv[1])";
+    const args = ['--input-type=module', '--eval', build, join(this.directory, 'dist')];
+    execFileSync(process.execPath, args, { cwd: this.directory });
   }
 
   remove(): void {

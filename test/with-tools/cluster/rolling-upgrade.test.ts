@@ -96,7 +96,7 @@ async function startLoad(brokers: readonly ClusterBroker[]): Promise<() => Promi
 describe.runIf(release.isAvailable)('a cluster that release 0.4.0 founded', { timeout: 300_000 }, () => {
   beforeAll(async () => {
     opened.defer(() => release.remove());
-    release.checkOut();
+    release.build();
     cluster = opened.use(
       await startCluster({
         brokers: 2,
@@ -176,7 +176,7 @@ describe.runIf(release.isAvailable)('a cluster that release 0.4.0 founded', { ti
 
     expect(await refuses(two, 'upgrade --back --reason slower')).toContain('switched over');
     install(2, release.program);
-    expect(await refuses(two, 'upgrade --reason slower')).toContain('still serving');
+    expect(await refuses(two, 'upgrade --reason slower')).toContain('written by a newer version');
     await three.stop();
     await expect(three.startWith(release.program)).rejects.toThrow('written by a newer version');
     await three.startWith(MAIN);
