@@ -58,15 +58,18 @@ export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read'> {
     why: string,
     rollout: StagePlan | 'at-once' | undefined,
   ): Promise<{ readonly hash: string; readonly stage?: Encodable<PolicyStage__Output> | undefined }>;
-  /** A permissive change is only staged, not yet active everywhere, when this resolves. */
+  /** Applies at once. Calls `edit` again, with the new policy, after each concurrent change. */
   amend(
     edit: (active: Uint8Array) => Uint8Array,
     by: string,
     why: string,
-  ): Promise<{ readonly hash: string; readonly isStaged: boolean }>;
+  ): Promise<{ readonly hash: string }>;
   stage(): Encodable<PolicyStage__Output> | undefined;
   abort(by: string, why: string): Promise<void>;
 }
+
+/** A conflict that the `edit` of an amendment reports. Unlike a cluster's own conflicts, a tenant may see it. */
+export class EditConflict extends Failure {}
 
 const NOT_CLUSTERED = 'staged rollouts need a cluster, and this broker is standalone';
 const MAX_STEPS = 8;

@@ -113,37 +113,69 @@ describe('SetTenantPolicy', () => {
   });
 });
 
+describe('a retry of SetTenantPolicy in a cluster', () => {
+  /** Applies a file as if `concurrent` were activated after the first edit. Returns the result of the second. */
+  async function applyAfter(concurrent: Parameters<typeof withTenants>[0]): Promise<Uint8Array | undefined> {
+    await open({});
+    let edited: Uint8Array | undefined;
+    const amend: ClusterPolicyControl['amend'] = async (edit) => {
+      edit(withTenants({}));
+      await held.amend(() => withTenants(concurrent), id('operator'));
+      edited = edit(withTenants(concurrent));
+      return { hash: 'next' };
+    };
+    const clusterPolicy = { amend } as ClusterPolicyControl;
+    const services = operatorServicesOf(keys, {
+      policy: () => held.current,
+      policies: () => held,
+      clusterPolicy,
+    });
+    const request = { content: file({ rules: [ruleOf('shop')] }), reason: 'test' };
+    await callAdmin(services, 'SetTenantPolicy', request, { caller: callerOf(id('owner/shop')) });
+    return edited;
+  }
+
+  it("keeps another tenant's change", async () => {
+    const bank = { rules: [ruleOf('bank')] };
+    expect(await applyAfter({ bank })).toEqual(withTenants({ bank, shop: { rules: [ruleOf('shop')] } }));
+  });
+
+  it('does not overwrite a change of the same file', async () => {
+    const failure = await failureOf(applyAfter({ shop: { rules: [ruleOf('shop', { id: 'shop.other' })] } }));
+    expect(failure).toMatchObject({ reason: 'CONFLICT', message: expect.stringContaining('someone else') });
+  });
+
+  it('denies a caller who is no longer an owner', async () => {
+    const tenants = [tenant('shop', { owners: [id('next')] }), tenant('bank')];
+    expect((await failureOf(applyAfter({ platform: { tenants } }))).reason).toBe('POLICY_DENIED');
+  });
+});
+
 describe('a tenant owner', () => {
-  it.each([
-    [false, 60],
-    [true, 6],
-  ])(
-    'gets BUSY after too many policy changes, without affecting other tenants (staged rollout: %s, limit: %i)',
-    async (isStaged, times) => {
-      const bytes = withTenants({});
-      keys.policy = policyOf(new TextDecoder().decode(bytes));
-      const policies: Partial<PolicyVersions> = {
-        read: async () => bytes,
-        gainsOf: () => undefined,
-        check: async () => ({ issues: [], warnings: [], summary: undefined }),
-      };
-      const cluster: Partial<ClusterPolicyControl> = { amend: async () => ({ hash: 'next', isStaged }) };
-      const handler = operatorHandlers(
-        operatorServicesOf(keys, {
-          policies: () => policies as PolicyVersions,
-          clusterPolicy: cluster as ClusterPolicyControl,
-        }),
-      ).get('/lastmile.v1.Admin/SetTenantPolicy')!;
-      const request = codec('lastmile.v1.SetTenantPolicyRequest').encode({
-        content: file({}),
-        reason: 'test',
-      });
-      const change = (name: string) => handler(callerOf(id(`owner/${name}`)), callFor(), request);
-      for (let i = 0; i < times; i++) await change('shop');
-      expect((await failureOf(change('shop'))).reason).toBe('BUSY');
-      await change('bank');
-    },
-  );
+  it('gets BUSY after too many policy changes, without affecting other tenants', async () => {
+    const bytes = withTenants({});
+    keys.policy = policyOf(new TextDecoder().decode(bytes));
+    const policies: Partial<PolicyVersions> = {
+      read: async () => bytes,
+      gainsOf: () => undefined,
+      check: async () => ({ issues: [], warnings: [], summary: undefined }),
+    };
+    const cluster: Partial<ClusterPolicyControl> = { amend: async () => ({ hash: 'next' }) };
+    const handler = operatorHandlers(
+      operatorServicesOf(keys, {
+        policies: () => policies as PolicyVersions,
+        clusterPolicy: cluster as ClusterPolicyControl,
+      }),
+    ).get('/lastmile.v1.Admin/SetTenantPolicy')!;
+    const request = codec('lastmile.v1.SetTenantPolicyRequest').encode({
+      content: file({}),
+      reason: 'test',
+    });
+    const change = (name: string) => handler(callerOf(id(`owner/${name}`)), callFor(), request);
+    for (let i = 0; i < 60; i++) await change('shop');
+    expect((await failureOf(change('shop'))).reason).toBe('BUSY');
+    await change('bank');
+  });
 
   it("cannot freeze or unfreeze by identity claim, because a claim may match other tenants' workloads", async () => {
     await open({});

@@ -17,7 +17,12 @@ import {
   requireReason,
   truncateForAudit,
 } from './operator-methods.ts';
-import { type ClusterPolicyControl, type PolicyVersions, reportedGains } from './policy-service.ts';
+import {
+  type ClusterPolicyControl,
+  EditConflict,
+  type PolicyVersions,
+  reportedGains,
+} from './policy-service.ts';
 
 interface TenantServices {
   readonly policy: () => PolicySet;
@@ -28,11 +33,14 @@ interface TenantServices {
 
 /** Each change permanently stores a complete policy. */
 const MAX_CHANGES_AN_HOUR = 60;
-/** Counted in changes. A rollout blocks all other policy changes, so a tenant must not run one constantly. */
-const STAGED_ROLLOUT_COST = 10;
 const HOUR_MS = 3_600_000;
 const WHOLE = 'policy';
 const CONFLICTS_WITH_POLICY = `the file is valid on its own but conflicts with the rest of the policy: an operator can find the cause with ${commandName('tenants compose')}`;
+const CHANGED_MEANWHILE = `someone else changed the tenant's file during this request: compare yours with ${commandName('tenants show')}, and apply it again`;
+
+function fileOf(policy: Uint8Array, tenant: string): Uint8Array | undefined {
+  return splitPolicy(policy).files.find((one) => one.tenant === tenant)?.bytes;
+}
 
 export function serveTenants({ serve, change, position }: OperatorMethods, services: TenantServices): void {
   const { policy, policies, clusterPolicy, catalog } = services;
@@ -88,30 +96,35 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     file: TenantFile,
     permission: Permission,
     why: string,
-  ): Promise<{ readonly policyHash: string; readonly isStaged: boolean; readonly gains: PolicyGains }> {
+  ): Promise<{ readonly policyHash: string; readonly gains: PolicyGains }> {
     const by = operatorOf(permission);
     const recent = (changes.get(file.tenant) ?? []).filter((at) => performance.now() - at < HOUR_MS);
-    if (permission.decision.tenant !== undefined && recent.length >= MAX_CHANGES_AN_HOUR)
+    if (permission.decision.tenant !== undefined && recent.length >= MAX_CHANGES_AN_HOUR) {
       throw new Failure(
         'BUSY',
-        `a tenant may change its file at most ${MAX_CHANGES_AN_HOUR} times an hour, and a staged rollout counts as ${STAGED_ROLLOUT_COST}: freezes still work`,
+        `a tenant may change its file at most ${MAX_CHANGES_AN_HOUR} times an hour: freezes still work`,
       );
+    }
+    let before = '';
+    let replaced: Uint8Array | undefined;
     const edit = (bytes: Uint8Array): Uint8Array => {
-      // Authorise again: this edit may have been queued behind a policy change that removed the caller as owner.
+      // Authorise again: another policy change may have removed the caller as owner in the meantime.
       const now = policy().decideMethod({ spiffeId: by, method: permission.method });
       if (now.effect === 'deny' || now.tenant?.id !== permission.decision.tenant?.id)
         throw new Failure('POLICY_DENIED', 'the policy no longer allows this');
+      const current = fileOf(bytes, file.tenant) ?? new Uint8Array();
+      replaced ??= current;
+      // A retry must not undo a concurrent change of the same file.
+      if (Buffer.compare(current, replaced) !== 0) throw new EditConflict('CONFLICT', CHANGED_MEANWHILE);
+      before = policy().hash;
       return withTenantFile(bytes, file);
     };
-    const before = policy().hash;
     const reader = permission.decision.tenant === undefined ? 'operator' : 'tenant';
     try {
       const next = await (clusterPolicy ?? policies()).amend(edit, by, why);
-      const isStaged = 'isStaged' in next && next.isStaged === true;
-      const counted = new Array<number>(isStaged ? STAGED_ROLLOUT_COST : 1).fill(performance.now());
-      changes.set(file.tenant, [...recent, ...counted]);
+      changes.set(file.tenant, [...recent, performance.now()]);
       const gains = reportedGains(policies(), { before, after: next.hash }, reader);
-      return { policyHash: next.hash, isStaged, gains };
+      return { policyHash: next.hash, gains };
     } catch (cause) {
       throw cause instanceof PolicyError ? new Failure('CONFLICT', CONFLICTS_WITH_POLICY, { cause }) : cause;
     }
@@ -143,7 +156,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     return {
       tenant,
       policyHash,
-      content: splitPolicy(bytes).files.find((one) => one.tenant === tenant)?.bytes,
+      content: fileOf(bytes, tenant),
     };
   });
 

@@ -144,6 +144,7 @@ function addApply(tenants: Command, context: CliContext): void {
       const text = fields([
         ['tenant', answer.tenant],
         ['policy', answer.policyHash],
+        // Only a broker before 0.5.0 stages a tenant's change.
         [
           'staged',
           answer.isStaged

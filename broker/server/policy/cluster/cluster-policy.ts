@@ -5,6 +5,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { PolicyError } from '../../../../policy/source/source-issue.ts';
+import { EditConflict } from '../../../api/control/policy-service.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Reason } from '../../../proto/reasons.ts';
@@ -39,7 +40,7 @@ const READS: ReadonlySet<string> = new Set([
   'WithdrawOwnApproval',
 ]);
 const TENANT_CONFLICT_MESSAGE =
-  'another policy change is in progress, or too few brokers are running for a staged rollout: try again later; freezes still work';
+  'another policy change is in progress, or not every broker supports this file yet: try again later; freezes still work';
 /** How long to wait for a founding broker that started at the same time. */
 const FOUNDING_MS = 60_000;
 
@@ -127,12 +128,12 @@ export class ClusterPolicy implements AsyncDisposable {
     edit: (active: Uint8Array) => Uint8Array,
     by: string,
     why: string,
-  ): Promise<{ readonly hash: string; readonly isStaged: boolean }> {
+  ): Promise<{ readonly hash: string }> {
     try {
-      const { id, hash } = await this.#changing.amend(edit, by, why);
-      return { hash, isStaged: id !== this.#follower.verifiedActivations.active.id };
+      const { hash } = await this.#changing.amend(edit, by, why);
+      return { hash };
     } catch (cause) {
-      if (!(cause instanceof Failure)) throw cause;
+      if (!(cause instanceof Failure) || cause instanceof EditConflict) throw cause;
       if (cause.cause instanceof PolicyError) throw cause.cause;
       throw cause.reason === 'CONFLICT' ? new Failure('CONFLICT', TENANT_CONFLICT_MESSAGE, { cause }) : cause;
     }

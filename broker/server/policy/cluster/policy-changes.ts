@@ -9,6 +9,7 @@ import type {
 } from '../../../approvals/request/approval-requirement.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
+import { SerialWork } from '../../../common/serial-work.ts';
 import { requireFeature, requireOfEveryMember } from '../../../state/cluster/features.ts';
 import type {
   Activation,
@@ -38,8 +39,11 @@ export type Rollout = StagePlan | 'at-once' | undefined;
 
 /** A stage that is shorter than this, or requires no traffic, needs the same approval as an immediate rollout. */
 const LEAST_HOLD_MS = 60_000;
-/** A tenant's rollout needs no traffic, as its keys may have none. It is short because it blocks other changes. */
-const AMENDMENT: StagePlan = { steps: [1], holdMs: LEAST_HOLD_MS, minRequests: 0, expectsDenials: false };
+/** An attempt loses only to a change that succeeds, and each broker makes one tenant's change at a time. */
+const MAX_AMEND_ATTEMPTS = 16;
+
+/** The compare-and-swap lost to another activation. */
+class ConcurrentActivation extends Failure {}
 
 interface ActivationRequest {
   readonly by: string;
@@ -61,6 +65,7 @@ interface Change {
 export class ClusterPolicyChanges {
   readonly #options: ClusterPolicyChangesOptions;
   readonly #follower: PolicyFollower;
+  readonly #amendments = new SerialWork();
 
   constructor(options: ClusterPolicyChangesOptions, follower: PolicyFollower) {
     this.#options = options;
@@ -85,15 +90,44 @@ export class ClusterPolicyChanges {
     return this.#activate(await this.#readChain(), bytes, { by, why, rollout, isAmendment: false });
   }
 
-  /** Activates the edited policy at once if the edit is restrictive, otherwise through a short staged rollout. */
-  async amend(edit: (active: Uint8Array) => Uint8Array, by: string, why: string): Promise<Activation> {
+  /**
+   * Activates the edited policy at once. After a concurrent activation it calls `edit` again with the new policy, which
+   * this broker then enforces. An approval binds both hashes, so under `governance` that attempt needs a new one.
+   */
+  amend(edit: (active: Uint8Array) => Uint8Array, by: string, why: string): Promise<Activation> {
+    return this.#amendments.enqueue(async () => {
+      for (let attempt = 0; attempt < MAX_AMEND_ATTEMPTS; attempt++) {
+        const activation = await this.#tryAmend(edit, by, why);
+        if (activation !== undefined) return activation;
+      }
+      throw new Failure('BUSY', 'other policy changes keep coming first, so nothing was changed');
+    });
+  }
+
+  /** Returns undefined if another activation came first. */
+  async #tryAmend(
+    edit: (active: Uint8Array) => Uint8Array,
+    by: string,
+    why: string,
+  ): Promise<Activation | undefined> {
     const verifiedActivations = await this.#readChain();
-    refuseDuringStage(verifiedActivations.latest);
-    // The caller was authorised by this broker's policy, so that must match the cluster's.
-    if (this.#options.holder.current.hash !== verifiedActivations.active.hash)
-      throw new Failure('CONFLICT', 'another policy is being activated');
-    const bytes = edit(await activatedText(this.#options.store, verifiedActivations.active.hash));
-    return this.#activate(verifiedActivations, bytes, { by, why, rollout: undefined, isAmendment: true });
+    const { latest, active } = verifiedActivations;
+    refuseDuringStage(latest);
+    const text = await activatedText(this.#options.store, active.hash);
+    // `edit` authorises the caller by this broker's policy, so that must be the one that it edits.
+    if (this.#options.holder.current.hash !== active.hash) {
+      await this.#follower.catchUp().catch((cause: unknown) => {
+        throw new Failure('CONFLICT', "this broker cannot enforce the cluster's policy", { cause });
+      });
+      return undefined;
+    }
+    const request = { by, why, rollout: 'at-once', isAmendment: true } as const;
+    try {
+      return await this.#activate(verifiedActivations, edit(text), request);
+    } catch (error) {
+      if (error instanceof ConcurrentActivation) return undefined;
+      throw error;
+    }
   }
 
   async #activate(
@@ -113,7 +147,7 @@ export class ClusterPolicyChanges {
       skipStages: countsAsImmediate,
       isActivation: true,
     });
-    const chosen = rollout ?? (gain === undefined ? 'at-once' : isAmendment ? AMENDMENT : undefined);
+    const chosen = rollout ?? (gain === undefined ? 'at-once' : undefined);
     if (chosen === undefined)
       throw new Failure(
         'REQUEST_INVALID',
@@ -228,11 +262,12 @@ export class ClusterPolicyChanges {
     for (let isDone = false; !isDone; ) {
       const latest = (await store.from(await store.number())).at(-1)!;
       const { id, hash, by, origin } = latest.inForce;
-      if (id !== seen.id)
-        throw new Failure(
+      if (id !== seen.id) {
+        throw new ConcurrentActivation(
           'CONFLICT',
           `${by} has activated ${hash} at ${origin} in the meantime: that policy is now active`,
         );
+      }
       if (!overtakes) refuseDuringStage(latest);
       const rejectionReason = approval?.rejectionReason();
       if (rejectionReason !== undefined) throw rejectionReason;

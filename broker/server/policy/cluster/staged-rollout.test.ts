@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
-import { PolicyError } from '../../../../policy/source/source-issue.ts';
 import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
 import {
   OPERATOR,
@@ -165,21 +164,13 @@ describe('a staged rollout', () => {
     expect([a.hash, b.hash]).toEqual([hashOf(NONE), hashOf(NONE)]);
   });
 
-  it("rolls out a tenant's policy change in stages if it grants access, and rejects further tenant changes meanwhile", async () => {
+  it("refuses a tenant's change, even a restrictive one, without describing the rollout", async () => {
     await using all = new PolicyCluster(ONE);
-    const [a, b] = all.brokers;
-    await all.start([a, b]);
-    const amend = (text: string) => b.policy.amend(() => Buffer.from(text), OPERATOR, 'CHG-2');
-    await expect(amend('rules: 7')).rejects.toBeInstanceOf(PolicyError);
-    await expect(b.policy.holder.amend(() => Buffer.from(TWO), OPERATOR)).rejects.toThrow(
-      'cannot change its policy independently',
+    const [a] = await staged(all);
+    await expect(a.policy.amend(() => Buffer.from(NONE), OPERATOR, 'CHG-2')).rejects.toThrow(
+      /^another policy change is in progress/,
     );
-    expect(await amend(TWO)).toEqual({ hash: hashOf(TWO), isStaged: true });
-    await allIn([a, b], 'holding');
-    await expect(amend(NONE)).rejects.toThrow(/^another policy change is in progress/);
-    all.now += 60_000;
-    await allIn([a, b], 'completed');
-    expect(await amend(NONE)).toEqual({ hash: hashOf(NONE), isStaged: false });
+    expect(a.policy.stage()?.state).toBe('holding');
   });
 
   it('any broker can abort the rollout, but only once', async () => {
