@@ -102,6 +102,9 @@ const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
   TOKEN_UNREACHABLE: `${lastmile`tokens list`} shows which token is unreachable, and why`,
 };
 
+const EARLY_TIMEOUT_HINT =
+  'raising --timeout does not help, because another limit ended the request first: usually `limits.max_deadline`, which an operator can raise in lastmile.yaml';
+
 const SIGN_AGAIN = `${lastmile`approvals approve ID`} signs in the required format`;
 const ENROL = 'sign with an enrolled key, or ask for this key to be enrolled in the policy';
 
@@ -170,6 +173,7 @@ function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerTyp
   }
   if (metadata['approvers'] === 'too-few')
     return `retrying this job cannot help unless the policy gains an approver; approvers see the request with ${lastmile`approvals show ${metadata['approval'] ?? 'ID'}`}`;
+  if (metadata['ended_early'] !== undefined) return EARLY_TIMEOUT_HINT;
   return SIGNATURE_ADVICE[metadata['signature_fault'] ?? ''] ?? advise(reason, callerType, metadata);
 }
 

@@ -5,7 +5,7 @@ import type { Channel } from '../transport/channel.ts';
 import { type Connection, clientClosed, type Route, type Routes } from '../transport/connection.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { IdentityOptions } from '../transport/identity-options.ts';
-import { type CallContext, withinDeadline } from '../transport/retry.ts';
+import { type CallContext, hasTimeLeft, withinDeadline } from '../transport/retry.ts';
 import { CLOCKS, type SvidClocks } from '../transport/svid.ts';
 import { attest, gatherEvidence, type PresentedJwt, prepareAttest, toCallError } from './attest.ts';
 import { hardwareSources } from './hardware.ts';
@@ -192,7 +192,7 @@ export class Attester implements Routes {
         const before =
           this.#failure === undefined ? '' : `; the previous attempt failed: ${this.#failure.error.message}`;
         const slow =
-          this.#isSlow && reason === 'DEADLINE_EXCEEDED'
+          this.#isSlow && reason === 'DEADLINE_EXCEEDED' && !hasTimeLeft(context)
             ? `; ${this.#hasHardware ? 'hardware evidence' : 'a command'} can take many seconds, so raise \`deadlineMs\` or --timeout`
             : '';
         throw new LastmileError(reason, `${message}, while fetching evidence and attesting${slow}${before}`, {

@@ -155,7 +155,7 @@ class RetriedCall {
     }
 
     const reported = duringWait(this.#performed === 'no' ? error : afterUnknown(error), this.#awaited);
-    const failed: Failed = { kind: 'failed', reported };
+    const failed: Failed = { kind: 'failed', reported: markIfEarly(reported, this.#context) };
     // The approval was rejected or withdrawn between two attempts. Another one would ask the approvers again.
     if (this.#hasResumedWait && approvalCooldown(error) !== undefined) return failed;
 
@@ -185,7 +185,7 @@ function resumesWait(error: unknown, { waitsForApproval, deadlineAt, signal }: C
   // A gateway that stops can reset the stream, which gRPC reports as CANCELLED.
   const isCutShort =
     error.metadata['state'] === 'open' || ['DEADLINE_EXCEEDED', 'CANCELLED'].includes(error.reason);
-  return (isCutShort && deadlineAt - performance.now() > RESUME_WAIT_MS) || isRetryable(error, true);
+  return (isCutShort && hasTimeLeft({ deadlineAt })) || isRetryable(error, true);
 }
 
 /** Returns how the last approval request ended, `rejected` or `withdrawn`, if `error` reports the cooldown after it. */
@@ -197,6 +197,23 @@ export function approvalCooldown(error: unknown): string | undefined {
   const sentence = 'wait before requesting approval again';
   if (!error.message.startsWith(sentence)) return undefined;
   return error.message.startsWith(`${sentence}: your last request was withdrawn`) ? 'withdrawn' : 'rejected';
+}
+
+/** True if a timeout that happens now is not due to the call's own deadline. */
+export function hasTimeLeft({ deadlineAt }: Pick<CallContext, 'deadlineAt'>): boolean {
+  return deadlineAt - performance.now() > RESUME_WAIT_MS;
+}
+
+/** Adds `ended_early` to the metadata of a timeout that a longer deadline would not have avoided. */
+function markIfEarly(error: unknown, context: CallContext): unknown {
+  if (!hasReason(error, 'DEADLINE_EXCEEDED') || !hasTimeLeft(context)) return error;
+  const { reason, message, code, performed, metadata, cause } = error;
+  return new LastmileError(reason, message, {
+    code,
+    performed,
+    metadata: { ...metadata, ended_early: 'true' },
+    cause,
+  });
 }
 
 function afterUnknown(error: unknown): unknown {
