@@ -12,7 +12,11 @@ export const DATA_ID_FILE = 'data-id';
 /** Exists in a new state's directory until it has joined a cluster, or every token has been searched for earlier keys. */
 export const NEW_STATE_MARKER = 'new-state';
 
-type Settings = Pick<LastmileConfig, 'state' | 'dataId'>;
+/** A restore would start a second history beside the other members' newer state, so `restore` refuses it. */
+export const REPLACE_MEMBER = 'replace this member with a new broker: see docs/runbooks/broker-lost.md';
+
+export type DataSettings = Pick<LastmileConfig, 'state' | 'dataId'> &
+  Partial<Pick<LastmileConfig, 'cluster'>>;
 
 export function readDataId(state: string): string | undefined {
   const file = join(state, DATA_ID_FILE);
@@ -21,7 +25,7 @@ export function readDataId(state: string): string | undefined {
 }
 
 /** Stores the pinned ID, or without one keeps or creates an ID. The caller must know that this is the right data. */
-export async function assignDataId({ state, dataId }: Settings): Promise<string> {
+export async function assignDataId({ state, dataId }: DataSettings): Promise<string> {
   const found = readDataId(state);
   const id = dataId ?? found ?? randomUUID();
   if (id !== found) await replaceFile(join(state, DATA_ID_FILE), `${id}\n`);
@@ -33,12 +37,15 @@ export function hasState(state: string): boolean {
 }
 
 /** Explains why the directory is not the pinned one. Undefined if it is, or if nothing is pinned. */
-export function dataIdMismatch({ state, dataId }: Settings): string | undefined {
+export function dataIdMismatch({ state, dataId, cluster }: DataSettings): string | undefined {
   if (dataId === undefined) return undefined;
   const found = readDataId(state);
   if (found === dataId) return undefined;
   const has = found === undefined ? 'no ID' : `the ID ${JSON.stringify(found)}`;
-  return `the broker's data is missing: data_id is ${dataId}, but ${state} has ${has}. Mount the data volume, or run ${lastmile`restore BACKUP --reason '…'`}, or give up all freezes, counters and audit entries with ${lastmile`restore --discard-history --reason '…'`}. Only if this broker has never run, remove data_id from lastmile.yaml`;
+  const missing = `the broker's data is missing: data_id is ${dataId}, but ${state} has ${has}`;
+  const ifNew = 'Only if this broker has never run, remove data_id from lastmile.yaml';
+  if (cluster !== undefined) return `${missing}. Mount the data volume, or ${REPLACE_MEMBER}. ${ifNew}`;
+  return `${missing}. Mount the data volume, or run ${lastmile`restore BACKUP --reason '…'`}, or give up all freezes, counters and audit entries with ${lastmile`restore --discard-history --reason '…'`}. ${ifNew}`;
 }
 
 /** A new member has a copy of another's configuration. Only the cluster can tell it from one that lost its data. */

@@ -104,11 +104,16 @@ export class MissingHistory {
 
   warnings(): readonly string[] {
     if (this.#record?.history !== 'missing') return [];
-    const effect = this.#record.onlyLog
-      ? 'Its earlier audit entries are unknown'
-      : 'Earlier freezes, counters and audit entries are unknown, and guess-limited records of such keys stay locked';
+    const missing = `history is missing: this broker started without data, but ${this.#record.why}`;
+    const discard = lastmile`restore --discard-history --reason '…'`;
+    // `restore` refuses a member's backup, and `--nothing-lost` does not apply to a member.
+    if (this.#record.onlyLog) {
+      return [
+        `${missing}. Its earlier audit entries are unknown. Stop the broker, then mount its data, or give up those entries with ${discard}`,
+      ];
+    }
     return [
-      `history is missing: this broker started without data, but ${this.#record.why}. ${effect}. Stop the broker, then mount its data, or use ${commandName('restore')}, or run ${lastmile`restore --discard-history --reason '…'`} (with --nothing-lost if the keys are another broker's)`,
+      `${missing}. Earlier freezes, counters and audit entries are unknown, and guess-limited records of such keys stay locked. Stop the broker, then mount its data, or use ${commandName('restore')}, or run ${discard} (with --nothing-lost if the keys are another broker's)`,
     ];
   }
 

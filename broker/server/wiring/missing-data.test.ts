@@ -2,7 +2,8 @@ import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { requireState, requireStateAndLog } from './missing-data.ts';
+import type { ClusterConfig } from '../config/cluster.ts';
+import { requirePinnedData, requireState, requireStateAndLog } from './missing-data.ts';
 
 let root: string;
 let config: { state: string; audit: { directory: string } };
@@ -40,4 +41,13 @@ it('reports a missing audit log', () => {
   expect(check).toThrow(/the audit log is missing.*restore BACKUP --state DIR/);
   signLog();
   expect(check).not.toThrow();
+});
+
+it('advises a cluster member to be replaced, and no restore that would start a new log', () => {
+  const member = { ...config, dataId: 'pinned', cluster: {} as ClusterConfig };
+  const onlyReplacement = /^(?!.*restore BACKUP).*broker-lost\.md/;
+  expect(() => requirePinnedData(member)).toThrow(onlyReplacement);
+  expect(() => requireStateAndLog(member, { hasLogKey: true, signedSize: 9 })).toThrow(onlyReplacement);
+  signLog();
+  expect(() => requireState(member)).toThrow(/--keep-log.*Without a backup, replace this member/);
 });

@@ -10,53 +10,78 @@ import { replaceFile } from '../../common/fs/replace-file.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Arrival } from '../../state/cluster/cluster.ts';
 import { StateError } from '../../state/sqlite/database.ts';
-import type { LastmileConfig } from '../config/config.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
-import { assignDataId, dataIdMismatch, hasState, NEW_STATE_MARKER } from '../recovery/data-id.ts';
+import {
+  assignDataId,
+  type DataSettings,
+  dataIdMismatch,
+  hasState,
+  NEW_STATE_MARKER,
+  REPLACE_MEMBER,
+} from '../recovery/data-id.ts';
 import { appendHistory, readHistory } from '../recovery/missing-history.ts';
 import { RESTORE_MARKER, requireOwnLog } from '../recovery/restored.ts';
 
-interface Directories {
+interface Directories extends Pick<DataSettings, 'cluster'> {
   readonly state: string;
   readonly audit: { readonly directory: string };
 }
 
-const RESTORE_STATE = `${lastmile`restore BACKUP --keep-log --reason '…'`}. Without a backup, set a new audit.origin and audit.directory, and import the keys again`;
+function restoreState({ cluster }: Directories): string {
+  const otherwise =
+    cluster === undefined
+      ? 'set a new audit.origin and audit.directory, and import the keys again'
+      : REPLACE_MEMBER;
+  return `${lastmile`restore BACKUP --keep-log --reason '…'`}. Without a backup, ${otherwise}`;
+}
+
+function restoreLog({ cluster }: Directories): string {
+  if (cluster !== undefined) return REPLACE_MEMBER;
+  return `move the state to DIR, empty both directories and run ${lastmile`restore BACKUP --state DIR --reason '…'`}`;
+}
 
 /**
  * Call this before opening `state.db`, which would create one in the directory that `restore` needs empty.
  * @throws StateError if there is a signed log and no state
  */
-export function requireState({ state, audit: { directory } }: Directories): void {
+export function requireState(config: Directories): void {
+  const {
+    state,
+    audit: { directory },
+  } = config;
   const file = join(state, 'state.db');
   if (!existsSync(join(directory, CHECKPOINT)) || existsSync(join(state, RESTORE_MARKER))) return;
   if (hasState(state)) return;
   requireOwnLog(directory);
   throw new StateError(
-    `the state is missing: cannot find data in ${file}, but ${directory} contains a signed audit log, which was not checked or changed. Mount the state's volume, or correct \`state\` in lastmile.yaml. If the state is lost, empty its directory and run ${RESTORE_STATE}`,
+    `the state is missing: cannot find data in ${file}, but ${directory} contains a signed audit log, which was not checked or changed. Mount the state's volume, or correct \`state\` in lastmile.yaml. If the state is lost, empty its directory and run ${restoreState(config)}`,
   );
 }
 
 /** @throws StateError if the state is new but the log is signed, or the state records a log whose directory is empty */
 export function requireStateAndLog(
-  { state, audit: { directory } }: Directories,
+  config: Directories,
   known: { readonly hasLogKey: boolean; readonly signedSize: number },
 ): void {
+  const {
+    state,
+    audit: { directory },
+  } = config;
   const has = (name: string): boolean => existsSync(join(directory, name));
-  if (!known.hasLogKey && has(CHECKPOINT))
+  if (!known.hasLogKey && has(CHECKPOINT)) {
     throw new StateError(
-      `the state in ${state} has no key for the signed audit log in ${directory}, so the log was not checked. Correct \`state\` or \`audit.key\` in lastmile.yaml. If the state is lost, move this one away and run ${RESTORE_STATE}`,
+      `the state in ${state} has no key for the signed audit log in ${directory}, so the log was not checked. Correct \`state\` or \`audit.key\` in lastmile.yaml. If the state is lost, move this one away and run ${restoreState(config)}`,
     );
-  if (known.signedSize > 0 && ![CHECKPOINT, TREE_HEAD, 'tile'].some(has))
+  }
+  if (known.signedSize > 0 && ![CHECKPOINT, TREE_HEAD, 'tile'].some(has)) {
     throw new StateError(
-      `the audit log is missing: ${directory} contains none, but the state records ${known.signedSize} signed entries. Mount the log's volume, or correct \`audit.directory\` in lastmile.yaml. If the log is lost, move the state to DIR, empty both directories and run ${lastmile`restore BACKUP --state DIR --reason '…'`}`,
+      `the audit log is missing: ${directory} contains none, but the state records ${known.signedSize} signed entries. Mount the log's volume, or correct \`audit.directory\` in lastmile.yaml. If the log is lost, ${restoreLog(config)}`,
     );
+  }
 }
 
-type Pin = Pick<LastmileConfig, 'state' | 'dataId'>;
-
 /** @throws StateError if `data_id` pins another directory than this one */
-export function requirePinnedData(config: Pin): void {
+export function requirePinnedData(config: DataSettings): void {
   const mismatch = dataIdMismatch(config);
   if (mismatch !== undefined) throw new StateError(mismatch);
 }
@@ -67,7 +92,7 @@ export async function markIfNew(state: string): Promise<void> {
 }
 
 /** Returns the directory's ID, or undefined if it has none and the disk is full. @throws StateError unless it is the pinned one */
-export async function openDataId(config: Pin, log: Log): Promise<string | undefined> {
+export async function openDataId(config: DataSettings, log: Log): Promise<string | undefined> {
   requirePinnedData(config);
   try {
     return await assignDataId(config);
@@ -78,7 +103,7 @@ export async function openDataId(config: Pin, log: Log): Promise<string | undefi
 }
 
 /** Only an origin that the cluster has never seen may start without its pinned data. @throws StateError */
-export async function checkArrival(config: Pin, audit: Sequencer, arrival: Arrival): Promise<void> {
+export async function checkArrival(config: DataSettings, audit: Sequencer, arrival: Arrival): Promise<void> {
   if (arrival !== 'joins') requirePinnedData(config);
   const marker = join(config.state, NEW_STATE_MARKER);
   if (arrival === 'founds') return;
