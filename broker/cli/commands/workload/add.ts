@@ -19,6 +19,7 @@ import { proposalText } from '../policy/policy-versions.ts';
 import { fileStep, findProfile, planClientFiles, profileIdentity } from './client-files.ts';
 import type { AddFlags } from './flags.ts';
 import {
+  activationStep,
   applyConfig,
   type CallerTerms,
   type Instance,
@@ -147,7 +148,7 @@ export async function addWorkload(
   await files.create();
   if (newKey) await createKeyIfAbsent(client, newKey);
   if (jwt && configChanges.length > 0 && mustPropose) {
-    const manual = `set these in ${config.file}, and restart ${config.cluster ? 'each broker in turn' : 'the broker'} (\`systemctl restart lastmile\`): ${configChanges.join('; ')}`;
+    const manual = `set these in ${config.file}, and ${activationStep(instance)}: ${configChanges.join('; ')}`;
     // The broker rejects a proposal that names an issuer that it does not have.
     if ((await client.admin('CheckPolicy', { content: change.content })).issues.length > 0)
       throw new CliError(EXIT.failed, 'the rule cannot be proposed until the broker has its issuer', {

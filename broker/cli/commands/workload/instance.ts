@@ -171,6 +171,14 @@ async function planActivation(
   };
 }
 
+/** Says how to activate a manual change to who can authenticate. Only `governance` rules out a reload. */
+export function activationStep({ config, platform }: Pick<Instance, 'config' | 'platform'>): string {
+  if (platform.governance === undefined) {
+    return `run ${lastmile`config reload`}${config.cluster ? ' on each broker' : ''}`;
+  }
+  return `restart ${config.cluster ? 'each broker in turn' : 'the broker'} (\`systemctl restart lastmile\`)`;
+}
+
 /** Holds the active configuration until the reload, so that a repeated run can recognise its own edit. */
 export const previousConfigFile = (file: string): string => `${file}.before-workload-add`;
 

@@ -12,7 +12,7 @@ import { writeFiles } from '../../../shared/write-files.ts';
 import { proposalText } from '../../policy/policy-versions.ts';
 import { fileStep } from '../../workload/client-files.ts';
 import { isLocal } from '../../workload/connection-settings.ts';
-import { applyConfig, type Instance, openInstance } from '../../workload/instance.ts';
+import { activationStep, applyConfig, type Instance, openInstance } from '../../workload/instance.ts';
 import { PEOPLE_KEY, type SsoFlags } from './flags.ts';
 import { planGrants } from './grants.ts';
 import { planPeopleCa } from './people-ca.ts';
@@ -91,9 +91,9 @@ async function applyTrust(instance: Instance, { changes, active, content, caFile
   if (!instance.mustPropose) return applyConfig(instance, active, content);
   const { cluster, file } = instance.config;
   const steps = cluster
-    ? `copy ${caFile} to every broker, set these in each ${file}, and restart each broker in turn`
-    : `set these in ${file}, and restart the broker`;
+    ? `copy ${caFile} to every broker, set these in each ${file}`
+    : `set these in ${file}`;
   throw new CliError(EXIT.failed, 'the policy cannot be proposed until the broker has the new settings', {
-    advice: `${steps} (\`systemctl restart lastmile\`):\n${changes.join('\n')}\nThen repeat this command.`,
+    advice: `${steps}, and ${activationStep(instance)}:\n${changes.join('\n')}\nThen repeat this command.`,
   });
 }
