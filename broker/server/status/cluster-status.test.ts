@@ -6,7 +6,7 @@ import { ruleOf } from '../../../test/fakes/tenant-policy.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import { announceFeatures } from '../../state/cluster/features.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
-import { ClusterStatus } from './cluster-status.ts';
+import { ClusterStatus, graceExceededMessage } from './cluster-status.ts';
 
 let all: MemoryCluster;
 let a: MemoryMember;
@@ -142,4 +142,11 @@ test('offers the switch-over only while it is possible, and not as a warning', a
   expect(status.warnings()).toEqual([]);
   first.store.switchOver();
   expect(status.status().canSwitchOver).toBe(false);
+});
+
+test('names the rejected record, and not cluster.grace, if that makes the replica stale', () => {
+  const cluster = { viewAgeMs: () => Number.POSITIVE_INFINITY, divergence: 'record 7 is from "d"' };
+  expect(graceExceededMessage(freshnessOf(cluster, () => 3_600_000))).toMatch(
+    /freezes: record 7 is from "d"$/,
+  );
 });

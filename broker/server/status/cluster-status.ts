@@ -132,7 +132,11 @@ export class ClusterStatus implements Disposable {
 }
 
 /** The text must not vary during an outage, because callers forward it whenever it changes. */
-export function graceExceededMessage(freshness: Pick<Freshness, 'graceMs'>): string {
+export function graceExceededMessage(freshness: Pick<Freshness, 'graceMs' | 'divergence'>): string {
+  const divergence = freshness.divergence();
+  if (divergence !== undefined) {
+    return `this broker rejects the cluster's records, and would miss its freezes: ${divergence}`;
+  }
   return `the local replica of the cluster's state is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
 }
 

@@ -58,6 +58,8 @@ export interface Cluster {
   viewAgeMs(): number;
   /** The reason, for operators, why shared state cannot be written now. Undefined if it can. */
   readonly writeBlockedReason: string | undefined;
+  /** Why the replica counts as stale whatever `cluster.grace` is: this broker rejects the database's records. */
+  readonly divergence?: string | undefined;
   /** Undefined until the database has been reached. */
   readonly durability: Durability | undefined;
   /**

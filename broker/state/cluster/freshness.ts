@@ -10,12 +10,18 @@ export interface Freshness {
   graceMs(): number;
   /** True if the replica is too old to authorise anything, because it may lack a freeze or a stricter policy. */
   isBeyondGrace(): boolean;
+  /** See `Cluster.divergence`. */
+  divergence(): string | undefined;
 }
 
-export function freshnessOf(cluster: Pick<Cluster, 'viewAgeMs'>, graceMs: () => number): Freshness {
+export function freshnessOf(
+  cluster: Pick<Cluster, 'viewAgeMs' | 'divergence'>,
+  graceMs: () => number,
+): Freshness {
   return {
     ageMs: () => cluster.viewAgeMs(),
     graceMs,
+    divergence: () => cluster.divergence,
     isBeyondGrace: () => cluster.viewAgeMs() > graceMs(),
   };
 }

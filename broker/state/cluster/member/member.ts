@@ -142,6 +142,10 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return this.#syncLoop.writeBlockedReason;
   }
 
+  get divergence(): string | undefined {
+    return Number.isFinite(this.#syncLoop.freshAt) ? undefined : this.#syncLoop.replicator.fault;
+  }
+
   get durability(): Durability | undefined {
     return this.#syncLoop.durability;
   }

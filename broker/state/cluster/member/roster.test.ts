@@ -190,6 +190,7 @@ describe('a cluster that has switched over', () => {
     );
     await all.start('d');
     await once(b, () => b.cluster.viewAgeMs() === Number.POSITIVE_INFINITY);
+    expect(b.cluster.divergence).toContain('"d", which is not among');
     short.set('d', list.get('d')!);
     await once(b, () => Number.isFinite(b.cluster.viewAgeMs()));
   });
