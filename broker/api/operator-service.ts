@@ -129,6 +129,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
     services.audit.origin,
     services.otherOrigins,
     services.storedPolicy,
+    services.otherAddresses,
   );
   serveRepairs(methods, services.repairs);
   serveMembership(methods, services.membership);

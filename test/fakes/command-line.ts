@@ -38,7 +38,11 @@ export class CommandLine {
   /** The last request to a method stubbed with `answers`. */
   seen: Record<string, unknown> | undefined;
 
-  private constructor(broker: FakeBroker, cwd: string) {
+  /** Starts another broker with the same identity. The caller stops it. */
+  readonly startPeer: () => Promise<FakeBroker>;
+
+  private constructor(broker: FakeBroker, cwd: string, startPeer: () => Promise<FakeBroker>) {
+    this.startPeer = startPeer;
     this.broker = broker;
     this.cwd = cwd;
   }
@@ -46,7 +50,8 @@ export class CommandLine {
   static async start(): Promise<CommandLine> {
     const cwd = mkdtempSync(join(tmpdir(), 'command-line-'));
     const issuer = await SvidIssuer.create();
-    const broker = await FakeBroker.start(await issuer.issue(BROKER), issuer.certificate);
+    const startBroker = async () => FakeBroker.start(await issuer.issue(BROKER), issuer.certificate);
+    const broker = await startBroker();
     const instance = join(cwd, '.lastmile');
     for (const directory of ['client', 'pki']) mkdirSync(join(instance, directory), { recursive: true });
     writeFileSync(join(instance, 'pki/ca.crt'), issuer.certificate);
@@ -65,7 +70,7 @@ export class CommandLine {
       };
       writeFileSync(join(instance, `client/${name}.json`), JSON.stringify(profile));
     }
-    return new CommandLine(broker, cwd);
+    return new CommandLine(broker, cwd, startBroker);
   }
 
   /** Stubs a method with `response`, and records its requests. */

@@ -195,13 +195,12 @@ it('explains a denial by another broker, as the guide shows', async () => {
   expect(guide.left()).toEqual([]);
 });
 
-it('`audit find` exits 5 and names a cluster member that the client profile does not list', async () => {
+it('`audit find` reads the cluster members that the client profile does not list', async () => {
   expect(await sites[1].as('operator').run('keys uses web/jwt@1')).toContain(ORIGINS[2]);
-  addProfile('partial', 'operator', { controls: profileOf(home).controls.slice(0, 2) });
-  expect(await home.as('partial').attempt('audit find --file malware')).toMatchObject({
-    code: 5,
-    err: expect.stringContaining(`${ORIGINS[2]} is missing`),
-  });
+  addProfile('partial', 'operator', { controls: profileOf(home).controls.slice(0, 1) });
+  const { code } = await operator.attempt('audit find --file malware');
+  expect(code).not.toBe(5);
+  expect(await home.as('partial').attempt('audit find --file malware')).toMatchObject({ code });
 });
 
 it("every audit and reporting command exits 5 (incomplete) and names the missing log when the client's first broker is down", async () => {

@@ -14,6 +14,7 @@ import { UnreadableError } from '../../audit/tlog/published.ts';
 import { EVIDENCE_ENTRY, type EvidenceStore } from '../../audit/write/evidence-store.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { MemberAddress__Output } from '../../proto/gen/lastmile/v1/MemberAddress.ts';
 import { withCallSignal } from '../wire/call-signal.ts';
 import { normalizeTimestamp } from './filter-values.ts';
 import { startOfLog } from './log-start.ts';
@@ -42,6 +43,7 @@ export interface AuditServices {
   /** Returns the C2SP vkeys of the current signing keys. */
   readonly verifierKeys: () => readonly string[];
   readonly otherOrigins?: () => readonly string[];
+  readonly otherAddresses?: () => readonly MemberAddress__Output[];
 }
 
 /** Entries are limited to the scope of the caller's role, and each read of entries is audited first. */

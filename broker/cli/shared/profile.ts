@@ -51,7 +51,7 @@ const cliFields = z
 
 export type Profile = ClientProfile & {
   readonly control?: string | undefined;
-  /** The control address of every broker in the cluster. */
+  /** Control addresses of the cluster's brokers. Commands find the other members through these. */
   readonly controls?: readonly string[] | undefined;
   readonly login?: LoginSettings | undefined;
 };

@@ -34,6 +34,7 @@ import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
+import { announceControlAddress } from '../cluster/control-addresses.ts';
 import { openClusterStatus, openFreezes, recordReplicaVersionInEntries } from '../cluster/replica-wiring.ts';
 import { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -348,6 +349,7 @@ async function openKeyUse(
     }),
     (open) => open.close(),
   );
+  announceControlAddress(cluster, configuration.current.listen.control);
   const freshness = cluster && freshnessOf(cluster, () => configuration.current.cluster!.graceMs);
   const sharedUses =
     sharedKeys && clusterCode && new clusterCode.SharedUses(sharedKeys.peerQueries, consumers, audit.reader);

@@ -35,7 +35,7 @@ const MAX_ACTIVATION_BYTES = 1024;
 export function serveBrokerAttestation(
   { serve, auditRead }: OperatorMethods,
   broker: BrokerAttestation,
-  { reader, verifierKeys, otherOrigins }: AuditServices,
+  { reader, verifierKeys, otherOrigins, otherAddresses }: AuditServices,
 ): void {
   const queue = new SerialWork();
   let pending = 0;
@@ -133,7 +133,14 @@ export function serveBrokerAttestation(
         binding: binding.toString('hex'),
         evidenceSha256: hash('sha256', evidence),
       });
-      return { kind, evidence, tlsKeySha256, ...logged, otherOrigins: otherOrigins?.() ?? [] };
+      return {
+        kind,
+        evidence,
+        tlsKeySha256,
+        ...logged,
+        otherOrigins: otherOrigins?.() ?? [],
+        otherAddresses: otherAddresses?.() ?? [],
+      };
     });
   });
 }

@@ -13,6 +13,7 @@ import {
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Call } from '../../../keyuse/idempotency/call.ts';
+import type { MemberAddress__Output } from '../../../proto/gen/lastmile/v1/MemberAddress.ts';
 import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import { startOfLog } from '../log-start.ts';
@@ -31,6 +32,7 @@ export function serveAuditQueries(
   origin: string,
   otherOrigins: () => readonly string[] = () => [],
   storedPolicy?: StoredPolicy,
+  otherAddresses: () => readonly MemberAddress__Output[] = () => [],
 ): void {
   function runQuery<T>(
     permission: Permission,
@@ -68,6 +70,7 @@ export function serveAuditQueries(
       origin,
       start: await startOfLog(log),
       otherOrigins: otherOrigins(),
+      otherAddresses: otherAddresses(),
       entries: entries.map(entryMessage),
       totalIsExact: isTotalExact,
       continueFrom: rest?.from ?? 0,

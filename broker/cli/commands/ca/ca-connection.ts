@@ -92,7 +92,7 @@ async function isActive(client: ControlClient): Promise<boolean> {
   }
 }
 
-function controlAddress({ listen }: LastmileConfig): string {
+export function controlAddress({ listen }: LastmileConfig): string {
   const { host, port } = listen.control;
   if (host === '0.0.0.0') return `127.0.0.1:${port}`;
   if (host === '::') return `[::1]:${port}`;

@@ -45,6 +45,7 @@ const failure = (reason: LastmileError['reason']) =>
 
 let freezes: { subject: string; credentialKeys: string[] }[];
 let workloads: string[];
+let peers: object;
 const freezeKey = (name: string) =>
   freezes.push({
     subject: 'another certificate',
@@ -106,6 +107,7 @@ beforeEach(async () => {
       JSON.stringify({ certificate: `${name}.pem`, key: `${name}.key`, trustBundle: 'copy.pem' }),
     );
   freezes = [];
+  peers = {};
   workloads = [IDS.orders];
   vi.spyOn(remote, 'readSightings').mockResolvedValue([]);
   // A broker that follows the instance's files at once.
@@ -122,7 +124,7 @@ beforeEach(async () => {
       const trustDomains = [{ name: 'example.org', x509Authorities: roots().length }];
       return { content: Buffer.from(JSON.stringify({ version: 1, rules })), freezes, trustDomains };
     }
-    return use({ admin } as never);
+    return use({ admin, audit: async () => peers } as never);
   });
 });
 
@@ -257,6 +259,12 @@ describe('ca replace', () => {
     put('client/cluster.json', '{"controls":["lagging:1"]}');
     await expect(ca('replace next --yes')).rejects.toThrow('at lagging:1 does not accept');
     expect(isIssuedBy(certificate('orders'), old.certificatePem)).toBe(true);
+  });
+
+  it('moves nothing until a member that only its peers name accepts the new CA', async () => {
+    put('client/cluster.json', '{"controls":["listed:1"]}');
+    peers = { otherOrigins: ['new'], otherAddresses: [{ origin: 'new', address: 'lagging:1' }] };
+    await expect(ca('replace next --yes')).rejects.toThrow('at lagging:1 does not accept');
   });
 
   it('does not return to a retired CA', async () => {

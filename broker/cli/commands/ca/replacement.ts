@@ -19,8 +19,9 @@ import type { LastmileConfig } from '../../../server/config/config.ts';
 import { confirm } from '../../shared/confirm.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { type Attempt, askMembers, identify, isNoResponse } from '../../shared/members.ts';
 import { json, printable, table, write } from '../../shared/output.ts';
-import { hasIdentity, readConfig, withCaClient } from './ca-connection.ts';
+import { controlAddress, hasIdentity, readConfig, withCaClient } from './ca-connection.ts';
 import { readEligibility, refusalOf } from './eligibility.ts';
 import {
   type Holder,
@@ -306,12 +307,16 @@ async function retire(plan: Plan, ca: OwnCa): Promise<void> {
   for (const file of bundles.keys())
     await replaceFile(file, readTextSync(file).replace(CERTIFICATE, unlessOld));
   const remaining = new Set((await readCertificates(context, bundle)).map(String)).size;
-  await poll(plan, `the broker has not loaded ${bundle}, and still trusts the old CA`, async () => {
-    const { trustDomains } = await ask(plan, ca, (client) => client.admin('GetStatus', {}));
-    return trustDomains.some(
-      ({ name, x509Authorities }) => name === config.trustDomain && x509Authorities === remaining,
-    );
-  });
+  await poll(
+    plan,
+    () => `the broker has not loaded ${bundle}, and still trusts the old CA`,
+    async () => {
+      const { trustDomains } = await ask(plan, ca, (client) => client.admin('GetStatus', {}));
+      return trustDomains.some(
+        ({ name, x509Authorities }) => name === config.trustDomain && x509Authorities === remaining,
+      );
+    },
+  );
 }
 
 function ask<T>(
@@ -322,24 +327,47 @@ function ask<T>(
   return withCaClient(context, flags, { config, ca }, use);
 }
 
-/** Waits until this broker, and each member that a profile lists, serves a client of the new CA that trusts `roots`. */
+/** Waits until this broker, and each member that `controls` leads to, serves a client of the new CA that trusts `roots`. */
 async function awaitBrokers(plan: Plan, ca: OwnCa, what: string, roots?: string): Promise<void> {
   const { context, flags, config, inventory } = plan;
-  const members = flags.force ? [] : [...inventory.controls].map((control) => ({ ...flags, control }));
-  if (config.cluster && members.length === 0)
+  const listed = flags.force ? [] : [...inventory.controls];
+  if (config.cluster && listed.length === 0) {
     context.warn?.(
       `did not check that the other members ${what}: that needs \`controls\` in a client profile, and no --force`,
     );
-  for (const member of [flags, ...members])
-    await poll(
-      plan,
-      `the broker ${member.control ? `at ${member.control}` : 'on this host'} does not ${what}`,
-      () => withCaClient(context, member, { config, ca, roots }, async () => true),
-    );
+  }
+  let place = flags.control ? `at ${flags.control}` : 'on this host';
+  const problem = () => `the broker ${place} does not ${what}`;
+  await poll(plan, problem, () => withCaClient(context, flags, { config, ca, roots }, async () => true));
+  if (listed.length === 0) return;
+  const addresses = [...new Set([flags.control ?? controlAddress(config), ...listed])];
+  const ask = (control: string) =>
+    withCaClient(context, { ...flags, control }, { config, ca, roots }, identify);
+  await poll(plan, problem, async () => {
+    const { attempts, absent } = await askMembers(context, addresses, ask);
+    const refused = attempts.find(isRefusal);
+    if (refused !== undefined) {
+      place = `at ${refused.address}`;
+      throw refused.reason;
+    }
+    for (const { origin } of absent) {
+      context.warn?.(
+        `did not check that ${origin} can ${what}: add its address to \`controls\` in a client profile`,
+      );
+    }
+    return true;
+  });
+}
+
+/** An announced address that does not lead to its member may just not be the one to use from this host. */
+function isRefusal<T>(attempt: Attempt<T>): attempt is Attempt<T> & PromiseRejectedResult {
+  if (attempt.status === 'fulfilled') return false;
+  if (attempt.isListed) return true;
+  return attempt.reason instanceof LastmileError && !isNoResponse(attempt.reason);
 }
 
 /** Polls instead of calling ReloadConfiguration, which needs a credential that the broker already accepts. */
-async function poll({ flags }: Plan, problem: string, isDone: () => Promise<boolean>): Promise<void> {
+async function poll({ flags }: Plan, problem: () => string, isDone: () => Promise<boolean>): Promise<void> {
   const deadline = performance.now() + BROKER_RELOAD_MS + flags.timeout;
   let detail = '';
   while (performance.now() < deadline) {
@@ -351,7 +379,7 @@ async function poll({ flags }: Plan, problem: string, isDone: () => Promise<bool
     }
     await delay(500);
   }
-  throw new CliError(EXIT.failed, problem + detail, {
+  throw new CliError(EXIT.failed, problem() + detail, {
     advice:
       'check that it is running, and that its host has completed the previous step; then repeat this command',
   });

@@ -1,11 +1,11 @@
-/** Connects to every broker in a client profile's `controls`, so that one read covers the whole cluster. */
+/** Connects to the brokers in a client profile's `controls` and to their peers, so that one read covers the cluster. */
 
 import { type Gap, unreadGaps } from '../../../audit/query/completeness.ts';
-import { mergedLog, type NamedLog, unqueriedOrigins } from '../../../audit/query/multi-log.ts';
-import type { LogQueries, Page } from '../../../audit/query/queries.ts';
-import type { ControlClient } from '../../../client/control-client.ts';
+import { mergedLog, type NamedLog } from '../../../audit/query/multi-log.ts';
+import type { LogQueries } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { messageOf } from '../../../common/unknown.ts';
 import {
   asOperator,
   type ConnectionFlags,
@@ -14,7 +14,7 @@ import {
   withControlClient,
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { isDenial } from '../../shared/denied-request.ts';
+import { type Attempt, askMembers, identify, type Members } from '../../shared/members.ts';
 import { brokerQueries } from './broker-queries.ts';
 import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
 import { gapsOfPeers } from './completeness.ts';
@@ -22,7 +22,7 @@ import { gapsOfPeers } from './completeness.ts';
 export interface Cluster {
   /** The brokers that responded, at least one. Without `controls` there is one, and its `origin` is empty. */
   readonly brokers: readonly Broker[];
-  /** One message for each broker that did not respond or is not listed. */
+  /** One message for each broker that did not respond. */
   readonly missing: readonly string[];
   readonly log: LogQueries;
   readonly client: ClusterClient;
@@ -43,41 +43,24 @@ export function withCluster<T>(
     });
   return asOperator(async () => {
     await using clients = new AsyncDisposableStack();
-    const results = await Promise.allSettled(
-      addresses.map(async (control) => {
-        const client = clients.use(await openControlClient(context, { ...flags, control }));
-        return { client, page: await identify(client) };
-      }),
-    );
+    const connect = async (control: string) => {
+      const client = clients.use(await openControlClient(context, { ...flags, control }));
+      return { client, ...(await identify(client)) };
+    };
+    const members = await askMembers(context, addresses, connect, moreAddresses);
+    const missing = missingMessages(members);
     const brokers: Broker[] = [];
-    const pages: Page[] = [];
-    const missing: string[] = [];
-    for (const [i, result] of results.entries()) {
-      const address = addresses[i]!;
-      if (result.status === 'rejected') {
-        const { message } = result.reason as Error;
-        missing.push(
-          message.includes(address) ? message : `the broker at ${address} was not read: ${message}`,
-        );
-        continue;
-      }
-      const { client, page } = result.value;
-      const origin = page?.origin || address;
-      if (page) pages.push(page);
+    for (const attempt of members.attempts) {
+      if (attempt.status === 'rejected') continue;
+      const { address, value } = attempt;
+      const origin = value.origin || address;
       // Two addresses can lead to one broker.
       if (brokers.some((one) => one.origin === origin)) continue;
+      const { client } = value;
       const log = withNamedErrors({ origin, log: brokerQueries(client, context.onProgress) });
       brokers.push({ origin, address, log, client, ...(brokers.length === 0 && { unread: missing }) });
     }
-    if (brokers.length === 0) throw (results[0] as PromiseRejectedResult).reason;
-    const absent = unqueriedOrigins(
-      brokers.map(({ origin }) => origin),
-      pages,
-    );
-    if (absent.length === 1 && missing.length === 1) missing[0] = `${absent[0]} is missing: ${missing[0]}`;
-    else
-      for (const origin of absent)
-        missing.push(`${origin} is missing: it responded at no address in the client profile's \`controls\``);
+    if (brokers.length === 0) throw (members.attempts[0] as PromiseRejectedResult).reason;
     return await use({ brokers, missing, log: mergedLog(brokers), client: clusterClient(brokers, missing) });
   });
 }
@@ -87,14 +70,30 @@ export async function gapsOfCluster({ brokers, missing }: Cluster, flags: Connec
   if (flags.control !== undefined) return [];
   const { origin, client } = brokers[0]!;
   if (origin !== '') return unreadGaps(missing);
-  return gapsOfPeers((await identify(client)) ?? {});
+  return gapsOfPeers(await identify(client));
 }
 
-/** Returns an empty page, which has the origins. A role that may not query the log can still make other calls. */
-function identify(client: ControlClient): Promise<Page | undefined> {
-  return brokerQueries(client)
-    .page({}, { before: 0, limit: 1 })
-    .catch((error: unknown) => (isDenial(error) ? undefined : Promise.reject(error)));
+/** Returns a message for each absent member, and for each failed address that belongs to none of them. */
+function missingMessages({ attempts, absent }: Members<unknown>): string[] {
+  const failures = new Map<string | undefined, string>();
+  for (const attempt of attempts) {
+    if (attempt.status === 'rejected') failures.set(attempt.address, failureText(attempt));
+  }
+  const [onlyFailure] = failures.values();
+  if (absent.length === 1 && failures.size === 1) return [`${absent[0]?.origin} is missing: ${onlyFailure}`];
+  const unlisted = "it responded at no address in the client profile's `controls`";
+  const ofMembers = absent.map(
+    ({ origin, address }) => `${origin} is missing: ${failures.get(address) ?? unlisted}`,
+  );
+  for (const { address } of absent) failures.delete(address);
+  return [...failures.values(), ...ofMembers];
+}
+
+function failureText({ address, isListed, reason }: Attempt<unknown> & PromiseRejectedResult): string {
+  const message = messageOf(reason);
+  const text = message.includes(address) ? message : `the broker at ${address} was not read: ${message}`;
+  if (isListed) return text;
+  return `${text}; if you reach it at another address, add that to the client profile's \`controls\``;
 }
 
 /** Names a broker that fails partway through a read. */

@@ -56,6 +56,11 @@ export function withQueryableLogs<T>(
   const others = flags.also.map((name) =>
     name.includes('/') ? { ...connection, directory: name } : flagsForOtherBroker(connection, name),
   );
+  const listed = listedBrokers(context, flags);
+  // A copy may stand in for a member that the profile does not list. That member's own log replaces it.
+  const isReadLive = (same: OpenLog | undefined, client: ControlClient | undefined): boolean =>
+    same?.address !== undefined &&
+    (client !== undefined || ![...listed, ...flags.also].includes(same.address));
   const open = (logs: readonly OpenLog[], [next, ...rest]: readonly LogFlags[]): Promise<T> => {
     if (next === undefined) {
       const { client, unread } = logs[0]!;
@@ -75,7 +80,7 @@ export function withQueryableLogs<T>(
           : await originIn(context, directory);
       const name = origin || (flags.also.at(-rest.length - 1) ?? directory ?? 'the first');
       const same = logs.find((other) => other.origin === name);
-      if (same?.address && client) return open(logs, rest);
+      if (isReadLive(same, client)) return open(logs, rest);
       if (same)
         throw new CliError(EXIT.usage, `the log of ${name} is named twice: its entries would count twice`);
       const isBackup =
@@ -84,7 +89,7 @@ export function withQueryableLogs<T>(
       return open([...logs, { origin: name, log, isBackup, client, directory, omitted }], rest);
     });
   };
-  if (listedBrokers(context, flags).length === 0) return open([], [flags, ...others]);
+  if (listed.length === 0) return open([], [flags, ...others]);
   if (flags.index !== undefined) rejectUnusedOptions(command, ['index'], 'each broker uses its own index');
   // A broker that `--also` adds is not missing from the cluster.
   const addresses = flags.also.filter((name) => !name.includes('/') && name.includes(':'));

@@ -3,6 +3,7 @@
 import type { Command } from 'commander';
 import { LastmileError } from '../../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { SerialWork } from '../../../../common/serial-work.ts';
 import { messageOf } from '../../../../common/unknown.ts';
 import { isDefaultMeasurement } from '../../../../proto/default-measurements.ts';
 import { readVerifierKeys, verifierKeyOption } from '../../../input/verifier-key.ts';
@@ -13,6 +14,7 @@ import {
   withControlClient,
 } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
+import { askMembers } from '../../../shared/members.ts';
 import { fields, json, printable, write } from '../../../shared/output.ts';
 import type { BrokerAppraisal } from './broker-appraiser.ts';
 
@@ -63,34 +65,47 @@ async function attestEach(context: CliContext, flags: Flags): Promise<Outcome[]>
   const { BrokerAppraiser } = await import('./broker-appraiser.ts');
   const trustedKeys = await readVerifierKeys(context, flags.verifierKey);
   await using appraiser = new BrokerAppraiser(context, await readExpectation(context, flags.expect));
+  const queue = new SerialWork();
+  const appraise = (at: ConnectionFlags) =>
+    queue.enqueue(() => withControlClient(context, at, (client) => appraiser.appraise(client, trustedKeys)));
   const listed = listedBrokers(context, flags);
-  const outcomes: Outcome[] = [];
-  for (const address of listed.length > 0 ? listed : [flags.control]) {
-    try {
-      const at = { ...flags, ...(address && { control: address }) };
-      const appraisal = await withControlClient(context, at, (client) =>
-        appraiser.appraise(client, trustedKeys),
-      );
-      outcomes.push({
-        address,
-        result: appraisal.problems.length > 0 ? 'mismatch' : 'attested',
-        ...appraisal,
-      });
-    } catch (error) {
-      const isMismatch = error instanceof CliError && error.exitCode === EXIT.unverified;
-      if (error instanceof CliError && !isMismatch) throw error;
-      const isCallFailure =
-        error instanceof LastmileError && !/^(OPERATION_UNSUPPORTED|EVIDENCE_)/.test(error.reason);
-      if (isCallFailure && listed.length < 2) throw error;
-      outcomes.push({ address, result: isMismatch ? 'mismatch' : 'unchecked', problems: [messageOf(error)] });
-    }
+  if (listed.length === 0) {
+    const [result] = await Promise.allSettled([appraise(flags)]);
+    const outcome = outcomeOf(result, flags.control, true);
+    const others = flags.control === undefined ? (outcome.otherOrigins ?? []) : [];
+    return [outcome, ...others.map(unreached)];
   }
-  if (flags.control !== undefined) return outcomes;
+  const { attempts, absent } = await askMembers(context, listed, (control) =>
+    appraise({ ...flags, control }),
+  );
+  return [
+    ...attempts.map((one) => outcomeOf(one, one.address, attempts.length === 1)),
+    ...absent.map(({ origin }) => unreached(origin)),
+  ];
+}
+
+/** @throws a usage error, and the failed call of the only broker */
+function outcomeOf(
+  result: PromiseSettledResult<BrokerAppraisal>,
+  address: string | undefined,
+  isOnlyBroker: boolean,
+): Outcome {
+  if (result.status === 'fulfilled') {
+    const { otherAddresses: _otherAddresses, ...appraisal } = result.value;
+    return { address, result: appraisal.problems.length > 0 ? 'mismatch' : 'attested', ...appraisal };
+  }
+  const error: unknown = result.reason;
+  const isMismatch = error instanceof CliError && error.exitCode === EXIT.unverified;
+  if (error instanceof CliError && !isMismatch) throw error;
+  const isCallFailure =
+    error instanceof LastmileError && !/^(OPERATION_UNSUPPORTED|EVIDENCE_)/.test(error.reason);
+  if (isCallFailure && isOnlyBroker) throw error;
+  return { address, result: isMismatch ? 'mismatch' : 'unchecked', problems: [messageOf(error)] };
+}
+
+function unreached(origin: string): Outcome {
   const problems = ["it gave valid evidence at no address in the client profile's `controls`"];
-  for (const origin of outcomes.flatMap(({ otherOrigins = [] }) => otherOrigins))
-    if (!outcomes.some((one) => one.origin === origin))
-      outcomes.push({ origin, result: 'unchecked', problems });
-  return outcomes;
+  return { origin, result: 'unchecked', problems };
 }
 
 function nameOf({ origin, address }: Outcome): string {

@@ -12,12 +12,14 @@ import { VerifierProcess } from '../../../../identity/verifier/parent/verifier-p
 import type { HardwareRequest, HardwareResponse } from '../../../../identity/verifier/protocol.ts';
 import { BROKER_NONCE_BYTES, brokerBinding, tlsKeyDigest } from '../../../../proto/broker-evidence.ts';
 import type { AttestBrokerRequest } from '../../../../proto/gen/lastmile/v1/AttestBrokerRequest.ts';
+import type { MemberAddress__Output } from '../../../../proto/gen/lastmile/v1/MemberAddress.ts';
 import { checkReceipt } from '../../../shared/check-receipt.ts';
 import type { CliContext } from '../../../shared/context.ts';
 
 export interface BrokerAppraisal {
   readonly origin: string;
   readonly otherOrigins: readonly string[];
+  readonly otherAddresses: readonly MemberAddress__Output[];
   /** Empty if the measurements are the expected ones. */
   readonly problems: readonly string[];
   /** The claims that the hardware signed, and the names of those that the auditor pinned. */
@@ -61,7 +63,7 @@ export class BrokerAppraiser implements AsyncDisposable {
     // The seed never leaves this machine: whoever knows it can skip the TPM's credential activation.
     const seed = randomBytes(32).toString('hex');
     const response = await this.#call(client, { nonce, ...(await this.#activation(client, nonce, seed)) });
-    const { manifest, receipt, verifierKey, evidence, otherOrigins } = response;
+    const { manifest, receipt, verifierKey, evidence, otherOrigins, otherAddresses } = response;
     if (!manifest) throw mismatch('the response has no runtime manifest');
     const tlsKey = tlsKeyDigest(client.brokerCertificate!);
     if (!tlsKey.equals(response.tlsKeySha256))
@@ -83,6 +85,7 @@ export class BrokerAppraiser implements AsyncDisposable {
     return {
       origin: parseVerifierKey(verifierKey).name,
       otherOrigins,
+      otherAddresses,
       problems: pins
         .filter(([name, allowed]) => !allowed.includes(result.claims[name] ?? ''))
         .map(([name]) => `${name} does not have an expected value`),

@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/audit.proto
 
 import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from '../../lastmile/v1/LoggedEntry.ts';
+import type { MemberAddress as _lastmile_v1_MemberAddress, MemberAddress__Output as _lastmile_v1_MemberAddress__Output } from '../../lastmile/v1/MemberAddress.ts';
 
 export interface AttestBrokerResponse {
   'kind'?: (string);
@@ -12,6 +13,7 @@ export interface AttestBrokerResponse {
   'manifest'?: (_lastmile_v1_LoggedEntry | null);
   'receipt'?: (string);
   'otherOrigins'?: (string)[];
+  'otherAddresses'?: (_lastmile_v1_MemberAddress)[];
 }
 
 export interface AttestBrokerResponse__Output {
@@ -24,4 +26,5 @@ export interface AttestBrokerResponse__Output {
   'manifest': (_lastmile_v1_LoggedEntry__Output | null);
   'receipt': (string);
   'otherOrigins': (string)[];
+  'otherAddresses': (_lastmile_v1_MemberAddress__Output)[];
 }

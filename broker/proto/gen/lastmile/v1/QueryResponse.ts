@@ -3,6 +3,7 @@
 import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from '../../lastmile/v1/LoggedEntry.ts';
 import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
 import type { EntryExplanation as _lastmile_v1_EntryExplanation, EntryExplanation__Output as _lastmile_v1_EntryExplanation__Output } from '../../lastmile/v1/EntryExplanation.ts';
+import type { MemberAddress as _lastmile_v1_MemberAddress, MemberAddress__Output as _lastmile_v1_MemberAddress__Output } from '../../lastmile/v1/MemberAddress.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface QueryResponse {
@@ -18,6 +19,7 @@ export interface QueryResponse {
   'otherOrigins'?: (string)[];
   'start'?: (_lastmile_v1_LogStart | null);
   'explanation'?: (_lastmile_v1_EntryExplanation | null);
+  'otherAddresses'?: (_lastmile_v1_MemberAddress)[];
 }
 
 export interface QueryResponse__Output {
@@ -33,4 +35,5 @@ export interface QueryResponse__Output {
   'otherOrigins': (string)[];
   'start': (_lastmile_v1_LogStart__Output | null);
   'explanation': (_lastmile_v1_EntryExplanation__Output | null);
+  'otherAddresses': (_lastmile_v1_MemberAddress__Output)[];
 }
