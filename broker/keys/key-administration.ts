@@ -138,6 +138,7 @@ export class KeyAdministration {
   async importKey(options: ImportKeyOptions): Promise<KeyVersion> {
     await this.#lookForVersions(options.key, options.isNext === true ? undefined : options);
     return this.#serialize(() => {
+      this.#shared?.requireNoneAbsent();
       const imported = this.#importKey(options);
       return options.isNext === true ? imported : this.#finishCreation(imported);
     }, options.key);
@@ -175,6 +176,7 @@ export class KeyAdministration {
     state: 'deactivated' | 'compromised',
   ): Promise<KeyVersion> {
     return this.#serialize(async () => {
+      this.#shared?.requireNoneAbsent();
       const { name, number, purpose } = request;
       if (this.#catalog.find(name, number) !== undefined)
         throw new Failure('CONFLICT', `${name}#${number} exists already`);
@@ -313,6 +315,7 @@ export class KeyAdministration {
     tokens: readonly TokenAdapter[],
     state: 'active' | 'pre-activation',
   ): Promise<KeyVersion> {
+    this.#shared?.requireNoneAbsent();
     // Do not await after validation: a version that a peer adds meanwhile must cause a conflict, not be skipped.
     const numbered = { ...request, ...(await this.#nextNumber(request.name)) };
     return withNewObject(numbered, tokens, this.#catalog, (named) =>

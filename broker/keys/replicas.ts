@@ -34,6 +34,7 @@ export interface Replica {
 /** The cluster's other brokers, which also create keys and may have tokens that this one lacks. See `SharedKeys`. */
 export interface OtherBrokers {
   catchUp(): Promise<void>;
+  requireNoneAbsent(): void;
   adopt(version: KeyVersion, follows?: number): Promise<KeyVersion>;
   requireLost(name: string): Promise<void>;
   requireGone(serial: string): Promise<void>;

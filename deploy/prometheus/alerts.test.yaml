@@ -609,6 +609,19 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileOutOfTouch",alertstate="firing"})'
         eval_time: 1m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileMemberAbsent
+    interval: 1m
+    input_series:
+      - series: 'lastmile_cluster_absent{job="lastmile",instance="bad"}'
+        values: "1x60"
+      - series: 'lastmile_cluster_absent{job="lastmile",instance="near"}'
+        values: "1 0x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileMemberAbsent",alertstate="firing"})'
+        eval_time: 0m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileMemberAbsent",alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: LastmileFreezeNotSent
     interval: 1m
     input_series:

@@ -378,6 +378,13 @@ groups:
         annotations:
           summary: "The broker cannot write cluster state, so guards, budgets, approvals and changes fail"
           runbook: docs/runbooks/alerts.md#lastmileviewold
+      - alert: LastmileMemberAbsent
+        expr: lastmile_cluster_absent > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "Budgets, guards, earlier approvals and key creation wait for a member that is absent since a failover"
+          runbook: docs/runbooks/alerts.md#lastmilememberabsent
       - alert: LastmileFreezeNotSent
         expr: lastmile_cluster_unsent > 0
         for: 1m

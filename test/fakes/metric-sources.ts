@@ -56,6 +56,7 @@ export const sources: MetricSources = {
     version: 7,
     isInTouch: false,
     mayLoseSpends: false,
+    absent: 0,
     unsent: 1,
     removedWriters: 0,
     peers: [{ origin: 'b', isLive: true, aheadSeconds: -90 }],

@@ -115,6 +115,7 @@ export interface ClusterMetrics {
   readonly version: number;
   readonly isInTouch: boolean;
   readonly mayLoseSpends: boolean;
+  readonly absent: number;
   readonly unsent: number;
   readonly removedWriters: number;
   readonly peers: readonly {
@@ -445,6 +446,11 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     'lastmile.cluster.in.touch',
     '1 if the broker can write to the cluster state',
     (c) => c.isInTouch,
+  );
+  clusterGauge(
+    'lastmile.cluster.absent',
+    'Members absent since a database failover; budgets, guards, earlier approvals and key creation wait for them',
+    (c) => c.absent,
   );
   clusterGauge(
     'lastmile.cluster.may.lose.spends',

@@ -3,6 +3,7 @@
 import { hash } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
 import { groupCommit } from '../../common/fs/group-commit.ts';
+import { holdFailure } from '../../state/tables/absence-rows.ts';
 import type {
   BearerBindResult,
   BearerClaim,
@@ -29,7 +30,7 @@ export function createBearerBinder(
   return async (appraisals, workload, jkt) => {
     const claims = appraisals
       .filter(({ evidence }) => evidence.isBearer)
-      .map(({ evidence: { digest, issuer }, expiresAt, rebind }) => ({
+      .map(({ evidence: { digest, issuer, issuedAt }, expiresAt, rebind }) => ({
         digest,
         // Include the SPIFFE ID so that a subject's token stays with one actor, even if two actors share a key.
         holder: hash('sha256', `${jkt} ${workload}`, 'base64url'),
@@ -37,6 +38,7 @@ export function createBearerBinder(
         at: Math.floor(now()),
         expires: Math.ceil(expiresAt),
         rebindsPerHour: rebind?.maxPerHour ?? 0,
+        issuedAt,
       }));
     if (claims.length === 0) return { rows: [], moved: [] };
     const known = isShared ? await permanentBindings(store, claims) : undefined;
@@ -48,6 +50,7 @@ export function createBearerBinder(
       });
     });
     if (!('refused' in bound)) return bound;
+    if (bound.absent !== undefined) throw holdFailure(bound.absent);
     const { digest, rebindsPerHour } = bound.refused;
     const more =
       rebindsPerHour === 0 ? '' : `, and its pod has used up \`rebinds_per_hour\` (${rebindsPerHour})`;

@@ -1,7 +1,10 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { z } from 'zod';
+import { ABSENCE } from '../../../test/fakes/absences.ts';
 import { cutOff, type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { once } from '../../../test/fakes/memory-cluster.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 import { KeyAdministration } from '../key-administration.ts';
 import { UnknownVersions } from '../unknown/unknown-versions.ts';
@@ -34,6 +37,24 @@ describe('an ES256 audit log signing key in a cluster', () => {
 });
 
 describe('key creation in a cluster', () => {
+  it('calls no token while a member is absent, and a rotation resumes afterwards', async () => {
+    await a.create('k');
+    const absences = portOf(AbsenceRows, a.store);
+    await absences.begin(['gone'], ABSENCE);
+    const generated = () => a.token.calls.filter(({ method }) => method === 'generate').length;
+    const before = generated();
+    await expect(a.create('j')).rejects.toThrow('absent since a database failover');
+    const rotation = await a.rotations.begin({ key: 'k', by: 'alice', reason: 'drill' });
+    expect(rotation.problem).toMatch('absent since a database failover');
+    expect([
+      generated(),
+      a.audit.entries.filter(({ operation }) => operation === 'Admin.PrepareKeyVersion'),
+    ]).toEqual([before, []]);
+    await absences.end('gone', [ABSENCE.epoch]);
+    a.rotations.recheck();
+    await once(a, () => a.states('k').length === 2);
+  });
+
   it('creates an ES256K key only if all running brokers support the curve', async () => {
     await a.create('supported', 'ES256K');
     await proven(b, 'supported#1');
@@ -168,8 +189,8 @@ describe('key version restrictions in a cluster', () => {
       reason: 'STATE_UNAVAILABLE',
     });
     journal.isCut = false;
-    await once(a, () => a.states('k')[0] === 'compromised');
-    expect(a.catalog.isNextAwaited('k')).toBe(true);
+    await once(a, () => a.catalog.isNextAwaited('k'));
+    expect(a.states('k')).toEqual(['compromised']);
   });
 
   it('a version stays compromised when a disconnected broker reconnects and replicates its earlier deactivation of that version', async () => {

@@ -89,6 +89,12 @@ export class SharedKeys implements OtherBrokers, Disposable {
     return this.#options.cluster.catchUp();
   }
 
+  /** An absent member may have created the same version. @throws Failure STATE_UNAVAILABLE */
+  requireNoneAbsent(): void {
+    const { hold } = this.#options.cluster;
+    if (hold !== undefined) throw hold;
+  }
+
   /**
    * Adds a version to the catalog before binding it, because another broker may be creating a different key with the
    * same number. @throws before adding it: AdapterError if the self-test fails; Failure CONFLICT if that broker won;

@@ -287,6 +287,8 @@ export class Destructions {
       throw new Failure('CONFLICT', why);
     }
     this.#refuseFrozen('key', name);
+    const hold = this.#options.cluster?.hold;
+    if (hold !== undefined) throw hold;
     return true;
   }
 

@@ -7,6 +7,7 @@ import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isFutureDated, postponement, type ScheduleClock } from '../../common/schedule-clock.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeySetAgeStore } from '../../state/tables/key-set-age-rows.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
@@ -37,6 +38,7 @@ export interface RotationStepOptions {
   /** Says what to do if `next` belongs to an issuer and has no certificate in the policy. */
   readonly missingIssuerCertificate?: (next: KeyVersion) => string | undefined;
   readonly keySetAges: KeySetAgeStore;
+  readonly cluster?: Pick<Cluster, 'hold'> | undefined;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
   readonly sharedUses?: Pick<SharedUses, 'unawareOf' | 'signersOf' | 'usesAtPeers'> | undefined;
@@ -202,6 +204,9 @@ async function prepareNext(row: RotationRequest, options: RotationStepOptions): 
         'CONFLICT',
         `token ${frozen.name} is frozen: ${lastmile`keys prepare KEY --token OTHER --reason '…'`} creates the next version without it`,
       );
+    // Check before the audit entry, because the step is retried until the absent member returns.
+    const hold = options.cluster?.hold;
+    if (hold !== undefined) throw hold;
     return await auditedKeyChange('Admin.PrepareKeyVersion', row, {}, options, () =>
       // Name the tokens that were checked: a frozen spare token may start serving meanwhile.
       administration.prepareNext(key, spread === true ? holders.map(({ name }) => name) : [], algorithm),

@@ -1,6 +1,8 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
+import { ABSENCE } from '../../../test/fakes/absences.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
 import { portOf } from '../../state/sqlite/port.ts';
+import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
@@ -61,6 +63,23 @@ test("continuing without a lost broker's records expires approvals, exhausts bud
 test('continuing without a lost broker keeps approvals, budgets and rules if the operator declares that no records were lost', async () => {
   await repairs().goOnWithout(['c'], true);
   expect(await found()).toEqual(['open', [], undefined]);
+});
+
+test('ending an absence voids only earlier approvals and keeps known rate limits full, also for a removed member', async () => {
+  await repairs().goOnWithout(['c'], true);
+  await once(b, () => b.cluster.writeBlockedReason === undefined);
+  await portOf(AbsenceRows, a.store).begin(['removed'], ABSENCE);
+  await portOf(ApprovalRows, a.store).insert({ ...APPROVAL, id: 'later' }, undefined);
+  const limited = `${POLICY}  - { id: often, workloads: ["spiffe://example.org/a"], keys: [l], operations: [sign], limits: [{ max: 3, per: 1m, by: key }] }\n`;
+  expect(await repairs(limited).goOnWithout(['removed'], false)).toMatchObject({ voidApprovals: 1 });
+  expect(['open', 'later'].map((id) => new ApprovalRows(a.store).find(id)?.state)).toEqual([
+    'expired',
+    'open',
+  ]);
+  expect(a.cluster.hold).toBeUndefined();
+  expect(new AbsenceRows(a.store).windowHolds()).toMatchObject([
+    { windows: [{ counter: expect.stringMatching(/^often\//), forMs: 80_000 }] },
+  ]);
 });
 
 test("refuses to skip lost brokers' records if the operator omits one or names an unknown one, or the active policy is missing", async () => {

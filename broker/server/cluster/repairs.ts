@@ -1,9 +1,12 @@
 /** Applies an operator's repair of the shared database, including its effects on approvals, budgets and guards. */
 
+import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Repairs } from '../../api/control/repair-service.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
+import { AbsenceRows, type UsedWindow } from '../../state/tables/absence-rows.ts';
+import { usedWindowsOf, WindowRows } from '../../state/tables/window-rows.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
 
 interface RepairParts {
@@ -14,43 +17,64 @@ interface RepairParts {
 }
 
 export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs {
-  async function activeAllowances() {
+  async function activePolicy(): Promise<LoadedPolicy> {
     const text = await policyText();
     if (text === undefined)
       throw new Failure(
         'CONFLICT',
         'this broker does not have the text of the active policy, so its budgets and guards are unknown: use another broker',
       );
-    return lifetimeAllowancesOf(loadValidPolicy(text, 'the active policy'));
+    return loadValidPolicy(text, 'the active policy');
+  }
+
+  /** Check now as well as at commit, so that the state read next has all records of the remaining brokers. */
+  function requireAllAwaited(origins: readonly string[]): void {
+    const awaited = cluster.awaited();
+    // A member that was removed during its absence is still awaited.
+    const listed = new Set([...cluster.peers().map(({ origin }) => origin), ...awaited]);
+    const unknownOrigin = origins.find((origin) => !listed.has(origin));
+    if (unknownOrigin !== undefined) {
+      throw new Failure(
+        'REQUEST_INVALID',
+        `${unknownOrigin.slice(0, 255)} is not one of the other brokers: ${[...listed].join(', ')}`,
+      );
+    }
+    const others = awaited.filter((origin) => !origins.includes(origin));
+    if (others.length > 0)
+      throw new Failure(
+        'CONFLICT',
+        `the cluster is also waiting for ${others.join(', ')}: start it, or name it with --without`,
+      );
+  }
+
+  /** An absent member cannot have used an approval that was requested after the majority went on. */
+  function approvalsInDoubt(): (id: string) => boolean {
+    if (cluster.writeBlockedReason !== undefined) return () => true;
+    const earlier = new Set(new AbsenceRows(store).earlierApprovals());
+    return (id) => earlier.has(id);
   }
 
   return {
     async goOnWithout(origins, isNothingLost) {
-      const counting = isNothingLost ? undefined : await activeAllowances();
-      const listed = cluster.peers().map(({ origin }) => origin);
-      const unknownOrigin = origins.find((origin) => !listed.includes(origin));
-      if (unknownOrigin !== undefined)
-        throw new Failure(
-          'REQUEST_INVALID',
-          `${unknownOrigin.slice(0, 255)} is not one of the other brokers: ${listed.join(', ')}`,
-        );
-      // Check now as well as at commit, so that the state read below has all records of the remaining brokers.
-      const others = cluster.awaited().filter((origin) => !origins.includes(origin));
-      if (others.length > 0)
-        throw new Failure(
-          'CONFLICT',
-          `the cluster is also waiting for ${others.join(', ')}: start it, or name it with --without`,
-        );
-      const { calls, usedUp } =
-        counting === undefined
-          ? { calls: [], usedUp: { voidApprovals: 0, spentRules: [], frozenRules: [] } }
-          : planExhaustion(store, counting, {
-              ofApprovals: 'the cluster continued without a broker that may have used it',
-              ofFreezes:
-                "the cluster continued without a broker: this rule's guards do not know what that broker signed last",
-              at: new Date().toISOString(),
-            });
-      await cluster.goOnWithout(origins, calls);
+      const policy = isNothingLost ? undefined : await activePolicy();
+      requireAllAwaited(origins);
+      if (policy === undefined) {
+        await cluster.goOnWithout(origins, []);
+        return { voidApprovals: 0, spentRules: [], frozenRules: [] };
+      }
+      const reasons = {
+        ofApprovals: 'the cluster continued without a broker that may have used it',
+        ofFreezes:
+          "the cluster continued without a broker: this rule's guards do not know what that broker signed last",
+        at: new Date().toISOString(),
+      };
+      const { calls, usedUp } = planExhaustion(
+        store,
+        lifetimeAllowancesOf(policy),
+        reasons,
+        approvalsInDoubt(),
+      );
+      await cluster.goOnWithout(origins, calls, windowsOf(policy, store));
       return usedUp;
     },
     async rewriteJournal() {
@@ -58,4 +82,12 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
       return cluster.version;
     },
   };
+}
+
+/** Includes the limits of earlier policies that are still in use. */
+function windowsOf({ rules }: LoadedPolicy, store: StateStore): readonly UsedWindow[] {
+  const listed = rules
+    .flatMap(({ dynamic }) => dynamic?.limits ?? [])
+    .flatMap(({ id, perMs }) => (perMs === undefined ? [] : { counter: id, perMs }));
+  return usedWindowsOf([...listed, ...new WindowRows(store).counters()]);
 }

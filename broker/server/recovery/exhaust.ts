@@ -66,10 +66,11 @@ export function planExhaustion(
   store: StateStore,
   { budgets: spent, guarded }: LifetimeAllowances,
   reasons: ExhaustionReasons,
+  isInDoubt: (approval: string) => boolean = () => true,
 ) {
   const { ofApprovals, ofFreezes, at } = reasons;
   const ending = { state: 'expired', reason: ofApprovals, by: 'lastmile', at: Date.parse(at) } as const;
-  const open = new ApprovalRows(store).inStates(OPEN_STATES);
+  const open = new ApprovalRows(store).inStates(OPEN_STATES).filter(({ id }) => isInDoubt(id));
   const closings = open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined }));
   // Include the counters of removed rules, which may be added again.
   const known = new Set([...new BudgetRows(store).all().map(({ counter }) => counter), ...spent]);

@@ -42,6 +42,7 @@ function warnings(
   const cluster = {
     unsentCount: 0,
     removedWriters: new Map(),
+    absences: () => [],
     peers: () => peers.map((peer, i) => ({ ...live, origin: 'bcd'[i]!, ...peer })),
     report: a.cluster.report.bind(a.cluster),
     announce: () => undefined,

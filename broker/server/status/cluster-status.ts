@@ -10,6 +10,7 @@ import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
 import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer } from '../../state/cluster/cluster.ts';
 import { howToRemove, membersWithout } from '../../state/cluster/features.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
+import { absenceWarnings, absentOrigins } from './absence-status.ts';
 
 const REPORT = 'status';
 const STALE_REPLICA_MS = 2000;
@@ -91,6 +92,7 @@ export class ClusterStatus implements Disposable {
       found.push(
         `replicated state cannot be changed, and limits, guards and approvals cannot be used: ${writeBlockedReason}`,
       );
+    found.push(...absenceWarnings(cluster.absences()));
     if (ageMs > graceMs) found.push(graceExceededMessage(freshness));
     else if (ageMs >= STALE_REPLICA_MS)
       found.push(
@@ -120,6 +122,7 @@ export class ClusterStatus implements Disposable {
       mayLoseSpends: cluster.durability === 'asynchronous',
       unsent: cluster.unsentCount,
       removedWriters: recentRemovedWriters(cluster).length,
+      absent: absentOrigins(cluster.absences()).length,
       peers: cluster
         .peers()
         .map(({ origin, isLive, skewMs }) => ({ origin, isLive, aheadSeconds: skewMs / 1000 })),

@@ -531,6 +531,7 @@ async function assembleCore(
       }),
   };
   await sinks.settled(SINKS_LIMIT_MS.start);
+  if (cluster !== undefined) opened.use(services.clusterCode?.auditAbsences({ store, cluster, audit, log }));
   report = new StatusReport(parts, opened.use(openClusterStatus(parts)));
   // The metrics file closes while its sources are still open, so that its last write shows the broker as not serving.
   const metrics = await openMetrics(parts, report, opened);

@@ -2,6 +2,7 @@
 
 import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
 import { SharedUses } from '../../keys/cluster/shared-uses.ts';
+import { auditAbsences } from '../cluster/absence-audit.ts';
 import { shareKeys } from '../cluster/keys.ts';
 import { reportLog } from '../cluster/log-report.ts';
 import { openMembership, requireOwnKey } from '../cluster/membership.ts';
@@ -11,6 +12,7 @@ export const CLUSTER_CODE = {
   ClusterPolicy,
   SharedApprovals,
   SharedUses,
+  auditAbsences,
   openMembership,
   reportLog,
   requireOwnKey,

@@ -1,6 +1,8 @@
 /** The interface through which the broker's modules use the cluster. A standalone broker has no `Cluster`. */
 
+import type { Failure } from '../../common/errors/failure.ts';
 import type { RowsClass } from '../sqlite/database.ts';
+import type { Absence, UsedWindow } from '../tables/absence-rows.ts';
 import type { LastHeartbeat } from '../tables/member-rows.ts';
 import type { Call, CallOf } from './call.ts';
 import type { Durability } from './journal.ts';
@@ -60,6 +62,10 @@ export interface Cluster {
   readonly writeBlockedReason: string | undefined;
   /** Why the replica counts as stale whatever `cluster.grace` is: this broker rejects the database's records. */
   readonly divergence?: string | undefined;
+  /** The refusal of work that waits for an absent member. Undefined if no member is absent. */
+  readonly hold: Failure | undefined;
+  /** Returns the members that a majority went on without after a failover, including those that have returned. */
+  absences(): readonly Absence[];
   /** Undefined until the database has been reached. */
   readonly durability: Durability | undefined;
   /**
@@ -120,8 +126,13 @@ export interface ClusterRepair {
    * Stops waiting for `origins`, whose unshared records are lost. The same record applies `alongside`, before any
    * broker consumes limits again. @throws Failure CONFLICT if no rollback is suspected or others are awaited too;
    * STATE_UNAVAILABLE
+   * @param windows the rate limits that an absent member may have used, which stay full for the rest of their period
    */
-  goOnWithout(origins: readonly string[], alongside: readonly Call[]): Promise<void>;
+  goOnWithout(
+    origins: readonly string[],
+    alongside: readonly Call[],
+    windows?: readonly UsedWindow[],
+  ): Promise<void>;
   /**
    * Replaces the database's journal with this broker's replica. The peers then append any later records.
    * @throws Failure CONFLICT if the database belongs to another cluster; STATE_UNAVAILABLE

@@ -5,6 +5,8 @@
  * method must be deterministic: its result may depend only on its parameters and the shared tables, not on a clock, a
  * random number or `LOCAL_TABLES`. Once released, it must keep its name and behaviour, because brokers of two versions
  * run it side by side.
+ *
+ * For each new write, decide whether it waits for an absent member (holds.ts), and how it is resent (lost-calls.ts).
  */
 
 import type { RowsClass } from '../sqlite/database.ts';
@@ -61,7 +63,12 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   absences: port(AbsenceRows, {
     all: 'local',
     unresolved: 'local',
+    mayHaveSeen: 'local',
+    earlierApprovals: 'local',
+    countAfter: 'local',
+    windowHolds: 'local',
     begin: 'change',
+    age: 'spend',
     end: 'restrict',
     markLost: 'restrict',
     skip: 'change',
@@ -146,6 +153,8 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     // Called without uses, so it only stores how far this broker's audit log has been read.
     absorb: 'local',
     lacking: 'local',
+    has: 'local',
+    keep: 'restrict',
     add: 'restrict',
     take: 'spend',
     giveBack: 'spend',
@@ -178,6 +187,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     text: 'local',
     change: 'change',
     propose: 'change',
+    changeAfter: 'change',
     // It is idempotent, and founding a cluster must work while the database's standby is missing.
     found: 'restrict',
   }),
@@ -236,6 +246,8 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     rows: 'local',
     lastNumber: 'local',
     oldest: 'local',
+    withheld: 'local',
+    counters: 'local',
     take: 'spend',
     giveBack: 'spend',
     lease: 'spend',
@@ -260,6 +272,7 @@ export const LOCAL_TABLES: Readonly<Record<string, string>> = {
   restore: "records which of this broker's audit logs replaced which",
   window_seen: 'each broker measures the age of a row on its own clock',
   certificate_unsent: 'the outbox of certificates that this broker has issued',
+  cluster_absence_audited: 'each broker has its own audit log',
   cluster_copy: "this broker's last observation of the database, used to detect a rollback",
   cluster_record: "this broker's copy of the journal, used to restore the database",
   cluster_rejoin:

@@ -29,6 +29,15 @@ export interface ReplicaMetadata {
 /** The result or error of a call, which is the same on every broker. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
+/** How a replica makes up for the records that it gives up. Calls are encoded. */
+export interface Abandonment {
+  /** Sent before the calls in the outbox, which are newer. */
+  readonly resent: readonly string[];
+  /** Sent last, because they release what waits for this broker. */
+  readonly endings: readonly string[];
+  readonly rewindLocalTables: () => void;
+}
+
 /** A value of `cluster_copy.in_doubt`, beside 0 and 1. */
 const AFTER_FAILOVER = 2;
 const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
@@ -110,7 +119,7 @@ export class Replica {
       for (const table of ['copy', 'record', 'origin', 'unsent'])
         this.store.sql(`DELETE FROM cluster_${table}`).run();
       if (!this.store.isSwitchedOver) return;
-      for (const table of ['member', 'absence', 'rejoin']) {
+      for (const table of ['member', 'absence', 'absence_audited', 'rejoin']) {
         this.store.sql(`DELETE FROM cluster_${table}`).run();
       }
     });
@@ -194,12 +203,13 @@ export class Replica {
     return Number(this.store.sql('SELECT version FROM cluster_rejoin').get()?.['version'] ?? 0);
   }
 
-  /** Puts `resent` before the calls in the outbox, which are newer. Call it before `beginAt`, in one transaction. */
-  abandonHistory(resent: readonly string[]): void {
+  /** Call it before `beginAt`, in one transaction. */
+  abandonHistory({ resent, endings, rewindLocalTables }: Abandonment): void {
+    rewindLocalTables();
     this.store.sql('REPLACE INTO cluster_rejoin VALUES (1, ?)').run(this.position.version);
     const newer = this.unsent();
     this.store.sql('DELETE FROM cluster_unsent').run();
-    for (const call of [...resent, ...newer]) this.keepUnsent(call);
+    for (const call of [...resent, ...newer, ...endings]) this.keepUnsent(call);
   }
 
   /** Stores the next record without applying it. The caller opens a transaction. */

@@ -9,7 +9,7 @@ import { Worker } from 'node:worker_threads';
 import { createGunzip, createGzip } from 'node:zlib';
 import { removeStateCopy, StateError, StateStore } from '../sqlite/database.ts';
 import { PIECE_BYTES, type Position } from './journal.ts';
-import { Replica } from './replica.ts';
+import { type Abandonment, Replica } from './replica.ts';
 
 /** Uses this file's own extension, so that it works both from source and from a build. */
 const VACUUM_THREAD = new URL(
@@ -105,10 +105,10 @@ async function removeFreePages(file: string): Promise<void> {
 }
 
 /**
- * Accepts a snapshot that lacks records of the replica, and returns the encoded calls that make up for them.
+ * Accepts a snapshot that lacks records of the replica, and returns what makes up for them.
  * @throws StateError to refuse it
  */
-export type ForkReplacement = (snapshot: Replica) => readonly string[];
+export type ForkReplacement = (snapshot: Replica) => Abandonment;
 
 /**
  * Replaces all shared tables atomically. The caller must have verified that a cluster member signed the content.

@@ -16,7 +16,12 @@ const MEMBERS = `
 const ABSENCES = `
   CREATE TABLE cluster_absence (
     epoch TEXT NOT NULL, origin TEXT NOT NULL, version INTEGER NOT NULL, root TEXT NOT NULL, since INTEGER NOT NULL,
-    state TEXT NOT NULL, PRIMARY KEY (epoch, origin)
+    state TEXT NOT NULL, approvals TEXT NOT NULL, aged_ms INTEGER NOT NULL DEFAULT 0, windows TEXT,
+    dropped TEXT NOT NULL DEFAULT '[]', lost_policy TEXT NOT NULL DEFAULT '', policy_number INTEGER,
+    PRIMARY KEY (epoch, origin)
+  ) STRICT;
+  CREATE TABLE cluster_absence_audited (
+    epoch TEXT NOT NULL, origin TEXT NOT NULL, state TEXT NOT NULL, PRIMARY KEY (epoch, origin, state)
   ) STRICT;
   CREATE TABLE cluster_rejoin (one INTEGER PRIMARY KEY CHECK (one = 1), version INTEGER NOT NULL) STRICT;`;
 

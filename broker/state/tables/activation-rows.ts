@@ -139,6 +139,12 @@ export class ActivationRows {
     });
   }
 
+  /** Like `change`, but only directly after `previous`. A member resends its lost changes this way. */
+  changeAfter(previous: ActivationRecord, ...change: Parameters<ActivationRows['change']>): boolean {
+    const [stored] = this.from(previous.number);
+    return JSON.stringify(stored) === JSON.stringify(previous) && this.change(...change);
+  }
+
   /** Stores the cluster's first policy, unless it already has one. */
   found(first: Activation, text: PackedPolicy): void {
     this.change({ number: 1, inForce: first }, text);

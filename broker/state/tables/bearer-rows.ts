@@ -7,6 +7,7 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
+import { AbsenceRows } from './absence-rows.ts';
 
 const HOUR_MS = 3_600_000;
 
@@ -27,12 +28,17 @@ export interface BearerRow {
 export interface BearerClaim extends Omit<BearerRow, 'number'> {
   /** The number of rebinds allowed per hour for the tokens of `pod`. 0 allows none. */
   readonly rebindsPerHour: number;
+  /** The token's `iat` in Unix milliseconds, if it has one. It is not stored. */
+  readonly issuedAt?: number | undefined;
 }
 
-/** Either each claim's current binding, in order, and the digests just rebound, or the first refused claim. */
+/**
+ * Either each claim's current binding, in order, and the digests just rebound, or the first refused claim. `absent`
+ * lists the members that it waits for, because they may have bound its token in lost records.
+ */
 export type BearerBindResult =
   | { readonly rows: readonly BearerRow[]; readonly moved: readonly string[] }
-  | { readonly refused: BearerClaim };
+  | { readonly refused: BearerClaim; readonly absent?: readonly { readonly origin: string }[] };
 
 export type BearerStore = Port<Pick<BearerRows, 'bind' | 'last' | 'moved'>>;
 
@@ -90,16 +96,19 @@ export class BearerRows {
   #bindAll(claims: readonly BearerClaim[]): BearerBindResult {
     const rows: BearerRow[] = [];
     const moved: string[] = [];
+    const absences = new AbsenceRows(this.#store);
     for (const claim of claims) {
-      const { rebindsPerHour, ...wanted } = claim;
+      const { rebindsPerHour, issuedAt = 0, ...wanted } = claim;
       const last = this.last(claim.digest);
-      if (last === undefined) rows.push({ ...wanted, number: 0 });
-      else if (last.holder === claim.holder) rows.push(last);
-      else if (this.#rebinds(claim) + moved.length >= rebindsPerHour) return { refused: claim };
-      else {
-        rows.push({ ...wanted, number: last.number + 1 });
-        moved.push(claim.digest);
+      if (last?.holder === claim.holder) {
+        rows.push(last);
+        continue;
       }
+      const isRebind = last !== undefined;
+      if (isRebind && this.#rebinds(claim) + moved.length >= rebindsPerHour) return { refused: claim };
+      if (absences.mayHaveSeen(issuedAt)) return { refused: claim, absent: absences.unresolved() };
+      rows.push({ ...wanted, number: (last?.number ?? -1) + 1 });
+      if (isRebind) moved.push(claim.digest);
     }
     for (const row of rows) this.put(row);
     return { rows, moved };

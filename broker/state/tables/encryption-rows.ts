@@ -2,6 +2,10 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
+import { AbsenceRows } from './absence-rows.ts';
+
+/** What an absent member may have reserved in lost records: almost half an hour at 10,000 encryptions a second. */
+export const ABSENCE_MARGIN: number = 2 ** 24;
 
 interface EncryptionCountRow {
   readonly name: string;
@@ -30,8 +34,17 @@ export class EncryptionRows {
          ON CONFLICT DO UPDATE SET reserved = reserved + excluded.reserved
          WHERE reserved + excluded.reserved <= ?4 RETURNING reserved`,
       )
-      .get(name, version, count, limit) as { reserved: number } | undefined;
+      .get(name, version, count, limit - this.#margin(name, version)) as { reserved: number } | undefined;
     return row?.reserved;
+  }
+
+  /** The margin lowers the limit instead of raising the count, which would trigger `rotation.afterUses`. */
+  #margin(name: string, version: number): number {
+    const row = this.#store
+      .sql('SELECT created_at FROM key_version WHERE name = ? AND version = ?')
+      .get(name, version);
+    if (row === undefined) return 0;
+    return ABSENCE_MARGIN * new AbsenceRows(this.#store).countAfter(Date.parse(String(row['created_at'])));
   }
 
   reserved(name: string, version: number): number {

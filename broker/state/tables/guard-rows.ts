@@ -132,6 +132,35 @@ export class GuardRows {
     });
   }
 
+  /** True if the claim's value is stored for the claim's content. */
+  has(claim: GuardClaim): boolean {
+    const id = this.#find(claim)?.id;
+    if (id === undefined) return false;
+    const content =
+      claim.kind === 'unique' ? this.#contentOf(id, claim.hash) : this.#contentAt(id, claim.value);
+    return content !== undefined && isSame(content, claim.content);
+  }
+
+  /**
+   * Stores a claim that succeeded in lost records. It replaces a reservation for other content, which those records
+   * released, and counts as one more holder, so that no other holder's release frees the value.
+   */
+  keep(claim: GuardClaim): void {
+    const { id } = this.#history(claim);
+    const update = 'ON CONFLICT DO UPDATE SET content = excluded.content, reservations = reservations + 1';
+    if (claim.kind === 'monotonic') {
+      this.#store
+        .sql(`INSERT INTO guard_number (history, value, content) VALUES (?, ?, ?) ${update}`)
+        .run(id, claim.value, claim.content);
+    } else if (this.#contentOf(id, claim.hash) === undefined) {
+      this.#putValue(id, claim.hash, claim.content);
+    } else {
+      this.#store
+        .sql(`INSERT INTO guard_value (history, hash, content) VALUES (?, ?, ?) ${update}`)
+        .run(id, claim.hash, claim.content);
+    }
+  }
+
   /** Returns the number of audit entries that the values are known to be consistent with. */
   progress(): number {
     return new LogRows(this.#store).progress('guards');
@@ -204,6 +233,13 @@ export class GuardRows {
     );
     statement.setReadBigInts(true);
     return statement.get(history) as (ContentRow & { readonly value: bigint }) | undefined;
+  }
+
+  #contentAt(history: number, value: bigint): Uint8Array | undefined {
+    const row = this.#store
+      .sql('SELECT content FROM guard_number WHERE history = ? AND value = ?')
+      .get(history, value) as ContentRow | undefined;
+    return row?.content;
   }
 
   #putNumber(history: number, value: bigint, content: Uint8Array): void {

@@ -31,6 +31,15 @@ export class TokenCursorRows {
     return row && ({ ...row, isDrained: row['isDrained'] === 1 } as TokenCursor);
   }
 
+  all(): ReadonlyMap<string, TokenCursor> {
+    const cursors = new Map<string, TokenCursor>();
+    for (const { serial } of this.#store.sql('SELECT serial FROM token_followed').all()) {
+      const cursor = this.find(String(serial));
+      if (cursor !== undefined) cursors.set(String(serial), cursor);
+    }
+    return cursors;
+  }
+
   /** Durable on return. */
   put(serial: string, { unblocks, changes, isDrained, afterHold }: TokenCursor): void {
     this.#store

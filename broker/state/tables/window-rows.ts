@@ -6,11 +6,23 @@
  * broker's knowledge of it.
  */
 
-import type { Tables } from './tables.ts';
+import { EXACT_UP_TO } from '../../../policy/counting/smooth-window.ts';
+import type { StateStore } from '../sqlite/database.ts';
+import { AbsenceRows, type UsedWindow, type WindowHold } from './absence-rows.ts';
+
+/** The largest lease, as a share of `max`. */
+export const MAX_LEASE_SHARE: number = 1 / 8;
 
 /** How long a lease lasts from the broker's request. All Lastmile versions must use the same formula. */
 export function leaseMs(perMs: number): number {
   return Math.min(Math.max(perMs / 4, 20_000), 600_000);
+}
+
+/** Returns each counter once, with the time for which an absent member's uses of it can count. */
+export function usedWindowsOf(windows: readonly Pick<SharedWindow, 'counter' | 'perMs'>[]): UsedWindow[] {
+  const periods = new Map<string, number>();
+  for (const { counter, perMs } of windows) periods.set(counter, Math.max(perMs, periods.get(counter) ?? 0));
+  return [...periods].map(([counter, perMs]) => ({ counter, forMs: perMs + leaseMs(perMs) }));
 }
 
 /** The row numbers up to which windows of length `perMs` have expired. */
@@ -76,13 +88,20 @@ interface Oldest {
   readonly began: number;
 }
 
+/** An amount that is unavailable until the absence has reached an age. */
+interface Withheld {
+  readonly hold: WindowHold;
+  readonly amount: number;
+  readonly untilAgeMs: number;
+}
+
 const OF_WINDOW = 'counter = ? AND subject = ? AND per_ms = ?';
 const EXPIRED = 'number <= iif(holder IS NULL, ?, ?)';
 
 export class WindowRows {
-  readonly #store: Tables;
+  readonly #store: StateStore;
 
-  constructor(store: Tables) {
+  constructor(store: StateStore) {
     this.#store = store;
   }
 
@@ -93,6 +112,27 @@ export class WindowRows {
         `SELECT number, amount, holder FROM window_use WHERE ${OF_WINDOW} AND NOT ${EXPIRED} ORDER BY number`,
       )
       .all(...windowKey(window), window.spentUpTo, window.heldUpTo) as unknown as WindowRow[];
+  }
+
+  /** An absent member may have filled the window in lost records, and taken a lease that it could spend later. */
+  withheld({ counter, max, perMs }: SharedWindow): readonly Withheld[] {
+    const lease = max > EXACT_UP_TO ? Math.ceil(max * MAX_LEASE_SHARE) : 0;
+    return new AbsenceRows(this.#store)
+      .windowHolds()
+      .filter(({ windows }) => windows === undefined || windows.some((one) => one.counter === counter))
+      .flatMap((hold) => [
+        { hold, amount: max, untilAgeMs: perMs },
+        { hold, amount: lease, untilAgeMs: perMs + leaseMs(perMs) },
+      ])
+      .filter(({ hold, amount, untilAgeMs }) => amount > 0 && hold.agedMs < untilAgeMs);
+  }
+
+  /** Returns the limits that have rows. */
+  counters(): readonly Pick<SharedWindow, 'counter' | 'perMs'>[] {
+    return this.#store
+      .sql('SELECT DISTINCT counter, per_ms FROM window_use')
+      .all()
+      .map((row) => ({ counter: String(row['counter']), perMs: Number(row['per_ms']) }));
   }
 
   /** Returns the highest row number ever assigned, or 0. */
@@ -169,7 +209,8 @@ export class WindowRows {
     const row = this.#store
       .sql(`SELECT total(amount) AS taken FROM window_use WHERE ${OF_WINDOW}`)
       .get(...windowKey(window));
-    return window.max - Number(row?.['taken']);
+    const withheld = this.withheld(window).reduce((sum, { amount }) => sum + amount, 0);
+    return window.max - Number(row?.['taken']) - withheld;
   }
 
   /** A merged row gets the new number, and so expires later. Returns the row's original number. */

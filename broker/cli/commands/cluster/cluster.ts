@@ -64,7 +64,7 @@ function addGoOn(cluster: Command, context: CliContext): void {
   const command = cluster
     .command('go-on')
     .description(
-      'Stop waiting for lost brokers after a database failover or restore. Records that only those brokers had are lost, so this voids approvals, exhausts budgets and freezes rules that have guards. See docs/runbooks/database-restored.md. For operators.',
+      'Stop waiting for lost brokers after a database failover or restore. Records that only those brokers had are lost, so this voids the approvals that they may have used, exhausts budgets and freezes rules that have guards. See docs/runbooks/database-restored.md. For operators.',
     )
     .option('--without <origin>', 'origin of a lost broker (repeatable)', collect, [])
     .option(
@@ -84,8 +84,7 @@ function addGoOn(cluster: Command, context: CliContext): void {
         (client) => client.admin('GoOnWithout', { origins, nothingLost, reason }),
       );
       const usedUp = { voidApprovals, spentRules, frozenRules };
-      const next =
-        origins.length === 0 ? '' : `remove ${origins.join(', ')} from cluster.members on every broker`;
+      const next = origins.map((origin) => lastmile`cluster remove ${origin} --reason '…'`).join('; ');
       await write(
         context.stdout,
         flags.json === true ? json({ ...usedUp, log }) : recoveryText(usedUp, log?.leafIndex, next),

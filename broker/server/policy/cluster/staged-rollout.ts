@@ -128,7 +128,11 @@ export class StagedRollout {
   }
 
   #verdict(stage: Stage): RolloutVerdict {
-    return judgeRollout(stage, this.#brokerReports(stage), this.#follower.canary?.report().heldMs ?? 0);
+    const heldMs = this.#follower.canary?.report().heldMs ?? 0;
+    const verdict = judgeRollout(stage, this.#brokerReports(stage), heldMs);
+    const { hold } = this.#options.cluster;
+    const isProgress = verdict.is === 'next' || verdict.is === 'all';
+    return isProgress && hold !== undefined ? { is: 'wait', why: hold.message } : verdict;
   }
 
   #brokerReports(stage: Stage): readonly BrokerStageStatus[] {

@@ -1,11 +1,25 @@
 /** A database failover while a member is absent or stopped, and that member's return. */
 
+import { mkdtempDisposable } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import { activation } from '../../../../test/fakes/absences.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../../test/fakes/memory-cluster.ts';
+import { MemoryDatabase } from '../../../../test/fakes/memory-journal.ts';
 import { portOf } from '../../sqlite/port.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { ActivationRows } from '../../tables/activation-rows.ts';
+import { BudgetRows } from '../../tables/budget-rows.ts';
 import { FreezeRows } from '../../tables/freeze-rows.ts';
+import { PolicyCursorRows } from '../../tables/policy-cursor-rows.ts';
+import { TokenCursorRows } from '../../tables/token-cursor-rows.ts';
+import { WindowSightingRows } from '../../tables/window-sighting-rows.ts';
 import { SqliteWriter } from '../../tables/writes.ts';
+import { Replica } from '../replica.ts';
+import { rejoin } from './rejoining.ts';
+import { Roster } from './roster.ts';
+import { Statements } from './statements.ts';
 
 let all: MemoryCluster;
 let a: MemoryMember;
@@ -42,6 +56,12 @@ async function spend({ store }: MemoryMember): Promise<boolean> {
   return (await new SqliteWriter(store).reserve([claim], [])) === undefined;
 }
 
+/** Lets the member poll often enough to act on what it knows. */
+function polls(member: MemoryMember): Promise<void> {
+  let count = 0;
+  return once(member, () => ++count > 5);
+}
+
 async function cut(...members: MemoryMember[]): Promise<void> {
   for (const one of members) one.line.isCut = true;
   for (const one of members) await refusing(one, /cannot be reached/);
@@ -50,13 +70,21 @@ async function cut(...members: MemoryMember[]): Promise<void> {
 /** Promotes a standby that lacks whatever `c` does in `unseen`. Only `a` and `b` reach it. */
 async function loseZone(unseen: () => Promise<unknown> = async () => undefined): Promise<void> {
   await cut(a, b);
+  const { heartbeats } = all.database.content;
+  const heard = heartbeats.get('c');
+  c.cluster.announce();
+  await once(c, () => heartbeats.get('c') !== heard);
   const standby = all.database.backup();
+  // The survivors then need not wait for `c` to stop counting as live.
+  standby.heartbeats.set('c', { ...heartbeats.get('c')!, at: performance.now() - 6000 });
   await unseen();
   await cut(c);
   all.database.promote(standby);
   for (const one of [a, b]) one.line.isCut = false;
   for (const one of [a, b]) await reaches(one, 'c open');
   for (const one of [a, b]) await inTouch(one);
+  const { version } = a.cluster.absences()[0]!;
+  await once(a, () => (all.database.content.snapshot?.version ?? 0) > version);
 }
 
 describe('a majority after a failover', () => {
@@ -92,6 +120,65 @@ describe('a majority after a failover', () => {
     expect(frozen(c)).toEqual(frozen(a));
   });
 
+  test('rewinds the local tables of a member that rejoins, and ends its absence after all resent calls', async () => {
+    await portOf(ActivationRows, a.store).change(activation(1, 'founded'));
+    const reason = 'x'.repeat(600_000);
+    await loseZone(async () => {
+      await portOf(ActivationRows, c.store).change(activation(2, 'at-once'));
+      for (const subject of ['l', 'm', 'n']) {
+        await portOf(FreezeRows, c.store).put({ kind: 'key', subject, reason, by: 'alice', since: 'now' });
+      }
+    });
+    const { store } = c;
+    new PolicyCursorRows(store).put(2);
+    new TokenCursorRows(store).put('s', { unblocks: 1, changes: 1, isDrained: false, afterHold: '' });
+    new WindowSightingRows(store).put({ runMs: 9, sightings: [[1, 1]] });
+    await portOf(ActivationRows, a.store).change(activation(2, 'narrower'));
+    await all.stop(c);
+    c = await all.start('c', { store });
+    await reaches(a, 'c resent');
+    expect(frozen(a).join('')).toBe('lmn');
+    expect(a.cluster.absences()).toMatchObject([{ lostPolicy: 'at-once 2', awaitsPolicy: true }]);
+    expect(new PolicyCursorRows(store).number()).toBe(1);
+    expect(new TokenCursorRows(store).find('s')).toMatchObject({ unblocks: 0, changes: 0 });
+    expect(new WindowSightingRows(store).get().sightings).toEqual([]);
+  });
+
+  test('keeps waiting if a member with lost records also has a state that is older than its audit log', async () => {
+    await loseZone(() => freeze(c, 'k'));
+    for (const key of ['l', 'm', 'n']) await freeze(a, key);
+    await all.stop(c);
+    c = await all.start('c', { store: c.store, seenVersion: c.cluster.version + 1 });
+    await once(a, () => absences(a).join() !== 'c open');
+    expect([absences(a), frozen(a)]).toEqual([['c lost'], ['k', 'l', 'm', 'n']]);
+  });
+
+  test('a member does not rejoin from a replayed snapshot of an absence that it has ended', async () => {
+    await loseZone(() => freeze(c, 'k'));
+    const replayed = all.database.backup();
+    await all.stop(c);
+    c = await all.start('c', { store: c.store });
+    await reaches(c, 'c resent');
+    await all.stop(c);
+    // The database presents the old history and heartbeats again, to a member that has moved on.
+    const old = new MemoryDatabase();
+    old.promote(replayed);
+    const replica = new Replica(c.store);
+    const statements = new Statements('c', all.privateKeys.get('c')!, () => all.members);
+    const roster = new Roster(replica, () => all.members);
+    await using directory = await mkdtempDisposable(join(tmpdir(), 'lastmile-replay-'));
+    const parts = {
+      replica,
+      roster,
+      statements,
+      journal: old.connect(),
+      scratchFile: join(directory.path, 's.db'),
+    };
+    const [fork] = c.cluster.absences();
+    await expect(rejoin(parts, replica.remembered()!.cluster, fork!)).rejects.toThrow('does not show that');
+    expect(frozen(c)).toEqual(['k']);
+  });
+
   test('keeps waiting for an operator if the member returns with an empty state', async () => {
     await loseZone(() => spend(c));
     await all.stop(c);
@@ -113,15 +200,38 @@ describe('a majority after a failover', () => {
 });
 
 test.each([
-  ['a minority after a failover', () => cut(b, c), () => all.database.promote()],
-  ['a majority after a restore', () => cut(c), () => all.database.restore(all.database.backup())],
-])('%s waits for every member', async (_, lose, rollBack) => {
-  await lose();
+  ['a minority after a failover', () => [b, c], () => all.database.promote()],
+  ['a majority after a restore', () => [c], () => all.database.restore(all.database.backup())],
+])('%s waits for every member', async (_, missing, rollBack) => {
+  // They stop unseen, so that they are neither excused nor live.
+  await cut(a);
+  for (const one of missing()) await all.stop(one);
   rollBack();
-  await once(a, () => a.cluster.peers().some(({ origin, isLive }) => origin === 'c' && !isLive));
-  await once(a, () => a.cluster.peers().every(({ silentMs, isLive }) => isLive || silentMs > 6000));
+  a.line.isCut = false;
+  await once(a, () => a.cluster.awaited().length === missing().length);
+  await polls(a);
   expect(absences(a)).toEqual([]);
   expect(a.cluster.writeBlockedReason).toMatch('has not reported its records');
+});
+
+test('a majority waits for a live member that has not answered yet', async () => {
+  await cut(c);
+  all.database.promote();
+  await once(a, () => a.cluster.awaited().join() === 'c');
+  await polls(a);
+  const isLive = a.cluster.peers().some((peer) => peer.origin === 'c' && peer.isLive);
+  expect(isLive && absences(a).length > 0).toBe(false);
+});
+
+test('a broker refuses a held call from a peer that had not seen the absence', async () => {
+  await all.stop(c);
+  const start = { epoch: 'e', version: 0, root: '', since: Date.now() };
+  // Both calls pass the sender's check, and share one record.
+  const beginning = portOf(AbsenceRows, a.store).begin(['c'], start);
+  await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
+  await beginning;
+  await b.cluster.catchUp();
+  expect(new BudgetRows(b.store).all()).toEqual([]);
 });
 
 describe('a member that stopped cleanly', () => {

@@ -4,7 +4,7 @@ import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { type ReplicatedCalls, type RowsClass, StateError, type StateStore } from '../../sqlite/database.ts';
-import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { type Absence, AbsenceRows, holdFailure, type UsedWindow } from '../../tables/absence-rows.ts';
 import type { LastHeartbeat } from '../../tables/member-rows.ts';
 import { type Call, type CallOf, callOf, decodeCall, encodeCall } from '../call.ts';
 import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer, RejectedChange } from '../cluster.ts';
@@ -146,6 +146,15 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return Number.isFinite(this.#syncLoop.freshAt) ? undefined : this.#syncLoop.replicator.fault;
   }
 
+  get hold(): Failure | undefined {
+    const absences = new AbsenceRows(this.#replica.store).unresolved();
+    return absences.length === 0 ? undefined : holdFailure(absences);
+  }
+
+  absences(): readonly Absence[] {
+    return new AbsenceRows(this.#replica.store).all();
+  }
+
   get durability(): Durability | undefined {
     return this.#syncLoop.durability;
   }
@@ -272,7 +281,11 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return [...new Set([...replicator.awaited(), ...replicator.ahead(), ...absent])];
   }
 
-  goOnWithout(origins: readonly string[], alongside: readonly Call[]): Promise<void> {
+  goOnWithout(
+    origins: readonly string[],
+    alongside: readonly Call[],
+    windows: readonly UsedWindow[] = [],
+  ): Promise<void> {
     const syncLoop = this.#syncLoop;
     return this.#operate(() => {
       const awaited = this.awaited();
@@ -284,7 +297,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
       const others = awaited.filter((origin) => !origins.includes(origin));
       if (others.length > 0)
         throw new Failure('CONFLICT', `the cluster is also waiting for ${others.join(', ')}`);
-      const skip = this.isSwitchedOver ? [callOf(AbsenceRows, 'skip', origins)] : [];
+      const skip = this.isSwitchedOver ? [callOf(AbsenceRows, 'skip', origins, windows)] : [];
       return syncLoop.goOn([...alongside, ...skip]);
     });
   }

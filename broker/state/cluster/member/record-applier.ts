@@ -152,7 +152,8 @@ export class RecordApplier {
     const { store } = this.#options.replica;
     const failure = heldCallFailure(store, call);
     if (failure === undefined) return undefined;
-    const isResent = new AbsenceRows(store).unresolved().some(({ origin }) => origin === author);
+    const absences = new AbsenceRows(store).unresolved();
+    const isResent = absences.some(({ origin, state }) => origin === author && state === 'open');
     return isResent ? undefined : failure;
   }
 }

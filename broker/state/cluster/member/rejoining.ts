@@ -1,10 +1,16 @@
 /** Returns an absent member to the cluster's history, when it holds records that the majority went on without. */
 
-import { StateError } from '../../sqlite/database.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { StateError, type StateStore } from '../../sqlite/database.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { ActivationRows } from '../../tables/activation-rows.ts';
+import { PolicyCursorRows } from '../../tables/policy-cursor-rows.ts';
+import { SerialRows } from '../../tables/serial-rows.ts';
+import { TokenCursorRows } from '../../tables/token-cursor-rows.ts';
+import { WindowSightingRows } from '../../tables/window-sighting-rows.ts';
 import { type Call, callOf, decodeCall, encodeCall } from '../call.ts';
 import type { Page, Position } from '../journal.ts';
-import { callsToResend } from '../lost-calls.ts';
+import { resendingOf } from '../lost-calls.ts';
 import type { Replica } from '../replica.ts';
 import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
 
@@ -32,11 +38,43 @@ export async function rejoin(parts: SnapshotParts, cluster: string, fork: Positi
           'the snapshot in the shared database does not show that the cluster went on without this broker: see docs/runbooks/database-restored.md',
         );
       }
-      const calls = ownCallsAfter(parts, cluster, fork, snapshot.numberOf(origin));
-      const resent = callsToResend({ own: replica, cluster: snapshot, calls });
-      return [...resent, callOf(AbsenceRows, 'end', origin, epochs, 'resent')].map(encodeCall);
+      const lost = ownCallsAfter(parts, cluster, fork, snapshot.numberOf(origin));
+      const { calls, endings, losses } = resendingOf(replica.store, lost);
+      return {
+        resent: calls.map(encodeCall),
+        endings: [...endings, callOf(AbsenceRows, 'end', origin, epochs, losses)].map(encodeCall),
+        rewindLocalTables: planRewind(replica.store, snapshot.store),
+      };
     },
   });
+}
+
+/** The local tables that follow shared ones must not point into the lost records, whose numbers the cluster reuses. */
+function planRewind(own: StateStore, snapshot: StateStore): () => void {
+  const policyCursor = new PolicyCursorRows(own);
+  const followed = policyCursor.number();
+  const policyNumber = followed && lastCommonChange(own, snapshot, followed);
+  const tokenCursors = new TokenCursorRows(own);
+  const serials = new SerialRows(snapshot);
+  const tokens = [...tokenCursors.all()].map(([serial, cursor]) => ({
+    serial,
+    ...cursor,
+    unblocks: Math.min(cursor.unblocks, serials.turn(serial).unblocks),
+    changes: Math.min(cursor.changes, serials.plan(serial).changes),
+  }));
+  return () => {
+    if (policyNumber !== undefined) policyCursor.put(policyNumber);
+    for (const { serial, ...cursor } of tokens) tokenCursors.put(serial, cursor);
+    new WindowSightingRows(own).put({ runMs: 0, sightings: [] });
+  };
+}
+
+/** Returns the number of the last policy change up to `upTo` that both states have. */
+function lastCommonChange(own: StateStore, snapshot: StateStore, upTo: number): number {
+  const changeAt = (store: StateStore, number: number) => new ActivationRows(store).from(number)[0];
+  let number = upTo;
+  while (number > 1 && !isDeepStrictEqual(changeAt(own, number), changeAt(snapshot, number))) number--;
+  return number;
 }
 
 function newAbsences(own: Replica, snapshot: Replica, origin: string): readonly string[] {

@@ -322,10 +322,11 @@ export class SyncLoop {
     const open = new AbsenceRows(replica.store)
       .unresolved()
       .filter(({ origin, state }) => origin === statements.origin && state === 'open');
-    if (open.length === 0) return;
-    // The replica equals the database, so this broker has no other record. Any `markLost` is ahead in the outbox.
+    // The outbox may hold resent calls or `markLost`, which must not be overtaken.
+    if (open.length === 0 || replica.unsent().length > 0) return;
+    // The replica equals the database, so this broker has no other record.
     const epochs = open.map(({ epoch }) => epoch);
-    this.sender.keep(encodeCall(callOf(AbsenceRows, 'end', statements.origin, epochs, 'returned')));
+    this.sender.keep(encodeCall(callOf(AbsenceRows, 'end', statements.origin, epochs)));
   }
 
   #confirmStart(): void {

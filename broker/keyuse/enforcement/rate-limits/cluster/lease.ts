@@ -6,7 +6,12 @@
 import type { Limit } from '../../../../../policy/decision.ts';
 import type { Cluster } from '../../../../state/cluster/cluster.ts';
 import type { Port } from '../../../../state/sqlite/port.ts';
-import { type LeaseRequest, leaseMs, type WindowRows } from '../../../../state/tables/window-rows.ts';
+import {
+  type LeaseRequest,
+  leaseMs,
+  MAX_LEASE_SHARE,
+  type WindowRows,
+} from '../../../../state/tables/window-rows.ts';
 import type { RowAges } from './row-ages.ts';
 
 export interface LeaseContext {
@@ -34,10 +39,9 @@ interface Batch {
   spentIn?: number | undefined;
 }
 
-/** The minimum lease, in uses and as a share of `max`, and the maximum. A crash loses a lease for one window. */
+/** The minimum lease, in uses and as a share of `max`. A crash loses a lease for one window. */
 const MIN_USES = 4;
 const MIN_SHARE = 1 / 1000;
-const MAX_SHARE = 1 / 8;
 /** A lease that is half spent within this time doubles in size. */
 const GROW_WITHIN_MS = 1000;
 /** How long a recall waits for other brokers, and the minimum interval between recalls. */
@@ -89,7 +93,7 @@ export class Lease {
     this.#limit = limit;
     this.#usedAt = this.#parts.now();
     const least = Math.max(this.#wants, MIN_USES * amount, limit.max * MIN_SHARE);
-    this.#wants = Math.ceil(Math.min(least, limit.max * MAX_SHARE));
+    this.#wants = Math.ceil(Math.min(least, limit.max * MAX_LEASE_SHARE));
     if (this.#isRecalled || this.left < amount) return undefined;
     const batch = this.#batch;
     this.#left -= amount;
@@ -223,8 +227,9 @@ export class Lease {
     if (!(isHalfSpent || this.#isRecalled) || this.#inFlight !== undefined) return;
     const { cluster, now, onFailure } = this.#parts;
     if (cluster.writeBlockedReason !== undefined) return;
-    if (now() - this.#requestedAt < GROW_WITHIN_MS)
-      this.#wants = Math.ceil(Math.min(2 * this.#wants, this.#limit.max * MAX_SHARE));
+    if (now() - this.#requestedAt < GROW_WITHIN_MS) {
+      this.#wants = Math.ceil(Math.min(2 * this.#wants, this.#limit.max * MAX_LEASE_SHARE));
+    }
     this.#request(false).catch(onFailure);
   }
 

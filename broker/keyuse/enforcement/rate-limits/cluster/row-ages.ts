@@ -10,6 +10,7 @@ import {
 } from '../../../../state/tables/window-rows.ts';
 import { type Sighting, WindowSightingRows } from '../../../../state/tables/window-sighting-rows.ts';
 import type { Charge } from '../charges.ts';
+import { AbsenceAges } from './absence-ages.ts';
 
 /** Once sightings have been thinned, a row can look younger than it is by this fraction of its age. */
 const AGE_PRECISION = 1 / 256;
@@ -20,6 +21,7 @@ const THINNING_INTERVAL = 1024;
  * while it is down; only the other brokers count that time.
  */
 export class RowAges {
+  readonly absences: AbsenceAges;
   readonly #rows: WindowRows;
   readonly #seen: WindowSightingRows;
   readonly #now: () => number;
@@ -29,6 +31,7 @@ export class RowAges {
 
   /** @param now returns monotonic milliseconds */
   constructor(store: StateStore, now: () => number) {
+    this.absences = new AbsenceAges(store, now);
     this.#rows = new WindowRows(store);
     this.#seen = new WindowSightingRows(store);
     this.#now = now;
@@ -66,15 +69,17 @@ export class RowAges {
   }
 
   /** Returns the milliseconds until the window has capacity for `amount`, or undefined if it has now. */
-  waitFor(amount: number, { max, perMs }: SharedWindow, rows: readonly WindowRow[]): number | undefined {
-    let excess = rows.reduce((sum, row) => sum + row.amount, amount - max);
+  waitFor(amount: number, window: SharedWindow, rows: readonly WindowRow[]): number | undefined {
+    const { max, perMs } = window;
+    const withheld = this.absences.releases(window);
+    let excess = [...rows, ...withheld].reduce((sum, row) => sum + row.amount, amount - max);
     if (excess <= 0) return undefined;
     const runMs = this.#runMs;
     const ends = rows.map(({ number, amount, holder }) => {
       const seenAt = this.#sightings[this.#first(([upTo]) => upTo >= number)]?.[1] ?? runMs;
       return { amount, inMs: seenAt - runMs + perMs + (holder === null ? 0 : leaseMs(perMs)) };
     });
-    for (const end of ends.sort((a, b) => a.inMs - b.inMs)) {
+    for (const end of [...ends, ...withheld].sort((a, b) => a.inMs - b.inMs)) {
       excess -= end.amount;
       if (excess <= 0) return Math.max(1, Math.ceil(end.inMs));
     }

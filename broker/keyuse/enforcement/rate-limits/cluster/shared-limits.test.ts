@@ -3,9 +3,12 @@
 import fc from 'fast-check';
 import { afterEach, describe, expect, test } from 'vitest';
 import type { Limit } from '../../../../../policy/decision.ts';
+import { ABSENCE } from '../../../../../test/fakes/absences.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../../../test/fakes/memory-cluster.ts';
 import { runsOf } from '../../../../../test/fakes/property-runs.ts';
 import { Failure } from '../../../../common/errors/failure.ts';
+import { portOf } from '../../../../state/sqlite/port.ts';
+import { AbsenceRows } from '../../../../state/tables/absence-rows.ts';
 import { leaseMs } from '../../../../state/tables/window-rows.ts';
 import { SqliteWriter } from '../../../../state/tables/writes.ts';
 import { type Admission, MemoryLimits } from '../memory-limits.ts';
@@ -124,6 +127,48 @@ class World {
 function isAdmitted(answer: Admission | string | undefined): answer is Admission & { ok: true } {
   return typeof answer === 'object' && answer.ok;
 }
+
+describe('a rate limit while a member is absent', () => {
+  async function withAbsence(): Promise<World> {
+    const world = await World.start();
+    await portOf(AbsenceRows, world.brokers[0].member.store).begin(['gone'], ABSENCE);
+    await world.pass(0);
+    return world;
+  }
+
+  test('is full for one period, and says when to retry, also at a broker that has just started', async () => {
+    await using world = await withAbsence();
+    const [a, b] = world.brokers;
+    await world.pass(MINUTE - 5000);
+    await b.restart(0, 'killed');
+    const refusal = { ok: false, retryAfterMs: 6000 };
+    expect(await a.drain(limitOf(3))).toMatchObject([0, refusal]);
+    expect(await b.drain(limitOf(3))).toMatchObject([0, refusal]);
+    await world.pass(6000);
+    expect((await b.drain(limitOf(3)))[0]).toBe(3);
+  });
+
+  test("keeps the absent member's largest lease unavailable until that has left the window", async () => {
+    await using world = await withAbsence();
+    const [a] = world.brokers;
+    expect((await a.drain(limitOf(80)))[0]).toBe(0);
+    await world.pass(MINUTE);
+    expect((await a.drain(limitOf(80)))[0]).toBe(70);
+    await world.pass(leaseMs(MINUTE));
+    expect((await a.drain(limitOf(80)))[0]).toBe(10);
+  });
+
+  test('reopens when the member returns, unless its lost records used that limit', async () => {
+    await using world = await withAbsence();
+    const [a] = world.brokers;
+    const losses = { windows: [{ counter: 'r/limit', forMs: MINUTE }], dropped: [] };
+    await portOf(AbsenceRows, a.member.store).end('gone', [ABSENCE.epoch], losses);
+    expect((await a.drain({ ...limitOf(3), id: 'other/limit' }))[0]).toBe(3);
+    expect((await a.drain(limitOf(3)))[0]).toBe(0);
+    await world.pass(MINUTE);
+    expect(new AbsenceRows(a.member.store).windowHolds()).toEqual([]);
+  });
+});
 
 describe('a cluster-wide rate limit', () => {
   let world: World;

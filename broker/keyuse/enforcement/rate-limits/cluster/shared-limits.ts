@@ -220,6 +220,7 @@ export class SharedLimits {
     } catch (error) {
       this.#parts.onFailure(error);
     }
+    this.#ages.absences.advance(this.#options.cluster.isLeader).catch(this.#parts.onFailure);
     const now = this.#options.now();
     if (now < this.#due.tend) return;
     this.#due.tend = now + MAINTENANCE_MS;
