@@ -477,6 +477,28 @@ describe('verifyApprovalUse by content type', () => {
       (await check(leafIndex, { change: ({ use }) => (use['key'] = 'treasury/other') })).join(),
     ).toContain('key');
   });
+
+  it('compares an audited change of membership with the approved origin, key and replaced member', async () => {
+    const wanted = { member: 'd', publicKey: 'KEY', replaces: 'c' };
+    const text = canonicalize({ action: 'add', cluster: 'test 1', ...wanted });
+    const operation = 'Admin.AddClusterMember';
+    const content = { kind: 'shown', type: 'membership', text, sha256: sha256(text) } as const;
+    const asked = approvalRequirement(undefined, { operation, key: '', algorithm: '', content });
+    await fixture.approve(await fixture.ask(asked), 0, 1);
+    const detail = { ...wanted, approval: (await fixture.service.take(asked)).record };
+    const { leafIndex } = await fixture.log.append({
+      kind: 'method',
+      subject: SETTLE,
+      operation,
+      decision: 'allow',
+      detail,
+    });
+    expect(await check(leafIndex)).toEqual([]);
+    for (const name of Object.keys(wanted)) {
+      const change: Change = ({ use }) => (use['detail'] = { ...detail, [name]: 'other' });
+      expect((await check(leafIndex, { change })).join()).toContain('differs in: content');
+    }
+  });
 });
 
 describe('verifyApprovalUse with verified claims', () => {

@@ -107,7 +107,7 @@ test('sets up a three-broker cluster and changes the database password', async (
   await editYaml(one, (yaml) => expect(yaml.toJS().cluster.members[0]).toEqual(parse(line)[0]));
   await allInTouch();
   await page.run(`LASTMILE_INSTANCE=${one.directory}`);
-  await page.next('4.');
+  await page.next('5.');
   expect(await plain(three)).toBe('ok');
 
   await page.next('Change the password');
@@ -233,18 +233,22 @@ test('the broker-lost runbook replaces a cluster member, and `restore` refuses a
   ]);
   expect(restored).toMatchObject({ code: 2, err: expect.stringContaining('broker-lost.md') });
 
+  const lines = parse((await runbook.next('2.', { KEY: member.public_key })).replace(/^applied on .*/ms, ''));
   await editYaml(three, (yaml) => {
     yaml.setIn(['audit', 'origin'], member.origin);
-    yaml.setIn(['cluster', 'members', 2], member);
+    for (const [name, value] of Object.entries(lines)) yaml.setIn(['cluster', name], value);
   });
-  for (const broker of [one, two])
-    await editYaml(broker, (yaml) => yaml.addIn(['cluster', 'members'], member));
-  await runbook.next('2.');
-  expect((await two.type('config reload')).code).toBe(0);
-  await postgres.primary.until('SELECT FROM lastmile.snapshot');
   await runbook.next('3.');
   expect(runbook.left()).toEqual([]);
   expect([await plain(three), await spends(three)]).toEqual(['ok', 'RATE_LIMITED']);
+
+  // The earlier tests need member lists, so the guide's `cluster add` runs only now, for a broker that is a member.
+  await page.next('4.', { KEY_2: lines.members[1].public_key });
+  await using admin = await two.operator();
+  expect(await entries(admin, { kind: 'software-generation', limit: 1 })).toMatchObject([
+    { detail: { peers: [FIRST, member.origin] } },
+  ]);
+  expect((await two.type('status')).out).not.toContain('cluster.members');
 });
 
 test("a broker restored with `restore --keep-log` receives the cluster's newer freezes and can then be upgraded while running", async () => {

@@ -1,4 +1,4 @@
-/** Tests policy changes under `governance` on real brokers with a real database. Each test depends on the previous ones. */
+/** Tests policy and membership changes under `governance` on real brokers with a real database. Each test depends on the previous ones. */
 
 import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -7,6 +7,7 @@ import { type ClusterBroker, type RunningCluster, startCluster } from '../../fak
 import { hashOf } from '../../fakes/governance-fixture.ts';
 import { PAYMENTS } from '../../fakes/instance-clients.ts';
 import { type InstancePerson, makePerson } from '../../fakes/instance-people.ts';
+import { typeIn } from '../../fakes/terminal.ts';
 
 let cluster: RunningCluster;
 let one: ClusterBroker;
@@ -28,6 +29,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster?.[Symbol.asyncDispose]());
 
+const OPERATOR = 'spiffe://example.org/human/operator';
 const PATIENTLY = { timeout: 60_000, interval: 100 };
 const withRule = (rule: string): string =>
   first.replace('\nrules:\n', `\nrules:\n  - { ${rule}, workloads: ["${PAYMENTS}"], operations: [sign] }\n`);
@@ -125,4 +127,34 @@ test("audit impact is incomplete until it reads both brokers' logs", async () =>
   expect(both).toMatchObject({ code: 0, out: expect.stringMatching(/^ +all +1 /m) });
   const { entries } = await json(one, `audit query --kind key-use --decision allow ${also}`);
   expect(entries).toMatchObject([{ origin: two.origin }]);
+});
+
+test('removing a running member needs an approval that auditors can verify, and stops that member permanently', async () => {
+  const remove = `cluster remove ${two.origin} --reason INC-1`;
+  const refused = await one.type(`${remove} --json`);
+  expect(refused).toMatchObject({ code: 1, err: expect.stringContaining('APPROVAL_REQUIRED') });
+  const approval = /\b[0-9a-f]{32}\b/.exec(refused.err)![0];
+  const shown = await one.type(`approvals show ${approval}`, 'alice');
+  expect(shown.out).toContain(`"member": "${two.origin}"`);
+  await vi.waitFor(async () => {
+    const vote = await two.type(`approvals approve ${approval} --jws-key ${alice.keyFile} --yes`, 'alice');
+    expect(vote).toMatchObject({ code: 0 });
+  }, PATIENTLY);
+  const { secrets } = await json(one, remove);
+  expect(secrets.join()).toContain('database password');
+
+  expect(await two.instance.ended).toBe(0);
+  const query = ['audit', 'query', '--directory', 'audit', '--operation', 'broker.excluded'];
+  expect(await typeIn(two.directory, query)).toMatchObject({
+    out: expect.stringContaining('broker.excluded'),
+  });
+  await expect(two.start()).rejects.toThrow(/ended with 6 .*was removed from the cluster/s);
+
+  await one.type(`audit bundle --workload ${OPERATOR} --from 1h --out bundle`);
+  await one.type('audit verifier-key --out log.vkey');
+  const verify = ['audit', 'verify', 'bundle', '--verifier-key', '@log.vkey', '--approvals'];
+  const verified = await typeIn(one.directory, verify);
+  // The code is 5 if the bundle reports that it lacks the removed member's log.
+  expect([0, 5], verified.out + verified.err).toContain(verified.code);
+  expect(verified.out).toMatch(/Admin.RemoveClusterMember.*approved by: +alice/s);
 });

@@ -90,7 +90,7 @@ export function addRemoveMember(cluster: Command, context: CliContext): void {
  * Only a running broker that lags makes a removal incomplete. Any other reads the removal before the removed member's
  * later records. A new member cannot confirm anything yet.
  */
-function confirming(
+export function confirming(
   context: CliContext,
   { added, removes }: { readonly added?: string; readonly removes: boolean },
 ): CliContext {
