@@ -12,6 +12,7 @@ import {
 } from '../../../test/fakes/policy-cluster.ts';
 import { callOf, encodeCall } from '../../state/cluster/call.ts';
 import { announceFeatures } from '../../state/cluster/features.ts';
+import { resendingOf } from '../../state/cluster/lost-calls.ts';
 import { publicKeyOf } from '../../state/cluster/member/roster.ts';
 import { Statements } from '../../state/cluster/member/statements.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
@@ -148,6 +149,17 @@ describe('without governance', () => {
     await portOf(AbsenceRows, a.member.store).begin(['b'], { epoch: 'e', version: 0, root: '', since: 0 });
     const removed = { origin: 'b', addedMembers: ['d'], isAwaited: true };
     expect([await at(a).remove('b', REQUEST), await at(c).remove('b', REQUEST)]).toEqual([removed, removed]);
+  });
+
+  test('a replacement that a failover has lost is resent like a removal, unless it was refused', async () => {
+    await start(false);
+    await at(a).add(entryOf('d'), 'c', REQUEST);
+    const resent = (replaced: string) => {
+      const change = { ...entryOf('d'), ...{ firstList: [], broker: 'a', by: OPERATOR, why: '', at: 0 } };
+      const lost = callOf(MemberRows, 'change', { ...change, action: 'add', replaces: { origin: replaced } });
+      return resendingOf(a.member.store, [lost]).calls.length;
+    };
+    expect([resent('c'), resent('b')]).toEqual([1, 0]);
   });
 
   test('removes a member that the files have dropped, but no origin that was never a member', async () => {

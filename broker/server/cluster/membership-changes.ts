@@ -21,6 +21,7 @@ import {
   MemberRows,
   type MembershipChange,
   presentMembers,
+  removedBy,
   rowsAfter,
 } from '../../state/tables/member-rows.ts';
 import { acceptedPolicy, checkMembershipApproval, membershipRequirement } from './membership-approval.ts';
@@ -69,7 +70,7 @@ export class MembershipChanges implements MembershipControl {
   ): ReturnType<MembershipControl['add']> {
     await this.#requireSwitchedOver();
     const replaces = replaced === undefined ? undefined : this.#removalOf(replaced);
-    await this.#change({ action: 'add', origin, publicKey, replaces }, replaced, request);
+    await this.#change({ action: 'add', origin, publicKey, replaces }, request);
     return {
       members: presentMembers(this.#rows.all()).map((row) => ({
         origin: row.origin,
@@ -85,7 +86,7 @@ export class MembershipChanges implements MembershipControl {
     const known = this.#options.member.hasRecordedMembers ? this.#rows.all() : this.#options.listed();
     const publicKey = known.find((one) => one.origin === origin)?.publicKey ?? '';
     request.note({ publicKey });
-    await this.#change({ ...this.#removalOf(origin), action: 'remove', publicKey }, origin, request);
+    await this.#change({ ...this.#removalOf(origin), action: 'remove', publicKey }, request);
     return this.#describeRemoved(origin);
   }
 
@@ -112,7 +113,7 @@ export class MembershipChanges implements MembershipControl {
     return { origin, lastHeartbeat: member.lastHeartbeatOf(origin) };
   }
 
-  async #change(subject: Subject, removed: string | undefined, request: MembershipRequest): Promise<void> {
+  async #change(subject: Subject, request: MembershipRequest): Promise<void> {
     const { member, store, listed, approvals } = this.#options;
     const { by, why, note } = request;
     const firstList = member.hasRecordedMembers ? [] : listed();
@@ -120,7 +121,7 @@ export class MembershipChanges implements MembershipControl {
     const rows = this.#rows.all();
     // Refuse an impossible change before anybody is asked to approve it.
     if (rowsAfter(rows, change) === rows) return note({ isChanged: false });
-    if (firstList.length > 0) this.#requireIdenticalLists(removed);
+    if (firstList.length > 0) this.#requireIdenticalLists(removedBy(change));
     const policy = await acceptedPolicy(store);
     if (policy === undefined) throw new Failure('CONFLICT', 'the cluster has no policy yet');
     const requirement = membershipRequirement(policy, change, member.id);

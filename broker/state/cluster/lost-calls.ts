@@ -18,7 +18,7 @@ import { EncryptionRows } from '../tables/encryption-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
 import { GuardRows } from '../tables/guard-rows.ts';
 import { KeyRows } from '../tables/key-rows.ts';
-import { MemberRows } from '../tables/member-rows.ts';
+import { MemberRows, removedBy } from '../tables/member-rows.ts';
 import { MinDecryptRows } from '../tables/min-decrypt-rows.ts';
 import { PlanRows } from '../tables/plan-rows.ts';
 import { RequestRows } from '../tables/request-rows.ts';
@@ -206,9 +206,9 @@ function isUndoneChange(own: StateStore, call: Call): boolean {
     return new MinDecryptRows(own).of(key) < to;
   }
   if (isCallOf(call, MemberRows, 'change')) {
-    const [{ action, origin }] = call.parameters;
+    const origin = removedBy(call.parameters[0]);
     const row = new MemberRows(own).all().find((member) => member.origin === origin);
-    return action === 'remove' && row?.removal === undefined;
+    return origin !== undefined && row?.removal === undefined;
   }
   return false;
 }
@@ -219,7 +219,7 @@ function isSafeChange(call: Call): boolean {
   if (isCallOf(call, KeyRows, 'changeStates')) return !call.parameters[1].some(isResumption);
   if (isCallOf(call, MinDecryptRows, 'change')) return call.parameters[2] > call.parameters[1];
   if (isCallOf(call, PlanRows, 'pause')) return call.parameters[1];
-  if (isCallOf(call, MemberRows, 'change')) return call.parameters[0].action === 'remove';
+  if (isCallOf(call, MemberRows, 'change')) return removedBy(call.parameters[0]) !== undefined;
   return false;
 }
 

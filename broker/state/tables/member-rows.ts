@@ -4,7 +4,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { StateStore } from '../sqlite/database.ts';
 import type { ActivationApproval } from './activation-rows.ts';
 
-export const MAX_MEMBERS = 32;
+const MAX_MEMBERS = 32;
 
 export interface ListedMember {
   readonly origin: string;
@@ -111,6 +111,15 @@ export function rowsAfter(rows: readonly MemberRow[], change: MembershipChange):
   const recorded = rows.length > 0 ? rows : firstList.map((member) => rowOf(member, ''));
   if (change.action === 'remove') return withRemoved(recorded, change, change);
   return withAdded(replaces === undefined ? recorded : withRemoved(recorded, replaces, change), change);
+}
+
+/** Returns the origin that the change removes, if any. */
+export function removedBy({
+  action,
+  origin,
+  replaces,
+}: Pick<MembershipChange, 'action' | 'origin' | 'replaces'>): string | undefined {
+  return action === 'remove' ? origin : replaces?.origin;
 }
 
 export function presentMembers(rows: readonly MemberRow[]): readonly MemberRow[] {
