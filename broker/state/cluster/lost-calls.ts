@@ -57,7 +57,7 @@ const REDONE =
 
 const VOIDED = 'a broker used it in records that a database failover lost';
 
-export interface Resending {
+interface Resending {
   readonly calls: readonly Call[];
   /** The calls that ended earlier absences. They must follow all others. */
   readonly endings: readonly Call[];
