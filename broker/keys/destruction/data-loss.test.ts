@@ -1,7 +1,10 @@
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
+import { ABSENCE } from '../../../test/fakes/absences.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { once } from '../../../test/fakes/memory-cluster.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 
 const asked = { key: 'k', version: 1, abandoned: 0, by: 'alice', reason: 'old' };
 const { signal } = new AbortController();
@@ -76,6 +79,20 @@ it('the leader runs a destruction scheduled at any broker, even after a restart'
   a = await all.start('a', { store: a.store });
   await once(b, () => b.states('k')[0] === 'destroyed' && b.destructions.list().length === 0);
   expect([all.token.objects, b.keys.bindings('k#1')]).toEqual([[], []]);
+});
+
+it('a due destruction waits for an absent member without an audit entry, and then resumes', async () => {
+  await b.destructions.begin(asked);
+  await portOf(AbsenceRows, b.store).begin(['gone'], ABSENCE);
+  await all.stop(a);
+  all.clock.jump(8 * 86_400_000);
+  a = await all.start('a', { store: a.store });
+  await once(a, () => /absent since a database failover/.test(a.destructions.list()[0]!.problem));
+  expect([all.token.objects.length, a.audit.of('method')]).toEqual([1, []]);
+  await portOf(AbsenceRows, b.store).end('gone', [ABSENCE.epoch]);
+  await all.stop(a);
+  a = await all.start('a', { store: a.store });
+  await once(b, () => b.states('k')[0] === 'destroyed');
 });
 
 it('a non-leader broker shows why the leader cannot carry out a scheduled key destruction', async () => {

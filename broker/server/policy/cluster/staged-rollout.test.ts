@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
+import { ABSENCE } from '../../../../test/fakes/absences.ts';
 import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
 import {
   OPERATOR,
@@ -9,6 +10,8 @@ import {
   WORKLOAD,
 } from '../../../../test/fakes/policy-cluster.ts';
 import type { Reason } from '../../../proto/reasons.ts';
+import { portOf } from '../../../state/sqlite/port.ts';
+import { AbsenceRows } from '../../../state/tables/absence-rows.ts';
 
 const [NONE, ONE, TWO] = [signing([]), signing(['k']), signing(['k', 'l'])];
 const PLAN = { steps: [1], holdMs: 60_000, minRequests: 10, expectsDenials: false };
@@ -37,6 +40,18 @@ async function staged(all: PolicyCluster): Promise<readonly [PolicyBroker, Polic
 
 // Each broker parses each new policy in a separate thread.
 describe('a staged rollout', () => {
+  it('waits for an absent member, says so, and then completes', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a, b] = await staged(all);
+    const absences = portOf(AbsenceRows, a.member.store);
+    await absences.begin(['gone'], ABSENCE);
+    serve(b);
+    all.now += PLAN.holdMs;
+    await a.until(() => /absent since a database failover/.test(a.policy.stage()?.waitsFor ?? ''));
+    await absences.end('gone', [ABSENCE.epoch]);
+    await allIn([a, b], 'completed');
+  });
+
   it('advances an approved policy step by step, and every broker audits each step', async () => {
     const [before, next] = [signing(['k'], true), signing(['k', 'l'], true)];
     await using all = new PolicyCluster(before);
