@@ -19,6 +19,7 @@ import {
 import { type BenchToken, createBenchTokens, removeBenchTokens } from './bench-tokens.ts';
 import type { Sample } from './closed-loop.ts';
 import { clusterRows } from './cluster/cluster.ts';
+import { policyHistoryRows } from './cluster/policy-history.ts';
 import { configReloadRows } from './config-reload.ts';
 import { containerRows } from './container.ts';
 import { decisionRows } from './decisions.ts';
@@ -64,7 +65,7 @@ Builds the source tree and measures the headline rows in under 5 minutes: a netw
 
   --all         run every benchmark, in about half an hour; --long and --entries imply it unless there is --only
   --json FILE   save the numbers as an array of {measure, value, unit}
-  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`sdk\`, \`estate\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`detection-cost\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`policy-diff\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
+  --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`network-hsm\`, \`agent\`, \`sdk\`, \`estate\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`detection-cost\`, \`handshake\`, \`exchange\`, \`identities\`, \`hardware\`, \`anomaly\`, \`published-keys\`, \`config-reload\`, \`policy-diff\`, \`policy-history\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`; so do \`reconnect\` and \`go-library\`, which need Go
   --seconds N   duration of each sample, default 1; twice as long in \`network-hsm\`, \`agent\`, \`sdk\`, \`go-library\` and \`estate\`
   --rounds N    samples per scenario, default 3
@@ -133,6 +134,7 @@ const STANDALONE_PARTS: Readonly<
   'published-keys': publishedKeysRows,
   'config-reload': configReloadRows,
   'policy-diff': policyDiffRows,
+  'policy-history': policyHistoryRows,
   'policy-reload': policyReloadRows,
   rotation: rotationRows,
   upgrade: upgradeRows,

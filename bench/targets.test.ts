@@ -40,6 +40,7 @@ const APART = [
   'estate_new_key_cpu_3000_vs_300',
   'estate_transit_cpu_3000_vs_300',
   'policy_diff_cpu_3000_vs_300',
+  'snapshot_policy_3000_vs_30',
   'sdk_burst_vs_paced',
   'sdk_seal_vs_encrypt',
   'go_sign_vs_unary',

@@ -34,6 +34,7 @@ export const TARGETS: readonly Target[] = [
   { measure: 'estate_new_key_cpu_3000_vs_300', relation: 'at most', bound: 3 },
   { measure: 'estate_transit_cpu_3000_vs_300', relation: 'at most', bound: 1.3 },
   { measure: 'policy_diff_cpu_3000_vs_300', relation: 'at most', bound: 12 },
+  { measure: 'snapshot_policy_3000_vs_30', relation: 'at most', bound: 1.5 },
   { measure: 'es256_digest_cpu_vs_message', relation: 'at most', bound: 1.1 },
   { measure: 'es256_digest_vs_message', relation: 'at least', bound: 0.7 },
   { measure: 'es384_digest_vs_message', relation: 'at least', bound: 0.7 },

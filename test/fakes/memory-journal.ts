@@ -1,5 +1,6 @@
 /** An in-memory cluster database that a test can disconnect, roll back and tamper with. */
 
+import { buffer } from 'node:stream/consumers';
 import { setImmediate } from 'node:timers/promises';
 import {
   type Durability,
@@ -176,7 +177,7 @@ export class MemoryDatabase {
         }
       },
       putSnapshot: async ({ version, statement, content: pieces, replaces }) => {
-        const content = Buffer.concat(await Array.fromAsync(pieces));
+        const content = await buffer(pieces);
         await reach(() => {
           const isNewer = version >= (this.content.snapshot?.version ?? 0);
           if (isNewer || this.#storedAs(replaces)) this.content.snapshot = { version, statement, content };

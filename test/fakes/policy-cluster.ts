@@ -13,6 +13,7 @@ import type {
 import { Failure } from '../../broker/common/errors/failure.ts';
 import { ClusterPolicy } from '../../broker/server/policy/cluster/cluster-policy.ts';
 import type { Rollout } from '../../broker/server/policy/cluster/policy-changes.ts';
+import { compressPolicy } from '../../broker/server/policy/cluster/policy-compression.ts';
 import { PolicyHistory } from '../../broker/server/policy/history.ts';
 import { PolicyHolder } from '../../broker/server/policy/policy-holder.ts';
 import { asPort, portOf } from '../../broker/state/sqlite/port.ts';
@@ -142,6 +143,7 @@ export class PolicyBroker {
   awayMs = 0;
   member!: MemoryMember;
   policy!: ClusterPolicy;
+  history!: PolicyHistory;
   readonly #all: PolicyCluster;
   #isRunning = false;
 
@@ -179,6 +181,7 @@ export class PolicyBroker {
     const known = asPort(new PolicyRows(store));
     const common = { audit: this.log, approvals: () => all.signers, log: () => undefined };
     const history = await PolicyHistory.open(join(all.directory, this.origin, 'policies'));
+    this.history = history;
     const { file, administrators } = this;
     this.policy = await ClusterPolicy.open({
       ...common,
@@ -187,6 +190,7 @@ export class PolicyBroker {
       votes: all.signers,
       followed: new PolicyCursorRows(store),
       known,
+      history,
       isFounder: this.origin === 'a',
       now: () => all.now,
       openHolder: (shared) =>
@@ -212,8 +216,7 @@ export class PolicyBroker {
 
   /** Activates without a proposal, which would parse the policy again. */
   async activate(text: string, rollout?: Rollout): ReturnType<ClusterPolicy['activate']> {
-    const history = await PolicyHistory.open(join(this.#all.directory, this.origin, 'policies'));
-    return this.policy.activate(await history.keep(Buffer.from(text)), OPERATOR, 'CHG-1', rollout);
+    return this.policy.activate(await this.history.keep(Buffer.from(text)), OPERATOR, 'CHG-1', rollout);
   }
 
   until(holds: () => boolean): Promise<void> {
@@ -244,6 +247,19 @@ export class PolicyCluster implements AsyncDisposable {
     for (const broker of brokers) await broker.start();
     const heard = ({ member }: PolicyBroker) => member.cluster.peers().filter(({ isLive }) => isLive).length;
     await Promise.all(brokers.map((one) => one.until(() => heard(one) >= brokers.length - 1)));
+  }
+
+  /** Activates a policy without its diff, which starts a thread. `a` and `b` must run, and need no approval. */
+  async append(policy: string): Promise<void> {
+    const [a, b] = this.brokers;
+    const store = portOf(ActivationRows, b.member.store);
+    const text = await compressPolicy(Buffer.from(policy));
+    const { number, inForce } = (await store.from(await store.freshNumber())).at(-1)!;
+    const change = { id: randomUUID(), hash: text.hash, before: inForce.hash, way: 'at-once' } as const;
+    const isDone = await store.change({ number: number + 1, inForce: { ...inForce, ...change } }, text);
+    if (!isDone) throw new Error(`change ${number + 1} was refused`);
+    // A broker hears only of other brokers' calls, so this refused one tells `b`.
+    await portOf(ActivationRows, a.member.store).change({ number, inForce });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -41,9 +41,10 @@ export async function openPolicy(
 ): Promise<{ readonly policy: PolicyHolder; readonly clusterPolicy: ClusterPolicy | undefined }> {
   const { config, store, cluster, audit, approvals, log } = parts;
   const followed = new PolicyCursorRows(store);
+  const history = await PolicyHistory.open(join(config.state, 'policies'));
   if (cluster === undefined) {
     followed.forgetCluster();
-    return { policy: await openHolder(parts, undefined), clusterPolicy: undefined };
+    return { policy: await openHolder(parts, history, undefined), clusterPolicy: undefined };
   }
   announceFeatures(cluster);
   const code = await loadClusterCode();
@@ -52,9 +53,10 @@ export async function openPolicy(
     store: portOf(ActivationRows, store),
     votes: portOf(ApprovalRows, store),
     followed,
+    history,
     known: asPort(new PolicyRows(store)),
     isFounder: config.cluster?.members[0]?.origin === cluster.origin,
-    openHolder: (shared) => openHolder(parts, shared),
+    openHolder: (shared) => openHolder(parts, history, shared),
     audit,
     approvals,
     now: () => performance.now(),
@@ -63,13 +65,17 @@ export async function openPolicy(
   return { policy: clusterPolicy.holder, clusterPolicy };
 }
 
-async function openHolder(parts: PolicyParts, shared: SharedStart | undefined): Promise<PolicyHolder> {
+async function openHolder(
+  parts: PolicyParts,
+  history: PolicyHistory,
+  shared: SharedStart | undefined,
+): Promise<PolicyHolder> {
   const { config, store, audit, catalog, tls, compiled, approvals, log } = parts;
   return PolicyHolder.open({
     file: config.policy,
     compiled,
     shared,
-    history: await PolicyHistory.open(join(config.state, 'policies')),
+    history,
     administrators: config.administrators,
     trustDomain: config.trustDomain,
     audit,

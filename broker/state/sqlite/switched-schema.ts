@@ -7,6 +7,8 @@ import { MIGRATIONS } from './migrations.ts';
 
 export const SWITCHED_SCHEMA: number = MIGRATIONS.length + 1;
 
+const POLICY_TEXTS = 'CREATE TABLE policy_text_held (hash TEXT PRIMARY KEY, packed BLOB NOT NULL) STRICT;';
+
 const MEMBERS = `
   CREATE TABLE cluster_member (
     place INTEGER PRIMARY KEY, origin TEXT NOT NULL UNIQUE, public_key TEXT NOT NULL, added_by TEXT NOT NULL,
@@ -25,4 +27,4 @@ const ABSENCES = `
   ) STRICT;
   CREATE TABLE cluster_rejoin (one INTEGER PRIMARY KEY CHECK (one = 1), version INTEGER NOT NULL) STRICT;`;
 
-export const SWITCHED_TABLES: readonly string[] = [MEMBERS, ABSENCES];
+export const SWITCHED_TABLES: readonly string[] = [POLICY_TEXTS, MEMBERS, ABSENCES];

@@ -2,6 +2,7 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
+import { PolicyCursorRows } from './policy-cursor-rows.ts';
 
 /** The signed approval for an activation. Every broker verifies it independently. */
 export interface ActivationApproval {
@@ -117,24 +118,96 @@ export class ActivationRows {
     return row && Number(row['number']);
   }
 
-  text(hash: string): Uint8Array | undefined {
-    return this.#store.sql('SELECT packed FROM policy_text WHERE hash = ?').get(hash)?.['packed'] as
-      | Uint8Array
-      | undefined;
+  /** True if the policy was ever active or staged, even if its text has been dropped. */
+  wasActivated(hash: string): boolean {
+    const row = this.#store
+      .sql(
+        `SELECT 1 FROM policy_activated
+         WHERE body ->> '$.inForce.hash' = ? OR body ->> '$.stage.activation.hash' = ? LIMIT 1`,
+      )
+      .get(hash, hash);
+    return row !== undefined;
   }
 
-  /** Returns false unless `next.number` is the next number. `text` is a newly referenced policy, kept permanently. */
+  text(hash: string): Uint8Array | undefined {
+    return this.#packedIn('policy_text', hash) ?? this.#heldText(hash);
+  }
+
+  #heldText(hash: string): Uint8Array | undefined {
+    return this.#store.isSwitchedOver ? this.#packedIn('policy_text_held', hash) : undefined;
+  }
+
+  #packedIn(table: string, hash: string): Uint8Array | undefined {
+    const row = this.#store.sql(`SELECT packed FROM ${table} WHERE hash = ?`).get(hash);
+    return row?.['packed'] as Uint8Array | undefined;
+  }
+
+  /** Returns the hashes of the shared texts, without proposals. */
+  activatedTexts(): readonly string[] {
+    return this.#store
+      .sql('SELECT hash FROM policy_text WHERE proposed IS NULL')
+      .all()
+      .map(({ hash }) => String(hash));
+  }
+
+  /** Returns the hashes of the shared texts that only changes before `number` need. */
+  textsBefore(number: number): readonly string[] {
+    const needed = this.#neededFrom(number);
+    return this.activatedTexts().filter((hash) => !needed.has(hash));
+  }
+
+  /** Always includes the last change. A rollback needs no more, because the old policy is active during a stage. */
+  #neededFrom(number: number): ReadonlySet<string> {
+    const needed = new Set<string>();
+    for (const { inForce, stage } of this.from(Math.min(number, this.number()))) {
+      needed.add(inForce.hash);
+      if (stage !== undefined && stage.outcome === undefined) needed.add(stage.activation.hash);
+    }
+    return needed;
+  }
+
+  /**
+   * Drops those of `hashes` that are no proposals, and that only changes before `passed` need.
+   *
+   * A broker has not passed that change if it replays the journal on an older copy of its state, or if the sender lies.
+   * It then holds the texts that it still has to verify in a local table, which leaves the shared ones the same.
+   */
+  dropTexts(hashes: readonly string[], passed: number): void {
+    const store = this.#store;
+    if (!store.isSwitchedOver) return;
+    store.transaction(() => {
+      const needed = this.#neededFrom(passed);
+      const neededHere = this.#neededFrom(new PolicyCursorRows(store).number() ?? passed);
+      for (const hash of hashes.filter((one) => !needed.has(one))) {
+        if (neededHere.has(hash)) {
+          store
+            .sql('REPLACE INTO policy_text_held SELECT hash, packed FROM policy_text WHERE hash = ?')
+            .run(hash);
+        }
+        store.sql('DELETE FROM policy_text WHERE hash = ? AND proposed IS NULL').run(hash);
+      }
+      store
+        .sql('DELETE FROM policy_text_held WHERE hash NOT IN (SELECT value FROM json_each(?))')
+        .run(JSON.stringify([...neededHere]));
+    });
+  }
+
+  /** Shares the text of an activated policy, until `dropTexts` drops it. */
+  putText({ hash, packed }: PackedPolicy): void {
+    this.#store
+      .sql(
+        `INSERT INTO policy_text VALUES (?, ?, NULL)
+         ON CONFLICT DO UPDATE SET packed = excluded.packed, proposed = NULL`,
+      )
+      .run(hash, packed);
+  }
+
+  /** Returns false unless `next.number` is the next number. `text` is a newly referenced policy. */
   change(next: ActivationRecord, text?: PackedPolicy): boolean {
     return this.#store.transaction(() => {
       if (next.number !== this.number() + 1) return false;
       this.#store.sql('INSERT INTO policy_activated VALUES (?, ?)').run(next.number, JSON.stringify(next));
-      if (text !== undefined)
-        this.#store
-          .sql(
-            `INSERT INTO policy_text VALUES (?, ?, NULL)
-             ON CONFLICT DO UPDATE SET packed = excluded.packed, proposed = NULL`,
-          )
-          .run(text.hash, text.packed);
+      if (text !== undefined) this.putText(text);
       return true;
     });
   }

@@ -25,6 +25,7 @@ export class PolicyCursorRows {
     this.#store.transaction(() => {
       for (const table of ['policy_activated', 'policy_text', 'policy_followed'])
         this.#store.sql(`DELETE FROM ${table}`).run();
+      if (this.#store.isSwitchedOver) this.#store.sql('DELETE FROM policy_text_held').run();
     });
   }
 }

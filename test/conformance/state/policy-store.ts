@@ -96,7 +96,7 @@ export function describeActivatedStore(name: string, make: () => ActivationStore
       expect([await store.firstUnder('approval'), await store.firstUnder('other')]).toEqual([2, undefined]);
     });
 
-    it('keeps activated policies permanently, and only the newest proposals', async () => {
+    it('keeps activated policies, and only the newest proposals', async () => {
       await store.propose(text('activated'));
       await store.change({ number: 2, inForce: activation('activated') }, text('activated'));
       await store.propose(text('first'));

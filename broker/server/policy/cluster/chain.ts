@@ -25,6 +25,9 @@ export class ActivationChain {
   /** Returns this broker's active policy, to avoid compiling it again. */
   activePolicy: () => ApprovalPolicy | undefined = () => undefined;
 
+  /** Reads only the replica, unless it is replaced by a function that can also find dropped texts. */
+  textOf: (hash: string) => Promise<Uint8Array> = (hash) => activatedText(this.#store, hash);
+
   private constructor(store: ActivationStore, followed: Cursor, number: number) {
     this.#store = store;
     this.#followed = followed;
@@ -87,6 +90,6 @@ export class ActivationChain {
   async policy(hash: string): Promise<ApprovalPolicy> {
     const activePolicy = this.activePolicy();
     if (activePolicy?.hash === hash) return activePolicy;
-    return (await compileWhileServing(await activatedText(this.#store, hash), { file: hash })).policy;
+    return (await compileWhileServing(await this.textOf(hash), { file: hash })).policy;
   }
 }

@@ -15,11 +15,14 @@ import type { PolicyStore } from '../../../state/tables/policy-rows.ts';
 import type { PolicyHolder, PolicyProposal, SharedStart } from '../policy-holder.ts';
 import { ActivationChain } from './chain.ts';
 import { ClusterPolicyChanges, type ClusterPolicyChangesOptions, type Rollout } from './policy-changes.ts';
-import { activatedText, compressPolicy, sharedText } from './policy-compression.ts';
+import { compressPolicy } from './policy-compression.ts';
 import { activationNoteOf, activeStage, PolicyFollower } from './policy-follower.ts';
+import { PolicyTexts, type PolicyTextsOptions } from './policy-texts.ts';
 import { StagedRollout, type StageView } from './staged-rollout.ts';
 
-interface ClusterPolicyOptions extends Omit<ClusterPolicyChangesOptions, 'chain' | 'holder'> {
+interface ClusterPolicyOptions
+  extends Omit<ClusterPolicyChangesOptions, 'texts' | 'chain' | 'holder'>,
+    PolicyTextsOptions {
   readonly followed: PolicyCursorRows;
   readonly known: PolicyStore;
   /** True if this broker's policy initialises a cluster that has none. */
@@ -64,17 +67,21 @@ export class ClusterPolicy implements AsyncDisposable {
     const { store, followed, known, openHolder } = options;
     let holder = (await store.number()) === 0 ? await found(options) : undefined;
     const own = (await known.known()).active;
+    await using opening = new AsyncDisposableStack();
+    const texts = opening.use(new PolicyTexts(options));
     const chain = await ActivationChain.open(store, followed, own);
+    chain.textOf = (hash) => texts.activated(hash);
     const verifiedActivations = await chain.read();
     const { active, latest } = verifiedActivations;
     holder ??= await openHolder({
-      bytes: await activatedText(store, active.hash),
+      bytes: await texts.activated(active.hash),
       note: activationNoteOf(active, latest, own?.hash),
     });
-    const parts = { ...options, chain, holder };
+    const parts = { ...options, texts, chain, holder };
     chain.activePolicy = () => parts.holder.current;
     const follower = new PolicyFollower(parts, verifiedActivations);
     await follower.start();
+    opening.move();
     return new ClusterPolicy(parts, follower);
   }
 
@@ -89,9 +96,18 @@ export class ClusterPolicy implements AsyncDisposable {
     if (canary !== undefined && !READS.has(method)) canary.count(reason, milliseconds);
   }
 
-  /** Reads a policy activated or proposed on any broker. An empty hash selects this broker's active policy. */
+  /**
+   * Reads a policy activated or proposed on any broker. An empty hash selects this broker's active policy.
+   * @throws Failure REQUEST_INVALID if it was activated, but no running broker has its text
+   */
   async read(hash: string): Promise<Uint8Array | undefined> {
-    return (await this.holder.read(hash)) ?? (await sharedText(this.#options.store, hash));
+    const { texts, store } = this.#options;
+    const bytes = await texts.find(hash === '' ? this.holder.current.hash : hash);
+    if (bytes !== undefined || !(await store.wasActivated(hash))) return bytes;
+    throw new Failure(
+      'REQUEST_INVALID',
+      `this policy was activated earlier, but no running broker could supply its text: start a member from that time, or take the file from the policies directory of a backup and submit it with ${commandName('policy propose')}`,
+    );
   }
 
   /** @param content defaults to this broker's policy file */
@@ -162,6 +178,7 @@ export class ClusterPolicy implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#staging.close();
+    await this.#options.texts[Symbol.asyncDispose]();
     await this.#follower.close();
   }
 }

@@ -24,7 +24,7 @@ import { type PolicyProposal, rethrowAsInvalidRequest } from '../policy-holder.t
 import { AT_ONCE, exceedsTenantView, findProposal, type PolicyApprovals } from '../proposal.ts';
 import { compileInSlices } from '../reader.ts';
 import type { VerifiedActivations } from './chain.ts';
-import { activatedText, compressPolicy } from './policy-compression.ts';
+import { compressPolicy } from './policy-compression.ts';
 import { activeStage, type PolicyFollower, type PolicyFollowerOptions } from './policy-follower.ts';
 import { withNextStage } from './staged-rollout.ts';
 
@@ -113,7 +113,7 @@ export class ClusterPolicyChanges {
     const verifiedActivations = await this.#readChain();
     const { latest, active } = verifiedActivations;
     refuseDuringStage(latest);
-    const text = await activatedText(this.#options.store, active.hash);
+    const text = await this.#options.texts.activated(active.hash);
     // `edit` authorises the caller by this broker's policy, so that must be the one that it edits.
     if (this.#options.holder.current.hash !== active.hash) {
       await this.#follower.catchUp().catch((cause: unknown) => {
@@ -198,9 +198,9 @@ export class ClusterPolicyChanges {
     by: string,
     { skipStages, isActivation }: { readonly skipStages: boolean; readonly isActivation?: true },
   ): Promise<Change> {
-    const { store, chain, holder } = this.#options;
+    const { texts, chain, holder } = this.#options;
     const hash = policyHash(bytes);
-    const reading = await holder.examine(bytes, await activatedText(store, active.hash));
+    const reading = await holder.examine(bytes, await texts.activated(active.hash));
     await compileInSlices(reading.loaded, hash).catch(rethrowAsInvalidRequest);
     // An older broker cannot load a policy with these settings.
     for (const { retire, rotation } of reading.loaded.keys) {

@@ -17,7 +17,8 @@ export async function sharedText(
   hash: string,
 ): Promise<Uint8Array | undefined> {
   const packed = await store.text(hash);
-  const bytes = packed && (await promisify(gunzip)(packed, { maxOutputLength: MAX_POLICY_BYTES }));
+  if (packed === undefined) return undefined;
+  const bytes = await promisify(gunzip)(packed, { maxOutputLength: MAX_POLICY_BYTES }).catch(() => undefined);
   return bytes !== undefined && policyHash(bytes) === hash ? bytes : undefined;
 }
 

@@ -17,11 +17,12 @@ import type { PolicyHolder } from '../policy-holder.ts';
 import { compileInSlices, compileWhileServing } from '../reader.ts';
 import { CanaryRun, simulateRecentRequests } from './canary.ts';
 import type { ActivationChain, VerifiedActivations } from './chain.ts';
-import { activatedText } from './policy-compression.ts';
+import type { PolicyTexts } from './policy-texts.ts';
 
 export interface PolicyFollowerOptions {
   readonly cluster: Cluster;
   readonly store: ActivationStore;
+  readonly texts: PolicyTexts;
   readonly chain: ActivationChain;
   readonly holder: PolicyHolder;
   readonly audit: PolicyLog & { readonly size: number };
@@ -159,7 +160,7 @@ export class PolicyFollower {
   }
 
   async #sync(): Promise<void> {
-    const { cluster, store, chain, holder } = this.#options;
+    const { cluster, texts, chain, holder } = this.#options;
     const verifiedActivations = await chain.read();
     const { latest, active, rejectionReason } = verifiedActivations;
     const stage = rejectionReason === undefined ? activeStage(latest) : undefined;
@@ -174,7 +175,7 @@ export class PolicyFollower {
           ...activationNoteOf(wanted, latest, holder.current.hash),
           approval: this.approvals.get(wanted.id),
         };
-        await holder.adopt(await activatedText(store, wanted.hash), note);
+        await holder.adopt(await texts.activated(wanted.hash), note);
         this.approvals.clear();
       }
       if (stage !== undefined) canary?.enter(stage.step);
@@ -185,6 +186,7 @@ export class PolicyFollower {
     await holder.setClusterPolicy(active.hash);
     await this.#recordStages();
     if (rejectionReason !== undefined) throw new Error(rejectionReason);
+    texts.noteEnforced(latest.number);
   }
 
   async #refusal(
@@ -214,17 +216,17 @@ export class PolicyFollower {
     stage: Stage,
     { active: before, latest }: VerifiedActivations,
   ): Promise<void> {
-    const { cluster, store, holder, audit } = this.#options;
+    const { cluster, texts, holder, audit } = this.#options;
     if (canary !== this.canary || canary.fault !== undefined) return;
     const refusal = await this.#refusal(before, stage, latest);
     if (refusal !== undefined) return this.abortCanary(canary, refusal);
     const { hash } = stage.activation;
-    const { loaded } = await holder.examine(await activatedText(store, hash));
+    const { loaded } = await holder.examine(await texts.activated(hash));
     const staged = await compileInSlices(loaded, hash);
     const active =
       holder.current.hash === before.hash
         ? holder.current
-        : (await compileWhileServing(await activatedText(store, before.hash), {})).policy;
+        : (await compileWhileServing(await texts.activated(before.hash), {})).policy;
     canary.foreseen = await simulateRecentRequests(audit, { active, staged }, this.#ended.signal);
     cluster.announce();
   }
