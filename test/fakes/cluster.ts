@@ -21,6 +21,9 @@ import { NetworkPath } from './network-path.ts';
 import { PASSWORD, Postgres, type Standby } from './postgres.ts';
 import { type Ended, typeIn } from './terminal.ts';
 
+/** A broker that starts later competes with its peers and their load for the processors. */
+const LATER_START_LIMIT_MS = 180_000;
+
 export interface ClusterSettings {
   /** Default: 3. Each takes some seconds. */
   readonly brokers?: number;
@@ -74,13 +77,24 @@ export class ClusterBroker {
     const args = [MAIN, 'serve', '--instance', directory];
     this.instance = await (preload === undefined
       ? this.instance.serveAgain()
-      : serveInstance({ parent: directory, directory, program: `--import=${preload}`, args }));
+      : serveInstance({
+          parent: directory,
+          directory,
+          program: `--import=${preload}`,
+          args,
+          startLimitMs: LATER_START_LIMIT_MS,
+        }));
   }
 
   /** Starts the broker with this entry point, which `start` then keeps. */
   async startWith(program: string): Promise<void> {
     const { directory } = this;
-    this.instance = await serveInstance({ parent: directory, directory, program });
+    this.instance = await serveInstance({
+      parent: directory,
+      directory,
+      program,
+      startLimitMs: LATER_START_LIMIT_MS,
+    });
   }
 
   /** The caller closes it. */

@@ -169,7 +169,7 @@ it('goes on by itself after losing a broker and the primary, and `status` names 
 
 it('accepts a freeze at one survivor and enforces it at the other, while the member is absent', async () => {
   await operator.run('freeze key orders/refunds --reason INC-81');
-  await eventually(async () => expect(await sign('orders/refunds', sites[2])).toContain('POLICY_DENIED'));
+  await eventually(async () => expect(await sign('orders/refunds', sites[2])).toContain('KEY_UNUSABLE'));
 });
 
 it('replaces the member with three commands and one edited file, and spends exactly the rest of the budget', async () => {

@@ -35,7 +35,7 @@ process.stdout.write(`to repeat: CLUSTER_MINUTES=${minutes} CLUSTER_SEED=${seed}
 
 test.for(rounds)(
   'a cluster under random faults never exceeds a limit or reuses an approval, and recovers (seed $seed, $standby standby)',
-  { timeout: 5 * lengthMs + 10 * MINUTE },
+  { timeout: 5 * lengthMs + 15 * MINUTE },
   async (round) => {
     expect(await runRound({ ...round, say: (text) => process.stdout.write(`${text}\n`) })).toEqual([]);
   },

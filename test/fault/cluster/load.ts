@@ -16,8 +16,6 @@ import { dice } from './schedule.ts';
 const BUDGETS = 40;
 /** A stake is a budget, a unique value and an approval that only one lost zone uses. They are numbered from 1. */
 const STAKES = 2;
-/** Between the requests of one client. */
-const PAUSE_MS = 100;
 /** The time allowed for recovery after the last fault, on a slow machine. */
 export const PATIENCE_MS = 90_000;
 const APPROVALS_MS = 1500;
@@ -122,8 +120,12 @@ export class Load {
     return performance.now() - this.#began;
   }
 
-  /** Resolves after `stop`, with no key frozen. @param lengthMs over which the budgets are opened, one after the other */
-  async run(lengthMs: number): Promise<void> {
+  /**
+   * Resolves after `stop`, with no key frozen.
+   * @param lengthMs over which the budgets are opened, one after the other
+   * @param pauseMs between the requests of one client
+   */
+  async run(lengthMs: number, pauseMs: number): Promise<void> {
     const from = this.now;
     const budget = (): number => {
       const newest = Math.min(BUDGETS - 1, Math.floor(((this.now - from) / lengthMs) * BUDGETS));
@@ -146,7 +148,7 @@ export class Load {
     ];
     await Promise.all(
       turns.map(async (turn) => {
-        while (this.now < this.#stoppedAt) await Promise.all([turn(), pause(PAUSE_MS)]);
+        while (this.now < this.#stoppedAt) await Promise.all([turn(), pause(pauseMs)]);
       }),
     );
   }

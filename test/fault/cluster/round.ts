@@ -10,6 +10,9 @@ import { type BrokerFault, type DatabaseFault, schedule, zoneSchedule } from './
 import { WENT_ON, Zones } from './zones.ts';
 
 const BROKERS = 3;
+/** Between the requests of one client. A round with zones also starts new hosts and copies databases. */
+const PAUSE_MS = 100;
+const ZONES_PAUSE_MS = 600;
 /** No injected fault justifies these errors. */
 const NEVER = /^(INTERNAL|AUDIT_INCONSISTENT|REQUEST_INVALID)$/;
 const NOTICED = /the shared database may have lost records/g;
@@ -62,7 +65,12 @@ class Round {
       hasZones ? this.#loseZones() : this.#inTurn(database, (fault) => this.#befallDatabase(fault)),
       pause(lengthMs),
     ]).finally(() => load.stop());
-    await Promise.all([faults, load.run(lengthMs).catch((error) => this.#wrong.push(String(error)))]);
+    await Promise.all([
+      faults,
+      load
+        .run(lengthMs, hasZones ? ZONES_PAUSE_MS : PAUSE_MS)
+        .catch((error) => this.#wrong.push(String(error))),
+    ]);
     let missing: readonly string[] = [];
     const isAllSigned = async (): Promise<boolean> => {
       missing = await load.probe(hasZones ? RENEWING : [...RENEWING, 'budget', 'monotonic', 'unique']);

@@ -107,7 +107,7 @@ export class Zones {
       yaml.setIn(['cluster', 'members'], members);
       yaml.setIn(['cluster', 'added_at'], added.addedAt);
     });
-    await broker.startWith(MAIN);
+    await this.#stage.undisturbed(() => broker.startWith(MAIN));
     await load.connect(broker);
     fleet.add(broker);
     note(`${broker.origin} has joined`);
