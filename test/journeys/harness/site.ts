@@ -211,6 +211,8 @@ export class Site {
       parent: this.directory,
       directory: this.path(this.instance),
       wrapper: this.#enter(),
+      // Only guards against hangs. Several brokers and a database may share a loaded machine.
+      startLimitMs: 240_000,
       program: join(this.#bin, 'lastmile'),
       args: this.#host ? ['serve'] : this.printedStep('serve').split(' ').slice(1),
     });
