@@ -24,6 +24,7 @@ import {
 import { serveBudgets } from './control/budget-service.ts';
 import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
+import { type FormerMemberServices, serveFinalLogs } from './control/cluster/final-log-service.ts';
 import { type MembershipControl, serveMembership } from './control/cluster/membership-service.ts';
 import { type OperatorConfiguration, serveConfiguration } from './control/config-service.ts';
 import { describeFreezes, type FreezeServices, serveFreezes } from './control/freeze-service.ts';
@@ -60,6 +61,7 @@ export interface OperatorServices
   readonly catalog: KeyServices['catalog'];
   readonly freezes: FreezeServices['freezes'];
   readonly otherOrigins?: () => readonly string[];
+  readonly formerMembers?: FormerMemberServices['formerMembers'];
   readonly destructions: DestructionServices['destructions'];
   readonly retirement: RetirementServices['retirement'];
   readonly sharedUses?: DestructionServices['sharedUses'];
@@ -130,9 +132,11 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
     services.otherOrigins,
     services.storedPolicy,
     services.otherAddresses,
+    services,
   );
   serveRepairs(methods, services.repairs);
   serveMembership(methods, services.membership);
+  serveFinalLogs(methods, services);
   serveExport(methods, services);
   serveAudit(methods, services);
   if (services.attestation !== undefined) serveBrokerAttestation(methods, services.attestation, services);

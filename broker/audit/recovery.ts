@@ -171,7 +171,10 @@ async function readTileOf(
   return await requireTile(filesIn(storage), { level, index, width });
 }
 
-async function readEdge(storage: Storage, treeSize: number): Promise<{ edge: TreeEdge; bundle: Uint8Array }> {
+export async function readEdge(
+  storage: Storage,
+  treeSize: number,
+): Promise<{ edge: TreeEdge; bundle: Uint8Array }> {
   const tiles: Uint8Array[] = [];
   for (let level = 0; treeSize >= TILE_WIDTH ** level; level++) {
     const nodes = Math.floor(treeSize / TILE_WIDTH ** level);
@@ -227,7 +230,11 @@ async function leftoverPartials(storage: Storage, ...treeSizes: number[]): Promi
 
 type Tail = Pick<Recovered, 'batches' | 'segments' | 'nextGeneration' | 'tornBytes' | 'lastEntry'>;
 
-async function readTail(storage: Storage, treeSize: number, rescued: Uint8Array | undefined): Promise<Tail> {
+export async function readTail(
+  storage: Storage,
+  treeSize: number,
+  rescued: Uint8Array | undefined,
+): Promise<Tail> {
   const names = (await storage.list(SEGMENTS))
     .map((name) => ({ path: `${SEGMENTS}/${name}`, generation: segmentGeneration(name) }))
     .filter((segment): segment is { path: string; generation: number } => segment.generation !== undefined)

@@ -238,6 +238,7 @@ describe('help', async () => {
       'cluster add',
       'cluster remove',
       'cluster switch-over',
+      'cluster final-log',
       'cluster go-on',
       'cluster rewrite-journal',
       'cluster leave',

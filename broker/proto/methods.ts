@@ -144,6 +144,8 @@ const ADMIN = {
   SwitchOverCluster: { effect: 'permissive', administrator: true },
   AddClusterMember: { effect: 'mixed', administrator: true },
   RemoveClusterMember: { effect: 'restrictive', administrator: true },
+  ListFormerMembers: { effect: 'none', administrator: true },
+  RecordFinalLog: { effect: 'permissive', administrator: true },
   DiffConfiguration: { effect: 'none' },
   ReloadConfiguration: { effect: 'none' },
   ListOwners: { effect: 'none', tenant: 'custom' },

@@ -2,6 +2,7 @@
 
 import type { Entry } from '../../broker/audit/entry/entry-format.ts';
 import type { VersionUse } from '../../broker/audit/entry/version-use.ts';
+import type { LogQueries } from '../../broker/audit/query/queries.ts';
 import { SharedKeys } from '../../broker/keys/cluster/shared-keys.ts';
 import { SharedUses } from '../../broker/keys/cluster/shared-uses.ts';
 import { KeyConsumers } from '../../broker/keys/consumers/key-consumers.ts';
@@ -12,6 +13,7 @@ import { KeyCatalog } from '../../broker/keys/key-catalog.ts';
 import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';
 import { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
+import { FormerMembers } from '../../broker/server/cluster/former-members.ts';
 import { openRotationComponents } from '../../broker/server/wiring/rotation.ts';
 import type { StateStore } from '../../broker/state/sqlite/database.ts';
 import { portOf } from '../../broker/state/sqlite/port.ts';
@@ -81,7 +83,11 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
   const log = (): void => undefined;
   const clock = scheduleClock(() => all.clock.now());
   /** The contents of its audit log, oldest first. */
-  const ownLog = { uses: [] as VersionUse[], entries: [] as Partial<Entry>[] };
+  const ownLog = {
+    uses: [] as VersionUse[],
+    entries: [] as Partial<Entry>[],
+    manifests: [] as Partial<Entry>[],
+  };
   const reader = {
     versionUses: async () => ownLog.uses,
     queryPage: async ({ kind }: { readonly kind?: string | undefined }) => ({
@@ -105,13 +111,25 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
     after: (milliseconds, run) => all.clock.after(milliseconds, run),
   });
   const policy = { current: policyOf('version: 1\nrules: []'), follow: log };
+  const manifests = {
+    page: async () => ({ entries: ownLog.manifests.map((entry) => ({ entry })).reverse() }),
+  } as unknown as LogQueries;
+  const formerMembers = opened.use(
+    new FormerMembers({
+      cluster,
+      store,
+      reader: { queries: () => manifests },
+      generation: () => ownLog.manifests.length,
+    }),
+  );
   const parts = {
+    formerMembers,
     ...base,
     keys,
     sharedKeys,
     consumers,
     freezes: { isFrozen: () => false, isWorkloadFrozen: () => false },
-    sharedUses: new SharedUses(sharedKeys.peerQueries, consumers, reader),
+    sharedUses: new SharedUses(sharedKeys.peerQueries, consumers, reader, formerMembers),
     lifecycle: new KeyLifecycle(catalog, keys, undefined, sharedKeys),
     administration: new KeyAdministration(catalog, keys, encryptions, 'lastmile/log', undefined, sharedKeys),
   };

@@ -16,6 +16,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { MemberAddress__Output } from '../../proto/gen/lastmile/v1/MemberAddress.ts';
 import { withCallSignal } from '../wire/call-signal.ts';
+import { type FormerMemberServices, formerMembersOf } from './cluster/final-log-service.ts';
 import { normalizeTimestamp } from './filter-values.ts';
 import { startOfLog } from './log-start.ts';
 import { type OperatorMethods, truncateForAudit } from './operator-methods.ts';
@@ -35,7 +36,7 @@ interface PublishedLog extends Pick<LogReader, 'queries'> {
   readPublished(path: string): Promise<Uint8Array | undefined>;
 }
 
-export interface AuditServices {
+export interface AuditServices extends FormerMemberServices {
   readonly reader: PublishedLog;
   readonly heads: { commit(): Promise<unknown>; readonly history: Pick<HeadsHistory, 'readSnapshot'> };
   readonly evidence: Pick<EvidenceStore, 'read'>;
@@ -75,7 +76,8 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
     } = await withCallSignal(call, (signal) => useTotals(services.reader, query, halfTime, signal));
     const start = continueBefore > 0 || isFromCreation ? undefined : await startOfLog(services.reader);
     const otherOrigins = services.otherOrigins?.() ?? [];
-    return { totals, continueBefore, scoped: scope !== undefined, start, otherOrigins };
+    const formerMembers = await formerMembersOf(services);
+    return { totals, continueBefore, scoped: scope !== undefined, start, otherOrigins, formerMembers };
   });
   serve('Audit', 'GetEntry', async ({ leafIndex }, permission) => {
     await auditRead(permission, { leaf: leafIndex });

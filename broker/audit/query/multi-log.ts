@@ -20,6 +20,10 @@ export interface NamedLog {
   readonly log: LogQueries;
   /** True for a copy from a backup, whose broker may have written later entries. */
   readonly isBackup?: boolean;
+  /** Describes the entries that a copy has not published. */
+  readonly omitted?: readonly string[] | undefined;
+  /** For a copy: returns the base64 root of its first `size` entries, or undefined if it does not verify. */
+  readonly verifiedRootAt?: (size: number) => Promise<string | undefined>;
   /** The control address, if the client profile lists the broker. */
   readonly address?: string;
   /** On the first log of a cluster: one message for each broker that was not read. `findGaps` reports them. */
@@ -31,6 +35,15 @@ export function unqueriedOrigins(
   answers: readonly Pick<Coverage, 'otherOrigins'>[],
 ): readonly string[] {
   return [...new Set(answers.flatMap(({ otherOrigins = [] }) => otherOrigins)).difference(new Set(asked))];
+}
+
+/** Combines what several brokers report about former members. */
+export function formerMembersIn(
+  answers: readonly Pick<Coverage, 'formerMembers'>[],
+): Pick<Coverage, 'formerMembers'> {
+  const all = answers.flatMap(({ formerMembers = [] }) => formerMembers);
+  if (all.length === 0) return {};
+  return { formerMembers: [...new Map(all.map((member) => [member.origin, member])).values()] };
 }
 
 /** Merges the sources by time. Each source keeps its own order, even if its clock was set back. */
@@ -101,6 +114,7 @@ export function mergedLog(logs: readonly NamedLog[]): LogQueries & { readonly lo
     logSize: answers.reduce((sum, { logSize }) => sum + logSize, 0),
     prunedBefore: Math.max(0, ...answers.map(({ prunedBefore }) => prunedBefore)),
     scoped: answers.some(({ scoped }) => scoped),
+    ...formerMembersIn(answers),
   });
   const totalOf = (answers: readonly { total: number }[]) =>
     answers.reduce((sum, { total }) => sum + total, 0);

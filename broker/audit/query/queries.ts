@@ -52,6 +52,20 @@ export interface LogLoss {
   readonly until: string;
 }
 
+/** The log of a broker that has left the cluster. `FormerMemberLog` in audit.proto describes the members. */
+export interface FormerLog {
+  readonly origin: string;
+  readonly leftAt: string;
+  readonly hasNeverRun?: boolean;
+  readonly heartbeatSize?: number;
+  readonly heartbeatTreeSize?: number;
+  readonly heartbeatRoot?: string;
+  readonly finalSize?: number;
+  readonly finalRoot?: string;
+  readonly completeSince?: string;
+  readonly isLost?: boolean;
+}
+
 export interface Coverage {
   readonly logSize: number;
   /** Entries before this leaf index are pruned and never appear in results. */
@@ -60,6 +74,8 @@ export interface Coverage {
   readonly scoped: boolean;
   /** Origins of the cluster's other logs, which this result does not cover. Absent for a copy. */
   readonly otherOrigins?: readonly string[];
+  /** The cluster's former members, if a broker reports any. */
+  readonly formerMembers?: readonly FormerLog[];
   /** Set only in a broker's response. Read it through `logStartOf`. */
   readonly start?: LogStart;
 }
@@ -168,7 +184,7 @@ export async function countAll(
     part = await log.count(filter, by, part.rest);
   }
   const groups = [...merged.values()].sort((a, b) => b.count - a.count || a.firstLeaf - b.firstLeaf);
-  const { prunedBefore, otherOrigins, start } = part;
+  const { prunedBefore, otherOrigins, formerMembers, start } = part;
   return {
     groups,
     total,
@@ -176,6 +192,7 @@ export async function countAll(
     prunedBefore,
     scoped,
     ...(otherOrigins && { otherOrigins }),
+    ...(formerMembers && { formerMembers }),
     ...(start && { start }),
   };
 }

@@ -25,7 +25,7 @@ import type { CliContext } from '../shared/context.ts';
 import { positionText } from '../shared/progress.ts';
 import { isLogKeyFailure } from './verifier-key.ts';
 
-interface ReadableEntries extends PublishedLog {
+export interface ReadableEntries extends PublishedLog {
   treeSize(): Promise<number>;
   /** The hint to print if a file is missing. The remaining files cannot show why it is missing. */
   readonly missingFileHint: string;

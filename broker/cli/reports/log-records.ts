@@ -1,12 +1,14 @@
 /** Reads the changes, findings and counts that reports list, and says what could not be read. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { recordedMembers } from '../../audit/query/cluster-members.ts';
 import { findGaps, logStartOf, type Period, WITH_ALSO, withOrigins } from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { allEntries } from '../../audit/query/queries.ts';
 import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
+import { shortfallOf } from '../../audit/query/whole-copy.ts';
 import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import { severityOf } from '../../incident/anomaly/severity.ts';
 import type { Citation } from '../../incident/impact/report.ts';
@@ -171,14 +173,11 @@ export async function gapsOf(logs: Logs, period: Period, withScope = true) {
     .filter(({ cause }) => withScope || cause !== 'unread')
     .map(({ message }) => message);
   const starts = await Promise.all(logs.map(({ log }, i) => logStartOf(log, answers[i]!)));
-  for (const [i, { origin, isBackup }] of logs.entries()) {
-    // `findGaps` covers the copy of a predecessor.
-    if (answers[i]!.origin !== undefined || starts.some(({ predecessor }) => predecessor === origin))
-      continue;
-    const { operation, time = '' } = answers[i]!.entries[0]?.entry ?? {};
-    if ((isBackup || operation !== 'log.close') && (period.until === undefined || period.until > time))
-      gaps.push(`the copy of ${origin} ends at ${time || 'its start'}: any later entries are missing`);
-  }
+  // `findGaps` covers the copy of a predecessor.
+  const copies = logs
+    .filter((_, i) => answers[i]?.origin === undefined)
+    .filter(({ origin }) => !starts.some(({ predecessor }) => predecessor === origin));
+  gaps.push(...(await gapsOfCopies(logs, copies, period)));
   if (!withScope) return gaps;
   if (answers.some(({ scoped }) => scoped))
     gaps.push('your role can read only part of the log: uses, freezes and rotations outside it are omitted');
@@ -189,8 +188,24 @@ export async function gapsOf(logs: Logs, period: Period, withScope = true) {
       `the logs of the cluster's brokers ${missing} are not included: list them in the client profile's \`controls\`, or name each with --also`,
     );
   const otherOrigins = unqueriedOrigins(queried, answers);
-  for (const { message } of await gapsOfRecordedPeers(logs, { otherOrigins }, period))
-    gaps.push(`${message}: ${WITH_ALSO}`);
+  for (const { message } of await gapsOfRecordedPeers(logs, { otherOrigins }, period, WITH_ALSO)) {
+    gaps.push(message);
+  }
+  return gaps;
+}
+
+async function gapsOfCopies(logs: Logs, copies: Logs, period: Period): Promise<string[]> {
+  if (copies.length === 0) return [];
+  const { since, former } = await recordedMembers(logs, period);
+  const gaps: string[] = [];
+  for (const copy of copies) {
+    const member = former.get(copy.origin);
+    if (member !== undefined && !since.has(copy.origin)) continue;
+    const last = (await copy.log.page({}, { limit: 1 })).entries[0]?.entry;
+    if (period.until !== undefined && period.until <= (last?.time ?? '')) continue;
+    const shortfall = await shortfallOf(copy, last, member);
+    if (shortfall !== undefined) gaps.push(shortfall);
+  }
   return gaps;
 }
 

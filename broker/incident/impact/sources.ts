@@ -3,6 +3,7 @@
 import { hasUnnamedPeers, recordedMembers } from '../../audit/query/cluster-members.ts';
 import { logStartOf } from '../../audit/query/completeness.ts';
 import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
+import { shortfallOf } from '../../audit/query/whole-copy.ts';
 import type { Window } from './report.ts';
 
 export interface Source extends NamedLog {
@@ -51,18 +52,15 @@ export async function checkSources(logs: readonly Source[], window: Window): Pro
   const end = window.until ?? window.since ?? '';
   const isEndReached = pages.some(({ entries }) => (entries[0]?.entry.time ?? '') >= end);
   for (const { source, page } of heads) {
-    const { origin, directory, isBackup } = source;
-    const last = page.entries[0]?.entry;
-    const isClosed = last?.operation === 'log.close' && !isBackup;
+    const { origin, directory } = source;
     const isRunning = page.origin !== undefined;
-    const isRemoved = members.ever.has(origin) && !members.current.has(origin);
-    if (isEndReached && (isRunning || (isClosed && isRemoved))) check.upToDate.add(origin);
-    if (directory === undefined || isClosed || replaced.includes(origin)) continue;
+    const shortfall = await shortfallOf(source, page.entries[0]?.entry, members.former.get(origin));
+    const isWholeFormer = shortfall === undefined && members.former.has(origin);
+    if (isEndReached && (isRunning || isWholeFormer)) check.upToDate.add(origin);
+    if (directory === undefined || shortfall === undefined || replaced.includes(origin)) continue;
     // The window of a single copy ends where the copy does, but a freeze may have been lifted since.
     const isInWindow = logs.length > 1 && window.until === undefined;
-    (isInWindow ? check.gaps : check.doubts).push(
-      `the copy of ${origin || 'the log'} ends at ${last?.time ?? 'its start'}: any later entries are missing`,
-    );
+    (isInWindow ? check.gaps : check.doubts).push(shortfall);
   }
   return check;
 }

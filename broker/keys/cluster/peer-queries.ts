@@ -94,8 +94,13 @@ export class PeerQueries implements Disposable {
         cause: new Error(cluster.writeBlockedReason),
       });
     const down = asked().find((peer) => !peer.isLive && answerOf(peer) === undefined);
-    if (down !== undefined)
-      throw missingResponse(topic, down, 'it is not running; start it, or remove it from cluster.members');
+    if (down !== undefined) {
+      throw missingResponse(
+        topic,
+        down,
+        'it is not running; start it, or see docs/runbooks/broker-lost.md if it is lost',
+      );
+    }
     return new Map(asked().map((peer) => [peer.origin, readAnswer(topic, peer, answerOf(peer))]));
   }
 

@@ -1,4 +1,7 @@
-/** Aggregates key usage across a cluster by querying peers, since each has its own audit log and connections. */
+/**
+ * Aggregates key usage across a cluster by querying peers, since each has its own audit log and connections. The totals
+ * of a former member's final log stand in for its answers.
+ */
 
 import { z } from 'zod';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
@@ -12,7 +15,16 @@ import {
   withSharedAsRow,
 } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
+import { type FormerUses, type UncountedMember, uncountedMembers, uncountedReason } from './former-uses.ts';
 import type { PeerQueries } from './peer-queries.ts';
+import {
+  type FinalTotals,
+  MAX_WORKLOADS,
+  OUTSTANDING_PART,
+  parseFinalTotals,
+  summed,
+  USE_SUMS,
+} from './usage-format.ts';
 
 const UNAWARE = {
   name: 'unaware',
@@ -30,18 +42,8 @@ const USES = {
   name: 'uses',
   words: 'its uses of the key',
   query: z.object({ key: z.string(), versions: z.array(z.number()) }),
-  answer: z.array(
-    z.object({
-      version: z.number(),
-      operation: z.string(),
-      uses: z.number(),
-      unexpiring: z.number(),
-      expiresAt: z.number(),
-      pinnedAt: z.string(),
-    }),
-  ),
+  answer: USE_SUMS,
 };
-const DIGESTS = z.string().regex(/^[0-9a-f]{1,64}$/);
 const OUTSTANDING = {
   name: 'outstanding',
   words: 'its outstanding ciphertexts for the version',
@@ -52,33 +54,25 @@ const OUTSTANDING = {
     exposure: z.object({ isRsa: z.boolean() }).optional(),
     readsShared: z.boolean().optional(),
   }),
-  answer: z.object({
-    byWorkload: z.array(z.object({ workload: z.string(), ciphertexts: z.number(), lastAt: z.string() })),
-    digests: DIGESTS,
-    moved: z.number(),
-    movedDigests: DIGESTS,
-    exposed: z.number().optional(),
-    shared: z.object({ count: z.number(), lastAt: z.string() }).optional(),
-  }),
+  answer: OUTSTANDING_PART.extend({ exposed: z.number().optional() }),
 };
 
 const ANSWER_MS = 8000;
 /** Long enough for a peer to scan its entire audit log. */
 const COUNT_MS = 3_600_000;
-/** Limit per response. */
-const MAX_WORKLOADS = 20;
-
-type Sum = z.infer<typeof USES.answer>[number];
 
 export class SharedUses {
   readonly #peerQueries: PeerQueries;
   readonly #reader: LoggedUses;
+  readonly #former: FormerUses;
 
   constructor(
     peerQueries: PeerQueries,
     consumers: Pick<KeyConsumers, 'unawareOf' | 'signersOf'>,
     reader: LoggedUses & VersionUses,
+    former: FormerUses,
   ) {
+    this.#former = former;
     this.#peerQueries = peerQueries;
     this.#reader = reader;
     peerQueries.answer(UNAWARE, ({ key, version, since }) => {
@@ -111,28 +105,46 @@ export class SharedUses {
     return [...(await this.#peerQueries.query(SIGNERS, { key, version, since }, asking)).values()].flat();
   }
 
-  /** Pass `live` only if an undercount is harmless. @throws see `PeerQueries.query` */
+  /** Returns the former members that may have used the version, and whose uses no count includes. */
+  async uncounted(version: Pick<KeyVersion, 'createdAt'>): Promise<readonly UncountedMember[]> {
+    return uncountedMembers(await this.#former.list(), version);
+  }
+
+  /** Returns why a step that relies on all of the version's uses must wait for a former member's log, if it must. */
+  async awaitedLog(version: Pick<KeyVersion, 'createdAt'>): Promise<string | undefined> {
+    const awaited = (await this.uncounted(version)).find(({ isAwaited }) => isAwaited);
+    return awaited && uncountedReason(awaited);
+  }
+
+  /**
+   * Pass `live` only if an undercount is harmless. Otherwise check `awaitedLog` too.
+   * @throws see `PeerQueries.query`
+   */
   async usesAtPeers(versions: readonly KeyVersion[], of: 'listed' | 'live'): Promise<readonly VersionUse[]> {
     const key = versions[0]?.name;
     if (key === undefined) return [];
     const query = { key, versions: versions.map(({ version }) => version) };
     const answers = await this.#peerQueries.query(USES, query, { of, limitMs: ANSWER_MS });
+    const former = versions.flatMap((version) => this.#finalTotals(version)).map(({ uses }) => uses);
     // A generation is a position in the peer's log, so it has no meaning here.
-    return [...answers.values()].flat().map((sum) => ({ ...sum, key, generation: -1, token: '' }));
+    return [...answers.values(), ...former].flat().map((sum) => ({ ...sum, key, generation: -1, token: '' }));
   }
 
   /** Counts in every broker's audit log, including this one's. @throws see `PeerQueries.query` and `outstandingOf` */
-  async outstanding({ name, version, purpose }: KeyVersion, signal: AbortSignal): Promise<Outstanding> {
+  async outstanding(subject: KeyVersion, signal: AbortSignal): Promise<Outstanding> {
+    const { name, version, purpose } = subject;
     if (purpose !== 'encrypt') return combineOutstanding([]);
     const others = await this.#peerQueries.query(
       OUTSTANDING,
       { name, version, readsShared: true },
       { of: 'listed', limitMs: COUNT_MS, signal },
     );
-    return combineOutstanding([
-      await partOfOutstanding(this.#reader, { name, version }, signal),
-      ...others.values(),
-    ]);
+    // Ask after the query, which skips a member that is removed meanwhile.
+    const uncounted = await this.uncounted(subject);
+    const former = this.#finalTotals(subject).map(({ outstanding }) => outstanding);
+    const own = await partOfOutstanding(this.#reader, { name, version }, signal);
+    const counted = combineOutstanding([own, ...others.values(), ...former]);
+    return uncounted.length === 0 ? counted : { ...counted, uncounted };
   }
 
   /** Sums `exposedDataKeysOf` over the peers. Undefined if one is too old to count. @throws see `PeerQueries.query` */
@@ -147,26 +159,14 @@ export class SharedUses {
       signal,
     });
     let sum = 0;
-    for (const { exposed } of answers.values()) {
+    for (const { exposed } of [...answers.values(), ...this.#finalTotals({ name, version })]) {
       if (exposed === undefined) return undefined;
       sum += exposed;
     }
     return sum;
   }
-}
 
-/** Returns one total per version and operation. */
-function summed(all: readonly VersionUse[]): Sum[] {
-  const groups = Map.groupBy(all, ({ version, operation }) => `${version} ${operation}`);
-  return [...groups.values()].map((alike) => ({
-    version: alike[0]!.version,
-    operation: alike[0]!.operation,
-    uses: alike.reduce((sum, { uses }) => sum + uses, 0),
-    unexpiring: alike.reduce((sum, { unexpiring }) => sum + unexpiring, 0),
-    expiresAt: alike.reduce((last, { expiresAt }) => Math.max(last, expiresAt), 0),
-    pinnedAt: alike
-      .map(({ pinnedAt }) => pinnedAt)
-      .sort()
-      .at(-1)!,
-  }));
+  #finalTotals({ name, version }: Pick<KeyVersion, 'name' | 'version'>): FinalTotals[] {
+    return this.#former.totals(name, version).map(parseFinalTotals);
+  }
 }

@@ -198,7 +198,8 @@ describe('a shared data key', () => {
           ['a', question.answer.parse(await answers.outstanding(question.query.parse(query), signal))],
         ]),
     };
-    new SharedUses(peers, {}, log.reader);
+    const former = { list: async () => [], totals: () => [] };
+    new SharedUses(peers, {}, log.reader, former);
     const asker = { ...peers, answer: () => undefined };
     const rewrap = {
       operation: 're-encrypt',
@@ -208,7 +209,7 @@ describe('a shared data key', () => {
       output: digestOf('copy'),
     };
     const ownLog = { queryPage: async () => ({ entries: [{ entry: rewrap }] }) };
-    expect(await new SharedUses(asker, {}, ownLog).outstanding(VERSION, signal)).toMatchObject(STAYS);
+    expect(await new SharedUses(asker, {}, ownLog, former).outstanding(VERSION, signal)).toMatchObject(STAYS);
     const forOlder = await answers.outstanding({ name: KEY, version: 1 }, signal);
     const own = await partOfOutstanding(ownLog, VERSION, signal);
     expect(combineOutstanding([{ ...forOlder, shared: undefined }, own]).total).not.toBe(0);

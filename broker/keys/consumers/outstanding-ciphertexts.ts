@@ -3,6 +3,7 @@
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import { isSharedDataKey } from '../../audit/entry/entry-details.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { UncountedMember } from '../cluster/former-uses.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 /** Reads the audit log, newest entry first. */
@@ -37,6 +38,8 @@ export interface Outstanding {
   readonly movedElsewhere?: number;
   /** The number of shared data keys, if there are any. `total` is never lower. */
   readonly shared?: number;
+  /** The former members whose ciphertexts `total` lacks, if there are any. */
+  readonly uncounted?: readonly UncountedMember[];
 }
 
 interface SharedKeys {

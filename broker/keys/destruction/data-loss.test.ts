@@ -68,7 +68,7 @@ it('refuses to destroy a key version while another broker is down or has signed 
   b.ownLog.uses.push({ ...use, key: 'k', version: 1, expiresAt });
   await expect(a.destructions.check(asked, signal)).rejects.toThrow('is valid until');
   await all.stop(b);
-  await expect(a.destructions.check(asked, signal)).rejects.toThrow('remove it from cluster.members');
+  await expect(a.destructions.check(asked, signal)).rejects.toThrow('it is not running; start it');
 });
 
 it('the leader runs a destruction scheduled at any broker, even after a restart', async () => {

@@ -3,6 +3,7 @@
 import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { uncountedReason } from '../cluster/former-uses.ts';
 import type { SharedUses } from '../cluster/shared-uses.ts';
 import {
   type LoggedUses,
@@ -15,7 +16,7 @@ import { outputOfVersion } from '../rotation/version-output.ts';
 
 export interface DataLossSources {
   readonly reader: LoggedUses & VersionUses;
-  readonly sharedUses?: Pick<SharedUses, 'usesAtPeers' | 'outstanding'> | undefined;
+  readonly sharedUses?: Pick<SharedUses, 'usesAtPeers' | 'outstanding' | 'uncounted'> | undefined;
   readonly clock: { readonly now: () => number };
 }
 
@@ -28,12 +29,30 @@ export function outstandingIn(
   return sharedUses?.outstanding(version, signal) ?? outstandingOf(reader, version, signal);
 }
 
-/** @throws Failure CONFLICT unless exactly `abandoned` ciphertexts, and no valid JWT or certificate, would be lost */
+/** @throws Failure CONFLICT if the count lacks a former member that `without` does not name */
+export function requireCounted(
+  { name, version }: KeyVersion,
+  { uncounted = [] }: Pick<Outstanding, 'uncounted'>,
+  without: readonly string[],
+): void {
+  const member = uncounted.find(({ origin }) => !without.includes(origin));
+  if (member === undefined) return;
+  throw new Failure(
+    'CONFLICT',
+    `${name}@${version} may have ciphertexts, because ${uncountedReason(member)}. To accept their loss, destroy it with --without ${member.origin}`,
+  );
+}
+
+/**
+ * @param without the former members whose uncounted ciphertexts may be lost too
+ * @throws Failure CONFLICT unless exactly `abandoned` ciphertexts, and no valid JWT or certificate, would be lost
+ */
 export async function checkDataLoss(
   current: KeyVersion,
   abandoned: number,
   sources: DataLossSources,
   signal: AbortSignal,
+  without: readonly string[] = [],
 ): Promise<void> {
   const { reader, sharedUses, clock } = sources;
   const id = `${current.name}@${current.version}`;
@@ -47,7 +66,12 @@ export async function checkDataLoss(
       `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait until then, or revoke the version with ${lastmile`keys compromise ${id} --reason '…'`}`,
     );
   const outstanding = await outstandingIn(sources, current, signal);
-  const { total, movedElsewhere = 0 } = outstanding;
+  const { total, movedElsewhere = 0, uncounted = [] } = outstanding;
+  requireCounted(current, outstanding, without);
+  const needless = without.find((named) => !uncounted.some(({ origin }) => origin === named));
+  if (needless !== undefined) {
+    throw new Failure('CONFLICT', `the count for ${id} does not lack ${needless}: omit --without`);
+  }
   if (total === abandoned) return;
   const sharing = sharingReason(outstanding);
   if (sharing !== '') {

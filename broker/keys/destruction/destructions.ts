@@ -29,7 +29,7 @@ import { type KeyCatalog, type KeyVersion, settingsOf, type TokenObject } from '
 import { isDestroyedOrDestroying, type KeyState } from '../key-state.ts';
 import type { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import type { TokenKeys } from '../token-keys.ts';
-import { checkDataLoss, type DataLossSources, outstandingIn } from './data-loss.ts';
+import { checkDataLoss, type DataLossSources, outstandingIn, requireCounted } from './data-loss.ts';
 import { destroyObject, type VersionObject } from './destroy-object.ts';
 
 export interface DestructionsOptions extends DataLossSources {
@@ -47,7 +47,10 @@ export interface DestructionsOptions extends DataLossSources {
   readonly log: Log;
 }
 
-type DestructionRequest = Omit<DestructionRow, 'dueAt' | 'done'>;
+interface DestructionRequest extends Omit<DestructionRow, 'dueAt' | 'done'> {
+  /** The former members whose uncounted ciphertexts the requester agreed to lose. */
+  readonly without?: readonly string[];
+}
 
 interface Destruction extends DestructionRow {
   /** Why it is blocked, apart from the waiting period. Empty if it is not. */
@@ -58,6 +61,8 @@ interface Destruction extends DestructionRow {
   readonly isFutureDated: boolean;
 }
 
+/** Precedes an origin in `DestructionRow.done`. */
+const WITHOUT = 'without ';
 const POLL_MS = 15_000;
 /** Maximum backoff for attempts that read or write the audit log. */
 const MAX_BACKOFF_MS = 3_600_000;
@@ -114,7 +119,7 @@ export class Destructions {
 
   /** @throws Failure CONFLICT if `abandoned` is not the number of ciphertexts lost; see also `KeyLifecycle.check` */
   async check(
-    { key, version, abandoned }: Pick<DestructionRequest, 'key' | 'version' | 'abandoned'>,
+    { key, version, abandoned, without }: Omit<DestructionRequest, 'by' | 'reason'>,
     signal: AbortSignal,
   ): Promise<void> {
     await checkDataLoss(
@@ -122,15 +127,17 @@ export class Destructions {
       abandoned,
       this.#options,
       signal,
+      without,
     );
   }
 
   /** Durably disables the version and starts the cancellation period. @throws Failure see `KeyLifecycle.check` */
-  async begin(request: DestructionRequest): Promise<KeyVersion> {
+  async begin({ without = [], ...request }: DestructionRequest): Promise<KeyVersion> {
     const { lifecycle, store } = this.#options;
     // Change the state first. A row without the state has no effect, whereas a missing row is recreated.
     const scheduled = await lifecycle.change('destroy', request.key, request.version);
-    await store.put({ ...request, dueAt: this.#dueAt(request.key), done: [] });
+    const done = without.map((origin) => `${WITHOUT}${origin}`);
+    await store.put({ ...request, dueAt: this.#dueAt(request.key), done });
     this.#failed.delete(scheduled.id);
     this.#rows = await store.all();
     this.#scheduleNextPoll();
@@ -251,9 +258,7 @@ export class Destructions {
     if (row === undefined) return;
     if (current.state === 'destroy-scheduled') {
       if (!this.#mayBegin(current, row)) return;
-      this.#checkBackoff(current.id);
-      // Recount, because encryptions in flight when the version was disabled may have been logged since.
-      const { total } = await outstandingIn(this.#options, current, this.#closing.signal);
+      const total = await this.#recount(current, row);
       if (!this.#mayBegin(current, row)) return;
       if (total > row.abandoned) {
         const text = `${total} ciphertexts would be lost, but only ${row.abandoned} are abandoned: resume the version`;
@@ -274,6 +279,20 @@ export class Destructions {
     if (waiting.length > 0) throw waiting[0];
     await this.#changeState(current, 'destroyed', row);
     await store.end(key, version);
+  }
+
+  /** Encryptions in flight when the version was disabled may have been logged since, and a member may have left. */
+  async #recount(version: KeyVersion, { done }: DestructionRow): Promise<number> {
+    const { sharedUses } = this.#options;
+    const without = done.filter((item) => item.startsWith(WITHOUT)).map((item) => item.slice(WITHOUT.length));
+    // Check before the count too, or each poll of a waiting destruction would read every broker's log.
+    if (sharedUses !== undefined && version.purpose === 'encrypt') {
+      requireCounted(version, { uncounted: await sharedUses.uncounted(version) }, without);
+    }
+    this.#checkBackoff(version.id);
+    const outstanding = await outstandingIn(this.#options, version, this.#closing.signal);
+    requireCounted(version, outstanding, without);
+    return outstanding.total;
   }
 
   /** Act on the result without awaiting first. @throws Failure CONFLICT if a freeze or clock uncertainty blocks it */

@@ -123,8 +123,13 @@ export class RetirementSchedule implements AsyncDisposable {
   async #advance(key: string): Promise<void> {
     const { catalog, retirement, cluster } = this.#options;
     if (cluster !== undefined) requireFeature(cluster, 'retire');
-    const candidates = catalog.versions(key).filter((version) => this.#dueSetting(version));
+    const candidates: KeyVersion[] = [];
     const failures: unknown[] = [];
+    for (const version of catalog.versions(key).filter((one) => this.#dueSetting(one))) {
+      const awaited = await retirement.awaitedLog(version);
+      if (awaited === undefined) candidates.push(version);
+      else failures.push(new Error(awaited));
+    }
     while (candidates.length > 0 && !this.#closing.signal.aborted) {
       const batch = candidates.splice(0, RETIREMENT_BATCH);
       // A version that only awaits its destruction is not queried on each retry: the destruction checks it again.

@@ -19,7 +19,7 @@ export interface RetirementOptions {
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   /** Its totals include pruned entries and the logs that a restore replaced. */
   readonly reader: VersionUses;
-  readonly sharedUses?: Pick<SharedUses, 'usesAtPeers'> | undefined;
+  readonly sharedUses?: Pick<SharedUses, 'usesAtPeers' | 'awaitedLog'> | undefined;
   /** When the version's last stored certificate expires, or 0. This covers brokers that have left the cluster. */
   readonly lastCertificateExpiry: (version: KeyVersion) => number;
   readonly clock: { readonly now: () => number; readonly earliestNow: () => number };
@@ -51,6 +51,11 @@ export class Retirement {
     return undefined;
   }
 
+  /** Returns why the version must wait for a former member's log, which may have a JWT that is still valid. */
+  async awaitedLog(version: KeyVersion): Promise<string | undefined> {
+    return await this.#options.sharedUses?.awaitedLog(version);
+  }
+
   /**
    * Returns, for deactivated versions of one key, the later of the deactivation and the last output's expiry.
    * @throws Failure if any member of the cluster does not respond; AuditError
@@ -80,7 +85,7 @@ export class Retirement {
 
   /** Durable when it resolves. @throws Failure CONFLICT if the version has changed, or an older broker runs */
   async retire(version: KeyVersion): Promise<KeyVersion> {
-    const obstacle = this.obstacle(version);
+    const obstacle = (await this.awaitedLog(version)) ?? this.obstacle(version);
     if (obstacle !== undefined) throw new Failure('CONFLICT', `${version.id} is not retired: ${obstacle}`);
     const at = retirementTime(version.stateSince);
     const changed = await this.#options.catalog.changeStates([version], 'deactivated', [], undefined, at);

@@ -3,7 +3,7 @@
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
-import type { VersionUses } from '../../audit/entry/version-use.ts';
+import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isFutureDated, postponement, type ScheduleClock } from '../../common/schedule-clock.ts';
@@ -41,7 +41,9 @@ export interface RotationStepOptions {
   readonly cluster?: Pick<Cluster, 'hold'> | undefined;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
-  readonly sharedUses?: Pick<SharedUses, 'unawareOf' | 'signersOf' | 'usesAtPeers'> | undefined;
+  readonly sharedUses?:
+    | Pick<SharedUses, 'unawareOf' | 'signersOf' | 'usesAtPeers' | 'awaitedLog'>
+    | undefined;
   /** When a backup was last restored as a new log, in Unix milliseconds. */
   readonly restoredAt?: number | undefined;
   /** The broker's clock, which ignores changes to the system time. */
@@ -122,12 +124,8 @@ export const ROTATION_STEPS: Record<
   },
 
   async deactivate(row, options) {
-    const { catalog, clock, reader, sharedUses } = options;
-    const elsewhere = await sharedUses?.usesAtPeers(
-      replacedBy(row.version, catalog.versions(row.key)),
-      'listed',
-    );
-    const uses = [...(await reader.versionUses(row.key)), ...(elsewhere ?? [])];
+    const { catalog, clock } = options;
+    const uses = await usesOfReplaced(row, options);
     let first: Required<Wait> | undefined;
     for (const earlier of replacedBy(row.version, catalog.versions(row.key))) {
       const made = outputOfVersion(earlier, uses);
@@ -150,6 +148,24 @@ export const ROTATION_STEPS: Record<
     return first ?? 'over';
   },
 };
+
+/** @throws Failure CONFLICT if the step depends on when output expires, and a former member's log is awaited */
+async function usesOfReplaced(
+  row: RotationRow,
+  { catalog, reader, sharedUses }: RotationStepOptions,
+): Promise<readonly VersionUse[]> {
+  const replaced = replacedBy(row.version, catalog.versions(row.key));
+  const elsewhere = (await sharedUses?.usesAtPeers(replaced, 'listed')) ?? [];
+  const uses = [...(await reader.versionUses(row.key)), ...elsewhere];
+  for (const earlier of replaced) {
+    const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
+    const waitsForExpiry =
+      row.keepMs === undefined ? outputOfVersion(earlier, uses).isAllExpiring : signsCrls;
+    const awaited = waitsForExpiry ? await sharedUses?.awaitedLog(earlier) : undefined;
+    if (awaited !== undefined) throw new Failure('CONFLICT', awaited);
+  }
+  return uses;
+}
 
 function awaitedExpiry({ version }: KeyVersion, expiresAt: number, clock: ScheduleClock): string {
   const awaited = `the last JWT or certificate of version ${version} to expire`;

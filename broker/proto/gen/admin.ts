@@ -20,6 +20,10 @@ import type { AddClusterMemberResponse as _lastmile_v1_AddClusterMemberResponse,
 import type { AdminClient as _lastmile_v1_AdminClient, AdminDefinition as _lastmile_v1_AdminDefinition } from './lastmile/v1/Admin.ts';
 import type { AdoptUnknownVersionsRequest as _lastmile_v1_AdoptUnknownVersionsRequest, AdoptUnknownVersionsRequest__Output as _lastmile_v1_AdoptUnknownVersionsRequest__Output } from './lastmile/v1/AdoptUnknownVersionsRequest.ts';
 import type { AdoptUnknownVersionsResponse as _lastmile_v1_AdoptUnknownVersionsResponse, AdoptUnknownVersionsResponse__Output as _lastmile_v1_AdoptUnknownVersionsResponse__Output } from './lastmile/v1/AdoptUnknownVersionsResponse.ts';
+import type { AnomalyFinding as _lastmile_v1_AnomalyFinding, AnomalyFinding__Output as _lastmile_v1_AnomalyFinding__Output } from './lastmile/v1/AnomalyFinding.ts';
+import type { AttestBrokerRequest as _lastmile_v1_AttestBrokerRequest, AttestBrokerRequest__Output as _lastmile_v1_AttestBrokerRequest__Output } from './lastmile/v1/AttestBrokerRequest.ts';
+import type { AttestBrokerResponse as _lastmile_v1_AttestBrokerResponse, AttestBrokerResponse__Output as _lastmile_v1_AttestBrokerResponse__Output } from './lastmile/v1/AttestBrokerResponse.ts';
+import type { AuditClient as _lastmile_v1_AuditClient, AuditDefinition as _lastmile_v1_AuditDefinition } from './lastmile/v1/Audit.ts';
 import type { BindKeyVersionRequest as _lastmile_v1_BindKeyVersionRequest, BindKeyVersionRequest__Output as _lastmile_v1_BindKeyVersionRequest__Output } from './lastmile/v1/BindKeyVersionRequest.ts';
 import type { BindKeyVersionResponse as _lastmile_v1_BindKeyVersionResponse, BindKeyVersionResponse__Output as _lastmile_v1_BindKeyVersionResponse__Output } from './lastmile/v1/BindKeyVersionResponse.ts';
 import type { BrokerStatus as _lastmile_v1_BrokerStatus, BrokerStatus__Output as _lastmile_v1_BrokerStatus__Output } from './lastmile/v1/BrokerStatus.ts';
@@ -40,6 +44,10 @@ import type { ConfirmRotationRequest as _lastmile_v1_ConfirmRotationRequest, Con
 import type { ConfirmRotationResponse as _lastmile_v1_ConfirmRotationResponse, ConfirmRotationResponse__Output as _lastmile_v1_ConfirmRotationResponse__Output } from './lastmile/v1/ConfirmRotationResponse.ts';
 import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
 import type { Confirmed as _lastmile_v1_Confirmed, Confirmed__Output as _lastmile_v1_Confirmed__Output } from './lastmile/v1/Confirmed.ts';
+import type { CountRequest as _lastmile_v1_CountRequest, CountRequest__Output as _lastmile_v1_CountRequest__Output } from './lastmile/v1/CountRequest.ts';
+import type { CountResponse as _lastmile_v1_CountResponse, CountResponse__Output as _lastmile_v1_CountResponse__Output } from './lastmile/v1/CountResponse.ts';
+import type { CountUsesRequest as _lastmile_v1_CountUsesRequest, CountUsesRequest__Output as _lastmile_v1_CountUsesRequest__Output } from './lastmile/v1/CountUsesRequest.ts';
+import type { CountUsesResponse as _lastmile_v1_CountUsesResponse, CountUsesResponse__Output as _lastmile_v1_CountUsesResponse__Output } from './lastmile/v1/CountUsesResponse.ts';
 import type { CreateCsrRequest as _lastmile_v1_CreateCsrRequest, CreateCsrRequest__Output as _lastmile_v1_CreateCsrRequest__Output } from './lastmile/v1/CreateCsrRequest.ts';
 import type { CreateCsrResponse as _lastmile_v1_CreateCsrResponse, CreateCsrResponse__Output as _lastmile_v1_CreateCsrResponse__Output } from './lastmile/v1/CreateCsrResponse.ts';
 import type { CreateKeyRequest as _lastmile_v1_CreateKeyRequest, CreateKeyRequest__Output as _lastmile_v1_CreateKeyRequest__Output } from './lastmile/v1/CreateKeyRequest.ts';
@@ -57,15 +65,32 @@ import type { DrainBrokerRequest as _lastmile_v1_DrainBrokerRequest, DrainBroker
 import type { DrainBrokerResponse as _lastmile_v1_DrainBrokerResponse, DrainBrokerResponse__Output as _lastmile_v1_DrainBrokerResponse__Output } from './lastmile/v1/DrainBrokerResponse.ts';
 import type { DrainTokenRequest as _lastmile_v1_DrainTokenRequest, DrainTokenRequest__Output as _lastmile_v1_DrainTokenRequest__Output } from './lastmile/v1/DrainTokenRequest.ts';
 import type { DrainTokenResponse as _lastmile_v1_DrainTokenResponse, DrainTokenResponse__Output as _lastmile_v1_DrainTokenResponse__Output } from './lastmile/v1/DrainTokenResponse.ts';
+import type { EntryCondition as _lastmile_v1_EntryCondition, EntryCondition__Output as _lastmile_v1_EntryCondition__Output } from './lastmile/v1/EntryCondition.ts';
+import type { EntryExplanation as _lastmile_v1_EntryExplanation, EntryExplanation__Output as _lastmile_v1_EntryExplanation__Output } from './lastmile/v1/EntryExplanation.ts';
+import type { EntryFilter as _lastmile_v1_EntryFilter, EntryFilter__Output as _lastmile_v1_EntryFilter__Output } from './lastmile/v1/EntryFilter.ts';
+import type { EntryGroup as _lastmile_v1_EntryGroup, EntryGroup__Output as _lastmile_v1_EntryGroup__Output } from './lastmile/v1/EntryGroup.ts';
 import type { ExistingObject as _lastmile_v1_ExistingObject, ExistingObject__Output as _lastmile_v1_ExistingObject__Output } from './lastmile/v1/ExistingObject.ts';
 import type { ExpectFindingsRequest as _lastmile_v1_ExpectFindingsRequest, ExpectFindingsRequest__Output as _lastmile_v1_ExpectFindingsRequest__Output } from './lastmile/v1/ExpectFindingsRequest.ts';
 import type { ExpectFindingsResponse as _lastmile_v1_ExpectFindingsResponse, ExpectFindingsResponse__Output as _lastmile_v1_ExpectFindingsResponse__Output } from './lastmile/v1/ExpectFindingsResponse.ts';
+import type { ExpectedPattern as _lastmile_v1_ExpectedPattern, ExpectedPattern__Output as _lastmile_v1_ExpectedPattern__Output } from './lastmile/v1/ExpectedPattern.ts';
 import type { ExplainPolicyRequest as _lastmile_v1_ExplainPolicyRequest, ExplainPolicyRequest__Output as _lastmile_v1_ExplainPolicyRequest__Output } from './lastmile/v1/ExplainPolicyRequest.ts';
 import type { ExplainPolicyResponse as _lastmile_v1_ExplainPolicyResponse, ExplainPolicyResponse__Output as _lastmile_v1_ExplainPolicyResponse__Output } from './lastmile/v1/ExplainPolicyResponse.ts';
 import type { ExplainedRefusal as _lastmile_v1_ExplainedRefusal, ExplainedRefusal__Output as _lastmile_v1_ExplainedRefusal__Output } from './lastmile/v1/ExplainedRefusal.ts';
+import type { ExportRequest as _lastmile_v1_ExportRequest, ExportRequest__Output as _lastmile_v1_ExportRequest__Output } from './lastmile/v1/ExportRequest.ts';
+import type { ExportResponse as _lastmile_v1_ExportResponse, ExportResponse__Output as _lastmile_v1_ExportResponse__Output } from './lastmile/v1/ExportResponse.ts';
+import type { FinalVersionTotals as _lastmile_v1_FinalVersionTotals, FinalVersionTotals__Output as _lastmile_v1_FinalVersionTotals__Output } from './lastmile/v1/FinalVersionTotals.ts';
+import type { FormerMemberLog as _lastmile_v1_FormerMemberLog, FormerMemberLog__Output as _lastmile_v1_FormerMemberLog__Output } from './lastmile/v1/FormerMemberLog.ts';
 import type { FreezeRecord as _lastmile_v1_FreezeRecord, FreezeRecord__Output as _lastmile_v1_FreezeRecord__Output } from './lastmile/v1/FreezeRecord.ts';
 import type { FreezeRequest as _lastmile_v1_FreezeRequest, FreezeRequest__Output as _lastmile_v1_FreezeRequest__Output } from './lastmile/v1/FreezeRequest.ts';
 import type { FreezeResponse as _lastmile_v1_FreezeResponse, FreezeResponse__Output as _lastmile_v1_FreezeResponse__Output } from './lastmile/v1/FreezeResponse.ts';
+import type { GetAccessRequest as _lastmile_v1_GetAccessRequest, GetAccessRequest__Output as _lastmile_v1_GetAccessRequest__Output } from './lastmile/v1/GetAccessRequest.ts';
+import type { GetAccessResponse as _lastmile_v1_GetAccessResponse, GetAccessResponse__Output as _lastmile_v1_GetAccessResponse__Output } from './lastmile/v1/GetAccessResponse.ts';
+import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetCheckpointRequest__Output as _lastmile_v1_GetCheckpointRequest__Output } from './lastmile/v1/GetCheckpointRequest.ts';
+import type { GetCheckpointResponse as _lastmile_v1_GetCheckpointResponse, GetCheckpointResponse__Output as _lastmile_v1_GetCheckpointResponse__Output } from './lastmile/v1/GetCheckpointResponse.ts';
+import type { GetEntryRequest as _lastmile_v1_GetEntryRequest, GetEntryRequest__Output as _lastmile_v1_GetEntryRequest__Output } from './lastmile/v1/GetEntryRequest.ts';
+import type { GetEntryResponse as _lastmile_v1_GetEntryResponse, GetEntryResponse__Output as _lastmile_v1_GetEntryResponse__Output } from './lastmile/v1/GetEntryResponse.ts';
+import type { GetEvidenceRequest as _lastmile_v1_GetEvidenceRequest, GetEvidenceRequest__Output as _lastmile_v1_GetEvidenceRequest__Output } from './lastmile/v1/GetEvidenceRequest.ts';
+import type { GetEvidenceResponse as _lastmile_v1_GetEvidenceResponse, GetEvidenceResponse__Output as _lastmile_v1_GetEvidenceResponse__Output } from './lastmile/v1/GetEvidenceResponse.ts';
 import type { GetKeyRequest as _lastmile_v1_GetKeyRequest, GetKeyRequest__Output as _lastmile_v1_GetKeyRequest__Output } from './lastmile/v1/GetKeyRequest.ts';
 import type { GetKeyResponse as _lastmile_v1_GetKeyResponse, GetKeyResponse__Output as _lastmile_v1_GetKeyResponse__Output } from './lastmile/v1/GetKeyResponse.ts';
 import type { GetOutstandingRequest as _lastmile_v1_GetOutstandingRequest, GetOutstandingRequest__Output as _lastmile_v1_GetOutstandingRequest__Output } from './lastmile/v1/GetOutstandingRequest.ts';
@@ -74,6 +99,8 @@ import type { GetPolicyRequest as _lastmile_v1_GetPolicyRequest, GetPolicyReques
 import type { GetPolicyResponse as _lastmile_v1_GetPolicyResponse, GetPolicyResponse__Output as _lastmile_v1_GetPolicyResponse__Output } from './lastmile/v1/GetPolicyResponse.ts';
 import type { GetPolicyStageRequest as _lastmile_v1_GetPolicyStageRequest, GetPolicyStageRequest__Output as _lastmile_v1_GetPolicyStageRequest__Output } from './lastmile/v1/GetPolicyStageRequest.ts';
 import type { GetPolicyStageResponse as _lastmile_v1_GetPolicyStageResponse, GetPolicyStageResponse__Output as _lastmile_v1_GetPolicyStageResponse__Output } from './lastmile/v1/GetPolicyStageResponse.ts';
+import type { GetProofRequest as _lastmile_v1_GetProofRequest, GetProofRequest__Output as _lastmile_v1_GetProofRequest__Output } from './lastmile/v1/GetProofRequest.ts';
+import type { GetProofResponse as _lastmile_v1_GetProofResponse, GetProofResponse__Output as _lastmile_v1_GetProofResponse__Output } from './lastmile/v1/GetProofResponse.ts';
 import type { GetReadmissionRequest as _lastmile_v1_GetReadmissionRequest, GetReadmissionRequest__Output as _lastmile_v1_GetReadmissionRequest__Output } from './lastmile/v1/GetReadmissionRequest.ts';
 import type { GetReadmissionResponse as _lastmile_v1_GetReadmissionResponse, GetReadmissionResponse__Output as _lastmile_v1_GetReadmissionResponse__Output } from './lastmile/v1/GetReadmissionResponse.ts';
 import type { GetStatusRequest as _lastmile_v1_GetStatusRequest, GetStatusRequest__Output as _lastmile_v1_GetStatusRequest__Output } from './lastmile/v1/GetStatusRequest.ts';
@@ -95,6 +122,10 @@ import type { ListBudgetsRequest as _lastmile_v1_ListBudgetsRequest, ListBudgets
 import type { ListBudgetsResponse as _lastmile_v1_ListBudgetsResponse, ListBudgetsResponse__Output as _lastmile_v1_ListBudgetsResponse__Output } from './lastmile/v1/ListBudgetsResponse.ts';
 import type { ListCertificatesRequest as _lastmile_v1_ListCertificatesRequest, ListCertificatesRequest__Output as _lastmile_v1_ListCertificatesRequest__Output } from './lastmile/v1/ListCertificatesRequest.ts';
 import type { ListCertificatesResponse as _lastmile_v1_ListCertificatesResponse, ListCertificatesResponse__Output as _lastmile_v1_ListCertificatesResponse__Output } from './lastmile/v1/ListCertificatesResponse.ts';
+import type { ListFindingsRequest as _lastmile_v1_ListFindingsRequest, ListFindingsRequest__Output as _lastmile_v1_ListFindingsRequest__Output } from './lastmile/v1/ListFindingsRequest.ts';
+import type { ListFindingsResponse as _lastmile_v1_ListFindingsResponse, ListFindingsResponse__Output as _lastmile_v1_ListFindingsResponse__Output } from './lastmile/v1/ListFindingsResponse.ts';
+import type { ListFormerMembersRequest as _lastmile_v1_ListFormerMembersRequest, ListFormerMembersRequest__Output as _lastmile_v1_ListFormerMembersRequest__Output } from './lastmile/v1/ListFormerMembersRequest.ts';
+import type { ListFormerMembersResponse as _lastmile_v1_ListFormerMembersResponse, ListFormerMembersResponse__Output as _lastmile_v1_ListFormerMembersResponse__Output } from './lastmile/v1/ListFormerMembersResponse.ts';
 import type { ListFreezesRequest as _lastmile_v1_ListFreezesRequest, ListFreezesRequest__Output as _lastmile_v1_ListFreezesRequest__Output } from './lastmile/v1/ListFreezesRequest.ts';
 import type { ListFreezesResponse as _lastmile_v1_ListFreezesResponse, ListFreezesResponse__Output as _lastmile_v1_ListFreezesResponse__Output } from './lastmile/v1/ListFreezesResponse.ts';
 import type { ListKeyConsumersRequest as _lastmile_v1_ListKeyConsumersRequest, ListKeyConsumersRequest__Output as _lastmile_v1_ListKeyConsumersRequest__Output } from './lastmile/v1/ListKeyConsumersRequest.ts';
@@ -117,9 +148,13 @@ import type { ListTokensRequest as _lastmile_v1_ListTokensRequest, ListTokensReq
 import type { ListTokensResponse as _lastmile_v1_ListTokensResponse, ListTokensResponse__Output as _lastmile_v1_ListTokensResponse__Output } from './lastmile/v1/ListTokensResponse.ts';
 import type { ListUnknownVersionsRequest as _lastmile_v1_ListUnknownVersionsRequest, ListUnknownVersionsRequest__Output as _lastmile_v1_ListUnknownVersionsRequest__Output } from './lastmile/v1/ListUnknownVersionsRequest.ts';
 import type { ListUnknownVersionsResponse as _lastmile_v1_ListUnknownVersionsResponse, ListUnknownVersionsResponse__Output as _lastmile_v1_ListUnknownVersionsResponse__Output } from './lastmile/v1/ListUnknownVersionsResponse.ts';
+import type { LogLoss as _lastmile_v1_LogLoss, LogLoss__Output as _lastmile_v1_LogLoss__Output } from './lastmile/v1/LogLoss.ts';
 import type { LogPosition as _lastmile_v1_LogPosition, LogPosition__Output as _lastmile_v1_LogPosition__Output } from './lastmile/v1/LogPosition.ts';
+import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from './lastmile/v1/LogStart.ts';
+import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _lastmile_v1_LoggedEntry__Output } from './lastmile/v1/LoggedEntry.ts';
 import type { LowerMinDecryptVersionRequest as _lastmile_v1_LowerMinDecryptVersionRequest, LowerMinDecryptVersionRequest__Output as _lastmile_v1_LowerMinDecryptVersionRequest__Output } from './lastmile/v1/LowerMinDecryptVersionRequest.ts';
 import type { LowerMinDecryptVersionResponse as _lastmile_v1_LowerMinDecryptVersionResponse, LowerMinDecryptVersionResponse__Output as _lastmile_v1_LowerMinDecryptVersionResponse__Output } from './lastmile/v1/LowerMinDecryptVersionResponse.ts';
+import type { MemberAddress as _lastmile_v1_MemberAddress, MemberAddress__Output as _lastmile_v1_MemberAddress__Output } from './lastmile/v1/MemberAddress.ts';
 import type { MissingVersion as _lastmile_v1_MissingVersion, MissingVersion__Output as _lastmile_v1_MissingVersion__Output } from './lastmile/v1/MissingVersion.ts';
 import type { Outstanding as _lastmile_v1_Outstanding, Outstanding__Output as _lastmile_v1_Outstanding__Output } from './lastmile/v1/Outstanding.ts';
 import type { Owned as _lastmile_v1_Owned, Owned__Output as _lastmile_v1_Owned__Output } from './lastmile/v1/Owned.ts';
@@ -144,13 +179,25 @@ import type { ProposePolicyResponse as _lastmile_v1_ProposePolicyResponse, Propo
 import type { PublicationStatus as _lastmile_v1_PublicationStatus, PublicationStatus__Output as _lastmile_v1_PublicationStatus__Output } from './lastmile/v1/PublicationStatus.ts';
 import type { PublishedCrl as _lastmile_v1_PublishedCrl, PublishedCrl__Output as _lastmile_v1_PublishedCrl__Output } from './lastmile/v1/PublishedCrl.ts';
 import type { PublishedKeySet as _lastmile_v1_PublishedKeySet, PublishedKeySet__Output as _lastmile_v1_PublishedKeySet__Output } from './lastmile/v1/PublishedKeySet.ts';
+import type { QueryRequest as _lastmile_v1_QueryRequest, QueryRequest__Output as _lastmile_v1_QueryRequest__Output } from './lastmile/v1/QueryRequest.ts';
+import type { QueryResponse as _lastmile_v1_QueryResponse, QueryResponse__Output as _lastmile_v1_QueryResponse__Output } from './lastmile/v1/QueryResponse.ts';
 import type { RaiseMinDecryptVersionRequest as _lastmile_v1_RaiseMinDecryptVersionRequest, RaiseMinDecryptVersionRequest__Output as _lastmile_v1_RaiseMinDecryptVersionRequest__Output } from './lastmile/v1/RaiseMinDecryptVersionRequest.ts';
 import type { RaiseMinDecryptVersionResponse as _lastmile_v1_RaiseMinDecryptVersionResponse, RaiseMinDecryptVersionResponse__Output as _lastmile_v1_RaiseMinDecryptVersionResponse__Output } from './lastmile/v1/RaiseMinDecryptVersionResponse.ts';
+import type { ReadTileRequest as _lastmile_v1_ReadTileRequest, ReadTileRequest__Output as _lastmile_v1_ReadTileRequest__Output } from './lastmile/v1/ReadTileRequest.ts';
+import type { ReadTileResponse as _lastmile_v1_ReadTileResponse, ReadTileResponse__Output as _lastmile_v1_ReadTileResponse__Output } from './lastmile/v1/ReadTileResponse.ts';
 import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTokenRequest__Output as _lastmile_v1_ReadmitTokenRequest__Output } from './lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from './lastmile/v1/ReadmitTokenResponse.ts';
 import type { RebuildAuditIndexRequest as _lastmile_v1_RebuildAuditIndexRequest, RebuildAuditIndexRequest__Output as _lastmile_v1_RebuildAuditIndexRequest__Output } from './lastmile/v1/RebuildAuditIndexRequest.ts';
 import type { RebuildAuditIndexResponse as _lastmile_v1_RebuildAuditIndexResponse, RebuildAuditIndexResponse__Output as _lastmile_v1_RebuildAuditIndexResponse__Output } from './lastmile/v1/RebuildAuditIndexResponse.ts';
+import type { ReconcileRequest as _lastmile_v1_ReconcileRequest, ReconcileRequest__Output as _lastmile_v1_ReconcileRequest__Output } from './lastmile/v1/ReconcileRequest.ts';
+import type { ReconcileResponse as _lastmile_v1_ReconcileResponse, ReconcileResponse__Output as _lastmile_v1_ReconcileResponse__Output } from './lastmile/v1/ReconcileResponse.ts';
+import type { ReconciledKey as _lastmile_v1_ReconciledKey, ReconciledKey__Output as _lastmile_v1_ReconciledKey__Output } from './lastmile/v1/ReconciledKey.ts';
+import type { ReconciledToken as _lastmile_v1_ReconciledToken, ReconciledToken__Output as _lastmile_v1_ReconciledToken__Output } from './lastmile/v1/ReconciledToken.ts';
 import type { ReconciliationFinding as _lastmile_v1_ReconciliationFinding, ReconciliationFinding__Output as _lastmile_v1_ReconciliationFinding__Output } from './lastmile/v1/ReconciliationFinding.ts';
+import type { RecordFinalLogRequest as _lastmile_v1_RecordFinalLogRequest, RecordFinalLogRequest__Output as _lastmile_v1_RecordFinalLogRequest__Output } from './lastmile/v1/RecordFinalLogRequest.ts';
+import type { RecordFinalLogResponse as _lastmile_v1_RecordFinalLogResponse, RecordFinalLogResponse__Output as _lastmile_v1_RecordFinalLogResponse__Output } from './lastmile/v1/RecordFinalLogResponse.ts';
+import type { RecordRelintRequest as _lastmile_v1_RecordRelintRequest, RecordRelintRequest__Output as _lastmile_v1_RecordRelintRequest__Output } from './lastmile/v1/RecordRelintRequest.ts';
+import type { RecordRelintResponse as _lastmile_v1_RecordRelintResponse, RecordRelintResponse__Output as _lastmile_v1_RecordRelintResponse__Output } from './lastmile/v1/RecordRelintResponse.ts';
 import type { RefusedAdoption as _lastmile_v1_RefusedAdoption, RefusedAdoption__Output as _lastmile_v1_RefusedAdoption__Output } from './lastmile/v1/RefusedAdoption.ts';
 import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from './lastmile/v1/ReleaseLoginsRequest.ts';
 import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from './lastmile/v1/ReleaseLoginsResponse.ts';
@@ -203,6 +250,8 @@ import type { SwapModuleRequest as _lastmile_v1_SwapModuleRequest, SwapModuleReq
 import type { SwapModuleResponse as _lastmile_v1_SwapModuleResponse, SwapModuleResponse__Output as _lastmile_v1_SwapModuleResponse__Output } from './lastmile/v1/SwapModuleResponse.ts';
 import type { SwitchOverClusterRequest as _lastmile_v1_SwitchOverClusterRequest, SwitchOverClusterRequest__Output as _lastmile_v1_SwitchOverClusterRequest__Output } from './lastmile/v1/SwitchOverClusterRequest.ts';
 import type { SwitchOverClusterResponse as _lastmile_v1_SwitchOverClusterResponse, SwitchOverClusterResponse__Output as _lastmile_v1_SwitchOverClusterResponse__Output } from './lastmile/v1/SwitchOverClusterResponse.ts';
+import type { TailRequest as _lastmile_v1_TailRequest, TailRequest__Output as _lastmile_v1_TailRequest__Output } from './lastmile/v1/TailRequest.ts';
+import type { TailResponse as _lastmile_v1_TailResponse, TailResponse__Output as _lastmile_v1_TailResponse__Output } from './lastmile/v1/TailResponse.ts';
 import type { TakeOffReplicasRequest as _lastmile_v1_TakeOffReplicasRequest, TakeOffReplicasRequest__Output as _lastmile_v1_TakeOffReplicasRequest__Output } from './lastmile/v1/TakeOffReplicasRequest.ts';
 import type { TakeOffReplicasResponse as _lastmile_v1_TakeOffReplicasResponse, TakeOffReplicasResponse__Output as _lastmile_v1_TakeOffReplicasResponse__Output } from './lastmile/v1/TakeOffReplicasResponse.ts';
 import type { TenantRecord as _lastmile_v1_TenantRecord, TenantRecord__Output as _lastmile_v1_TenantRecord__Output } from './lastmile/v1/TenantRecord.ts';
@@ -224,6 +273,7 @@ import type { UnknownObjectName as _lastmile_v1_UnknownObjectName, UnknownObject
 import type { UnsearchedToken as _lastmile_v1_UnsearchedToken, UnsearchedToken__Output as _lastmile_v1_UnsearchedToken__Output } from './lastmile/v1/UnsearchedToken.ts';
 import type { UpgradeBrokerRequest as _lastmile_v1_UpgradeBrokerRequest, UpgradeBrokerRequest__Output as _lastmile_v1_UpgradeBrokerRequest__Output } from './lastmile/v1/UpgradeBrokerRequest.ts';
 import type { UpgradeBrokerResponse as _lastmile_v1_UpgradeBrokerResponse, UpgradeBrokerResponse__Output as _lastmile_v1_UpgradeBrokerResponse__Output } from './lastmile/v1/UpgradeBrokerResponse.ts';
+import type { UseTotal as _lastmile_v1_UseTotal, UseTotal__Output as _lastmile_v1_UseTotal__Output } from './lastmile/v1/UseTotal.ts';
 import type { VersionRetirement as _lastmile_v1_VersionRetirement, VersionRetirement__Output as _lastmile_v1_VersionRetirement__Output } from './lastmile/v1/VersionRetirement.ts';
 import type { WitnessStatus as _lastmile_v1_WitnessStatus, WitnessStatus__Output as _lastmile_v1_WitnessStatus__Output } from './lastmile/v1/WitnessStatus.ts';
 import type { WrappedKey as _lastmile_v1_WrappedKey, WrappedKey__Output as _lastmile_v1_WrappedKey__Output } from './lastmile/v1/WrappedKey.ts';
@@ -254,6 +304,10 @@ export interface ProtoGrpcType {
       Admin: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AdminClient> & { service: _lastmile_v1_AdminDefinition }
       AdoptUnknownVersionsRequest: MessageTypeDefinition<_lastmile_v1_AdoptUnknownVersionsRequest, _lastmile_v1_AdoptUnknownVersionsRequest__Output>
       AdoptUnknownVersionsResponse: MessageTypeDefinition<_lastmile_v1_AdoptUnknownVersionsResponse, _lastmile_v1_AdoptUnknownVersionsResponse__Output>
+      AnomalyFinding: MessageTypeDefinition<_lastmile_v1_AnomalyFinding, _lastmile_v1_AnomalyFinding__Output>
+      AttestBrokerRequest: MessageTypeDefinition<_lastmile_v1_AttestBrokerRequest, _lastmile_v1_AttestBrokerRequest__Output>
+      AttestBrokerResponse: MessageTypeDefinition<_lastmile_v1_AttestBrokerResponse, _lastmile_v1_AttestBrokerResponse__Output>
+      Audit: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AuditClient> & { service: _lastmile_v1_AuditDefinition }
       BindKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_BindKeyVersionRequest, _lastmile_v1_BindKeyVersionRequest__Output>
       BindKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionResponse__Output>
       BrokerStatus: MessageTypeDefinition<_lastmile_v1_BrokerStatus, _lastmile_v1_BrokerStatus__Output>
@@ -274,6 +328,10 @@ export interface ProtoGrpcType {
       ConfirmRotationResponse: MessageTypeDefinition<_lastmile_v1_ConfirmRotationResponse, _lastmile_v1_ConfirmRotationResponse__Output>
       Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
       Confirmed: MessageTypeDefinition<_lastmile_v1_Confirmed, _lastmile_v1_Confirmed__Output>
+      CountRequest: MessageTypeDefinition<_lastmile_v1_CountRequest, _lastmile_v1_CountRequest__Output>
+      CountResponse: MessageTypeDefinition<_lastmile_v1_CountResponse, _lastmile_v1_CountResponse__Output>
+      CountUsesRequest: MessageTypeDefinition<_lastmile_v1_CountUsesRequest, _lastmile_v1_CountUsesRequest__Output>
+      CountUsesResponse: MessageTypeDefinition<_lastmile_v1_CountUsesResponse, _lastmile_v1_CountUsesResponse__Output>
       CreateCsrRequest: MessageTypeDefinition<_lastmile_v1_CreateCsrRequest, _lastmile_v1_CreateCsrRequest__Output>
       CreateCsrResponse: MessageTypeDefinition<_lastmile_v1_CreateCsrResponse, _lastmile_v1_CreateCsrResponse__Output>
       CreateKeyRequest: MessageTypeDefinition<_lastmile_v1_CreateKeyRequest, _lastmile_v1_CreateKeyRequest__Output>
@@ -291,15 +349,32 @@ export interface ProtoGrpcType {
       DrainBrokerResponse: MessageTypeDefinition<_lastmile_v1_DrainBrokerResponse, _lastmile_v1_DrainBrokerResponse__Output>
       DrainTokenRequest: MessageTypeDefinition<_lastmile_v1_DrainTokenRequest, _lastmile_v1_DrainTokenRequest__Output>
       DrainTokenResponse: MessageTypeDefinition<_lastmile_v1_DrainTokenResponse, _lastmile_v1_DrainTokenResponse__Output>
+      EntryCondition: MessageTypeDefinition<_lastmile_v1_EntryCondition, _lastmile_v1_EntryCondition__Output>
+      EntryExplanation: MessageTypeDefinition<_lastmile_v1_EntryExplanation, _lastmile_v1_EntryExplanation__Output>
+      EntryFilter: MessageTypeDefinition<_lastmile_v1_EntryFilter, _lastmile_v1_EntryFilter__Output>
+      EntryGroup: MessageTypeDefinition<_lastmile_v1_EntryGroup, _lastmile_v1_EntryGroup__Output>
       ExistingObject: MessageTypeDefinition<_lastmile_v1_ExistingObject, _lastmile_v1_ExistingObject__Output>
       ExpectFindingsRequest: MessageTypeDefinition<_lastmile_v1_ExpectFindingsRequest, _lastmile_v1_ExpectFindingsRequest__Output>
       ExpectFindingsResponse: MessageTypeDefinition<_lastmile_v1_ExpectFindingsResponse, _lastmile_v1_ExpectFindingsResponse__Output>
+      ExpectedPattern: MessageTypeDefinition<_lastmile_v1_ExpectedPattern, _lastmile_v1_ExpectedPattern__Output>
       ExplainPolicyRequest: MessageTypeDefinition<_lastmile_v1_ExplainPolicyRequest, _lastmile_v1_ExplainPolicyRequest__Output>
       ExplainPolicyResponse: MessageTypeDefinition<_lastmile_v1_ExplainPolicyResponse, _lastmile_v1_ExplainPolicyResponse__Output>
       ExplainedRefusal: MessageTypeDefinition<_lastmile_v1_ExplainedRefusal, _lastmile_v1_ExplainedRefusal__Output>
+      ExportRequest: MessageTypeDefinition<_lastmile_v1_ExportRequest, _lastmile_v1_ExportRequest__Output>
+      ExportResponse: MessageTypeDefinition<_lastmile_v1_ExportResponse, _lastmile_v1_ExportResponse__Output>
+      FinalVersionTotals: MessageTypeDefinition<_lastmile_v1_FinalVersionTotals, _lastmile_v1_FinalVersionTotals__Output>
+      FormerMemberLog: MessageTypeDefinition<_lastmile_v1_FormerMemberLog, _lastmile_v1_FormerMemberLog__Output>
       FreezeRecord: MessageTypeDefinition<_lastmile_v1_FreezeRecord, _lastmile_v1_FreezeRecord__Output>
       FreezeRequest: MessageTypeDefinition<_lastmile_v1_FreezeRequest, _lastmile_v1_FreezeRequest__Output>
       FreezeResponse: MessageTypeDefinition<_lastmile_v1_FreezeResponse, _lastmile_v1_FreezeResponse__Output>
+      GetAccessRequest: MessageTypeDefinition<_lastmile_v1_GetAccessRequest, _lastmile_v1_GetAccessRequest__Output>
+      GetAccessResponse: MessageTypeDefinition<_lastmile_v1_GetAccessResponse, _lastmile_v1_GetAccessResponse__Output>
+      GetCheckpointRequest: MessageTypeDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointRequest__Output>
+      GetCheckpointResponse: MessageTypeDefinition<_lastmile_v1_GetCheckpointResponse, _lastmile_v1_GetCheckpointResponse__Output>
+      GetEntryRequest: MessageTypeDefinition<_lastmile_v1_GetEntryRequest, _lastmile_v1_GetEntryRequest__Output>
+      GetEntryResponse: MessageTypeDefinition<_lastmile_v1_GetEntryResponse, _lastmile_v1_GetEntryResponse__Output>
+      GetEvidenceRequest: MessageTypeDefinition<_lastmile_v1_GetEvidenceRequest, _lastmile_v1_GetEvidenceRequest__Output>
+      GetEvidenceResponse: MessageTypeDefinition<_lastmile_v1_GetEvidenceResponse, _lastmile_v1_GetEvidenceResponse__Output>
       GetKeyRequest: MessageTypeDefinition<_lastmile_v1_GetKeyRequest, _lastmile_v1_GetKeyRequest__Output>
       GetKeyResponse: MessageTypeDefinition<_lastmile_v1_GetKeyResponse, _lastmile_v1_GetKeyResponse__Output>
       GetOutstandingRequest: MessageTypeDefinition<_lastmile_v1_GetOutstandingRequest, _lastmile_v1_GetOutstandingRequest__Output>
@@ -308,6 +383,8 @@ export interface ProtoGrpcType {
       GetPolicyResponse: MessageTypeDefinition<_lastmile_v1_GetPolicyResponse, _lastmile_v1_GetPolicyResponse__Output>
       GetPolicyStageRequest: MessageTypeDefinition<_lastmile_v1_GetPolicyStageRequest, _lastmile_v1_GetPolicyStageRequest__Output>
       GetPolicyStageResponse: MessageTypeDefinition<_lastmile_v1_GetPolicyStageResponse, _lastmile_v1_GetPolicyStageResponse__Output>
+      GetProofRequest: MessageTypeDefinition<_lastmile_v1_GetProofRequest, _lastmile_v1_GetProofRequest__Output>
+      GetProofResponse: MessageTypeDefinition<_lastmile_v1_GetProofResponse, _lastmile_v1_GetProofResponse__Output>
       GetReadmissionRequest: MessageTypeDefinition<_lastmile_v1_GetReadmissionRequest, _lastmile_v1_GetReadmissionRequest__Output>
       GetReadmissionResponse: MessageTypeDefinition<_lastmile_v1_GetReadmissionResponse, _lastmile_v1_GetReadmissionResponse__Output>
       GetStatusRequest: MessageTypeDefinition<_lastmile_v1_GetStatusRequest, _lastmile_v1_GetStatusRequest__Output>
@@ -329,6 +406,10 @@ export interface ProtoGrpcType {
       ListBudgetsResponse: MessageTypeDefinition<_lastmile_v1_ListBudgetsResponse, _lastmile_v1_ListBudgetsResponse__Output>
       ListCertificatesRequest: MessageTypeDefinition<_lastmile_v1_ListCertificatesRequest, _lastmile_v1_ListCertificatesRequest__Output>
       ListCertificatesResponse: MessageTypeDefinition<_lastmile_v1_ListCertificatesResponse, _lastmile_v1_ListCertificatesResponse__Output>
+      ListFindingsRequest: MessageTypeDefinition<_lastmile_v1_ListFindingsRequest, _lastmile_v1_ListFindingsRequest__Output>
+      ListFindingsResponse: MessageTypeDefinition<_lastmile_v1_ListFindingsResponse, _lastmile_v1_ListFindingsResponse__Output>
+      ListFormerMembersRequest: MessageTypeDefinition<_lastmile_v1_ListFormerMembersRequest, _lastmile_v1_ListFormerMembersRequest__Output>
+      ListFormerMembersResponse: MessageTypeDefinition<_lastmile_v1_ListFormerMembersResponse, _lastmile_v1_ListFormerMembersResponse__Output>
       ListFreezesRequest: MessageTypeDefinition<_lastmile_v1_ListFreezesRequest, _lastmile_v1_ListFreezesRequest__Output>
       ListFreezesResponse: MessageTypeDefinition<_lastmile_v1_ListFreezesResponse, _lastmile_v1_ListFreezesResponse__Output>
       ListKeyConsumersRequest: MessageTypeDefinition<_lastmile_v1_ListKeyConsumersRequest, _lastmile_v1_ListKeyConsumersRequest__Output>
@@ -351,9 +432,13 @@ export interface ProtoGrpcType {
       ListTokensResponse: MessageTypeDefinition<_lastmile_v1_ListTokensResponse, _lastmile_v1_ListTokensResponse__Output>
       ListUnknownVersionsRequest: MessageTypeDefinition<_lastmile_v1_ListUnknownVersionsRequest, _lastmile_v1_ListUnknownVersionsRequest__Output>
       ListUnknownVersionsResponse: MessageTypeDefinition<_lastmile_v1_ListUnknownVersionsResponse, _lastmile_v1_ListUnknownVersionsResponse__Output>
+      LogLoss: MessageTypeDefinition<_lastmile_v1_LogLoss, _lastmile_v1_LogLoss__Output>
       LogPosition: MessageTypeDefinition<_lastmile_v1_LogPosition, _lastmile_v1_LogPosition__Output>
+      LogStart: MessageTypeDefinition<_lastmile_v1_LogStart, _lastmile_v1_LogStart__Output>
+      LoggedEntry: MessageTypeDefinition<_lastmile_v1_LoggedEntry, _lastmile_v1_LoggedEntry__Output>
       LowerMinDecryptVersionRequest: MessageTypeDefinition<_lastmile_v1_LowerMinDecryptVersionRequest, _lastmile_v1_LowerMinDecryptVersionRequest__Output>
       LowerMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_LowerMinDecryptVersionResponse, _lastmile_v1_LowerMinDecryptVersionResponse__Output>
+      MemberAddress: MessageTypeDefinition<_lastmile_v1_MemberAddress, _lastmile_v1_MemberAddress__Output>
       MissingVersion: MessageTypeDefinition<_lastmile_v1_MissingVersion, _lastmile_v1_MissingVersion__Output>
       Outstanding: MessageTypeDefinition<_lastmile_v1_Outstanding, _lastmile_v1_Outstanding__Output>
       Owned: MessageTypeDefinition<_lastmile_v1_Owned, _lastmile_v1_Owned__Output>
@@ -378,13 +463,25 @@ export interface ProtoGrpcType {
       PublicationStatus: MessageTypeDefinition<_lastmile_v1_PublicationStatus, _lastmile_v1_PublicationStatus__Output>
       PublishedCrl: MessageTypeDefinition<_lastmile_v1_PublishedCrl, _lastmile_v1_PublishedCrl__Output>
       PublishedKeySet: MessageTypeDefinition<_lastmile_v1_PublishedKeySet, _lastmile_v1_PublishedKeySet__Output>
+      QueryRequest: MessageTypeDefinition<_lastmile_v1_QueryRequest, _lastmile_v1_QueryRequest__Output>
+      QueryResponse: MessageTypeDefinition<_lastmile_v1_QueryResponse, _lastmile_v1_QueryResponse__Output>
       RaiseMinDecryptVersionRequest: MessageTypeDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionRequest__Output>
       RaiseMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
+      ReadTileRequest: MessageTypeDefinition<_lastmile_v1_ReadTileRequest, _lastmile_v1_ReadTileRequest__Output>
+      ReadTileResponse: MessageTypeDefinition<_lastmile_v1_ReadTileResponse, _lastmile_v1_ReadTileResponse__Output>
       ReadmitTokenRequest: MessageTypeDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenRequest__Output>
       ReadmitTokenResponse: MessageTypeDefinition<_lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenResponse__Output>
       RebuildAuditIndexRequest: MessageTypeDefinition<_lastmile_v1_RebuildAuditIndexRequest, _lastmile_v1_RebuildAuditIndexRequest__Output>
       RebuildAuditIndexResponse: MessageTypeDefinition<_lastmile_v1_RebuildAuditIndexResponse, _lastmile_v1_RebuildAuditIndexResponse__Output>
+      ReconcileRequest: MessageTypeDefinition<_lastmile_v1_ReconcileRequest, _lastmile_v1_ReconcileRequest__Output>
+      ReconcileResponse: MessageTypeDefinition<_lastmile_v1_ReconcileResponse, _lastmile_v1_ReconcileResponse__Output>
+      ReconciledKey: MessageTypeDefinition<_lastmile_v1_ReconciledKey, _lastmile_v1_ReconciledKey__Output>
+      ReconciledToken: MessageTypeDefinition<_lastmile_v1_ReconciledToken, _lastmile_v1_ReconciledToken__Output>
       ReconciliationFinding: MessageTypeDefinition<_lastmile_v1_ReconciliationFinding, _lastmile_v1_ReconciliationFinding__Output>
+      RecordFinalLogRequest: MessageTypeDefinition<_lastmile_v1_RecordFinalLogRequest, _lastmile_v1_RecordFinalLogRequest__Output>
+      RecordFinalLogResponse: MessageTypeDefinition<_lastmile_v1_RecordFinalLogResponse, _lastmile_v1_RecordFinalLogResponse__Output>
+      RecordRelintRequest: MessageTypeDefinition<_lastmile_v1_RecordRelintRequest, _lastmile_v1_RecordRelintRequest__Output>
+      RecordRelintResponse: MessageTypeDefinition<_lastmile_v1_RecordRelintResponse, _lastmile_v1_RecordRelintResponse__Output>
       RefusedAdoption: MessageTypeDefinition<_lastmile_v1_RefusedAdoption, _lastmile_v1_RefusedAdoption__Output>
       ReleaseLoginsRequest: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsRequest__Output>
       ReleaseLoginsResponse: MessageTypeDefinition<_lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsResponse__Output>
@@ -437,6 +534,8 @@ export interface ProtoGrpcType {
       SwapModuleResponse: MessageTypeDefinition<_lastmile_v1_SwapModuleResponse, _lastmile_v1_SwapModuleResponse__Output>
       SwitchOverClusterRequest: MessageTypeDefinition<_lastmile_v1_SwitchOverClusterRequest, _lastmile_v1_SwitchOverClusterRequest__Output>
       SwitchOverClusterResponse: MessageTypeDefinition<_lastmile_v1_SwitchOverClusterResponse, _lastmile_v1_SwitchOverClusterResponse__Output>
+      TailRequest: MessageTypeDefinition<_lastmile_v1_TailRequest, _lastmile_v1_TailRequest__Output>
+      TailResponse: MessageTypeDefinition<_lastmile_v1_TailResponse, _lastmile_v1_TailResponse__Output>
       TakeOffReplicasRequest: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasRequest, _lastmile_v1_TakeOffReplicasRequest__Output>
       TakeOffReplicasResponse: MessageTypeDefinition<_lastmile_v1_TakeOffReplicasResponse, _lastmile_v1_TakeOffReplicasResponse__Output>
       TenantRecord: MessageTypeDefinition<_lastmile_v1_TenantRecord, _lastmile_v1_TenantRecord__Output>
@@ -458,6 +557,7 @@ export interface ProtoGrpcType {
       UnsearchedToken: MessageTypeDefinition<_lastmile_v1_UnsearchedToken, _lastmile_v1_UnsearchedToken__Output>
       UpgradeBrokerRequest: MessageTypeDefinition<_lastmile_v1_UpgradeBrokerRequest, _lastmile_v1_UpgradeBrokerRequest__Output>
       UpgradeBrokerResponse: MessageTypeDefinition<_lastmile_v1_UpgradeBrokerResponse, _lastmile_v1_UpgradeBrokerResponse__Output>
+      UseTotal: MessageTypeDefinition<_lastmile_v1_UseTotal, _lastmile_v1_UseTotal__Output>
       VersionRetirement: MessageTypeDefinition<_lastmile_v1_VersionRetirement, _lastmile_v1_VersionRetirement__Output>
       WitnessStatus: MessageTypeDefinition<_lastmile_v1_WitnessStatus, _lastmile_v1_WitnessStatus__Output>
       WrappedKey: MessageTypeDefinition<_lastmile_v1_WrappedKey, _lastmile_v1_WrappedKey__Output>

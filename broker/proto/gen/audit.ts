@@ -18,6 +18,7 @@ import type { EntryGroup as _lastmile_v1_EntryGroup, EntryGroup__Output as _last
 import type { ExpectedPattern as _lastmile_v1_ExpectedPattern, ExpectedPattern__Output as _lastmile_v1_ExpectedPattern__Output } from './lastmile/v1/ExpectedPattern.ts';
 import type { ExportRequest as _lastmile_v1_ExportRequest, ExportRequest__Output as _lastmile_v1_ExportRequest__Output } from './lastmile/v1/ExportRequest.ts';
 import type { ExportResponse as _lastmile_v1_ExportResponse, ExportResponse__Output as _lastmile_v1_ExportResponse__Output } from './lastmile/v1/ExportResponse.ts';
+import type { FormerMemberLog as _lastmile_v1_FormerMemberLog, FormerMemberLog__Output as _lastmile_v1_FormerMemberLog__Output } from './lastmile/v1/FormerMemberLog.ts';
 import type { GetAccessRequest as _lastmile_v1_GetAccessRequest, GetAccessRequest__Output as _lastmile_v1_GetAccessRequest__Output } from './lastmile/v1/GetAccessRequest.ts';
 import type { GetAccessResponse as _lastmile_v1_GetAccessResponse, GetAccessResponse__Output as _lastmile_v1_GetAccessResponse__Output } from './lastmile/v1/GetAccessResponse.ts';
 import type { GetCheckpointRequest as _lastmile_v1_GetCheckpointRequest, GetCheckpointRequest__Output as _lastmile_v1_GetCheckpointRequest__Output } from './lastmile/v1/GetCheckpointRequest.ts';
@@ -76,6 +77,7 @@ export interface ProtoGrpcType {
       ExpectedPattern: MessageTypeDefinition<_lastmile_v1_ExpectedPattern, _lastmile_v1_ExpectedPattern__Output>
       ExportRequest: MessageTypeDefinition<_lastmile_v1_ExportRequest, _lastmile_v1_ExportRequest__Output>
       ExportResponse: MessageTypeDefinition<_lastmile_v1_ExportResponse, _lastmile_v1_ExportResponse__Output>
+      FormerMemberLog: MessageTypeDefinition<_lastmile_v1_FormerMemberLog, _lastmile_v1_FormerMemberLog__Output>
       GetAccessRequest: MessageTypeDefinition<_lastmile_v1_GetAccessRequest, _lastmile_v1_GetAccessRequest__Output>
       GetAccessResponse: MessageTypeDefinition<_lastmile_v1_GetAccessResponse, _lastmile_v1_GetAccessResponse__Output>
       GetCheckpointRequest: MessageTypeDefinition<_lastmile_v1_GetCheckpointRequest, _lastmile_v1_GetCheckpointRequest__Output>

@@ -34,7 +34,9 @@ let rules: DormantRules;
 let uncertaintyMs: number;
 let unseenMs: number;
 
-function start(cluster?: ConstructorParameters<typeof DormantRules>[0]['cluster']): DormantRules {
+type Options = ConstructorParameters<typeof DormantRules>[0];
+
+function start(cluster?: Options['cluster'], formerMembers?: Options['formerMembers']): DormantRules {
   const clock = scheduleClock(
     () => fixture.clock.now(),
     () => uncertaintyMs,
@@ -47,6 +49,7 @@ function start(cluster?: ConstructorParameters<typeof DormantRules>[0]['cluster'
     reader: audit.reader,
     clock,
     cluster,
+    formerMembers,
     log: () => undefined,
   });
 }
@@ -191,3 +194,10 @@ it.each([
     expect(await frozenAfter(6)).toEqual(frozen);
   },
 );
+
+it('a rule is not dormant while a former member may have used it within the period', async () => {
+  await rules[Symbol.asyncDispose]();
+  const leftAt = new Date(fixture.clock.now() + 5 * DAY).toISOString();
+  rules = start(undefined, { list: async () => [{ origin: 'b', leftAt }] });
+  expect([await frozenAfter(0), await frozenAfter(11), await frozenAfter(5)]).toEqual([[], [], ['a', 'b']]);
+});

@@ -8,10 +8,12 @@ import { formatDuration } from '../../../policy/names/duration.ts';
 import type { Operation } from '../../../policy/operations.ts';
 import { auditedChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import { wasMemberSince } from '../../audit/query/cluster-members.ts';
 import { findMigrations, MIGRATION_OPERATIONS, type Migrator } from '../../audit/query/migrations.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../audit/query/queries.ts';
 import type { ScheduleClock } from '../../common/schedule-clock.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import type { FormerUses } from '../../keys/cluster/former-uses.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 
@@ -24,6 +26,7 @@ interface DormantRulesOptions {
   readonly reader: { queries(options: { signal: AbortSignal }): LogQueries };
   readonly clock: ScheduleClock;
   readonly cluster?: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isLeader'> | undefined;
+  readonly formerMembers?: Pick<FormerUses, 'list'> | undefined;
   readonly log: Log;
 }
 
@@ -104,6 +107,7 @@ export class DormantRules implements AsyncDisposable {
   async #checkRule(id: string, rule: object, dormantAfterMs: number, notBefore: number): Promise<void> {
     const { audit, clock, freezes, log } = this.#options;
     const signs = await this.#lastActivity(id);
+    const hasMemberLeft = await this.#hasMemberLeftWithin(dormantAfterMs);
     if (!this.#mayAct(id, rule)) return;
     const now = clock.now();
     const idleSince = Math.max(signs.idleSince || now, notBefore);
@@ -111,7 +115,7 @@ export class DormantRules implements AsyncDisposable {
     const isDormant = clock.earliestNow() - idleSince >= dormantAfterMs;
     if (isDormant) this.#dormant.add(id);
     else this.#dormant.delete(id);
-    if (isDormant && this.#isDormantElsewhere(id, dormantAfterMs)) {
+    if (isDormant && !hasMemberLeft && this.#isDormantElsewhere(id, dormantAfterMs)) {
       const why = `dormant: not used since ${since}, and dormant-after is ${formatDuration(dormantAfterMs)}`;
       const detail = { what: 'rule', whom: id, why };
       await auditedChange(audit, { ...OWN, kind: 'freeze', operation: 'rule.dormant', detail }, () =>
@@ -130,6 +134,14 @@ export class DormantRules implements AsyncDisposable {
     } else {
       this.#nextCheckAt.set(rule, Math.min(idleSince + dormantAfterMs, signs.notedAt + DAY_MS));
     }
+  }
+
+  /** A former member may have used the rule until it left. */
+  async #hasMemberLeftWithin(milliseconds: number): Promise<boolean> {
+    const { formerMembers, clock } = this.#options;
+    const former = (await formerMembers?.list()) ?? [];
+    const start = Math.max(0, clock.earliestNow() - milliseconds);
+    return former.some((member) => wasMemberSince(member, { since: new Date(start).toISOString() }));
   }
 
   /** True on the leader if every peer reports the rule dormant or was stopped throughout. A silent peer may be serving. */

@@ -101,7 +101,7 @@ export function anomalyWarnings({
       ),
     ...(unread ?? []).map(
       ({ origin }) =>
-        `only canaries freeze workloads until ${origin} has shared its anomaly baselines: start or upgrade it, or remove it from the cluster`,
+        `only canaries freeze workloads until ${origin} has shared its anomaly baselines: start or upgrade it`,
     ),
     ...(state === 'stalled' ? problems.slice(0, 1) : []),
   ];

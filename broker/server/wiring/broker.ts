@@ -148,7 +148,7 @@ export async function openCore(
   const retiring = opened.use(
     openRetirement({ ...services, ...deciding, sharedUses, destructions, trustDomain: config.trustDomain }),
   );
-  opened.use(new DormantRules(deciding));
+  opened.use(new DormantRules({ ...deciding, formerMembers: uses.formerMembers }));
   const retryOnTokens = (): void => {
     onTokens.keys.retrySelfTests();
     void onTokens.pool.marks.tick();
@@ -351,8 +351,17 @@ async function openKeyUse(
   );
   announceControlAddress(cluster, configuration.current.listen.control);
   const freshness = cluster && freshnessOf(cluster, () => configuration.current.cluster!.graceMs);
+  const { reader } = audit;
+  const generation = (): number => manifest.current;
+  const formerMembers =
+    cluster &&
+    clusterCode &&
+    opened.use(new clusterCode.FormerMembers({ cluster, store, reader, generation }));
   const sharedUses =
-    sharedKeys && clusterCode && new clusterCode.SharedUses(sharedKeys.peerQueries, consumers, audit.reader);
+    sharedKeys &&
+    clusterCode &&
+    formerMembers &&
+    new clusterCode.SharedUses(sharedKeys.peerQueries, consumers, reader, formerMembers);
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
   const keyUse: KeyUse = new KeyUse({
@@ -387,7 +396,7 @@ async function openKeyUse(
     tls.close();
     policy.close();
   });
-  return { consumers, freshness, sharedUses, minDecrypt, keyUse, certificateStatus };
+  return { consumers, freshness, formerMembers, sharedUses, minDecrypt, keyUse, certificateStatus };
 }
 
 /** Waits for the tokens' logins, then tests and connects the key that signs the audit log. Waits for no other key. */

@@ -3,6 +3,7 @@
 import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
 import { SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { auditAbsences } from '../cluster/absence-audit.ts';
+import { FormerMembers } from '../cluster/former-members.ts';
 import { shareKeys } from '../cluster/keys.ts';
 import { reportLog } from '../cluster/log-report.ts';
 import { openMembership, requireOwnKey } from '../cluster/membership.ts';
@@ -10,6 +11,7 @@ import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
 
 export const CLUSTER_CODE = {
   ClusterPolicy,
+  FormerMembers,
   SharedApprovals,
   SharedUses,
   auditAbsences,

@@ -74,6 +74,7 @@ export function createRouter(
         destructions: parts.destructions,
         retirement: parts.retiring.retirement,
         sharedUses: parts.sharedUses,
+        formerMembers: parts.formerMembers,
         minDecrypt: parts.minDecrypt,
         consumers: parts.consumers,
         keys: parts.keys,

@@ -20,6 +20,7 @@ import { ConsumerRows } from '../tables/consumer-rows.ts';
 import { CrlRows } from '../tables/crl-rows.ts';
 import { DestructionRows } from '../tables/destruction-rows.ts';
 import { EncryptionRows } from '../tables/encryption-rows.ts';
+import { FinalLogRows } from '../tables/final-log-rows.ts';
 import { FormatRows } from '../tables/format-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
 import { GuardRows } from '../tables/guard-rows.ts';
@@ -145,6 +146,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     addUsed: 'spend',
     putCount: 'spend',
   }),
+  finalLogs: port(FinalLogRows, { find: 'local', totals: 'local', addTotals: 'spend', finish: 'change' }),
   format: port(FormatRows, { switchOver: 'change' }),
   freezes: port(FreezeRows, { all: 'local', put: 'restrict', putClaim: 'restrict', remove: 'change' }),
   guards: port(GuardRows, {

@@ -119,7 +119,7 @@ export class Replica {
       for (const table of ['copy', 'record', 'origin', 'unsent'])
         this.store.sql(`DELETE FROM cluster_${table}`).run();
       if (!this.store.isSwitchedOver) return;
-      for (const table of ['member', 'absence', 'absence_audited', 'rejoin']) {
+      for (const table of ['member', 'absence', 'absence_audited', 'rejoin', 'final_log', 'final_totals']) {
         this.store.sql(`DELETE FROM cluster_${table}`).run();
       }
     });

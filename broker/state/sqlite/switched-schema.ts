@@ -27,4 +27,14 @@ const ABSENCES = `
   ) STRICT;
   CREATE TABLE cluster_rejoin (one INTEGER PRIMARY KEY CHECK (one = 1), version INTEGER NOT NULL) STRICT;`;
 
-export const SWITCHED_TABLES: readonly string[] = [POLICY_TEXTS, MEMBERS, ABSENCES];
+const FINAL_LOGS = `
+  CREATE TABLE cluster_final_log (
+    origin TEXT PRIMARY KEY, last_record INTEGER NOT NULL, size INTEGER NOT NULL, root TEXT NOT NULL,
+    complete_since TEXT NOT NULL
+  ) STRICT;
+  CREATE TABLE cluster_final_totals (
+    origin TEXT NOT NULL, root TEXT NOT NULL, key TEXT NOT NULL, version INTEGER NOT NULL, totals TEXT NOT NULL,
+    PRIMARY KEY (origin, root, key, version)
+  ) STRICT;`;
+
+export const SWITCHED_TABLES: readonly string[] = [POLICY_TEXTS, MEMBERS, ABSENCES, FINAL_LOGS];

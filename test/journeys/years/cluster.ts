@@ -107,6 +107,7 @@ export class Cluster {
     await west.run('config reload');
     await east.site.start();
     await this.ready();
+    await east.run('cluster final-log /var/lib/replaced/audit --reason replaced');
   }
 
   async #join(postgres: Postgres): Promise<void> {

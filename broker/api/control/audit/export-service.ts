@@ -9,6 +9,7 @@ import { PrunedError } from '../../../audit/tlog/published.ts';
 import { EVIDENCE_ENTRY, type EvidenceStore } from '../../../audit/write/evidence-store.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { parseTrailRequest, type TrailSource, trailPage, trailReadDetail } from '../../wire/trail-page.ts';
+import { type FormerMemberServices, formerMembersOf } from '../cluster/final-log-service.ts';
 import { requireExactNames } from '../filter-values.ts';
 import { startOfLog } from '../log-start.ts';
 import {
@@ -25,7 +26,10 @@ interface ExportServices extends TrailSource, Pick<OperatorMethodsServices, 'pol
   readonly policies: () => Pick<PolicyVersions, 'read'>;
 }
 
-export function serveExport({ serve, auditRead }: OperatorMethods, services: ExportServices): void {
+export function serveExport(
+  { serve, auditRead }: OperatorMethods,
+  services: ExportServices & FormerMemberServices,
+): void {
   serve('Audit', 'Export', async (request, permission, call) => {
     const { workload } = request;
     if (!/^[!-~]{1,2048}$/.test(workload))
@@ -41,7 +45,11 @@ export function serveExport({ serve, auditRead }: OperatorMethods, services: Exp
         "a bundle contains all of a workload's entries, and your role's scope does not cover them",
       );
     const page = await trailPage(services, query, disclosureTo(permission, services), call);
-    return { ...page, start: await startOfLog(services.reader) };
+    return {
+      ...page,
+      start: await startOfLog(services.reader),
+      formerMembers: await formerMembersOf(services),
+    };
   });
 }
 

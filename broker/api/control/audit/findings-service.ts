@@ -5,7 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { parseInstant } from '../../../../policy/names/instant.ts';
 import { parseSpiffeIdPattern } from '../../../../policy/rule/pattern.ts';
 import { compileScope, spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import type { FormerLog } from '../../../audit/query/queries.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
+import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { type ExpectedPattern, MAX_PATTERN_MS } from '../../../incident/anomaly/expected.ts';
@@ -14,6 +16,7 @@ import type { AnomalyMonitor } from '../../../incident/findings/monitor.ts';
 import { type FindingRecord, scopedKeyOf } from '../../../incident/findings/records.ts';
 import type { ExpectFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/ExpectFindingsRequest.ts';
 import type { Freezes } from '../../../state/freezes.ts';
+import { type FormerMemberServices, formerMembersOf } from '../cluster/final-log-service.ts';
 import { startOfLog } from '../log-start.ts';
 import {
   type OperatorMethods,
@@ -22,7 +25,7 @@ import {
   truncateForAudit,
 } from '../operator-methods.ts';
 
-interface FindingServices {
+interface FindingServices extends FormerMemberServices {
   readonly reader: Pick<LogReader, 'queries'>;
   readonly audit: { readonly origin: string };
   readonly freezes: Pick<Freezes, 'isFrozen'>;
@@ -40,7 +43,7 @@ const CATCH_UP_MS = 2000;
 export function serveFindings(
   { serve, auditRead, change, position }: OperatorMethods,
   monitor: AnomalyMonitor,
-  { reader, audit, freezes, otherOrigins }: FindingServices,
+  { reader, audit, freezes, otherOrigins, formerMembers }: FindingServices,
 ): void {
   function visibleTo({ decision }: Permission): FindingRecord[] {
     const inScope = compileScope(decision.scope);
@@ -70,6 +73,7 @@ export function serveFindings(
       status.problems.push(`the anomaly detector has not read the last ${status.behind} entries yet`);
     if (findings.length < matching.length)
       status.problems.push(`only the newest ${findings.length} of ${matching.length} findings are listed`);
+    status.problems.push(...(await formerMembersOf({ formerMembers })).flatMap(unlistedFindings));
     return {
       ...status,
       findings,
@@ -161,4 +165,12 @@ function newPattern(
     by,
     reason: truncateForAudit(reason),
   };
+}
+
+/** A broker's findings leave with it. They count as missing until an administrator has dealt with its log. */
+function unlistedFindings({ origin, hasNeverRun, finalRoot, isLost }: FormerLog): string[] {
+  if (hasNeverRun || finalRoot || isLost) return [];
+  return [
+    `the findings of the former member ${origin} are only in its log: review them with ${lastmile`audit query --operation anomaly.finding --directory DIR`}, then run ${lastmile`cluster final-log DIR --reason '…'`}`,
+  ];
 }

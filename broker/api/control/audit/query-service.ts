@@ -16,6 +16,7 @@ import type { Call } from '../../../keyuse/idempotency/call.ts';
 import type { MemberAddress__Output } from '../../../proto/gen/lastmile/v1/MemberAddress.ts';
 import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
+import { type FormerMemberServices, formerMembersOf } from '../cluster/final-log-service.ts';
 import { startOfLog } from '../log-start.ts';
 import { type OperatorMethods, type Permission, truncateForAudit } from '../operator-methods.ts';
 import { explainEntry, type StoredPolicy } from './explain-entry.ts';
@@ -33,6 +34,7 @@ export function serveAuditQueries(
   otherOrigins: () => readonly string[] = () => [],
   storedPolicy?: StoredPolicy,
   otherAddresses: () => readonly MemberAddress__Output[] = () => [],
+  cluster: FormerMemberServices = {},
 ): void {
   function runQuery<T>(
     permission: Permission,
@@ -71,6 +73,7 @@ export function serveAuditQueries(
       start: await startOfLog(log),
       otherOrigins: otherOrigins(),
       otherAddresses: otherAddresses(),
+      formerMembers: await formerMembersOf(cluster),
       entries: entries.map(entryMessage),
       totalIsExact: isTotalExact,
       continueFrom: rest?.from ?? 0,
@@ -101,6 +104,7 @@ export function serveAuditQueries(
       ...answer,
       start: await startOfLog(log),
       otherOrigins: otherOrigins(),
+      formerMembers: await formerMembersOf(cluster),
       continueBefore: rest?.before ?? 0,
     };
   });

@@ -3,6 +3,7 @@
 import { gapsIn } from '../../../audit/query/completeness.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
+import { uncountedReason } from '../../../keys/cluster/former-uses.ts';
 import type { SharedUses } from '../../../keys/cluster/shared-uses.ts';
 import { exposedDataKeysOf } from '../../../keys/consumers/exposed-data-keys.ts';
 import {
@@ -49,6 +50,12 @@ export function serveKeyDestruction(
       exposureOf(version, services, signal),
     );
     const counts = { total: counted.total, workloads: counted.byWorkload, exposedDataKeys };
+    const { uncounted = [] } = counted;
+    if (uncounted.length > 0) {
+      const reasons = [...uncounted.map(uncountedReason), lost].filter(Boolean);
+      const uncountedMembers = uncounted.map(({ origin }) => origin);
+      return { ...counts, unseen: reasons.join('; '), historyIncomplete: true, uncountedMembers };
+    }
     if (lost) return { ...counts, unseen: lost, historyIncomplete: true };
     return { ...counts, unseen: sharingReason(counted) || undercountReason(version) || unseen };
   });
@@ -56,24 +63,31 @@ export function serveKeyDestruction(
   serve('Admin', 'DestroyKeyVersion', async (request, permission, call) => {
     const { key, version, reason, abandon } = request;
     requireReason(reason);
+    const without = [...new Set(request.without)].sort();
+    const skipped = without.length === 0 ? {} : { without: truncateForAudit(without.join(' ')) };
     const asked = {
       key,
       version,
       abandoned: abandon,
+      without,
       by: operatorOf(permission),
       reason: truncateForAudit(reason),
     };
     // The entry omits the target state, so a crash during the count does not count as a started destruction.
     const { value, leafIndex } = await change(
       permission,
-      { version, why: truncateForAudit(reason), ...(abandon === 0 ? {} : { abandon }) },
+      { version, why: truncateForAudit(reason), ...(abandon === 0 ? {} : { abandon }), ...skipped },
       async (note) => {
         // Check first, so that approvers are not asked to approve an impossible destruction.
         await withCallSignal(call, (signal) => destructions.check(asked, signal));
         return versionWithKeyApproval(
           services,
           permission,
-          { method: 'Admin.DestroyKeyVersion', key, wanted: { version, abandon } },
+          {
+            method: 'Admin.DestroyKeyVersion',
+            key,
+            wanted: { version, abandon, ...(without.length > 0 && { without }) },
+          },
           note,
           () => destructions.begin(asked),
         );

@@ -36,10 +36,7 @@ export function serveKeyRetirement(
 
     const old = catalog.versions(key).filter((one) => one.version > afterVersion && isOld(one));
     const page = old.slice(0, RETIREMENT_BATCH);
-    const reasons = new Map(page.map((one) => [one, retirement.obstacle(one)]));
-    const candidates = page.filter((one) => reasons.get(one) === undefined);
-    for (const [one, since] of await retirement.unneededSince(candidates))
-      reasons.set(one, retirement.waitReason(since + olderThanSeconds * 1000));
+    const reasons = await reasonsToLeave(retirement, page, olderThanSeconds * 1000);
 
     const versions: VersionRetirement[] = [];
     for (const [one, leftBecause = ''] of reasons) {
@@ -56,4 +53,21 @@ export function serveKeyRetirement(
     }
     return { versions, more: old.length > page.length };
   });
+}
+
+/** Returns, for each version, why it is not retired now, or undefined if it is. */
+async function reasonsToLeave(
+  retirement: Retirement,
+  versions: readonly KeyVersion[],
+  olderThanMs: number,
+): Promise<ReadonlyMap<KeyVersion, string | undefined>> {
+  const reasons = new Map<KeyVersion, string | undefined>();
+  for (const one of versions) {
+    reasons.set(one, retirement.obstacle(one) ?? (await retirement.awaitedLog(one)));
+  }
+  const candidates = versions.filter((one) => reasons.get(one) === undefined);
+  for (const [one, since] of await retirement.unneededSince(candidates)) {
+    reasons.set(one, retirement.waitReason(since + olderThanMs));
+  }
+  return reasons;
 }

@@ -26,7 +26,7 @@ import {
 import { gapsOfLog, requireComplete } from '../../investigation/query/completeness.ts';
 import { type Format, formatOption } from '../../investigation/query/entry-records.ts';
 import { filterFromOptions, withFilterOptions } from '../../investigation/query/filter-options.ts';
-import { gapsOfMembers } from '../../investigation/query/member-logs.ts';
+import { gapsOfFormerMembers, gapsOfMembers } from '../../investigation/query/member-logs.ts';
 import { coverageText, withLogOptions } from '../../investigation/query/open-log.ts';
 import { alsoOption, type MultiLogFlags, withClusterLog } from '../../investigation/query/several-logs.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -85,8 +85,9 @@ async function search(
   const found = await lookUp(log, sought, within);
   const gaps = await gapsOfLog(log, found, {});
   const missed = sought.filter((_, i) => found.findings[i]?.verdict === 'not-found');
-  if (missed.length > 0)
-    gaps.push(...unreadGaps(omitted), ...(await gapsOfMembers(logsOf(log), found, within)));
+  if (missed.length > 0) gaps.push(...unreadGaps(omitted));
+  const gapsOf = missed.length > 0 ? gapsOfMembers : gapsOfFormerMembers;
+  gaps.push(...(await gapsOf(logsOf(log), found, within)));
   const isWholeLog = !found.scoped && !found.otherOrigins?.length && gaps.length === 0;
   const findings = found.findings.map((finding, i): JudgedFinding => {
     if (finding.verdict !== 'not-found') return { ...finding, isConclusive: finding.verdict !== 'attempted' };

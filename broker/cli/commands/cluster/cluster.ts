@@ -11,6 +11,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { tasks } from '../../shared/local-tasks.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
+import { addFinalLog } from './final-log.ts';
 import { addAddMember, addRemoveMember, memberEntry } from './members.ts';
 import { addSwitchOver } from './switch-over.ts';
 
@@ -28,6 +29,7 @@ export function addCluster(program: Command, context: CliContext): void {
   addAddMember(cluster, context);
   addRemoveMember(cluster, context);
   addSwitchOver(cluster, context);
+  addFinalLog(cluster, context);
   addGoOn(cluster, context);
   addRewriteJournal(cluster, context);
   addLeave(cluster, context);

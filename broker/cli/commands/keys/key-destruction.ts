@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetOutstandingResponse__Output } from '../../../proto/gen/lastmile/v1/GetOutstandingResponse.ts';
-import { positiveInteger } from '../../input/arguments.ts';
+import { collect, positiveInteger } from '../../input/arguments.ts';
 import { applyToEach } from '../../shared/apply-to-each.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -17,6 +17,7 @@ const SHARED_OBJECT =
 interface DestroyFlags extends ConnectionFlags {
   readonly reason: string;
   readonly abandon?: number;
+  readonly without: string[];
 }
 
 export function addKeyDestruction(keys: Command, context: CliContext): void {
@@ -46,8 +47,9 @@ function addOutstanding(keys: Command, context: CliContext): void {
           ? json(found)
           : outstandingText(wanted.key, found) + exposureText(wanted.key, found),
       );
-      if (found.total === 0 && found.historyIncomplete)
+      if (found.uncountedMembers.length > 0 || (found.total === 0 && found.historyIncomplete)) {
         throw new CliError(EXIT.incomplete, `the count is incomplete: ${found.unseen}`);
+      }
     });
   withConnection(outstanding, context);
 }
@@ -78,12 +80,18 @@ function addDestroy(keys: Command, context: CliContext): void {
       'accept the loss of this many ciphertexts, as counted by `keys outstanding`',
       positiveInteger,
     )
+    .option(
+      '--without <origin>',
+      'accept the loss of whatever this former cluster member encrypted, which cannot be counted (repeatable)',
+      collect,
+      [],
+    )
     .addHelpText(
       'after',
       `\nExamples:\n  lastmile keys destroy payments/jwt@1 --reason 'replaced a year ago'\n  lastmile keys destroy payments/data@1 --abandon 12 --reason 'test data'\n`,
     )
     .action(async (ids: readonly string[], flags: DestroyFlags) => {
-      const { reason, abandon = 0 } = flags;
+      const { reason, abandon = 0, without } = flags;
       const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
       if (abandon > 0 && wanted.size > 1)
         throw new CliError(EXIT.usage, '--abandon applies to a single key version: specify only one');
@@ -92,7 +100,7 @@ function addDestroy(keys: Command, context: CliContext): void {
           context,
           flags.json === true,
           [...wanted.keys()],
-          (id) => client.admin('DestroyKeyVersion', { ...wanted.get(id)!, reason, abandon }),
+          (id) => client.admin('DestroyKeyVersion', { ...wanted.get(id)!, reason, abandon, without }),
           ({ version, unseen }, id) =>
             `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}${version?.destroyPostponed ? ` (${printable(version.destroyPostponed)})` : ''}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`}${version?.provenance === 'bound' ? SHARED_OBJECT : ''}`,
         ),

@@ -8,11 +8,12 @@ import type { AdminMethod } from '../../../proto/methods.ts';
 import { collect } from '../../input/arguments.ts';
 import { withCluster } from '../../investigation/query/cluster.ts';
 import { requireComplete } from '../../investigation/query/completeness.ts';
+import { alsoOption, type MultiLogFlags } from '../../investigation/query/several-logs.ts';
 import { applyToEach } from '../../shared/apply-to-each.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
-import { fetchKeyUses, usesText } from './key-uses.ts';
+import { fetchKeyUses, usesText, withUseLogs } from './key-uses.ts';
 import { type NextAlgorithmFlags, withNextAlgorithm } from './next-algorithm.ts';
 
 interface StateCommand {
@@ -123,28 +124,35 @@ function addUses(keys: Command, context: CliContext): void {
   const command = keys
     .command('uses')
     .description(
-      "Count a key version's uses by workload and operation. Counts come from the audit log. Exits with code 5 if the period begins before the log does. For auditors.",
+      "Count a key version's uses by workload and operation. Counts come from the audit log. Exits with code 5 if the period begins before the log does, or a former cluster member's log is missing. For auditors.",
     )
     .argument('<key@version...>', 'key versions, such as payments/jwt@1')
     .option(...SINCE)
+    .addOption(alsoOption())
     .addHelpText('after', '\nExample:\n  lastmile keys uses payments/jwt@1 --since 30d\n')
-    .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly since?: string }) => {
-      const gaps: Gap[] = [];
-      await withCluster(context, flags, (cluster) =>
-        applyToEach(
-          context,
-          flags.json === true,
-          ids,
-          async (id) => {
-            const uses = await fetchKeyUses(cluster, parseKeyVersionArgument(id), flags.since);
-            gaps.push(...uses.gaps);
-            return uses;
-          },
-          usesText,
-        ),
-      );
-      requireComplete(gaps);
-    });
+    .action(
+      async (
+        ids: readonly string[],
+        flags: MultiLogFlags & { readonly since?: string },
+        asGiven: Command,
+      ) => {
+        const gaps: Gap[] = [];
+        await withUseLogs(context, flags, asGiven, (cluster) =>
+          applyToEach(
+            context,
+            flags.json === true,
+            ids,
+            async (id) => {
+              const uses = await fetchKeyUses(cluster, parseKeyVersionArgument(id), flags.since);
+              gaps.push(...uses.gaps);
+              return uses;
+            },
+            usesText,
+          ),
+        );
+        requireComplete(gaps);
+      },
+    );
   withConnection(command, context);
 }
 

@@ -52,7 +52,7 @@ it('`keys uses` exits 5 (incomplete) and names the previous audit log if the que
   shell.answers('Query', {});
   expect(await shell.run(['keys', 'uses', 'app/a@1'])).toMatchObject({
     code: 5,
-    err: expect.stringMatching(/example.org\/old.*--key app\/a --key-version 1 --also DIR/),
+    err: expect.stringMatching(/example.org\/old.*keys uses app\/a@1 --also DIR/),
   });
   expect((await shell.run(['keys', 'uses', 'app/a@1', '--since', '2026-02-02T00:00:00Z'])).code).toBe(0);
   expect(await compromise('app/a@1')).toMatchObject({ code: 0, out: expect.stringContaining('INCOMPLETE') });
@@ -70,7 +70,11 @@ it('an invalid --since does not block `keys compromise`, but fails `keys uses`',
 /** A role that may not query the log knows a broker only by its address. */
 function brokerAt(address, otherOrigins) {
   const totals = [{ workload: 'w', operation: 'sign', released: 1, failed: 0 }];
-  return { origin: address, client: { audit: async () => ({ totals, otherOrigins, continueBefore: 0 }) } };
+  return {
+    origin: address,
+    log: {},
+    client: { audit: async () => ({ totals, otherOrigins, continueBefore: 0 }) },
+  };
 }
 
 it.each([

@@ -1,16 +1,26 @@
 /** Counts and formats the uses of a key version for `keys uses` and `keys compromise`. */
 
-import { InvalidArgumentError } from 'commander';
-import { type Gap, gapsIn, unreadGaps } from '../../../audit/query/completeness.ts';
-import type { LogStart } from '../../../audit/query/queries.ts';
+import { type Command, InvalidArgumentError } from 'commander';
+import { findGaps, type Gap, unreadGaps } from '../../../audit/query/completeness.ts';
+import { formerMembersIn } from '../../../audit/query/multi-log.ts';
+import { pagesOf } from '../../../audit/query/paged-log.ts';
+import type { Coverage } from '../../../audit/query/queries.ts';
+import { useTotals } from '../../../audit/reader/use-totals.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { UseTotal__Output } from '../../../proto/gen/lastmile/v1/UseTotal.ts';
 import { timeOrAgo } from '../../input/time.ts';
-import type { Cluster } from '../../investigation/query/cluster.ts';
+import { type Cluster, withCluster } from '../../investigation/query/cluster.ts';
+import type { Broker } from '../../investigation/query/cluster-client.ts';
 import { gapsOfPeers } from '../../investigation/query/completeness.ts';
-import { gapsOfMembers } from '../../investigation/query/member-logs.ts';
+import { gapsOfFormerMembers, gapsOfMembers } from '../../investigation/query/member-logs.ts';
 import { omittedLogsText } from '../../investigation/query/open-log.ts';
+import {
+  type MultiLogFlags,
+  type OpenLog,
+  withQueryableLogs,
+} from '../../investigation/query/several-logs.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 import { printable, table } from '../../shared/output.ts';
 
@@ -28,68 +38,121 @@ interface Uses {
   readonly otherOrigins?: readonly string[];
 }
 
+interface UseLogs extends Pick<Cluster, 'brokers' | 'missing'> {
+  readonly copies?: readonly OpenLog[];
+}
+
+type UseQuery = Pick<Uses, 'key' | 'version' | 'since'>;
+
+/** One log's part of the answer. */
+interface Part extends Coverage {
+  readonly source: OpenLog;
+  readonly totals: readonly UseTotal__Output[];
+}
+
+/** Opens the cluster's brokers and the logs of `--also`. */
+export function withUseLogs<T>(
+  context: CliContext,
+  flags: MultiLogFlags,
+  command: Command,
+  use: (logs: UseLogs) => Promise<T>,
+): Promise<T> {
+  if (flags.also.length === 0) return withCluster(context, flags, use);
+  return withQueryableLogs(context, flags, command, (logs) =>
+    use({
+      brokers: logs.filter((one): one is Broker => one.client !== undefined),
+      missing: logs[0]?.unread ?? [],
+      copies: logs.filter(({ client }) => client === undefined),
+    }),
+  );
+}
+
 /** Parses `--since` (`typedSince`) only here, so that a typo cannot stop `keys compromise` from disabling the key. */
 export async function fetchKeyUses(
-  { brokers, missing }: Cluster,
+  logs: UseLogs,
   of: Pick<Uses, 'key' | 'version'>,
   typedSince: string | undefined,
 ): Promise<Uses> {
-  const since = typedSince === undefined ? '' : parseSince(typedSince);
-  const sums = new Map<string, UseTotal__Output>();
-  let scoped = false;
-  let otherOrigins: readonly string[] = [];
-  const query = lastmile`audit query --users --key ${of.key} --key-version ${of.version} --also DIR`;
-  const gaps = unreadGaps(missing);
-  // Without permission to query the log, only the list of its peers identifies a broker.
-  const counted = new Set<string>();
-  for (const { client, origin } of brokers) {
-    let before = 0;
-    let start: LogStart = {};
-    do {
-      const page = await client.audit('CountUses', { ...of, since, before });
-      const broker = page.otherOrigins.toSorted().join() || origin;
-      if (before === 0 && counted.has(broker)) break;
-      counted.add(broker);
-      for (const { workload, operation, released, failed, firstAt, lastAt } of page.totals) {
-        const id = `${workload} ${operation}`;
-        const sum = sums.get(id) ?? { workload, operation, released: 0, failed: 0, firstAt, lastAt };
-        sums.set(id, sum);
-        sum.released += released;
-        sum.failed += failed;
-        if (firstAt < sum.firstAt) sum.firstAt = firstAt;
-        if (lastAt > sum.lastAt) sum.lastAt = lastAt;
-      }
-      scoped ||= page.scoped;
-      if (page.otherOrigins.length > 0) ({ otherOrigins } = page);
-      start = page.start ?? {};
-      before = page.continueBefore;
-    } while (before !== 0);
-    gaps.push(...gapsIn(start, { since }, `run ${query}`));
+  const { brokers, missing, copies = [] } = logs;
+  const query = { ...of, since: typedSince === undefined ? '' : parseSince(typedSince) };
+  const byBroker = new Map<string, Part>();
+  for (const broker of brokers) {
+    const part = await countAtBroker(broker, query);
+    // Without permission to query the log, only the list of its peers identifies a broker.
+    byBroker.getOrInsert(part.otherOrigins?.toSorted().join() || broker.origin, part);
   }
-  const isAlone = brokers[0]!.origin === '';
-  if (isAlone && sums.size === 0) gaps.push(...gapsOfPeers({ otherOrigins }));
-  if (sums.size === 0 && gaps.length === 0) {
-    const unreadSince = (time: string) =>
-      gapsOfMembers(brokers, { otherOrigins }, { since: time }, `run ${query}`);
-    const unread = await unreadSince(since);
-    // A member that left before the version existed cannot have used it.
-    const mayBeEarlier = unread.length > 0 && since === '';
-    gaps.push(...(mayBeEarlier ? await unreadSince(await creationTime(brokers, of)) : unread));
+  const parts = [...byBroker.values()];
+  for (const copy of copies) parts.push(await countInCopy(copy, query));
+  const totals = joinTotals(parts.flatMap((part) => part.totals));
+
+  const include = `run ${lastmile`keys uses ${`${of.key}@${of.version}`} --also DIR`}`;
+  const sources = parts.map(({ source }) => ({ ...source, unread: [] }));
+  const gaps = [...unreadGaps(missing), ...(await findGaps(sources, parts, query, include)).flat()];
+  const peers = parts.findLast((part) => part.otherOrigins?.length)?.otherOrigins ?? [];
+  const otherOrigins = peers.filter((origin) => !copies.some((copy) => copy.origin === origin));
+  const isAlone = brokers[0]?.origin === '';
+  if (isAlone && totals.length === 0) gaps.push(...gapsOfPeers({ otherOrigins }));
+
+  const isAllClear = totals.length === 0 && gaps.length === 0;
+  const gapsOf = isAllClear || copies.length > 0 ? gapsOfMembers : gapsOfFormerMembers;
+  const answer = { otherOrigins, ...formerMembersIn(parts) };
+  const unreadSince = (since: string) => gapsOf([...brokers, ...copies], answer, { since }, include);
+  const unread = await unreadSince(query.since);
+  // A member that left before the version existed cannot have used it.
+  const createdAt = unread.length === 0 ? '' : await creationTime(brokers, of);
+  gaps.push(...(createdAt > query.since ? await unreadSince(createdAt) : unread));
+  if (!isAlone && missing.length === 0 && byBroker.size <= otherOrigins.length) {
+    const message = `the client profile's \`controls\` reach only ${byBroker.size} of ${otherOrigins.length + 1} brokers`;
+    gaps.push(...unreadGaps([message]));
   }
-  if (!isAlone && missing.length === 0 && counted.size <= otherOrigins.length)
-    gaps.push(
-      ...unreadGaps([
-        `the client profile's \`controls\` reach only ${counted.size} of ${otherOrigins.length + 1} brokers`,
-      ]),
-    );
   return {
-    ...of,
-    since,
-    scoped,
+    ...query,
+    scoped: parts.some(({ scoped }) => scoped),
     gaps,
     ...(isAlone && otherOrigins.length > 0 && { otherOrigins }),
-    totals: [...sums.values()].sort((one, other) => other.released - one.released),
+    totals,
   };
+}
+
+async function countAtBroker(source: Broker, query: UseQuery): Promise<Part> {
+  const totals: UseTotal__Output[] = [];
+  for (let before = 0; ; ) {
+    const page = await source.client.audit('CountUses', { ...query, before });
+    totals.push(...page.totals);
+    before = page.continueBefore;
+    if (before !== 0) continue;
+    const { scoped, otherOrigins, formerMembers } = page;
+    const start = page.start ?? {};
+    return { source, totals, scoped, otherOrigins, formerMembers, start, logSize: 0, prunedBefore: 0 };
+  }
+}
+
+async function countInCopy(source: OpenLog, { key, version, since }: UseQuery): Promise<Part> {
+  const coverage = await source.log.page({}, { before: 0, limit: 1 });
+  const { signal } = new AbortController();
+  const totals: UseTotal__Output[] = [];
+  for (let before: number | undefined; ; ) {
+    const query = { key, version, since: since || undefined, before, isVisible: () => true };
+    const page = await useTotals(pagesOf(source.log), query, Number.POSITIVE_INFINITY, signal);
+    totals.push(...page.totals);
+    before = page.continueBefore;
+    if (before === undefined) {
+      return { ...coverage, source, totals, ...(page.isFromCreation && { start: {} }) };
+    }
+  }
+}
+
+function joinTotals(totals: readonly UseTotal__Output[]): UseTotal__Output[] {
+  const sums = new Map<string, UseTotal__Output>();
+  for (const { workload, operation, released, failed, firstAt, lastAt } of totals) {
+    const empty = { workload, operation, released: 0, failed: 0, firstAt, lastAt };
+    const sum = sums.getOrInsert(`${workload} ${operation}`, empty);
+    sum.released += released;
+    sum.failed += failed;
+    if (firstAt < sum.firstAt) sum.firstAt = firstAt;
+    if (lastAt > sum.lastAt) sum.lastAt = lastAt;
+  }
+  return [...sums.values()].sort((one, other) => other.released - one.released);
 }
 
 /** Returns an empty string if the role may not read the key. */

@@ -151,12 +151,12 @@ async function forEachEntry(
     for await (const { entry } of mergeByTime(logs.map(entriesOf), true)) take(entry);
     return { gaps, logCount: logs.length };
   };
-  if (flags.also.length > 0)
+  if (flags.also.length > 0) {
     return await withClusterLog(context, flags, command, async (log, _client, omitted) => {
       const logs: readonly OpenLog[] = logsOf(log);
       const { logCount } = await read(
-        logs.map(({ client, directory = '' }) =>
-          client ? logFromBroker(client) : logFromDirectory(context, directory),
+        logs.map(({ client, files, directory = '' }) =>
+          client ? logFromBroker(client) : (files ?? logFromDirectory(context, directory)),
         ),
       );
       // These replace the gaps of the single logs, because one log may be another's predecessor.
@@ -166,6 +166,7 @@ async function forEachEntry(
         gaps: [...merged, ...unreadGaps(omitted), ...(await gapsOfMembers(logs, {}, flags))],
       };
     });
+  }
   if (flags.directory !== undefined) return await read([logFromDirectory(context, flags.directory)]);
   return await withCluster(context, flags, async (cluster) => {
     const { logCount } = await read(cluster.brokers.map(({ client }) => logFromBroker(client)));

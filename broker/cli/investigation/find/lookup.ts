@@ -3,6 +3,7 @@
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { valuesOf } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
+import { formerMembersIn } from '../../../audit/query/multi-log.ts';
 import { allPages, type Coverage, type LogQueries } from '../../../audit/query/queries.ts';
 import { claimedFile } from '../../../proto/file-claim.ts';
 import type { SearchItem } from './search-items.ts';
@@ -49,6 +50,7 @@ export async function lookUp(
         scoped,
         ...(start && { start }),
         ...(otherOrigins && { otherOrigins }),
+        ...formerMembersIn([page]),
       };
       for (const { entry } of entries) {
         const digests = [entry.input?.sha256, entry.output?.sha256, ...valuesOf(entry, 'artifact')];

@@ -17,8 +17,8 @@ import { logFromBroker, logFromDirectory, toLogReadError } from '../../input/log
 import type { CliContext } from '../../shared/context.ts';
 import type { OpenLog } from './several-logs.ts';
 
-export function filesOf(context: CliContext, { client, directory }: OpenLog): PublishedLog {
-  return client ? logFromBroker(client) : logFromDirectory(context, directory!);
+export function filesOf(context: CliContext, { client, directory, files }: OpenLog): PublishedLog {
+  return client ? logFromBroker(client) : (files ?? logFromDirectory(context, directory!));
 }
 
 /** Each archive names its log. Every bundle that is read from it is checked against that log's tree. */

@@ -2,6 +2,7 @@
 
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
+import { formerMembersIn } from '../../../audit/query/multi-log.ts';
 import type { LeafRange, LoggedEntry, LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -57,8 +58,16 @@ export function brokerQueries(
   };
 }
 
-function othersOf({ otherOrigins, start }: Pick<QueryResponse__Output, 'otherOrigins' | 'start'>) {
-  return { ...(otherOrigins.length > 0 && { otherOrigins }), ...(start && { start }) };
+function othersOf({
+  otherOrigins,
+  formerMembers,
+  start,
+}: Pick<QueryResponse__Output, 'otherOrigins' | 'formerMembers' | 'start'>) {
+  return {
+    ...(otherOrigins.length > 0 && { otherOrigins }),
+    ...formerMembersIn([{ formerMembers }]),
+    ...(start && { start }),
+  };
 }
 
 function requestOf(filter: Filter, { from = 0, before }: LeafRange) {

@@ -1,10 +1,11 @@
-/** Finds the cluster members, including removed ones, whose entries a command's logs lack. */
+/** Finds the cluster members, including former ones, whose entries a command's logs lack. */
 
-import { recordedMembers } from '../../../audit/query/cluster-members.ts';
+import { type Membership, recordedMembers, wasMemberSince } from '../../../audit/query/cluster-members.ts';
 import { type Gap, type Period, unreadGaps, WITH_ALSO } from '../../../audit/query/completeness.ts';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { type Coverage, firstEntries } from '../../../audit/query/queries.ts';
-import { gapsOfRecordedPeers } from '../../../audit/query/recorded-peers.ts';
+import { gapsOfUnreadMembers } from '../../../audit/query/recorded-peers.ts';
+import { shortfallOf } from '../../../audit/query/whole-copy.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 
 interface MemberLog extends NamedLog {
@@ -12,37 +13,66 @@ interface MemberLog extends NamedLog {
   readonly directory?: string | undefined;
 }
 
+type Answer = Pick<Coverage, 'otherOrigins' | 'formerMembers'>;
+type Members = Pick<Membership, 'since' | 'former'>;
+
 /** Leaves out `otherOrigins`, which `gapsOfPeers` reports. `include` tells the user how to add a log in `DIR`. */
 export async function gapsOfMembers(
   logs: readonly MemberLog[],
-  answer: Pick<Coverage, 'otherOrigins'>,
+  answer: Answer,
   period: Period,
   include: string = WITH_ALSO,
 ): Promise<Gap[]> {
-  // A role may be able to count or replay entries, but not to query them.
-  const unread = await gapsOfRecordedPeers(logs, answer, period).catch((error: unknown) =>
-    isDenial(error) ? [] : Promise.reject(error),
-  );
-  return unreadGaps([
-    ...unread.map(({ message }) => `${message}: ${include}`),
-    ...(await outdatedCopies(logs, period)),
-  ]);
+  const members = await membersIn(logs, answer, period);
+  return [
+    ...gapsOfUnreadMembers(logs, members, answer, include),
+    ...(await outdatedCopies(logs, members, period)),
+  ];
 }
 
-/** A copy stands for a member only if it reaches the end of the period, or the member's shutdown. */
-async function outdatedCopies(logs: readonly MemberLog[], period: Period): Promise<string[]> {
-  const copies = logs.filter(({ directory }) => directory !== undefined);
-  if (copies.length === 0) return [];
-  const members = await recordedMembers(logs, period);
+/**
+ * Like `gapsOfMembers`, for an answer that found something. Such an answer may be about some present members only, but
+ * never silently lacks a former one. Makes no further query unless a copy is among several logs.
+ */
+export async function gapsOfFormerMembers(
+  logs: readonly MemberLog[],
+  answer: Answer,
+  period: Period,
+  include: string = WITH_ALSO,
+): Promise<Gap[]> {
+  const hasCopies = logs.length > 1 && logs.some(({ directory }) => directory !== undefined);
+  const { since, former } = hasCopies ? await membersIn(logs, answer, period) : reportedIn(answer, period);
+  const members = { since: since.intersection(former), former };
+  return [
+    ...gapsOfUnreadMembers(logs, members, answer, include),
+    ...(await outdatedCopies(logs, members, period)),
+  ];
+}
+
+/** A role may be able to count or replay entries, but not to query them. */
+function membersIn(logs: readonly MemberLog[], answer: Answer, period: Period): Promise<Members> {
+  return recordedMembers(logs, period).catch((error: unknown) =>
+    isDenial(error) ? reportedIn(answer, period) : Promise.reject(error),
+  );
+}
+
+function reportedIn({ formerMembers = [] }: Answer, period: Period): Members {
+  const since = formerMembers.filter((member) => wasMemberSince(member, period));
+  return {
+    since: new Set(since.map(({ origin }) => origin)),
+    former: new Map(formerMembers.map((member) => [member.origin, member])),
+  };
+}
+
+/** A copy stands for a member only if it is complete, or reaches the end of the period. */
+async function outdatedCopies(logs: readonly MemberLog[], members: Members, period: Period): Promise<Gap[]> {
   const messages: string[] = [];
-  for (const { origin, log, isBackup } of copies) {
-    if (!members.since.has(origin)) continue;
-    const last = (await firstEntries(log, {}, { limit: 1 })).entries[0]?.entry;
-    if (last?.operation === 'log.close' && !isBackup) continue;
+  for (const copy of logs) {
+    if (copy.directory === undefined || !members.since.has(copy.origin)) continue;
+    const last = (await firstEntries(copy.log, {}, { limit: 1 })).entries[0]?.entry;
     if (last && period.until && last.time >= period.until) continue;
-    messages.push(
-      `the copy of ${origin} ends at ${last?.time ?? 'its start'}: any later entries are missing`,
-    );
+    const shortfall = await shortfallOf(copy, last, members.former.get(copy.origin));
+    if (shortfall !== undefined) messages.push(shortfall);
   }
-  return messages;
+  return unreadGaps(messages);
 }

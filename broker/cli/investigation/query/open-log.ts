@@ -14,6 +14,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import {
   logFromBroker,
   logFromDirectory,
+  type ReadableEntries,
   toLogReadError,
   withReadProgress,
 } from '../../input/log-entries.ts';
@@ -28,6 +29,8 @@ export const ARCHIVE_HINT: string = `use ${commandName('audit restore')} to add 
 export interface LogFlags extends ConnectionFlags {
   readonly directory?: string | undefined;
   readonly index?: string | undefined;
+  /** Replaces the published files of `directory`. */
+  readonly files?: ReadableEntries | undefined;
 }
 
 export function withLogOptions(command: Command, context: CliContext): Command {
@@ -73,7 +76,7 @@ export async function withLog<T>(
     );
   }
   if (command !== undefined) rejectConnectionOptions(command, '--directory does not contact a broker');
-  const log = withReadProgress(context, logFromDirectory(context, flags.directory));
+  const log = withReadProgress(context, flags.files ?? logFromDirectory(context, flags.directory));
   const path = flags.index === undefined ? undefined : resolve(context.cwd, flags.index);
   const warn = (message: string, error: unknown) =>
     context.stderr.write(`${message}: ${printable(String(error))}\n`);

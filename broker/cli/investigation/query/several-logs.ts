@@ -1,19 +1,20 @@
 /** Opens several audit logs for one query, as selected by `--also` and the client profile's `controls`. */
 
 import { type Command, Option } from 'commander';
+import { recordedMembers } from '../../../audit/query/cluster-members.ts';
 import { mergedLog, type NamedLog, unqueriedOrigins } from '../../../audit/query/multi-log.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
-import { logFromDirectory } from '../../input/log-entries.ts';
+import { logFromDirectory, type ReadableEntries } from '../../input/log-entries.ts';
 import { flagsForOtherBroker, listedBrokers } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { isDenial } from '../../shared/denied-request.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { withCluster } from './cluster.ts';
 import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
+import { BACKUP_MARKER, logWithUnpublished, originIn, verifiedRoots } from './dead-log.ts';
 import { type LogFlags, withQueryableLog } from './open-log.ts';
-
-const BACKUP_MARKER = 'backup';
 
 export interface MultiLogFlags extends LogFlags {
   readonly also: readonly string[];
@@ -23,8 +24,9 @@ export interface MultiLogFlags extends LogFlags {
 export interface OpenLog extends NamedLog {
   readonly client?: ControlClient | undefined;
   readonly directory?: string | undefined;
-  /** Describes the entries that a copy has not published. */
-  readonly omitted?: readonly string[] | undefined;
+  readonly files?: ReadableEntries;
+  /** True for a copy of a former member's log, if one is recorded as final. */
+  readonly isFinal?: boolean;
   /** Entries before this leaf index come from an archive. */
   readonly archivedBefore?: number;
 }
@@ -61,7 +63,7 @@ export function withQueryableLogs<T>(
   const isReadLive = (same: OpenLog | undefined, client: ControlClient | undefined): boolean =>
     same?.address !== undefined &&
     (client !== undefined || ![...listed, ...flags.also].includes(same.address));
-  const open = (logs: readonly OpenLog[], [next, ...rest]: readonly LogFlags[]): Promise<T> => {
+  const open = async (logs: readonly OpenLog[], [next, ...rest]: readonly LogFlags[]): Promise<T> => {
     if (next === undefined) {
       const { client, unread } = logs[0]!;
       const brokers = logs.filter((one): one is Broker => one.client !== undefined);
@@ -73,21 +75,24 @@ export function withQueryableLogs<T>(
     const { directory } = next;
     // Check for unused options only on the first log: an option that a later log ignores may be meant for it.
     const checked = logs.length === 0 ? command : undefined;
-    return withQueryableLog(context, next, checked, async (log, client, omitted) => {
-      const origin =
-        directory === undefined
-          ? (await log.page({}, { before: 0, limit: 1 })).origin
-          : await originIn(context, directory);
-      const name = origin || (flags.also.at(-rest.length - 1) ?? directory ?? 'the first');
-      const same = logs.find((other) => other.origin === name);
-      if (isReadLive(same, client)) return open(logs, rest);
-      if (same)
-        throw new CliError(EXIT.usage, `the log of ${name} is named twice: its entries would count twice`);
-      const isBackup =
-        directory !== undefined &&
-        (await logFromDirectory(context, directory).read(BACKUP_MARKER)) !== undefined;
-      return open([...logs, { origin: name, log, isBackup, client, directory, omitted }], rest);
-    });
+    const copy = directory === undefined ? undefined : await openCopyOf(context, directory, logs);
+    return withQueryableLog(
+      context,
+      { ...next, files: copy?.files },
+      checked,
+      async (log, client, omitted) => {
+        const { origin } = copy ?? (await log.page({}, { before: 0, limit: 1 }));
+        const name = origin || (flags.also.at(-rest.length - 1) ?? directory ?? 'the first');
+        const same = logs.find((other) => other.origin === name);
+        if (isReadLive(same, client)) return open(logs, rest);
+        if (same)
+          throw new CliError(EXIT.usage, `the log of ${name} is named twice: its entries would count twice`);
+        return open(
+          [...logs, { isBackup: false, ...copy, origin: name, log, client, directory, omitted }],
+          rest,
+        );
+      },
+    );
   };
   if (listed.length === 0) return open([], [flags, ...others]);
   if (flags.index !== undefined) rejectUnusedOptions(command, ['index'], 'each broker uses its own index');
@@ -123,9 +128,15 @@ async function withUnreadPeers(logs: readonly OpenLog[]): Promise<readonly OpenL
   return [{ ...first, unread }, ...others];
 }
 
-/** Reads the origin, which is the first line of the tree head or checkpoint. */
-async function originIn(context: CliContext, directory: string): Promise<string | undefined> {
-  const { read } = logFromDirectory(context, directory);
-  const head = (await read('treehead')) ?? (await read('checkpoint'));
-  return head && Buffer.from(head).toString().split('\n', 1)[0];
+/** A former member's final log includes the entries that it had not published when it crashed. */
+async function openCopyOf(context: CliContext, directory: string, earlier: readonly OpenLog[]) {
+  const published = logFromDirectory(context, directory);
+  const origin = await originIn(context, directory);
+  const isBackup = (await published.read(BACKUP_MARKER)) !== undefined;
+  const members = await recordedMembers(earlier, {}).catch((error: unknown) =>
+    isDenial(error) ? undefined : Promise.reject(error),
+  );
+  const isFinal = origin !== undefined && Boolean(members?.former.get(origin)?.finalRoot);
+  const files = isFinal ? await logWithUnpublished(context, directory, origin) : published;
+  return { origin, isBackup, isFinal, files, verifiedRootAt: verifiedRoots(files) };
 }

@@ -50,6 +50,7 @@ export async function fetchReceipts(context: CliContext, logs: readonly OpenLog[
   for (const one of [...facts.quarantines, ...facts.pinCustody]) cite(one, one.leaf);
   for (const one of reconciliation) cite(one, one.lastLeaf);
   for (const one of [...selfTests, ...users, ...denials]) cite(one, one.firstLeaf, one.lastLeaf);
+  await dropUnsigned(context, cited, logs);
   const receipts: Receipt[] = [];
   let why = `a dossier holds at most ${MAX_RECEIPTS}`;
   for (const { origin, leaf } of [...cited.values()].slice(0, MAX_RECEIPTS)) {
@@ -73,6 +74,29 @@ export async function fetchReceipts(context: CliContext, logs: readonly OpenLog[
   return receipts.sort((a, b) => a.leaf - b.leaf);
 }
 
+/** Drops the entries after the last checkpoint of a final log, which nobody will ever sign. */
+async function dropUnsigned(
+  context: CliContext,
+  cited: Map<string, Pick<Receipt, 'origin' | 'leaf'>>,
+  logs: readonly OpenLog[],
+): Promise<void> {
+  const before = cited.size;
+  for (const { origin, files } of logs.filter(({ isFinal }) => isFinal)) {
+    const size = signedSize(Buffer.from((await files?.read('checkpoint')) ?? []).toString());
+    for (const [id, one] of cited) {
+      if (one.origin === origin && one.leaf >= size) cited.delete(id);
+    }
+  }
+  if (cited.size === before) return;
+  context.warn?.(
+    `${before - cited.size} cited entries have no receipt: their broker crashed before it signed them`,
+  );
+}
+
+function signedSize(checkpoint: string): number {
+  return checkpoint ? parseTreeHead(parseNote(checkpoint).text).treeSize : 0;
+}
+
 /** Asks the broker for a receipt. For a copy or an archived entry, builds it from the tree and the last checkpoint. */
 async function prove(context: CliContext, source: OpenLog, leafIndex: number) {
   const { client, log, archivedBefore = 0 } = source;
@@ -82,7 +106,7 @@ async function prove(context: CliContext, source: OpenLog, leafIndex: number) {
   }
   const files = filesOf(context, source);
   const checkpoint = Buffer.from((await files.read('checkpoint')) ?? []).toString();
-  const size = checkpoint ? parseTreeHead(parseNote(checkpoint).text).treeSize : 0;
+  const size = signedSize(checkpoint);
   if (leafIndex >= size) return {};
   const nodes = nodesFromTiles((level, index) =>
     requireTile(files, { level, index, width: tileWidth(size, level, index) }),

@@ -2,8 +2,9 @@
 
 import { type Command, Option } from 'commander';
 import { unreadGaps } from '../../../../audit/query/completeness.ts';
-import type { LogStart } from '../../../../audit/query/queries.ts';
-import { commandName } from '../../../../common/command-hint.ts';
+import { formerMembersIn } from '../../../../audit/query/multi-log.ts';
+import type { Coverage, LogStart } from '../../../../audit/query/queries.ts';
+import { commandName, lastmile } from '../../../../common/command-hint.ts';
 import { collect } from '../../../input/arguments.ts';
 import { writeOutput } from '../../../input/files.ts';
 import { type OriginsFlags, readOriginsOption, withOrigins } from '../../../input/origins.ts';
@@ -12,6 +13,7 @@ import { verifierKeyOption } from '../../../input/verifier-key.ts';
 import { witnessPolicyOption } from '../../../input/witness-policy.ts';
 import { withCluster } from '../../../investigation/query/cluster.ts';
 import { requireComplete } from '../../../investigation/query/completeness.ts';
+import { gapsOfFormerMembers } from '../../../investigation/query/member-logs.ts';
 import {
   type ConnectionFlags,
   flagsForOtherBroker,
@@ -67,13 +69,14 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       const origins = (await readOriginsOption(context, flags))?.note;
       const file = flags.out ?? `audit-${new Date().toISOString().replace(/[-:.]/g, '')}.bundle`;
       const starts = new Map<string, LogStart>();
+      const answers: Pick<Coverage, 'formerMembers'>[] = [];
       const { brokers, missing } = await withCluster(context, flags, async (cluster) => cluster);
       const [control, ...others] = brokers.flatMap(({ address }) => address ?? []);
       const listed =
         control === undefined
           ? flags
           : { ...flags, control, also: [...new Set([control, ...others, ...flags.also])].slice(1) };
-      const namedKeys = await withBrokers(context, listed, starts, async (brokers) => {
+      const namedKeys = await withBrokers(context, listed, starts, answers, async (brokers) => {
         const wanted = { ...flags, subject: flags.workload, now: Date.now() };
         const fetched = await fetchBundle(brokers, wanted, origins);
         // The file is private because evidence may contain more personal data than entries do.
@@ -82,16 +85,20 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
         return fetched.namedKeys;
       });
       await verifyAndReportBundle(context, file, flags, trust, namedKeys, starts);
-      requireComplete(unreadGaps(missing));
+      const advice = `a bundle cannot include it, so query its copy with ${lastmile`audit query --directory DIR`}`;
+      const former = flags.control === undefined ? formerMembersIn(answers) : {};
+      const unread = await gapsOfFormerMembers([], former, { since: flags.from }, advice);
+      requireComplete([...unreadGaps(missing), ...unread]);
     });
   withConnection(withOrigins(command), context, PAGE_TIMEOUT_SECONDS);
 }
 
-/** Connects to every broker and runs `use`. Adds the start of each log to `starts`. */
+/** Connects to every broker and runs `use`. Adds each log's start to `starts`, and the former members to `answers`. */
 function withBrokers<T>(
   context: CliContext,
   flags: Flags,
   starts: Map<string, LogStart>,
+  answers: Pick<Coverage, 'formerMembers'>[],
   use: (brokers: readonly FetchTrailPage[]) => Promise<T>,
 ): Promise<T> {
   const { workload } = flags;
@@ -106,6 +113,7 @@ function withBrokers<T>(
         async (query) => {
           const page = await client.audit('Export', { workload, ...query });
           if (page.start) starts.set(page.origin, page.start);
+          answers.push(formerMembersIn([page]));
           received += page.content.length;
           context.onProgress?.(`${(received / 1e6).toFixed(1)} MB received`);
           return page;

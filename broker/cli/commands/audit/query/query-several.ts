@@ -5,6 +5,7 @@ import type { Dimension } from '../../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../../audit/query/filter.ts';
 import {
   countAcrossLogs,
+  formerMembersIn,
   mergeByTime,
   mergedLog,
   type NamedLog,
@@ -28,7 +29,7 @@ import {
 } from '../../../investigation/query/counts.ts';
 import { CSV_HEADER, entryRecords, type Format } from '../../../investigation/query/entry-records.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
-import { gapsOfMembers } from '../../../investigation/query/member-logs.ts';
+import { gapsOfFormerMembers, gapsOfMembers } from '../../../investigation/query/member-logs.ts';
 import { coverageText, omittedLogsText } from '../../../investigation/query/open-log.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { csvRecord, json, printable, write } from '../../../shared/output.ts';
@@ -73,7 +74,8 @@ export async function printMergedEntries(
   const isTotalExact = flags.all === true || last.every((page) => page.isTotalExact);
   const isFromStart = reachesLogStart(shown, { ...flags, limit, oldestFirst });
   const gaps = isFromStart ? await gapsOfLogs(logs, last, filter) : unreadGaps(logs[0]!.unread);
-  if (shown === 0) gaps.push(...(await gapsOfEmptyAnswer(logs, last, filter)));
+  const period = shownPeriod(shown, rows.at(-1), { ...flags, limit, oldestFirst });
+  gaps.push(...(await gapsOfOtherLogs(logs, last, shown, { ...filter, ...period })));
   if (flags.json === true) {
     const entries = rows.map(({ origin, leafIndex, entry }) => ({ origin, leafIndex, entry }));
     await write(stdout, json({ entries, total, isTotalExact, ...coverageJson(logs, last), gaps }));
@@ -110,7 +112,7 @@ export async function printMergedCounts(
   const rows = rowsOf(groups, by);
   const total = each.reduce((sum, counts) => sum + counts.total, 0);
   const gaps = await gapsOfLogs(logs, each, filter);
-  if (total === 0) gaps.push(...(await gapsOfEmptyAnswer(logs, each, filter)));
+  gaps.push(...(await gapsOfOtherLogs(logs, each, total, filter)));
   if (flags.json === true)
     await write(stdout, json({ groups: namedRows(rows, by), total, ...coverageJson(logs, each), gaps }));
   else {
@@ -122,15 +124,18 @@ export async function printMergedCounts(
   requireComplete(gaps);
 }
 
-/** "No entries" needs the log of every member. With `controls`, `gapsOfLogs` already names the present ones. */
-async function gapsOfEmptyAnswer(
+/** Every answer needs the former members, and "no entries" all. With `controls`, `gapsOfLogs` names the present ones. */
+async function gapsOfOtherLogs(
   logs: readonly NamedLog[],
   answers: readonly Coverage[],
+  found: number,
   period: Period,
 ): Promise<Gap[]> {
   const otherOrigins = unqueriedOrigins(originsOf(logs), answers);
+  const answer = { otherOrigins, ...formerMembersIn(answers) };
+  if (found > 0) return await gapsOfFormerMembers(logs, answer, period);
   const present = logs[0]?.unread === undefined ? gapsOfPeers({ otherOrigins }) : [];
-  return [...present, ...(await gapsOfMembers(logs, { otherOrigins }, period))];
+  return [...present, ...(await gapsOfMembers(logs, answer, period))];
 }
 
 /** False for a full page of the newest entries, which no earlier entry could change. */
@@ -139,6 +144,16 @@ export function reachesLogStart(
   { limit, all, oldestFirst }: Pick<QueryOutputFlags, 'limit' | 'all' | 'oldestFirst'>,
 ): boolean {
   return all === true || oldestFirst === true || shown < limit;
+}
+
+/** Narrows the period for a full page of the newest entries, which starts at its `oldest` entry. */
+export function shownPeriod(
+  shown: number,
+  oldest: LoggedEntry | undefined,
+  flags: Parameters<typeof reachesLogStart>[1],
+): { readonly since?: string } {
+  if (oldest === undefined || reachesLogStart(shown, flags)) return {};
+  return { since: oldest.entry.time };
 }
 
 const originsOf = (logs: readonly NamedLog[]): string[] => logs.map(({ origin }) => origin);

@@ -33,7 +33,7 @@ import {
   spellingHint,
   withFilterOptions,
 } from '../../../investigation/query/filter-options.ts';
-import { gapsOfMembers } from '../../../investigation/query/member-logs.ts';
+import { gapsOfFormerMembers, gapsOfMembers } from '../../../investigation/query/member-logs.ts';
 import { coverageText, withLogOptions, withQueryableLog } from '../../../investigation/query/open-log.ts';
 import {
   alsoOption,
@@ -49,6 +49,7 @@ import {
   printMergedEntries,
   type QueryOutputFlags,
   reachesLogStart,
+  shownPeriod,
 } from './query-several.ts';
 
 interface Flags extends MultiLogFlags, QueryOutputFlags {
@@ -153,7 +154,10 @@ async function printEntries(
     last = page;
   }
   const gaps = reachesLogStart(shown, flags) ? await gapsOfQuery(log, last!, flags) : [];
-  if (shown === 0) gaps.push(...(await gapsOfEmptyAnswer(log, last!, flags)));
+  if (last !== undefined) {
+    const period = shownPeriod(shown, last.entries.at(-1), flags);
+    gaps.push(...(await gapsOfOtherLogs(log, last, shown, { ...flags, ...period })));
+  }
   if (flags.json === true) await write(stdout, pageJson(last!, gaps));
   else await write(stderr, pageText(shown, last!, oldestFirst) + coverageText(last!));
   if (shown === 0 && flags.json !== true) await write(stderr, spellingHint(filter));
@@ -198,7 +202,7 @@ async function printCounts(
   const { groups, start: _start, ...counts } = answer;
   const rows = rowsOf(groups, by);
   const gaps = await gapsOfQuery(log, answer, flags);
-  if (counts.total === 0) gaps.push(...(await gapsOfEmptyAnswer(log, answer, flags)));
+  gaps.push(...(await gapsOfOtherLogs(log, answer, counts.total, flags)));
   if (flags.json === true) await write(stdout, json({ groups: namedRows(rows, by), ...counts, gaps }));
   else {
     await write(stdout, countsText(rows, by, { format, total: counts.total, hasLeaves: true }));
@@ -212,9 +216,15 @@ async function printCounts(
   requireComplete(gaps);
 }
 
-/** "No entries" needs every broker, unless an address or a leaf index selects one log. */
-async function gapsOfEmptyAnswer(log: LogQueries, answer: Coverage, flags: Flags): Promise<Gap[]> {
+/** Every answer needs the former members, and "no entries" all brokers, unless an address or a leaf index selects one. */
+async function gapsOfOtherLogs(
+  log: LogQueries,
+  answer: Coverage,
+  found: number,
+  flags: Flags,
+): Promise<Gap[]> {
   if ((flags.control ?? flags.fromLeaf ?? flags.before) !== undefined) return [];
+  if (found > 0) return await gapsOfFormerMembers(logsOf(log), answer, flags);
   return [...gapsOfPeers(answer), ...(await gapsOfMembers(logsOf(log), answer, flags))];
 }
 

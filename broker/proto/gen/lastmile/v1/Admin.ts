@@ -80,6 +80,8 @@ import type { ListBudgetsRequest as _lastmile_v1_ListBudgetsRequest, ListBudgets
 import type { ListBudgetsResponse as _lastmile_v1_ListBudgetsResponse, ListBudgetsResponse__Output as _lastmile_v1_ListBudgetsResponse__Output } from '../../lastmile/v1/ListBudgetsResponse.ts';
 import type { ListCertificatesRequest as _lastmile_v1_ListCertificatesRequest, ListCertificatesRequest__Output as _lastmile_v1_ListCertificatesRequest__Output } from '../../lastmile/v1/ListCertificatesRequest.ts';
 import type { ListCertificatesResponse as _lastmile_v1_ListCertificatesResponse, ListCertificatesResponse__Output as _lastmile_v1_ListCertificatesResponse__Output } from '../../lastmile/v1/ListCertificatesResponse.ts';
+import type { ListFormerMembersRequest as _lastmile_v1_ListFormerMembersRequest, ListFormerMembersRequest__Output as _lastmile_v1_ListFormerMembersRequest__Output } from '../../lastmile/v1/ListFormerMembersRequest.ts';
+import type { ListFormerMembersResponse as _lastmile_v1_ListFormerMembersResponse, ListFormerMembersResponse__Output as _lastmile_v1_ListFormerMembersResponse__Output } from '../../lastmile/v1/ListFormerMembersResponse.ts';
 import type { ListFreezesRequest as _lastmile_v1_ListFreezesRequest, ListFreezesRequest__Output as _lastmile_v1_ListFreezesRequest__Output } from '../../lastmile/v1/ListFreezesRequest.ts';
 import type { ListFreezesResponse as _lastmile_v1_ListFreezesResponse, ListFreezesResponse__Output as _lastmile_v1_ListFreezesResponse__Output } from '../../lastmile/v1/ListFreezesResponse.ts';
 import type { ListKeyConsumersRequest as _lastmile_v1_ListKeyConsumersRequest, ListKeyConsumersRequest__Output as _lastmile_v1_ListKeyConsumersRequest__Output } from '../../lastmile/v1/ListKeyConsumersRequest.ts';
@@ -120,6 +122,8 @@ import type { ReadmitTokenRequest as _lastmile_v1_ReadmitTokenRequest, ReadmitTo
 import type { ReadmitTokenResponse as _lastmile_v1_ReadmitTokenResponse, ReadmitTokenResponse__Output as _lastmile_v1_ReadmitTokenResponse__Output } from '../../lastmile/v1/ReadmitTokenResponse.ts';
 import type { RebuildAuditIndexRequest as _lastmile_v1_RebuildAuditIndexRequest, RebuildAuditIndexRequest__Output as _lastmile_v1_RebuildAuditIndexRequest__Output } from '../../lastmile/v1/RebuildAuditIndexRequest.ts';
 import type { RebuildAuditIndexResponse as _lastmile_v1_RebuildAuditIndexResponse, RebuildAuditIndexResponse__Output as _lastmile_v1_RebuildAuditIndexResponse__Output } from '../../lastmile/v1/RebuildAuditIndexResponse.ts';
+import type { RecordFinalLogRequest as _lastmile_v1_RecordFinalLogRequest, RecordFinalLogRequest__Output as _lastmile_v1_RecordFinalLogRequest__Output } from '../../lastmile/v1/RecordFinalLogRequest.ts';
+import type { RecordFinalLogResponse as _lastmile_v1_RecordFinalLogResponse, RecordFinalLogResponse__Output as _lastmile_v1_RecordFinalLogResponse__Output } from '../../lastmile/v1/RecordFinalLogResponse.ts';
 import type { ReleaseLoginsRequest as _lastmile_v1_ReleaseLoginsRequest, ReleaseLoginsRequest__Output as _lastmile_v1_ReleaseLoginsRequest__Output } from '../../lastmile/v1/ReleaseLoginsRequest.ts';
 import type { ReleaseLoginsResponse as _lastmile_v1_ReleaseLoginsResponse, ReleaseLoginsResponse__Output as _lastmile_v1_ReleaseLoginsResponse__Output } from '../../lastmile/v1/ReleaseLoginsResponse.ts';
 import type { ReloadConfigurationRequest as _lastmile_v1_ReloadConfigurationRequest, ReloadConfigurationRequest__Output as _lastmile_v1_ReloadConfigurationRequest__Output } from '../../lastmile/v1/ReloadConfigurationRequest.ts';
@@ -525,6 +529,15 @@ export interface AdminClient extends grpc.Client {
   listCertificates(argument: _lastmile_v1_ListCertificatesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
   listCertificates(argument: _lastmile_v1_ListCertificatesRequest, callback: grpc.requestCallback<_lastmile_v1_ListCertificatesResponse__Output>): grpc.ClientUnaryCall;
   
+  ListFormerMembers(argument: _lastmile_v1_ListFormerMembersRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFormerMembersResponse__Output>): grpc.ClientUnaryCall;
+  ListFormerMembers(argument: _lastmile_v1_ListFormerMembersRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListFormerMembersResponse__Output>): grpc.ClientUnaryCall;
+  ListFormerMembers(argument: _lastmile_v1_ListFormerMembersRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFormerMembersResponse__Output>): grpc.ClientUnaryCall;
+  ListFormerMembers(argument: _lastmile_v1_ListFormerMembersRequest, callback: grpc.requestCallback<_lastmile_v1_ListFormerMembersResponse__Output>): grpc.ClientUnaryCall;
+  listFormerMembers(argument: _lastmile_v1_ListFormerMembersRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFormerMembersResponse__Output>): grpc.ClientUnaryCall;
+  listFormerMembers(argument: _lastmile_v1_ListFormerMembersRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListFormerMembersResponse__Output>): grpc.ClientUnaryCall;
+  listFormerMembers(argument: _lastmile_v1_ListFormerMembersRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFormerMembersResponse__Output>): grpc.ClientUnaryCall;
+  listFormerMembers(argument: _lastmile_v1_ListFormerMembersRequest, callback: grpc.requestCallback<_lastmile_v1_ListFormerMembersResponse__Output>): grpc.ClientUnaryCall;
+  
   ListFreezes(argument: _lastmile_v1_ListFreezesRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFreezesResponse__Output>): grpc.ClientUnaryCall;
   ListFreezes(argument: _lastmile_v1_ListFreezesRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ListFreezesResponse__Output>): grpc.ClientUnaryCall;
   ListFreezes(argument: _lastmile_v1_ListFreezesRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ListFreezesResponse__Output>): grpc.ClientUnaryCall;
@@ -704,6 +717,15 @@ export interface AdminClient extends grpc.Client {
   rebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
   rebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
   rebuildAuditIndex(argument: _lastmile_v1_RebuildAuditIndexRequest, callback: grpc.requestCallback<_lastmile_v1_RebuildAuditIndexResponse__Output>): grpc.ClientUnaryCall;
+  
+  RecordFinalLog(argument: _lastmile_v1_RecordFinalLogRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordFinalLogResponse__Output>): grpc.ClientUnaryCall;
+  RecordFinalLog(argument: _lastmile_v1_RecordFinalLogRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RecordFinalLogResponse__Output>): grpc.ClientUnaryCall;
+  RecordFinalLog(argument: _lastmile_v1_RecordFinalLogRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordFinalLogResponse__Output>): grpc.ClientUnaryCall;
+  RecordFinalLog(argument: _lastmile_v1_RecordFinalLogRequest, callback: grpc.requestCallback<_lastmile_v1_RecordFinalLogResponse__Output>): grpc.ClientUnaryCall;
+  recordFinalLog(argument: _lastmile_v1_RecordFinalLogRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordFinalLogResponse__Output>): grpc.ClientUnaryCall;
+  recordFinalLog(argument: _lastmile_v1_RecordFinalLogRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_RecordFinalLogResponse__Output>): grpc.ClientUnaryCall;
+  recordFinalLog(argument: _lastmile_v1_RecordFinalLogRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_RecordFinalLogResponse__Output>): grpc.ClientUnaryCall;
+  recordFinalLog(argument: _lastmile_v1_RecordFinalLogRequest, callback: grpc.requestCallback<_lastmile_v1_RecordFinalLogResponse__Output>): grpc.ClientUnaryCall;
   
   ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
   ReleaseLogins(argument: _lastmile_v1_ReleaseLoginsRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ReleaseLoginsResponse__Output>): grpc.ClientUnaryCall;
@@ -1020,6 +1042,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   ListCertificates: grpc.handleUnaryCall<_lastmile_v1_ListCertificatesRequest__Output, _lastmile_v1_ListCertificatesResponse>;
   
+  ListFormerMembers: grpc.handleUnaryCall<_lastmile_v1_ListFormerMembersRequest__Output, _lastmile_v1_ListFormerMembersResponse>;
+  
   ListFreezes: grpc.handleUnaryCall<_lastmile_v1_ListFreezesRequest__Output, _lastmile_v1_ListFreezesResponse>;
   
   ListKeyConsumers: grpc.handleUnaryCall<_lastmile_v1_ListKeyConsumersRequest__Output, _lastmile_v1_ListKeyConsumersResponse>;
@@ -1059,6 +1083,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   ReadmitToken: grpc.handleUnaryCall<_lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse>;
   
   RebuildAuditIndex: grpc.handleUnaryCall<_lastmile_v1_RebuildAuditIndexRequest__Output, _lastmile_v1_RebuildAuditIndexResponse>;
+  
+  RecordFinalLog: grpc.handleUnaryCall<_lastmile_v1_RecordFinalLogRequest__Output, _lastmile_v1_RecordFinalLogResponse>;
   
   ReleaseLogins: grpc.handleUnaryCall<_lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse>;
   
@@ -1154,6 +1180,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   ImportKey: MethodDefinition<_lastmile_v1_ImportKeyRequest, _lastmile_v1_ImportKeyResponse, _lastmile_v1_ImportKeyRequest__Output, _lastmile_v1_ImportKeyResponse__Output>
   ListBudgets: MethodDefinition<_lastmile_v1_ListBudgetsRequest, _lastmile_v1_ListBudgetsResponse, _lastmile_v1_ListBudgetsRequest__Output, _lastmile_v1_ListBudgetsResponse__Output>
   ListCertificates: MethodDefinition<_lastmile_v1_ListCertificatesRequest, _lastmile_v1_ListCertificatesResponse, _lastmile_v1_ListCertificatesRequest__Output, _lastmile_v1_ListCertificatesResponse__Output>
+  ListFormerMembers: MethodDefinition<_lastmile_v1_ListFormerMembersRequest, _lastmile_v1_ListFormerMembersResponse, _lastmile_v1_ListFormerMembersRequest__Output, _lastmile_v1_ListFormerMembersResponse__Output>
   ListFreezes: MethodDefinition<_lastmile_v1_ListFreezesRequest, _lastmile_v1_ListFreezesResponse, _lastmile_v1_ListFreezesRequest__Output, _lastmile_v1_ListFreezesResponse__Output>
   ListKeyConsumers: MethodDefinition<_lastmile_v1_ListKeyConsumersRequest, _lastmile_v1_ListKeyConsumersResponse, _lastmile_v1_ListKeyConsumersRequest__Output, _lastmile_v1_ListKeyConsumersResponse__Output>
   ListKeyVersions: MethodDefinition<_lastmile_v1_ListKeyVersionsRequest, _lastmile_v1_ListKeyVersionsResponse, _lastmile_v1_ListKeyVersionsRequest__Output, _lastmile_v1_ListKeyVersionsResponse__Output>
@@ -1174,6 +1201,7 @@ export interface AdminDefinition extends grpc.ServiceDefinition {
   RaiseMinDecryptVersion: MethodDefinition<_lastmile_v1_RaiseMinDecryptVersionRequest, _lastmile_v1_RaiseMinDecryptVersionResponse, _lastmile_v1_RaiseMinDecryptVersionRequest__Output, _lastmile_v1_RaiseMinDecryptVersionResponse__Output>
   ReadmitToken: MethodDefinition<_lastmile_v1_ReadmitTokenRequest, _lastmile_v1_ReadmitTokenResponse, _lastmile_v1_ReadmitTokenRequest__Output, _lastmile_v1_ReadmitTokenResponse__Output>
   RebuildAuditIndex: MethodDefinition<_lastmile_v1_RebuildAuditIndexRequest, _lastmile_v1_RebuildAuditIndexResponse, _lastmile_v1_RebuildAuditIndexRequest__Output, _lastmile_v1_RebuildAuditIndexResponse__Output>
+  RecordFinalLog: MethodDefinition<_lastmile_v1_RecordFinalLogRequest, _lastmile_v1_RecordFinalLogResponse, _lastmile_v1_RecordFinalLogRequest__Output, _lastmile_v1_RecordFinalLogResponse__Output>
   ReleaseLogins: MethodDefinition<_lastmile_v1_ReleaseLoginsRequest, _lastmile_v1_ReleaseLoginsResponse, _lastmile_v1_ReleaseLoginsRequest__Output, _lastmile_v1_ReleaseLoginsResponse__Output>
   ReloadConfiguration: MethodDefinition<_lastmile_v1_ReloadConfigurationRequest, _lastmile_v1_ReloadConfigurationResponse, _lastmile_v1_ReloadConfigurationRequest__Output, _lastmile_v1_ReloadConfigurationResponse__Output>
   ReloadPolicy: MethodDefinition<_lastmile_v1_ReloadPolicyRequest, _lastmile_v1_ReloadPolicyResponse, _lastmile_v1_ReloadPolicyRequest__Output, _lastmile_v1_ReloadPolicyResponse__Output>

@@ -2,6 +2,7 @@
 
 import type { EntryGroup as _lastmile_v1_EntryGroup, EntryGroup__Output as _lastmile_v1_EntryGroup__Output } from '../../lastmile/v1/EntryGroup.ts';
 import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
+import type { FormerMemberLog as _lastmile_v1_FormerMemberLog, FormerMemberLog__Output as _lastmile_v1_FormerMemberLog__Output } from '../../lastmile/v1/FormerMemberLog.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface CountResponse {
@@ -13,6 +14,7 @@ export interface CountResponse {
   'scoped'?: (boolean);
   'otherOrigins'?: (string)[];
   'start'?: (_lastmile_v1_LogStart | null);
+  'formerMembers'?: (_lastmile_v1_FormerMemberLog)[];
 }
 
 export interface CountResponse__Output {
@@ -24,4 +26,5 @@ export interface CountResponse__Output {
   'scoped': (boolean);
   'otherOrigins': (string)[];
   'start': (_lastmile_v1_LogStart__Output | null);
+  'formerMembers': (_lastmile_v1_FormerMemberLog__Output)[];
 }

@@ -2,6 +2,7 @@
 
 import type { UseTotal as _lastmile_v1_UseTotal, UseTotal__Output as _lastmile_v1_UseTotal__Output } from '../../lastmile/v1/UseTotal.ts';
 import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
+import type { FormerMemberLog as _lastmile_v1_FormerMemberLog, FormerMemberLog__Output as _lastmile_v1_FormerMemberLog__Output } from '../../lastmile/v1/FormerMemberLog.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface CountUsesResponse {
@@ -10,6 +11,7 @@ export interface CountUsesResponse {
   'scoped'?: (boolean);
   'start'?: (_lastmile_v1_LogStart | null);
   'otherOrigins'?: (string)[];
+  'formerMembers'?: (_lastmile_v1_FormerMemberLog)[];
 }
 
 export interface CountUsesResponse__Output {
@@ -18,4 +20,5 @@ export interface CountUsesResponse__Output {
   'scoped': (boolean);
   'start': (_lastmile_v1_LogStart__Output | null);
   'otherOrigins': (string)[];
+  'formerMembers': (_lastmile_v1_FormerMemberLog__Output)[];
 }

@@ -7,6 +7,7 @@ export interface DestroyKeyVersionRequest {
   'version'?: (number);
   'reason'?: (string);
   'abandon'?: (number | string | Long);
+  'without'?: (string)[];
 }
 
 export interface DestroyKeyVersionRequest__Output {
@@ -14,4 +15,5 @@ export interface DestroyKeyVersionRequest__Output {
   'version': (number);
   'reason': (string);
   'abandon': (number);
+  'without': (string)[];
 }

@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/audit.proto
 
 import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
+import type { FormerMemberLog as _lastmile_v1_FormerMemberLog, FormerMemberLog__Output as _lastmile_v1_FormerMemberLog__Output } from '../../lastmile/v1/FormerMemberLog.ts';
 
 export interface ExportResponse {
   'content'?: (Buffer | Uint8Array | string);
@@ -10,6 +11,7 @@ export interface ExportResponse {
   'until'?: (string);
   'verifierKeys'?: (string)[];
   'start'?: (_lastmile_v1_LogStart | null);
+  'formerMembers'?: (_lastmile_v1_FormerMemberLog)[];
 }
 
 export interface ExportResponse__Output {
@@ -20,4 +22,5 @@ export interface ExportResponse__Output {
   'until': (string);
   'verifierKeys': (string)[];
   'start': (_lastmile_v1_LogStart__Output | null);
+  'formerMembers': (_lastmile_v1_FormerMemberLog__Output)[];
 }

@@ -9,6 +9,7 @@ export interface GetOutstandingResponse {
   'unseen'?: (string);
   'historyIncomplete'?: (boolean);
   'exposedDataKeys'?: (number | string | Long);
+  'uncountedMembers'?: (string)[];
 }
 
 export interface GetOutstandingResponse__Output {
@@ -17,4 +18,5 @@ export interface GetOutstandingResponse__Output {
   'unseen': (string);
   'historyIncomplete': (boolean);
   'exposedDataKeys': (number);
+  'uncountedMembers': (string)[];
 }

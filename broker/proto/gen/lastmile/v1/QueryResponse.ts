@@ -4,6 +4,7 @@ import type { LoggedEntry as _lastmile_v1_LoggedEntry, LoggedEntry__Output as _l
 import type { LogStart as _lastmile_v1_LogStart, LogStart__Output as _lastmile_v1_LogStart__Output } from '../../lastmile/v1/LogStart.ts';
 import type { EntryExplanation as _lastmile_v1_EntryExplanation, EntryExplanation__Output as _lastmile_v1_EntryExplanation__Output } from '../../lastmile/v1/EntryExplanation.ts';
 import type { MemberAddress as _lastmile_v1_MemberAddress, MemberAddress__Output as _lastmile_v1_MemberAddress__Output } from '../../lastmile/v1/MemberAddress.ts';
+import type { FormerMemberLog as _lastmile_v1_FormerMemberLog, FormerMemberLog__Output as _lastmile_v1_FormerMemberLog__Output } from '../../lastmile/v1/FormerMemberLog.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface QueryResponse {
@@ -20,6 +21,7 @@ export interface QueryResponse {
   'start'?: (_lastmile_v1_LogStart | null);
   'explanation'?: (_lastmile_v1_EntryExplanation | null);
   'otherAddresses'?: (_lastmile_v1_MemberAddress)[];
+  'formerMembers'?: (_lastmile_v1_FormerMemberLog)[];
 }
 
 export interface QueryResponse__Output {
@@ -36,4 +38,5 @@ export interface QueryResponse__Output {
   'start': (_lastmile_v1_LogStart__Output | null);
   'explanation': (_lastmile_v1_EntryExplanation__Output | null);
   'otherAddresses': (_lastmile_v1_MemberAddress__Output)[];
+  'formerMembers': (_lastmile_v1_FormerMemberLog__Output)[];
 }

@@ -1,0 +1,242 @@
+/** What the brokers count, and what waits, after a member has left. */
+
+import { createPublicKey, hash } from 'node:crypto';
+import { afterEach, describe, expect, it } from 'vitest';
+import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
+import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
+import { once } from '../../../test/fakes/memory-cluster.ts';
+import { partOfOutstanding } from '../../keys/consumers/outstanding-ciphertexts.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { isRetired } from '../../state/tables/key-rows.ts';
+import { MemberRows } from '../../state/tables/member-rows.ts';
+import { openRetirement } from '../wiring/retirement.ts';
+import { publicKeyText } from './member-key.ts';
+
+const DAY = 86_400_000;
+const { signal } = new AbortController();
+const asked = { key: 'box', version: 1, abandoned: 0, by: 'alice', reason: 'old' };
+const FINAL = { origin: 'b', size: 50, root: 'root', completeSince: '' };
+const LOST = { ...FINAL, size: 0, root: '' };
+const JWTS = { key: 'jwt', version: 1, operation: 'sign-jwt', generation: 0, token: '', pinnedAt: '' };
+
+let all: KeysCluster;
+let a: KeysBroker;
+let b: KeysBroker;
+afterEach(() => all[Symbol.asyncDispose]());
+
+const bytes = (text: string) =>
+  ({ kind: 'ciphertext', bytes: 1, sha256: hash('sha256', text, 'base64url') }) as const;
+const entry = { subject: 'api', time: '2030-01-01T00:00:00.000Z' };
+const version = (key: string) => a.catalog.find(key, 1)!;
+const check = (more = {}) => a.destructions.check({ ...asked, ...more }, signal);
+
+/** `b` has made two ciphertexts with box@1. */
+async function start(options = {}): Promise<void> {
+  all = new KeysCluster(['a', 'b', 'c']);
+  all.members.members.delete('c');
+  a = await all.start('a', options);
+  b = await all.start('b', options);
+  await once(a, () => a.cluster.isLeader && 'keyQuestions' in a.cluster.peers()[0]!.reports);
+  await a.create('box', 'A256GCM');
+  await a.create('jwt');
+  await a.lifecycle.change('deactivate', 'box', 1);
+  for (const text of ['x', 'y']) {
+    b.ownLog.entries.push({ ...entry, operation: 'encrypt', version: 1, output: bytes(text) });
+  }
+}
+
+async function remove(at = Date.now() + DAY): Promise<void> {
+  await all.stop(b);
+  const keyOf = (origin: string) => publicKeyText(all.members.privateKeys.get(origin)!);
+  await portOf(MemberRows, a.store).change({
+    action: 'remove',
+    origin: 'b',
+    publicKey: keyOf('b'),
+    firstList: ['a', 'b'].map((origin) => ({ origin, publicKey: keyOf(origin) })),
+    broker: 'a',
+    by: 'alice',
+    why: 'dead',
+    at,
+    lastHeartbeat: { time: 0, hasStopped: false, log: { size: 40, treeSize: 30, root: 'earlier' } },
+  });
+}
+
+async function drop(at = Date.now() + DAY): Promise<void> {
+  await all.stop(b);
+  all.members.members.delete('b');
+  a.ownLog.manifests.push(
+    { time: '2020-01-01T00:00:00.000Z', detail: { peers: ['b'] } },
+    { time: new Date(at).toISOString(), detail: { peers: [] } },
+  );
+}
+
+async function totalsOfB(expiresAt = 0) {
+  const outstanding = await partOfOutstanding(b.reader, version('box'), signal);
+  const none = { byWorkload: [], digests: '0', moved: 0, movedDigests: '0' };
+  const uses = [{ ...JWTS, uses: 7, unexpiring: 0, expiresAt }];
+  return [
+    { key: 'box', version: 1, totals: JSON.stringify({ uses: [], outstanding, exposed: 1 }) },
+    { key: 'jwt', version: 1, totals: JSON.stringify({ uses, outstanding: none, exposed: 0 }) },
+  ];
+}
+
+describe.each([
+  ['removed by command', remove, {}],
+  ['dropped from the files before the switch-over', drop, { foundsSwitchedOver: false }],
+])('a member that was %s', (_, leave, options) => {
+  it('blocks the destruction of a version that it may have encrypted with, unless it is named', async () => {
+    await start(options);
+    await leave();
+    await expect(check()).rejects.toThrow(/cluster final-log DIR.*--without b/);
+    await expect(check({ without: ['b', 'c'] })).rejects.toThrow('does not lack c');
+    await a.destructions.begin({ ...asked, without: ['b'] });
+    await all.stop(a);
+    all.clock.jump(8 * DAY);
+    a = await all.start('a', { ...options, store: a.store });
+    await once(a, () => a.states('box')[0] === 'destroyed');
+  });
+
+  it('blocks no version that was created later, or that cannot encrypt', async () => {
+    await start(options);
+    await a.lifecycle.change('deactivate', 'jwt', 1);
+    const leftAt = Date.now() + DAY;
+    await leave(leftAt);
+    await check({ key: 'jwt' });
+    const createdAt = (time: number) => ({ createdAt: new Date(time).toISOString() });
+    expect(await a.sharedUses.uncounted(createdAt(leftAt))).toEqual([{ origin: 'b', isAwaited: true }]);
+    expect(await a.sharedUses.uncounted(createdAt(leftAt + 1))).toEqual([]);
+  });
+});
+
+it('a scheduled destruction waits for the log of a member that left, and then counts it', async () => {
+  await start();
+  await a.destructions.begin(asked);
+  await remove();
+  const restart = async (problem: string) => {
+    await all.stop(a);
+    a = await all.start('a', { store: a.store });
+    await once(a, () => a.destructions.list()[0]!.problem.includes(problem));
+  };
+  all.clock.jump(8 * DAY);
+  await restart('cluster final-log');
+  await a.formerMembers.record(FINAL, await totalsOfB(), 2);
+  await restart('2 ciphertexts would be lost');
+  expect(a.states('box')).toEqual(['destroy-scheduled']);
+});
+
+it("counts a final log's totals, down to zero once a survivor has re-encrypted them", async () => {
+  await start();
+  await remove();
+  const [box, jwt] = await totalsOfB();
+  await a.formerMembers.record(FINAL, [box!], undefined);
+  await expect(a.formerMembers.record(FINAL, [], 2)).rejects.toThrow('have not arrived');
+  await expect(check()).rejects.toThrow('final-log');
+  await a.formerMembers.record(FINAL, [jwt!], 2);
+  await expect(check()).rejects.toThrow('2 ciphertexts would be lost');
+  expect(await a.sharedUses.usesAtPeers([version('jwt')], 'live')).toMatchObject([{ uses: 7 }]);
+  expect(await a.sharedUses.exposedAtPeers({ name: 'box', version: 1, isRsa: false }, signal)).toBe(1);
+  for (const text of ['x', 'y']) {
+    const moved = { input: bytes(text), output: bytes(`${text}2`), inputs: { pinned: 1 } };
+    a.ownLog.entries.push({ ...entry, operation: 're-encrypt', version: 2, ...moved });
+  }
+  await check();
+});
+
+it('refuses a final log that is short, replaces a longer one, or belongs to a member', async () => {
+  await start();
+  await expect(a.formerMembers.record(FINAL, [], 0)).rejects.toThrow('not a former member');
+  await remove();
+  await expect(a.formerMembers.record({ ...FINAL, size: 39 }, [], 0)).rejects.toThrow('reported 40');
+  await a.formerMembers.record(LOST, [], 0);
+  await a.formerMembers.record(FINAL, await totalsOfB(), 2);
+  for (const other of [LOST, { ...FINAL, root: 'other' }]) {
+    await expect(a.formerMembers.record(other, [], 0)).rejects.toThrow('only a longer one');
+  }
+  await a.formerMembers.record({ ...FINAL, size: 51, root: 'longer' }, [], 0);
+  await check();
+});
+
+it('writes no record before the switch-over', async () => {
+  await start({ foundsSwitchedOver: false });
+  await drop();
+  await expect(a.formerMembers.record(LOST, [], 0)).rejects.toThrow('cluster switch-over');
+});
+
+it.each([LOST, { ...FINAL, completeSince: '2999-01-01T00:00:00.000Z' }])(
+  'a log that is lost wholly or in part ends the waits, but a destruction must still name it (%#)',
+  async (log) => {
+    await start();
+    await remove();
+    await a.formerMembers.record(log, [], 0);
+    expect(await a.sharedUses.awaitedLog(version('jwt'))).toBeUndefined();
+    await expect(check()).rejects.toThrow(/is lost.*--without b/);
+    await check({ without: ['b'] });
+  },
+);
+
+it('forgets the final log of a dropped member that has run again', async () => {
+  await start();
+  const listed = new Map(all.members.members);
+  await drop();
+  await a.formerMembers.record(FINAL, [], 0);
+  await check();
+  all.members.members.set('b', listed.get('b')!);
+  const lists = () => Buffer.from(all.members.database.content.heartbeats.get('a')!.body).toString();
+  await once(a, () => lists().includes('"members":["a","b"]'));
+  b = await all.start('b', { store: b.store });
+  await a.cluster.catchUp();
+  await drop();
+  await expect(check()).rejects.toThrow('final-log');
+});
+
+it('a broker that joined later learns from its peers when a member was dropped', async () => {
+  await start();
+  await drop(Date.parse('2021-01-01T00:00:00.000Z'));
+  await a.formerMembers.list();
+  all.members.members.set('c', createPublicKey(all.members.privateKeys.get('c')!));
+  await a.formerMembers.record(LOST, [], 0);
+  const lists = () => Buffer.from(all.members.database.content.heartbeats.get('a')!.body).toString();
+  await once(a, () => lists().includes('"members":["a","c"]'));
+  const c = await all.start('c');
+  c.ownLog.manifests.push({ time: '2022-01-01T00:00:00.000Z', detail: { peers: ['a'] } });
+  await once(c, () => JSON.stringify(c.cluster.peers()[0]?.reports).includes('2021-01-01'));
+  expect(await c.formerMembers.list()).toMatchObject([{ origin: 'b', leftAt: '2021-01-01T00:00:00.000Z' }]);
+});
+
+it("scheduled retirement waits for the log, says how to end the wait, and then counts from that member's last JWT", async () => {
+  await start();
+  await a.lifecycle.change('deactivate', 'jwt', 1);
+  await remove();
+  a.policy.current = policyOf(
+    'version: 1\nrules: []\nkeys: [{ id: old, keys: [jwt], retire: { after: 30d } }]',
+  );
+  let now = Date.now() + 31 * DAY;
+  await using retiring = openRetirement({
+    ...a,
+    trustDomain: 'example.org',
+    approvals: {} as never,
+    clock: { now: () => now, earliestNow: () => now },
+  });
+  const isRetiredAfter = async (days: number) => {
+    now += days * DAY;
+    await retiring.schedule.run();
+    return isRetired(version('jwt'));
+  };
+  expect(await isRetiredAfter(0)).toBe(false);
+  expect([retiring.schedule.warnings(), a.audit.of('method')]).toEqual([
+    [expect.stringContaining('cluster final-log DIR')],
+    [],
+  ]);
+  await expect(retiring.retirement.retire(version('jwt'))).rejects.toThrow('final-log');
+  await a.formerMembers.record(FINAL, await totalsOfB(now), 2);
+  expect([await isRetiredAfter(29), await isRetiredAfter(2)]).toEqual([false, true]);
+});
+
+it("a rotation does not deactivate a version by the survivors' JWTs alone", async () => {
+  await start();
+  await remove();
+  a.ownLog.uses.push({ ...JWTS, uses: 1, unexpiring: 0, expiresAt: 1 });
+  await a.rotations.begin({ key: 'jwt', by: 'alice', reason: 'old', overlapMs: 0 });
+  await once(a, () => a.rotations.of('jwt')?.problem.includes('cluster final-log') === true);
+  expect(a.states('jwt')).toEqual(['active', 'active']);
+});

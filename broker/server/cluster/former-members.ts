@@ -1,0 +1,141 @@
+/** Knows when each former member left and whether its audit log is recorded as final, for every check and answer. */
+
+import { z } from 'zod';
+import { namedPeersIn } from '../../audit/query/cluster-members.ts';
+import type { FormerLog, LogQueries } from '../../audit/query/queries.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { FormerUses } from '../../keys/cluster/former-uses.ts';
+import type { Cluster, FormerMember } from '../../state/cluster/cluster.ts';
+import { Replica } from '../../state/cluster/replica.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { type FinalLog, FinalLogRows, type VersionTotals } from '../../state/tables/final-log-rows.ts';
+import { LOG_REPORT } from './log-report.ts';
+
+interface FormerMembersOptions {
+  readonly cluster: Cluster;
+  readonly store: StateStore;
+  readonly reader: { queries(): LogQueries };
+  /** Returns the leaf index of the latest runtime manifest. */
+  readonly generation: () => number;
+}
+
+type NamedPeers = Awaited<ReturnType<typeof namedPeersIn>>;
+
+/** By origin, when this broker's list dropped a member. A broker that joined later has no other way to know. */
+const REPORT = 'dropped';
+const DROPPED = z.record(z.string(), z.string());
+
+export class FormerMembers implements FormerUses, Disposable {
+  readonly #options: FormerMembersOptions;
+  readonly #rows: FinalLogRows;
+  readonly #replica: Replica;
+  readonly #watching: Disposable;
+  #reading: { readonly generation: number; readonly named: Promise<NamedPeers> } | undefined;
+  #dropped: Record<string, string> = {};
+
+  constructor(options: FormerMembersOptions) {
+    const { cluster, store } = options;
+    this.#options = options;
+    this.#rows = new FinalLogRows(store);
+    this.#replica = new Replica(store);
+    // Never disposed, so that a stopped broker's last heartbeat still has it.
+    cluster.report(REPORT, () => this.#dropped);
+    // A failure here is repeated, and reported, by the next check that needs the list.
+    this.#watching = cluster.watch(() => void this.#namedPeers().catch(() => undefined));
+  }
+
+  /** @throws AuditError if this broker's runtime manifests cannot be read */
+  async list(): Promise<readonly FormerLog[]> {
+    const named = await this.#namedPeers();
+    return this.#options.cluster.formerMembers().map((member) => this.#describe(member, named));
+  }
+
+  totals(key: string, version: number): readonly string[] {
+    return this.#options.cluster.formerMembers().flatMap(({ origin }) => {
+      const final = this.#rows.find(origin);
+      return (final && this.#rows.totals(final, key, version)) ?? [];
+    });
+  }
+
+  /**
+   * Stores a page of a final log's totals. With `versions`, their number in all pages, the log then counts as final.
+   * @throws Failure CONFLICT, STATE_UNAVAILABLE
+   */
+  async record(log: FinalLog, page: readonly VersionTotals[], versions: number | undefined): Promise<void> {
+    const { cluster, store } = this.#options;
+    const { origin, size, root } = log;
+    await cluster.catchUp();
+    if (!cluster.isSwitchedOver) {
+      throw new Failure(
+        'CONFLICT',
+        `the cluster cannot record a final log before ${lastmile`cluster switch-over --reason '…'`}`,
+      );
+    }
+    const member = (await this.list()).find((one) => one.origin === origin);
+    if (member === undefined) {
+      throw new Failure('CONFLICT', `${origin} is not a former member of this cluster`);
+    }
+    const { heartbeatSize = 0 } = member;
+    if (root !== '' && size < heartbeatSize) {
+      throw new Failure(
+        'CONFLICT',
+        `the copy has ${size} entries, but the last heartbeat of ${origin} reported ${heartbeatSize}`,
+      );
+    }
+    const rows = portOf(FinalLogRows, store);
+    if (page.length > 0) await rows.addTotals(origin, root, page);
+    if (versions !== undefined) await rows.finish(log, versions);
+  }
+
+  [Symbol.dispose](): void {
+    this.#watching[Symbol.dispose]();
+  }
+
+  #describe(member: FormerMember, named: NamedPeers | undefined): FormerLog {
+    const { origin, lastHeartbeat } = member;
+    const reported = LOG_REPORT.safeParse(lastHeartbeat?.log).data;
+    const final = this.#rows.find(origin);
+    return {
+      origin,
+      leftAt: this.#leftAt(member, named),
+      hasNeverRun: lastHeartbeat === undefined && this.#replica.numberOf(origin) === 0,
+      heartbeatSize: reported?.size ?? 0,
+      heartbeatTreeSize: reported?.treeSize ?? 0,
+      heartbeatRoot: reported?.root ?? '',
+      finalSize: final?.size ?? 0,
+      finalRoot: final?.root ?? '',
+      completeSince: final?.completeSince ?? '',
+      isLost: final?.root === '',
+    };
+  }
+
+  #leftAt({ origin, removedAt }: FormerMember, named: NamedPeers | undefined): string {
+    if (removedAt !== undefined) return new Date(removedAt).toISOString();
+    // The manifest that drops it is not written yet.
+    if (named === undefined || named.current.has(origin)) return '';
+    const peers = this.#options.cluster.peers().map(({ reports }) => DROPPED.safeParse(reports[REPORT]).data);
+    const times = [this.#dropped, ...peers].flatMap((dropped) => dropped?.[origin] ?? []);
+    // If no present member ever listed it, it left before this one joined.
+    return times.sort().at(-1) ?? named.firstAt;
+  }
+
+  /** Reads the manifests only if a member was dropped without a recorded removal, and once for each new manifest. */
+  async #namedPeers(): Promise<NamedPeers | undefined> {
+    const { cluster, reader } = this.#options;
+    if (cluster.formerMembers().every(({ removedAt }) => removedAt !== undefined)) return undefined;
+    const generation = this.#options.generation();
+    if (this.#reading?.generation !== generation) {
+      this.#reading = { generation, named: namedPeersIn(reader.queries()) };
+    }
+    try {
+      const named = await this.#reading.named;
+      this.#dropped = Object.fromEntries(named.droppedAt);
+      return named;
+    } catch (error) {
+      this.#reading = undefined;
+      throw error;
+    }
+  }
+}
