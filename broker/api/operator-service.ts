@@ -24,9 +24,9 @@ import {
 import { serveBudgets } from './control/budget-service.ts';
 import { type CertificateServices, serveCertificates } from './control/certificate-service.ts';
 import { describeClock, type OperatorClock, serveClock } from './control/clock-service.ts';
-import { type FormerMemberServices, serveFinalLogs } from './control/cluster/final-log-service.ts';
 import { type MembershipControl, serveMembership } from './control/cluster/membership-service.ts';
 import { type OperatorConfiguration, serveConfiguration } from './control/config-service.ts';
+import { type FormerMemberServices, serveFinalLogs } from './control/final-log-service.ts';
 import { describeFreezes, type FreezeServices, serveFreezes } from './control/freeze-service.ts';
 import { serveInventory } from './control/inventory-service.ts';
 import { type DestructionServices, serveKeyDestruction } from './control/keys/key-destruction-service.ts';

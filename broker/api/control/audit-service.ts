@@ -16,8 +16,8 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { MemberAddress__Output } from '../../proto/gen/lastmile/v1/MemberAddress.ts';
 import { withCallSignal } from '../wire/call-signal.ts';
-import { type FormerMemberServices, formerMembersOf } from './cluster/final-log-service.ts';
 import { normalizeTimestamp } from './filter-values.ts';
+import { type FormerMemberServices, formerMembersOf } from './final-log-service.ts';
 import { startOfLog } from './log-start.ts';
 import { type OperatorMethods, truncateForAudit } from './operator-methods.ts';
 

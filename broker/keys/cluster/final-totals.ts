@@ -3,8 +3,8 @@
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { PrunedSums } from '../../audit/publish/pruned-sums.ts';
-import { pagesOf } from '../../audit/query/paged-log.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
+import { pagesOf } from '../../audit/reader/paged-log.ts';
 import { UseSums } from '../../audit/reader/use-sums.ts';
 import { rowOf } from '../../audit/write/batch.ts';
 import type { VersionTotals } from '../../state/tables/final-log-rows.ts';

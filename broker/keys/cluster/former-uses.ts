@@ -2,18 +2,13 @@
 
 import type { FormerLog } from '../../audit/query/queries.ts';
 import { lastmile } from '../../common/command-hint.ts';
+import type { UncountedMember } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 export interface FormerUses {
   list(): Promise<readonly FormerLog[]>;
   /** Returns the version's totals in each final log that has any, as JSON. */
   totals(key: string, version: number): readonly string[];
-}
-
-export interface UncountedMember {
-  readonly origin: string;
-  /** False once an administrator has recorded its log as lost, or as final although it lacks a part. */
-  readonly isAwaited: boolean;
 }
 
 /** A member that left before the version existed cannot have used it. */

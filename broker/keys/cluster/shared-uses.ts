@@ -12,10 +12,11 @@ import {
   type LoggedUses,
   type Outstanding,
   partOfOutstanding,
+  type UncountedMember,
   withSharedAsRow,
 } from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
-import { type FormerUses, type UncountedMember, uncountedMembers, uncountedReason } from './former-uses.ts';
+import { type FormerUses, uncountedMembers, uncountedReason } from './former-uses.ts';
 import type { PeerQueries } from './peer-queries.ts';
 import {
   type FinalTotals,

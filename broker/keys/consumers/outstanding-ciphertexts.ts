@@ -3,7 +3,6 @@
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import { isSharedDataKey } from '../../audit/entry/entry-details.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import type { UncountedMember } from '../cluster/former-uses.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 /** Reads the audit log, newest entry first. */
@@ -40,6 +39,12 @@ export interface Outstanding {
   readonly shared?: number;
   /** The former members whose ciphertexts `total` lacks, if there are any. */
   readonly uncounted?: readonly UncountedMember[];
+}
+
+export interface UncountedMember {
+  readonly origin: string;
+  /** False once an administrator has recorded its log as lost, or as final although it lacks a part. */
+  readonly isAwaited: boolean;
 }
 
 interface SharedKeys {

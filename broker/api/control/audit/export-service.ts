@@ -9,8 +9,8 @@ import { PrunedError } from '../../../audit/tlog/published.ts';
 import { EVIDENCE_ENTRY, type EvidenceStore } from '../../../audit/write/evidence-store.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { parseTrailRequest, type TrailSource, trailPage, trailReadDetail } from '../../wire/trail-page.ts';
-import { type FormerMemberServices, formerMembersOf } from '../cluster/final-log-service.ts';
 import { requireExactNames } from '../filter-values.ts';
+import { type FormerMemberServices, formerMembersOf } from '../final-log-service.ts';
 import { startOfLog } from '../log-start.ts';
 import {
   type OperatorMethods,

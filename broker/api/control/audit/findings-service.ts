@@ -16,7 +16,7 @@ import type { AnomalyMonitor } from '../../../incident/findings/monitor.ts';
 import { type FindingRecord, scopedKeyOf } from '../../../incident/findings/records.ts';
 import type { ExpectFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/ExpectFindingsRequest.ts';
 import type { Freezes } from '../../../state/freezes.ts';
-import { type FormerMemberServices, formerMembersOf } from '../cluster/final-log-service.ts';
+import { type FormerMemberServices, formerMembersOf } from '../final-log-service.ts';
 import { startOfLog } from '../log-start.ts';
 import {
   type OperatorMethods,

@@ -16,7 +16,7 @@ import type { Call } from '../../../keyuse/idempotency/call.ts';
 import type { MemberAddress__Output } from '../../../proto/gen/lastmile/v1/MemberAddress.ts';
 import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
-import { type FormerMemberServices, formerMembersOf } from '../cluster/final-log-service.ts';
+import { type FormerMemberServices, formerMembersOf } from '../final-log-service.ts';
 import { startOfLog } from '../log-start.ts';
 import { type OperatorMethods, type Permission, truncateForAudit } from '../operator-methods.ts';
 import { explainEntry, type StoredPolicy } from './explain-entry.ts';

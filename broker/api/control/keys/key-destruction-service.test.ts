@@ -63,6 +63,7 @@ it('GetOutstanding counts the ciphertexts of a key version and audits the call',
   await encrypted(BOX, 'A256GCM', 3);
   expect(await admin('GetOutstanding', { key: BOX, version: 1 })).toEqual({
     total: 3,
+    uncountedMembers: [],
     workloads: [{ workload: API, ciphertexts: 3, lastAt: expect.stringMatching(/^2026-/) }],
     unseen: '',
     exposedDataKeys: 0,

@@ -3,8 +3,8 @@
 import { type Command, InvalidArgumentError } from 'commander';
 import { findGaps, type Gap, unreadGaps } from '../../../audit/query/completeness.ts';
 import { formerMembersIn } from '../../../audit/query/multi-log.ts';
-import { pagesOf } from '../../../audit/query/paged-log.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';
+import { pagesOf } from '../../../audit/reader/paged-log.ts';
 import { useTotals } from '../../../audit/reader/use-totals.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';

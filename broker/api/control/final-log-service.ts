@@ -1,11 +1,11 @@
 /** Implements the Admin RPCs that list a cluster's former members and record their final audit logs. */
 
-import type { FormerLog } from '../../../audit/query/queries.ts';
-import { Failure } from '../../../common/errors/failure.ts';
-import { parseFinalTotals } from '../../../keys/cluster/usage-format.ts';
-import type { RecordFinalLogRequest__Output } from '../../../proto/gen/lastmile/v1/RecordFinalLogRequest.ts';
-import type { FinalLog, VersionTotals } from '../../../state/tables/final-log-rows.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from '../operator-methods.ts';
+import type { FormerLog } from '../../audit/query/queries.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { parseFinalTotals } from '../../keys/cluster/usage-format.ts';
+import type { RecordFinalLogRequest__Output } from '../../proto/gen/lastmile/v1/RecordFinalLogRequest.ts';
+import type { FinalLog, VersionTotals } from '../../state/tables/final-log-rows.ts';
+import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface FormerMemberServices {
   /** Undefined on a standalone broker. */

@@ -1,7 +1,7 @@
 /** Lets the counts that a broker makes of its own log run on a copy of a log. */
 
-import type { EntryFilter, EntryPage } from '../reader/durable-entries.ts';
-import type { LeafRange, LogQueries } from './queries.ts';
+import type { LeafRange, LogQueries } from '../query/queries.ts';
+import type { EntryFilter, EntryPage } from './durable-entries.ts';
 
 /** Provides `LogReader.queryPage` for a range of `log`. */
 export function pagesOf(
