@@ -3,9 +3,12 @@
 import type { Entry } from '../entry/entry-format.ts';
 import { logsOf, type NamedLog } from './multi-log.ts';
 import {
+  type Acceptance,
+  type AcceptedGap,
   allEntries,
   type Coverage,
   firstEntries,
+  type LogInterval,
   type LogLoss,
   type LogQueries,
   type LogStart,
@@ -21,6 +24,10 @@ export interface Gap {
   /** `unread` comes from a command that could not read one of its sources. */
   readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
   readonly message: string;
+  /** The time that is missing. Absent if nobody can accept the gap, as for an unread broker. */
+  readonly interval?: LogInterval;
+  /** Set if an administrator accepted all of the gap that lies in the period. A listing then exits 0; a negative conclusion does not. */
+  readonly accepted?: Acceptance;
 }
 
 /** A copy of the predecessor log that is part of the same answer. */
@@ -95,6 +102,21 @@ export async function findGaps(
     gaps[i]!.push(...unreadGaps(unread));
   }
   return gaps;
+}
+
+/** Returns every accepted gap that the logs know, oldest first. `acceptedGapId` identifies one across logs and restores. */
+export async function acceptedGapsOf(logs: readonly Pick<NamedLog, 'log'>[]): Promise<AcceptedGap[]> {
+  const all: AcceptedGap[] = [];
+  for (const { log } of logs.flatMap((one) => logsOf(one.log))) {
+    const { acceptedGaps = [] } = await logStartOf(log, await log.page({}, { before: 0, limit: 1 }), []);
+    all.push(...acceptedGaps);
+  }
+  const distinct = new Map(all.map((gap) => [acceptedGapId(gap), gap]));
+  return [...distinct.values()].sort((one, other) => one.at.localeCompare(other.at));
+}
+
+export function acceptedGapId({ origin, since, until }: LogInterval): string {
+  return `${origin} ${since} ${until}`;
 }
 
 export function unreadGaps(messages: readonly string[] = []): Gap[] {

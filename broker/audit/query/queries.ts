@@ -43,7 +43,26 @@ export interface LogStart {
   /** Time of the last entry of the predecessor that the restore read. */
   readonly knownUntil?: string;
   readonly losses?: readonly LogLoss[];
+  /** Includes those of other logs: a predecessor, and the cluster's present and former members. */
+  readonly acceptedGaps?: readonly AcceptedGap[];
 }
+
+/** One log and a closed interval of time. */
+export interface LogInterval {
+  readonly origin: string;
+  readonly since: string;
+  readonly until: string;
+}
+
+export interface Acceptance {
+  readonly by: string;
+  readonly at: string;
+  /** The entry of `audit accept-gap`, in the log of the broker that received it. */
+  readonly leaf: number;
+  readonly reason: string;
+}
+
+export interface AcceptedGap extends LogInterval, Acceptance {}
 
 /** The time between a `log.accept` entry and the last activity before it, or all time before a `log.history`. */
 export interface LogLoss {

@@ -8,9 +8,11 @@ import {
   WITH_ALSO,
   withOrigins,
 } from '../../../audit/query/completeness.ts';
+import { gapAdvice, gapText } from '../../../audit/query/gap-advice.ts';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import type { Coverage, LogQueries } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import { ARCHIVE_HINT } from './open-log.ts';
 
@@ -39,13 +41,38 @@ export function incompleteText(gaps: readonly Gap[]): string {
   return gaps.map(({ message }) => `INCOMPLETE: ${printable(message)}\n`).join('');
 }
 
-/** Call this after printing the result. @throws CliError with exit code 5 if there is a gap */
+/**
+ * For a negative conclusion, such as "none" or "unused". Call this after printing the result.
+ * @throws CliError with exit code 5 if there is a gap, even an accepted one
+ */
 export function requireComplete(gaps: readonly Gap[]): void {
   if (gaps.length === 0) return;
   const messages = new Set(gaps.map(({ message }) => message));
+  const advice = [
+    ...(gaps.some(({ cause }) => cause === 'pruned') ? [ARCHIVE_HINT] : []),
+    ...gapAdvice(gaps),
+  ];
   throw new CliError(
     EXIT.incomplete,
     `the result is incomplete: ${[...messages].join('; ')}`,
-    gaps.some(({ cause }) => cause === 'pruned') ? { advice: ARCHIVE_HINT } : {},
+    advice.length > 0 ? { advice: advice.join('\n') } : {},
   );
+}
+
+/**
+ * For a listing, which concludes nothing from what it lacks: an accepted gap is only a note on standard error.
+ * An empty listing means "none", so it needs a complete log. Call this after printing the result.
+ * @param found the number of rows, or the total of a count
+ * @throws CliError with exit code 5 if `blockingGaps` returns any
+ */
+export function requireCompleteListing(context: CliContext, gaps: readonly Gap[], found: number): void {
+  const blocking = blockingGaps(gaps, found);
+  const notes = gaps.filter((gap) => !blocking.includes(gap)).map(gapText);
+  for (const note of new Set(notes)) context.stderr.write(`note: ${printable(note)}\n`);
+  requireComplete(blocking);
+}
+
+/** Returns the gaps that make a listing of `found` rows incomplete. */
+export function blockingGaps(gaps: readonly Gap[], found: number): readonly Gap[] {
+  return found === 0 ? gaps : gaps.filter(({ accepted }) => accepted === undefined);
 }

@@ -1,0 +1,35 @@
+/** Tells the user the way out of a gap. A command that does not use `requireComplete` prints `gapAdvice` itself. */
+
+import { lastmile } from '../../common/command-hint.ts';
+import type { Gap } from './completeness.ts';
+
+/** Returns the command that accepts each gap that can be accepted, and the `--since` that avoids all such gaps. */
+export function gapAdvice(gaps: readonly Gap[]): string[] {
+  const lines = new Set<string>();
+  for (const { interval, accepted } of gaps) {
+    if (interval === undefined || accepted !== undefined) continue;
+    const { origin, since, until } = interval;
+    const command = lastmile`audit accept-gap --origin ${origin} --since ${since} --until ${until} --reason '…'`;
+    lines.add(`if the entries are permanently gone, an administrator can accept the gap: ${command}`);
+  }
+  const since = sinceAfter(gaps);
+  if (since === undefined) return [...lines];
+  if (gaps.some(({ accepted }) => accepted !== undefined)) {
+    lines.add('an accepted gap cannot show that something did not happen');
+  }
+  return [...lines, `to ask only about the time after the gap, use --since ${since}`];
+}
+
+/** Returns the earliest start of a period that avoids every gap with a known interval. */
+export function sinceAfter(gaps: readonly Gap[]): string | undefined {
+  const ends = gaps.flatMap(({ interval }) => (interval ? [Date.parse(interval.until)] : []));
+  return ends.length === 0 ? undefined : new Date(Math.max(...ends) + 1).toISOString();
+}
+
+/** Describes a gap on one line, and who accepted it. */
+export function gapText({ message, interval, accepted }: Gap): string {
+  if (interval === undefined || accepted === undefined) return message;
+  const { origin, since, until } = interval;
+  const { by, at, leaf, reason } = accepted;
+  return `entries of ${origin} from ${since} until ${until} are missing; ${by} accepted this gap at ${at} (#${leaf}): ${reason}`;
+}
