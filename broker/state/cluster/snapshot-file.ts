@@ -8,6 +8,7 @@ import { pipeline } from 'node:stream/promises';
 import { Worker } from 'node:worker_threads';
 import { createGunzip, createGzip } from 'node:zlib';
 import { removeStateCopy, StateError, StateStore } from '../sqlite/database.ts';
+import { MemberRows, removalNotice } from '../tables/member-rows.ts';
 import { PIECE_BYTES, type Position } from './journal.ts';
 import { type Abandonment, Replica } from './replica.ts';
 
@@ -117,7 +118,13 @@ export type ForkReplacement = (snapshot: Replica) => Abandonment;
 export async function installSnapshot(
   replica: Replica,
   file: string,
-  snapshot: { readonly cluster: string; readonly position: Position; readonly content: SnapshotContent },
+  snapshot: {
+    readonly cluster: string;
+    readonly position: Position;
+    readonly content: SnapshotContent;
+    /** The origin of the broker that installs it, so that a refusal can name its removal. */
+    readonly reader: string;
+  },
   replacesFork?: ForkReplacement,
 ): Promise<void> {
   const { store } = replica;
@@ -135,7 +142,7 @@ export async function installSnapshot(
   if (store.isSwitchedOver && !isSwitchedOver) {
     throw new StateError("this broker's state has switched over, but the cluster's snapshot has not");
   }
-  if (replacesFork === undefined) requireAllRecords(replica, new Replica(copy));
+  if (replacesFork === undefined) requireAllRecords(replica, new Replica(copy), snapshot.reader);
   const resent = replacesFork?.(new Replica(copy));
   copy.close();
   store.sql('ATTACH ? AS snapshot').run(file);
@@ -153,9 +160,11 @@ export async function installSnapshot(
   );
 }
 
-function requireAllRecords(own: Replica, snapshot: Replica): void {
+function requireAllRecords(own: Replica, snapshot: Replica, reader: string): void {
   const ahead = own.authors().find((origin) => own.numberOf(origin) > snapshot.numberOf(origin));
   if (ahead === undefined) return;
+  const removal = new MemberRows(snapshot.store).all().find(({ origin }) => origin === reader)?.removal;
+  if (removal !== undefined) throw new StateError(removalNotice(reader, removal.at));
   throw new StateError(
     `the cluster has continued without records from ${ahead} that this broker has seen: see docs/runbooks/database-restored.md`,
   );

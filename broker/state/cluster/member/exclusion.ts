@@ -1,6 +1,7 @@
 /** Decides whether this broker must stop, because it is not a member or the majority has gone on without its records. */
 
 import { commandName } from '../../../common/command-hint.ts';
+import { removalNotice } from '../../tables/member-rows.ts';
 import type { Exclusion } from '../cluster.ts';
 import type { Page, Position } from '../journal.ts';
 import type { Replica } from '../replica.ts';
@@ -46,9 +47,7 @@ export function exclusionOf(
 /** Returns why the recorded membership excludes `origin`. */
 export function recordedExclusion(roster: Roster, origin: string): string | undefined {
   const removal = roster.removed(origin)?.removal;
-  if (removal !== undefined) {
-    return `${origin} was removed from the cluster on ${new Date(removal.at).toISOString()}, which is final: keep its audit log, and see ${RUNBOOK}`;
-  }
+  if (removal !== undefined) return removalNotice(origin, removal.at);
   if (roster.members().has(origin)) return undefined;
   return `${origin} is not a member of the cluster, which no longer reads cluster.members: run ${commandName('cluster add')} at a member`;
 }

@@ -87,7 +87,8 @@ export async function adoptSnapshot(
     const snapshot = await waitForSnapshot(parts, cluster, awaitedVersion);
     if (!(await download(parts.journal, snapshot, content))) continue;
     const { position } = snapshot.statement;
-    await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content }, replacesFork);
+    const verified = { cluster, position, content, reader: parts.statements.origin };
+    await installSnapshot(parts.replica, parts.scratchFile, verified, replacesFork);
     parts.roster.reload();
     return;
   }
