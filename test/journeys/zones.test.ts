@@ -168,7 +168,8 @@ it('goes on by itself after losing a broker and the primary, and `status` names 
 });
 
 it('accepts a freeze at one survivor and enforces it at the other, while the member is absent', async () => {
-  await operator.run('freeze key orders/refunds --reason INC-81');
+  const freeze = await operator.attempt('freeze key orders/refunds --reason INC-81');
+  expect([freeze.code, printed(freeze)]).toEqual([5, expect.stringContaining(`not confirmed by ${LOST}`)]);
   await eventually(async () => expect(await sign('orders/refunds', sites[2])).toContain('KEY_UNUSABLE'));
 });
 
@@ -217,7 +218,9 @@ it("refuses to destroy a key that the lost member encrypted with, until that mem
   expect([unknown.code, printed(unknown)]).toEqual([1, expect.stringContaining(LOST)]);
 
   await operator.run('cluster final-log ./lost-log --reason INC-81');
-  expect(await operator.json('keys outstanding orders/cards@1')).toMatchObject({ total: ciphertexts.length });
+  expect(await operator.json('keys outstanding orders/cards@1')).toMatchObject({
+    total: String(ciphertexts.length),
+  });
   expect(await operator.attempt(`${DESTROY} --abandon ${ofMembers}`)).toMatchObject({ code: 1 });
   await operator.run(`${DESTROY} --abandon ${ciphertexts.length}`);
 });
