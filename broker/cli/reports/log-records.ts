@@ -2,7 +2,15 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { recordedMembers } from '../../audit/query/cluster-members.ts';
-import { findGaps, logStartOf, type Period, WITH_ALSO, withOrigins } from '../../audit/query/completeness.ts';
+import {
+  findGaps,
+  type Gap,
+  logStartOf,
+  type Period,
+  unreadGaps,
+  WITH_ALSO,
+  withOrigins,
+} from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
@@ -162,36 +170,43 @@ export function unlessDenied(gaps: string[], method: string, missing: string) {
   };
 }
 
+/** Returns the messages of `logGapsOf`. */
+export async function gapsOf(logs: Logs, period: Period, withScope = true): Promise<string[]> {
+  return (await logGapsOf(logs, period, withScope)).map(({ message }) => message);
+}
+
 /**
  * Returns the reasons why the logs may lack entries of the period. Call it last, because retention may prune meanwhile.
  * @param withScope includes the gaps that affect every period alike: a scoped role and other brokers' logs
  */
-export async function gapsOf(logs: Logs, period: Period, withScope = true) {
+export async function logGapsOf(logs: Logs, period: Period, withScope = true): Promise<Gap[]> {
   const answers = await Promise.all(logs.map(({ log }) => log.page({}, { limit: 1 })));
   const found = await findGaps(logs, answers, period, WITH_ALSO);
-  const gaps = (logs[0]!.address ? withOrigins(logs, found) : found.flat())
-    .filter(({ cause }) => withScope || cause !== 'unread')
-    .map(({ message }) => message);
+  const gaps = (logs[0]!.address ? withOrigins(logs, found) : found.flat()).filter(
+    ({ cause }) => withScope || cause !== 'unread',
+  );
   const starts = await Promise.all(logs.map(({ log }, i) => logStartOf(log, answers[i]!)));
   // `findGaps` covers the copy of a predecessor.
   const copies = logs
     .filter((_, i) => answers[i]?.origin === undefined)
     .filter(({ origin }) => !starts.some(({ predecessor }) => predecessor === origin));
-  gaps.push(...(await gapsOfCopies(logs, copies, period)));
+  gaps.push(...unreadGaps(await gapsOfCopies(logs, copies, period)));
   if (!withScope) return gaps;
-  if (answers.some(({ scoped }) => scoped))
-    gaps.push('your role can read only part of the log: uses, freezes and rotations outside it are omitted');
-  const queried = logs.map(({ origin }) => origin);
-  const missing = unqueriedOrigins(queried, answers).join(', ');
-  if (missing && !logs[0]!.unread)
-    gaps.push(
-      `the logs of the cluster's brokers ${missing} are not included: list them in the client profile's \`controls\`, or name each with --also`,
+  const unread: string[] = [];
+  if (answers.some(({ scoped }) => scoped)) {
+    unread.push(
+      'your role can read only part of the log: uses, freezes and rotations outside it are omitted',
     );
-  const otherOrigins = unqueriedOrigins(queried, answers);
-  for (const { message } of await gapsOfRecordedPeers(logs, { otherOrigins }, period, WITH_ALSO)) {
-    gaps.push(message);
   }
-  return gaps;
+  const queried = logs.map(({ origin }) => origin);
+  const otherOrigins = unqueriedOrigins(queried, answers);
+  if (otherOrigins.length > 0 && !logs[0]!.unread) {
+    unread.push(
+      `the logs of the cluster's brokers ${otherOrigins.join(', ')} are not included: list them in the client profile's \`controls\`, or name each with --also`,
+    );
+  }
+  const peers = await gapsOfRecordedPeers(logs, { otherOrigins }, period, WITH_ALSO);
+  return [...gaps, ...unreadGaps(unread), ...peers];
 }
 
 async function gapsOfCopies(logs: Logs, copies: Logs, period: Period): Promise<string[]> {

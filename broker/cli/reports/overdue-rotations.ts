@@ -3,6 +3,7 @@
 import { termsByKey } from '../../../policy/load/load-keys.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
+import type { Gap } from '../../audit/query/completeness.ts';
 import { countAcrossLogs } from '../../audit/query/multi-log.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { RELEASED } from '../../incident/impact/log-snapshot.ts';
@@ -10,17 +11,21 @@ import { formatTime } from '../document/format.ts';
 import { reviewedPolicy } from '../investigation/query/reviewed-policy.ts';
 import type { CliContext } from '../shared/context.ts';
 import { isDenial } from '../shared/denied-request.ts';
-import { changesOf, type Logs, unlessDenied } from './log-records.ts';
+import { changesOf, type Logs, logGapsOf, unlessDenied } from './log-records.ts';
 
 /** As in automatic rotation, these do not count against `afterUses`. */
 const UNCOUNTED = [...operationsReturning('verdict', 'plaintext'), 'sign-csr', 'sign-crl'];
 
-/** A part that cannot be read is null, and adds to `gaps`. `client` is undefined for a copy of the log. */
+/**
+ * A part that cannot be read is null, and adds to `gaps`. `client` is undefined for a copy of the log.
+ * @param onUncounted receives each gap that hides uses of an active version under `afterUses`
+ */
 export async function overdueRotations(
   context: CliContext,
   logs: Logs,
   gaps: string[],
   client?: ControlClient,
+  onUncounted: (gap: Gap) => unknown = ({ message }) => gaps.includes(message) || gaps.push(message),
 ) {
   if (client === undefined) {
     gaps.push('a copy of the log does not include the policy, so overdue rotations are missing');
@@ -54,12 +59,20 @@ export async function overdueRotations(
   const released = { ...RELEASED, key: counted, not: { operation: UNCOUNTED } };
   const { groups, each } = await countAcrossLogs(logs, released, ['key', 'version']);
   const isCut = each.some(({ prunedBefore, start }) => prunedBefore > 0 || start?.restoredAt);
-  const keys = limited.flatMap((key) => {
-    if (!versions.has(key) || (isCut && (!catalog || counted.includes(key))))
-      gaps.push(`${key} may be overdue, because the log lacks part of its history`);
-    const [active] = (versions.get(key) ?? [])
+  const activeOf = (key: string) =>
+    (versions.get(key) ?? [])
       .filter(({ state }) => state === 'active')
-      .sort((a, b) => b.version - a.version);
+      .sort((a, b) => b.version - a.version)[0];
+  const doubt = (key: string): string => `${key} may be overdue, because the log lacks part of its history`;
+  for (const key of isCut && catalog ? counted : []) {
+    const since = activeOf(key)?.createdAt;
+    if (since === undefined) continue;
+    const message = `${doubt(key)} since ${since}: supply that part, or rotate the key`;
+    for (const gap of await logGapsOf(logs, { since }, false)) onUncounted({ ...gap, message });
+  }
+  const keys = limited.flatMap((key) => {
+    if (!versions.has(key) || (isCut && !catalog)) gaps.push(doubt(key));
+    const active = activeOf(key);
     if (active === undefined) return [];
     const { version, createdAt } = active;
     const { everyMs = Infinity, afterUses = Infinity } = terms(key)!.rotation;

@@ -47,6 +47,7 @@ export function formatOf({ json, format, out = '' }: ReportFlags): Format {
 
 /**
  * Writes `data` as JSON, or else `document`. A new file is private, because a report quotes the audit log.
+ * @param advice the ways out of the document's gaps
  * @throws CliError with exit code 5, after writing, if the document has gaps
  */
 export async function writeReport(
@@ -54,6 +55,7 @@ export async function writeReport(
   flags: ReportFlags,
   data: object,
   document: Document,
+  advice: readonly string[] = [],
 ): Promise<void> {
   const { out = '-' } = flags;
   const format = formatOf(flags);
@@ -63,5 +65,6 @@ export async function writeReport(
   if (document.gaps.length === 0) return;
   const isDenied = document.gaps.some((gap) => gap.startsWith('your role'));
   const message = `the report is incomplete: ${document.gaps.join('; ')}`;
-  throw new CliError(EXIT.incomplete, message, isDenied ? { advice: ROLE_HINT } : {});
+  const lines = [...(isDenied ? [ROLE_HINT] : []), ...new Set(advice)];
+  throw new CliError(EXIT.incomplete, message, lines.length > 0 ? { advice: lines.join('\n') } : {});
 }
