@@ -252,14 +252,8 @@ export class Postgres {
   async restore(file: string): Promise<void> {
     await this.primary.query('ALTER ROLE lastmile NOLOGIN');
     await this.endConnections();
-    await this.#run(
-      'pg_restore',
-      '--clean',
-      '--if-exists',
-      '--single-transaction',
-      '--dbname=lastmile',
-      file,
-    );
+    await this.primary.query('DROP SCHEMA IF EXISTS lastmile CASCADE');
+    await this.#run('pg_restore', '--single-transaction', '--dbname=lastmile', file);
     await this.primary.query('ALTER ROLE lastmile LOGIN');
   }
 

@@ -14,6 +14,10 @@ import { PolicyCursorRows } from '../../state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { checkGovernanceApproval } from '../policy/cluster/approval-check.ts';
 import { ActivationChain } from '../policy/cluster/chain.ts';
+import { activatedText } from '../policy/cluster/policy-compression.ts';
+
+/** Returns a policy from this broker's own history. */
+export type OwnText = (hash: string) => Promise<Uint8Array | undefined>;
 
 const OPERATIONS = { add: 'Admin.AddClusterMember', remove: 'Admin.RemoveClusterMember' } as const;
 
@@ -45,8 +49,9 @@ export async function reviewMembershipChange(
   store: StateStore,
   change: MembershipChange,
   cluster: string,
+  ownText?: OwnText,
 ): Promise<string | undefined> {
-  const policy = await acceptedPolicy(store);
+  const policy = await acceptedPolicy(store, ownText);
   if (policy === undefined) return "precedes the cluster's first policy";
   return checkMembershipApproval(policy, change, cluster);
 }
@@ -73,12 +78,17 @@ export async function checkMembershipApproval(
  * Returns the last policy in the replica whose activation this broker accepts, or undefined if the cluster has none. It
  * reads only the state, so it also works while a starting broker catches up. @throws if a policy cannot be read
  */
-export async function acceptedPolicy(store: StateStore): Promise<ApprovalPolicy | undefined> {
+export async function acceptedPolicy(
+  store: StateStore,
+  ownText?: OwnText,
+): Promise<ApprovalPolicy | undefined> {
   const activations = asPort(new ActivationRows(store));
   if ((await activations.number()) === 0) return undefined;
   // Only the broker's policy follower moves the cursor.
   const cursor = { number: () => new PolicyCursorRows(store).number(), put: () => undefined };
   const chain = await ActivationChain.open(activations, cursor, new PolicyRows(store).known().active);
+  // A member that overwrites the shared text must not be able to block its own removal.
+  chain.textOf = async (wanted) => (await ownText?.(wanted)) ?? activatedText(activations, wanted);
   const { active } = await chain.read();
   return chain.policy(active.hash);
 }

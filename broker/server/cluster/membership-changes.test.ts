@@ -21,7 +21,7 @@ import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { ActivationRows } from '../../state/tables/activation-rows.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
 import { type ListedMember, MemberRows, type MembershipChange } from '../../state/tables/member-rows.ts';
-import { compressPolicy } from '../policy/cluster/policy-compression.ts';
+import { activatedText, compressPolicy } from '../policy/cluster/policy-compression.ts';
 import { publicKeyText } from './member-key.ts';
 import { acceptedPolicy, membershipRequirement, reviewMembershipChange } from './membership-approval.ts';
 import { announceMemberList, MembershipChanges } from './membership-changes.ts';
@@ -96,6 +96,16 @@ test('the switch-over waits for every member, also a stopped one, and comes befo
 });
 
 describe('without governance', () => {
+  test("a change is reviewed with the broker's own copy of the policy if the shared text was overwritten", async () => {
+    await start(false);
+    const { store } = a.member;
+    const { hash } = (await acceptedPolicy(store))!;
+    const text = await activatedText(portOf(ActivationRows, store), hash);
+    store.applying(() => store.sql("UPDATE policy_text SET packed = x'00'").run());
+    await expect(acceptedPolicy(store)).rejects.toThrow('lacks its text');
+    expect(await acceptedPolicy(store, async () => text)).toMatchObject({ hash });
+  });
+
   test('an addition returns what the new broker needs to join, also when it is repeated later', async () => {
     await start(false);
     const added = await at(b).add(entryOf('d'), undefined, REQUEST);

@@ -24,7 +24,12 @@ import {
   removedBy,
   rowsAfter,
 } from '../../state/tables/member-rows.ts';
-import { acceptedPolicy, checkMembershipApproval, membershipRequirement } from './membership-approval.ts';
+import {
+  acceptedPolicy,
+  checkMembershipApproval,
+  membershipRequirement,
+  type OwnText,
+} from './membership-approval.ts';
 
 const REPORT = 'member list';
 
@@ -33,6 +38,7 @@ interface MembershipChangesOptions {
   readonly store: StateStore;
   /** Returns `cluster.members`. */
   readonly listed: () => readonly ListedMember[];
+  readonly ownText?: OwnText;
   readonly approvals: Pick<Approvals, 'take'>;
   readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
 }
@@ -122,7 +128,7 @@ export class MembershipChanges implements MembershipControl {
     // Refuse an impossible change before anybody is asked to approve it.
     if (rowsAfter(rows, change) === rows) return note({ isChanged: false });
     if (firstList.length > 0) this.#requireIdenticalLists(removedBy(change));
-    const policy = await acceptedPolicy(store);
+    const policy = await acceptedPolicy(store, this.#options.ownText);
     if (policy === undefined) throw new Failure('CONFLICT', 'the cluster has no policy yet');
     const requirement = membershipRequirement(policy, change, member.id);
     const use = requirement && (await approvals.take(requirement));

@@ -19,6 +19,7 @@ import { MemberRows } from '../../state/tables/member-rows.ts';
 import type { ClusterConfig } from '../config/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
+import { PolicyHistory } from '../policy/history.ts';
 import { publicKeyText, readMemberKey } from './member-key.ts';
 import { reviewMembershipChange } from './membership-approval.ts';
 import { announceMemberList, MembershipChanges } from './membership-changes.ts';
@@ -72,6 +73,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     new Map(members.map((one) => [one.origin, publicKeyOf(one.publicKey)]));
   let { database, acceptsLoss, members: list } = cluster;
   let members = keysOf(cluster);
+  const ownText = (hash: string) => PolicyHistory.read(join(config.state, 'policies'), hash);
   const member = await Member.open({
     store,
     journal: new PostgresJournal(() => database),
@@ -80,7 +82,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     privateKey,
     members: () => members,
     addedAt: cluster.addedAt,
-    reviewMembershipChange: (change, id) => reviewMembershipChange(store, change, id),
+    reviewMembershipChange: (change, id) => reviewMembershipChange(store, change, id, ownText),
     acceptsLoss: () => acceptsLoss,
     scratchFile: join(config.state, 'cluster-snapshot.db'),
     seenVersion,
@@ -94,7 +96,14 @@ export async function openMembership(options: MembershipOptions): Promise<Member
   return {
     member,
     changes: (approvals) =>
-      new MembershipChanges({ member, store, listed, approvals, votes: portOf(ApprovalRows, store) }),
+      new MembershipChanges({
+        member,
+        store,
+        listed,
+        ownText,
+        approvals,
+        votes: portOf(ApprovalRows, store),
+      }),
     repairs: (policyText) => repairsOf({ cluster: member, store, policyText }),
     // Adding or removing `cluster` requires a restart.
     objections: async ({ cluster: next = cluster }) => [

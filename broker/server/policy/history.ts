@@ -45,6 +45,11 @@ export class PolicyHistory {
     return new PolicyHistory(directory);
   }
 
+  /** Reads a policy without opening the history, whose owner may be writing to it. */
+  static read(directory: string, hash: string): Promise<Uint8Array | undefined> {
+    return new PolicyHistory(directory).read(hash);
+  }
+
   /** Stores a policy durably and returns its hash. Call it before activating the policy. */
   async keep(bytes: Uint8Array): Promise<string> {
     const hash = policyHash(bytes);

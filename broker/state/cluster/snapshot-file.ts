@@ -142,7 +142,10 @@ export async function installSnapshot(
   if (store.isSwitchedOver && !isSwitchedOver) {
     throw new StateError("this broker's state has switched over, but the cluster's snapshot has not");
   }
-  if (replacesFork === undefined) requireAllRecords(replica, new Replica(copy), snapshot.reader);
+  if (replacesFork === undefined) {
+    requireAllRecords(replica, new Replica(copy), snapshot.reader);
+    requireKnownMembers(store, copy);
+  }
   const resent = replacesFork?.(new Replica(copy));
   copy.close();
   store.sql('ATTACH ? AS snapshot').run(file);
@@ -168,4 +171,17 @@ function requireAllRecords(own: Replica, snapshot: Replica, reader: string): voi
   throw new StateError(
     `the cluster has continued without records from ${ahead} that this broker has seen: see docs/runbooks/database-restored.md`,
   );
+}
+
+/** No journal record drops a member's row, changes its key or undoes its removal. */
+function requireKnownMembers(own: StateStore, snapshot: StateStore): void {
+  const theirs = new Map(new MemberRows(snapshot).all().map((row) => [row.origin, row]));
+  for (const { origin, publicKey, removal } of new MemberRows(own).all()) {
+    const row = theirs.get(origin);
+    const isKept = row?.publicKey === publicKey && (removal === undefined || row.removal !== undefined);
+    if (isKept) continue;
+    throw new StateError(
+      `the snapshot in the shared database contradicts what this broker knows of ${origin}: see docs/runbooks/database-restored.md`,
+    );
+  }
 }

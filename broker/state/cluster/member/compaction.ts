@@ -2,6 +2,7 @@
 
 import type { Log } from '../../../common/telemetry/log.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { MemberRows } from '../../tables/member-rows.ts';
 import { RequestRows } from '../../tables/request-rows.ts';
 import type { JournalPoll, Signed } from '../journal.ts';
 import type { Peers } from './peers.ts';
@@ -98,7 +99,7 @@ export class JournalCompactor {
     const secret = Buffer.from(new RequestRows(replica.store).secret() ?? []);
     const absences = new AbsenceRows(replica.store).all().length;
     const members = [...statements.members().keys()];
-    const former = [this.#options.roster.former().length, this.#options.roster.isRecorded];
+    const former = [this.#options.roster.former().length, new MemberRows(replica.store).changedAt()];
     return JSON.stringify([members, former, absences, replica.store.isSwitchedOver, secret.toString('hex')]);
   }
 

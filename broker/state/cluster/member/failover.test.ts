@@ -11,6 +11,7 @@ import { portOf } from '../../sqlite/port.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { ActivationRows } from '../../tables/activation-rows.ts';
 import { BudgetRows } from '../../tables/budget-rows.ts';
+import { FormatRows } from '../../tables/format-rows.ts';
 import { FreezeRows } from '../../tables/freeze-rows.ts';
 import { PolicyCursorRows } from '../../tables/policy-cursor-rows.ts';
 import { TokenCursorRows } from '../../tables/token-cursor-rows.ts';
@@ -232,6 +233,39 @@ test('a broker refuses a held call from a peer that had not seen the absence', a
   await beginning;
   await b.cluster.catchUp();
   expect(new BudgetRows(b.store).all()).toEqual([]);
+});
+
+test('a majority goes on although the promoted standby lags past its oldest record', async () => {
+  const standby = all.database.backup();
+  await freeze(a, 'k');
+  for (const one of [b, c]) await one.cluster.catchUp();
+  await cut(a, b, c);
+  for (const one of [a, b]) new Replica(one.store).prune(one.cluster.version);
+  all.database.promote(standby);
+  for (const one of [a, b]) one.line.isCut = false;
+  await reaches(b, 'c open');
+  await inTouch(b);
+  expect(frozen(b)).toEqual(['k']);
+});
+
+test('a member whose state is from before the switch-over and older than its log does not end its absence', async () => {
+  await all[Symbol.asyncDispose]();
+  all = new MemoryCluster();
+  [a, b, c] = (await all.startAll({ ...OPTIONS, foundsSwitchedOver: false })) as [
+    MemoryMember,
+    MemoryMember,
+    MemoryMember,
+  ];
+  await cut(c);
+  await portOf(FormatRows, a.store).switchOver();
+  await b.cluster.catchUp();
+  all.database.promote();
+  await reaches(a, 'c open');
+  const seenVersion = new AbsenceRows(a.store).all()[0]!.version + 1;
+  await all.stop(c);
+  c = await all.start('c', { store: c.store, seenVersion });
+  await once(a, () => absences(a).join() !== 'c open');
+  expect(absences(a)).toEqual(['c lost']);
 });
 
 describe('a member that stopped cleanly', () => {

@@ -50,7 +50,7 @@ export async function foundOrJoin(parts: JoinOptions): Promise<ReplicaMetadata> 
 }
 
 async function arrive(parts: JoinOptions, poll: JournalPoll): Promise<void> {
-  const { replica, statements, addedAt } = parts;
+  const { statements, addedAt } = parts;
   const { origin } = statements;
   if (poll.cluster === undefined) return found(parts);
   if (nameOf(poll.cluster) !== parts.name) throw otherCluster(poll.cluster);
@@ -59,8 +59,6 @@ async function arrive(parts: JoinOptions, poll: JournalPoll): Promise<void> {
   const hasHeartbeat = poll.heartbeats.some((one) => one.origin === origin);
   await parts.onArrival?.(hasHeartbeat ? 'returns' : 'joins');
   await adoptSnapshot(parts, poll.cluster, { awaitedVersion: addedAt ?? 0 });
-  // An empty state cannot tell what this origin spent before a failover.
-  declareLost(replica, origin, Number.MAX_SAFE_INTEGER);
 }
 
 async function found(parts: JoinOptions): Promise<void> {
@@ -91,10 +89,22 @@ async function resume(parts: JoinOptions, cluster: string, poll: JournalPoll): P
   else if (poll.base > version) await adoptSnapshot(parts, cluster, { awaitedVersion: version + 1 });
 }
 
-/** Keeps this broker from ending its absence, because it may have acted on records that its state lacks. */
-export function declareLost(replica: Replica, origin: string, seenVersion: number): void {
-  if (!replica.store.isSwitchedOver) return;
-  replica.keepUnsent(encodeCall(callOf(AbsenceRows, 'markLost', origin, seenVersion, randomUUID())));
+/**
+ * Keeps this broker from ending its absence if it may have acted on records that its state lacks. Create it before
+ * joining. The result queues that declaration once, as soon as the replica has switched over, and returns true then.
+ * @param seenVersion the highest journal version in this broker's audit log
+ */
+export function lossDeclaration(replica: Replica, origin: string, seenVersion: number): () => boolean {
+  const isNew = replica.remembered() === undefined;
+  let isDue = isNew || seenVersion > Math.max(replica.position.version, replica.abandonedVersion);
+  // An empty state cannot tell what this origin has spent.
+  const upTo = isNew ? Number.MAX_SAFE_INTEGER : seenVersion;
+  return () => {
+    if (!isDue || !replica.store.isSwitchedOver) return false;
+    replica.keepUnsent(encodeCall(callOf(AbsenceRows, 'markLost', origin, upTo, randomUUID())));
+    isDue = false;
+    return true;
+  };
 }
 
 function otherCluster(cluster: string): StateError {

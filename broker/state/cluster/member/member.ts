@@ -13,7 +13,7 @@ import { type Durability, type Journal, JournalError } from '../journal.ts';
 import { nameOfPort, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
 import { recordedExclusion } from './exclusion.ts';
-import { declareLost, foundOrJoin, type JoinOptions } from './joining.ts';
+import { foundOrJoin, type JoinOptions, lossDeclaration } from './joining.ts';
 import type { MembershipReview } from './record-applier.ts';
 import { Roster } from './roster.ts';
 import { unavailable } from './sender.ts';
@@ -81,12 +81,14 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const statements = new Statements(options.origin, options.privateKey, () => roster.members());
     const parts = { ...options, replica, roster, statements, snapshotEvery, pollIntervalMs, absentAfterMs };
     const isNew = replica.remembered() === undefined;
-    const storedVersion = isNew ? seenVersion : Math.max(replica.position.version, replica.abandonedVersion);
-    if (seenVersion > storedVersion) declareLost(replica, options.origin, seenVersion);
+    const declareLoss = lossDeclaration(replica, options.origin, seenVersion);
+    declareLoss();
     const remembered = await foundOrJoin(parts);
+    declareLoss();
     const syncLoop = new SyncLoop({
       ...parts,
       remembered,
+      declareLoss,
       seenVersion: seenVersion > replica.abandonedVersion ? seenVersion : 0,
     });
     await syncLoop.start();

@@ -11,7 +11,7 @@ import { stepOf } from '../ports.ts';
 import type { Outcome, Replica } from '../replica.ts';
 import type { RemovedSenders } from './removed-senders.ts';
 import { publicKeyOf, type Roster } from './roster.ts';
-import type { Statement, Statements } from './statements.ts';
+import { claimedAuthor, type Statement, type Statements } from './statements.ts';
 
 /**
  * Returns why the change is not authorised, phrased to follow "the change". The replica is at the preceding record, and
@@ -89,7 +89,8 @@ export class RecordApplier {
     for (const record of records) {
       const version = replica.position.version + 1;
       if (record.version !== version) return tampered(`record ${version} is missing`);
-      if (roster.removed(record.origin) !== undefined) {
+      // The hash chain covers only the body, so the database could relabel a member's record to hide it.
+      if (roster.removed(record.origin) !== undefined && claimedAuthor(record) === record.origin) {
         replica.append(record);
         removedSenders.hearRecord(this.#cluster, record);
         applied.push({ id: recordId(record), calls: [], outcomes: undefined });

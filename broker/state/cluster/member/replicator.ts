@@ -287,7 +287,8 @@ export class Replicator {
     const hasFailedOver = !isFirst && replica.store.isSwitchedOver && isFailover(this.epoch, epoch);
     if (!isFirst) this.beginRollbackRecovery('it has another timeline, or was recreated');
     cleanStops.enterEpoch(hasFailedOver);
-    this.remember({ epoch, isFailover: hasFailedOver });
+    // The brokers rewrite a promoted standby that lags past their oldest record, which begins another epoch.
+    this.remember({ epoch, isFailover: hasFailedOver || this.#remembered.isFailover });
   }
 
   /** Returns true if a page requested from the replica's position extends its history. */

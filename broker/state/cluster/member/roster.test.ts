@@ -133,6 +133,41 @@ describe('a cluster that has switched over', () => {
     expect([...b.cluster.removedWriters.keys()]).toEqual(['c']);
   });
 
+  test("the database cannot hide a member's record by labelling it as a removed member's", async () => {
+    await all.stop(c);
+    await change(a, 'remove', 'c');
+    b.line.isCut = true;
+    await portOf(FreezeRows, a.store).put(FREEZE);
+    Object.assign(all.database.content.records.at(-1)!, { origin: 'c' });
+    b.line.isCut = false;
+    await once(
+      b,
+      () =>
+        !/cannot be reached/.test(b.cluster.writeBlockedReason ?? '') &&
+        b.cluster.peers()[0]!.version >= a.cluster.version,
+    );
+    expect(b.cluster.writeBlockedReason).toMatch('is from "c"');
+  });
+
+  test('a member refuses a snapshot that undoes a removal', async () => {
+    await all.stop(c);
+    await change(a, 'remove', 'c');
+    await b.cluster.catchUp();
+    await all.stop(b);
+    a.store.applying(() => a.store.sql('UPDATE cluster_member SET removal = NULL').run());
+    await portOf(FreezeRows, a.store).put(FREEZE);
+    await change(a, 'add', 'c', {
+      origin: 'd',
+      publicKey: publicKeyText(generateKeyPairSync('ed25519').privateKey),
+    });
+    const { version } = a.cluster;
+    await once(a, () => all.database.content.snapshot!.version >= version);
+    await a.line.prune(version);
+    await expect(all.start('b', { store: b.store })).rejects.toThrow(
+      'contradicts what this broker knows of c',
+    );
+  });
+
   test("a removed member's later heartbeat is reported", async () => {
     await all.stop(c);
     await change(a, 'remove', 'c', { at: Date.now() - 60_000 });

@@ -58,6 +58,11 @@ export class Sender {
   /** Stores an encoded restriction in the outbox before it is sent. @throws if the state cannot be written */
   keep(text: string): void {
     this.#replica.keepUnsent(text);
+    this.noteUnsent();
+  }
+
+  /** Call it after adding to the outbox directly. */
+  noteUnsent(): void {
     this.#hasUnsent = true;
   }
 

@@ -120,6 +120,12 @@ export function readStatement<K extends Kind>(
   return parsed.data as Statement<K>;
 }
 
+/** Returns the origin that a record's body names, without verifying it. */
+export function claimedAuthor({ body }: Signed): string | undefined {
+  const text = Buffer.from(body).toString('utf8').slice(prefixOf('record').length);
+  return z.object(common).safeParse(jsonOf(text)).data?.origin;
+}
+
 /** A removed member can sign anything, and must not be able to stop the reader with it. */
 function jsonOf(text: string): unknown {
   try {

@@ -28,6 +28,8 @@ interface ExchangeOptions extends SnapshotParts {
   readonly snapshotEvery: number;
   readonly pollIntervalMs: number;
   readonly absentAfterMs: number;
+  /** See `lossDeclaration`. */
+  readonly declareLoss: () => boolean;
   readonly reviewMembershipChange: MembershipReview;
   readonly log: Log;
 }
@@ -274,6 +276,7 @@ export class SyncLoop {
     this.durability = poll.durability;
     this.#updateInconsistency();
     this.removedSenders.hearHeartbeats(poll.heartbeats);
+    if (this.#options.declareLoss()) this.sender.noteUnsent();
     this.#checkExclusion(poll);
     if (replicator.fault === undefined) this.#confirmStart();
     if (this.#inconsistency === undefined) this.#afterConsistentPoll();
