@@ -15,16 +15,25 @@ import { inField, linesOf, sealed, tamperedBundles } from '../fakes/tampered-bun
 
 export type VerifyBundle = (
   bytes: Uint8Array,
-  trust: { readonly verifierKeys?: string; readonly originsKeys?: string; readonly witnessPolicy?: string },
+  trust: {
+    readonly verifierKeys?: string;
+    readonly originsKeys?: string;
+    readonly witnessPolicy?: string;
+    readonly acceptsWithheld?: boolean;
+  },
 ) => Promise<BundleReport>;
 
 /** The verifier of `lastmile audit verify`, fed in chunks that split lines. */
-export const ownVerifier: VerifyBundle = (bytes, { verifierKeys, originsKeys, witnessPolicy }) =>
+export const ownVerifier: VerifyBundle = (
+  bytes,
+  { verifierKeys, originsKeys, witnessPolicy, acceptsWithheld },
+) =>
   checkBundle(
     Array.from({ length: Math.ceil(bytes.length / 1000) }, (_, n) =>
       bytes.subarray(n * 1000, (n + 1) * 1000),
     ),
     {
+      acceptsWithheld,
       verifierKeys: verifierKeys?.split('\n'),
       originsKeys: originsKeys?.split('\n'),
       witnessPolicy: witnessPolicy === undefined ? undefined : parseWitnessPolicy(witnessPolicy),
@@ -62,8 +71,14 @@ export function describeBundleVerifier(verify: VerifyBundle): void {
 
   it("detects an audit bundle with a line removed, or with one broker's log missing or duplicated", async () => {
     const second = lines.findLastIndex((line) => line.startsWith('checkpoint '));
-    for (const [at, line] of lines.slice(0, second).entries())
-      expect((await verifyLines(lines.toSpliced(at, 1))).verdict, line).not.toBe('sound');
+    for (const [at, line] of lines.slice(0, second).entries()) {
+      const report = await verifyLines(lines.toSpliced(at, 1));
+      if (report.verdict !== 'sound') continue;
+      // Only a policy text or a runtime manifest may be left out, and the report then counts it.
+      expect(line).toMatch(/^policy |^cited .*"software-generation"/);
+      const { policy = 0, software = 0 } = report.logs[0]?.lacking ?? {};
+      expect(policy + software, line).toBe(1);
+    }
     expect(await verifyLines(lines.slice(0, second))).toMatchObject({
       verdict: 'incomplete',
       origins: { missing: ['log.example.org/b'] },
@@ -127,6 +142,43 @@ export function describeBundleVerifier(verify: VerifyBundle): void {
       verdict: 'incomplete',
       logs: [{ inPeriod: 1, withheld: 1 }],
     });
+  });
+
+  it('verifies a bundle that withholds only policy texts and runtime manifests', async () => {
+    await using log = await ExportingLog.open();
+    await log.use({ generation: 0, policy: log.keep('policy', 'version: 1\n') });
+    const bare = await log.bundle(0, 60, log.asBroker(SETTLE, { attachment: async () => undefined }));
+    expect(await verify(bare, keyOf(log))).toMatchObject({
+      verdict: 'sound',
+      logs: [{ lacking: { policy: 1, software: 1 } }],
+    });
+  });
+
+  it.each([
+    ['an entry', (log: ExportingLog) => log.use({ decision: 'deny' })],
+    ['evidence', (log: ExportingLog) => log.use({ attested: { evidence: [{ digest: 'ab' }] } })],
+    ['the policy of an approval', (log: ExportingLog) => log.approvedUse([jwsVoter(), jwsVoter()])],
+  ])(
+    'reports a bundle that withholds only %s as incomplete, unless the verifier accepts that',
+    async (_, use) => {
+      await using log = await ExportingLog.open();
+      await use(log);
+      log.kept.clear();
+      const isShown = ({ decision, kind }: { decision: string; kind: string }) =>
+        decision === 'allow' || kind !== 'key-use';
+      const bytes = await log.bundle(0, 60, log.asBroker(SETTLE, { isShown }));
+      expect(await verify(bytes, keyOf(log))).toMatchObject({ verdict: 'incomplete' });
+      expect(await verify(bytes, { ...keyOf(log), acceptsWithheld: true })).toMatchObject({
+        verdict: 'sound',
+      });
+    },
+  );
+
+  it('accepting withheld parts excuses neither a missing log nor a removed entry', async () => {
+    const trust = { ...sample.trust, acceptsWithheld: true };
+    const second = lines.findLastIndex((line) => line.startsWith('checkpoint '));
+    expect(await verify(sealed(lines.slice(0, second)), trust)).toMatchObject({ verdict: 'incomplete' });
+    expect(await verify(sealed(lines.slice(0, -1)), trust)).toMatchObject({ verdict: 'changed' });
   });
 
   it("verifies an audit bundle with the log's key from before or after a rotation, but not if an unknown or retired key signed it", async () => {

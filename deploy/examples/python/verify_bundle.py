@@ -9,7 +9,7 @@ docs/reference/bundle-format.md; it builds on RFC 6962 and on c2sp.org's signed-
 and tlog-policy. Get the keys and the witness policy from a trusted source, not from the bundle's sender.
 
 Exit codes: 0 valid; 2 invalid arguments or input file, or a missing tool; 4 the bundle failed verification;
-5 the bundle is valid but incomplete.
+5 the bundle is valid but incomplete. Withheld policy texts and runtime manifests are only notes.
 """
 
 import argparse
@@ -38,6 +38,7 @@ CLOCK_SKEW_SECONDS = 300
 LOG_KEY, ECDSA_LOG_KEY, WITNESS_KEY = 1, 2, 4
 KEY_LIST = re.compile(r"lastmile-log-keys-v1\ntree (\S+) (\S+)\nkey (\S+)\n(?:next (\S+)\n)?((?:retired \S+\n)*)")
 ORIGINS = re.compile(r"lastmile-origins-v1\nissued (\S+)\nexpires (\S+)\n((?:log \S+ \S+ \S+\n)+)")
+RESTORED_ORIGIN = re.compile(r".*/restored-[0-9a-f]{16}")
 MALFORMED = (ValueError, LookupError, TypeError, AttributeError, OverflowError, RecursionError)
 
 
@@ -299,7 +300,7 @@ class Tree:
     """A signed Merkle tree. It caches the nodes on the path from the root to the last proven leaf."""
 
     def __init__(self, size, root):
-        self.size = size
+        self.size, self.proven_since = size, None
         self.path = [None] * (size - 1).bit_length() + [(0, root)]
 
     def prove(self, leaf, proof, digest):
@@ -326,6 +327,7 @@ class Tree:
         with part("chain"):
             entry = json.loads(text)
             need((entry["v"], entry["leaf"], type(entry["time"])) == (1, leaf, str), f"{leaf} is no entry of version 1")
+        self.proven_since = min(self.proven_since or entry["time"], entry["time"])
         return entry, digest
 
 
@@ -607,7 +609,7 @@ class Section:
                 self.read_record(records.peek())
             need(self.head == last, "the chain does not end with the entry that the log committed to")
         self.require_claimed()
-        return report
+        return {**report, "provenSince": self.tree.proven_since}
 
     def read_bound(self, kind):
         proof, *fields = self.records.take(kind)
@@ -707,7 +709,7 @@ def read_origins(records, keys, claim):
         return listed, {"issued": checked_time(match[1]), "expires": checked_time(match[2]), "missing": serving}
 
 
-def verify_records(records, pinned, origins_keys, policy):
+def verify_records(records, pinned, origins_keys, policy, accept_withheld):
     claim, logs = read_claim(records), {}
     listed, origins = read_origins(records, origins_keys, claim)
     while not logs or records.peek() != "end":
@@ -723,10 +725,10 @@ def verify_records(records, pinned, origins_keys, policy):
     report = {**claim, "logs": list(logs.values())}
     if origins:
         report["origins"] = {**origins, "missing": [origin for origin in origins["missing"] if origin not in logs]}
-    return {"verdict": "incomplete" if any(lacks(report)) else "sound", **report}
+    return {"verdict": "incomplete" if any(lacks(report, accept_withheld)) else "sound", **report}
 
 
-def verify(file, verifier_keys="", origins_keys="", witness_policy="quorum none"):
+def verify(file, verifier_keys="", origins_keys="", witness_policy="quorum none", accept_withheld=False):
     """Verifies a bundle file opened in binary mode. Keys and policy are text; invalid ones raise ValueError."""
     try:
         policy = WitnessPolicy(witness_policy)
@@ -736,7 +738,7 @@ def verify(file, verifier_keys="", origins_keys="", witness_policy="quorum none"
     need(pinned or policy.logs or origins_keys, "without --verifier-key or --origins-key a bundle proves nothing")
     records = Records(file)
     try:
-        return verify_records(records, pinned or policy.logs, origins_keys, policy)
+        return verify_records(records, pinned or policy.logs, origins_keys, policy, accept_withheld)
     except Refused as refused:
         return {"verdict": "changed", "part": refused.args[0], "line": records.line, "message": refused.args[1]}
 
@@ -744,11 +746,38 @@ def verify(file, verifier_keys="", origins_keys="", witness_policy="quorum none"
 # The text report.
 
 
-def lacks(report):
+# What a bundle may withhold, with its name in the report and what could not be checked without it.
+ACTIVITY = {
+    "content": ("content", "only their number is proven"),
+    "evidence": ("evidence", "it was not compared with its digest"),
+    "approval": ("complete approval", "who approved was not checked"),
+}
+BACKGROUND = {
+    "policy": ("policy text", "the bundle names the rules, but cannot show what they allowed"),
+    "software": ("runtime manifest", "the bundle cannot show which software and configuration the broker ran"),
+}
+
+
+def withheld(report, kinds, verb=""):
     for log in report["logs"]:
-        for what, count in {"content": log["withheld"], **log["lacking"]}.items():
-            if count:
-                yield f"the {what} of {count} of the entries of {log['origin']}"
+        counts = {"content": log["withheld"], **log["lacking"]}
+        for kind, (name, consequence) in kinds.items():
+            if counts[kind]:
+                yield f"the {name} of {counts[kind]} of the entries of {log['origin']}{verb}: {consequence}"
+
+
+def notes(report, accept_withheld):
+    if accept_withheld:
+        yield from (f"accepted without {text}" for text in withheld(report, ACTIVITY))
+    yield from withheld(report, BACKGROUND, " is withheld")
+
+
+def lacks(report, accept_withheld):
+    if not accept_withheld:
+        yield from withheld(report, ACTIVITY)
+    for log in report["logs"]:
+        if RESTORED_ORIGIN.fullmatch(log["origin"]) and report["from"] < log["provenSince"]:
+            yield f"the time before {log['provenSince']}: a restore created {log['origin']}"
     if "origins" in report:
         yield from (f"the log {origin}, which the list of origins names" for origin in report["origins"]["missing"])
         if report["origins"]["expires"] < report["to"]:
@@ -765,7 +794,8 @@ def proves(report):
         if log["approved"]:
             yield f"the approvals of {log['approved']} of them are signed by keys that occur in the policy text"
     if report["verdict"] == "sound":
-        yield "every policy text, piece of evidence and runtime manifest that the entries cite is included, unchanged"
+        if not any(any(log["lacking"].values()) for log in report["logs"]):
+            yield "every policy text, piece of evidence and runtime manifest that the entries cite is included, unchanged"
         if "origins" in report:
             yield f"all brokers are included, according to the list of origins issued at {report['origins']['issued']}"
 
@@ -787,7 +817,7 @@ def does_not_prove(report):
     yield "that no key was used without an entry: a bundle cannot detect broker bypass"
 
 
-def rows(report):
+def rows(report, accept_withheld):
     if report["verdict"] == "changed":
         where = "{part}, at line {line}".format(**report)
         return {"result": ["INVALID"], "part": [where], "problem": [report["message"]]}
@@ -798,7 +828,8 @@ def rows(report):
         "checkpoint": ["{origin}, size {treeSize}, root {rootHash}".format(**log) for log in report["logs"]],
         "result": ["valid" if report["verdict"] == "sound" else "INCOMPLETE"],
         "proves": proves(report),
-        "lacks": lacks(report),
+        "lacks": lacks(report, accept_withheld),
+        "notes": notes(report, accept_withheld),
         "does not prove": does_not_prove(report),
     }
 
@@ -810,9 +841,11 @@ def main():
     add_file("--verifier-key", dest="verifier_keys", help="the logs' verifier keys, one per line")
     add_file("--origins-key", dest="origins_keys", help="the key that signs the list of origins")
     add_file("--witness-policy", help="the witnesses that must have cosigned (c2sp.org/tlog-policy)")
+    parser.add_argument("--accept-withheld", action="store_true", help="accept withheld entries, evidence and approvals")
     parser.add_argument("--json", action="store_true", help="print JSON")
     options = vars(parser.parse_args())
     bundle, as_json = options.pop("bundle"), options.pop("json")
+    accept_withheld = options.pop("accept_withheld")
     try:
         trust = {name: path.read_text(encoding="utf-8") for name, path in options.items() if path}
         need(all(text.strip() for text in trust.values()), "a given file is empty")
@@ -820,14 +853,15 @@ def main():
         usage = subprocess.run(["openssl", "pkeyutl", "-help"], capture_output=True, check=False)
         need(b"-rawin" in usage.stdout + usage.stderr, "OpenSSL 3.0 or later is needed")
         with bundle.open("rb") as file:
-            report = verify(file, **trust)
+            need(not file.peek(1).startswith(b"{"), f"{bundle} is not an audit bundle: an export as JSON has no proofs")
+            report = verify(file, **trust, accept_withheld=accept_withheld)
     except (OSError, ValueError) as error:
         print(f"error: {error}", file=sys.stderr)
         return 2
     if as_json:
         print(json.dumps(report, indent=2))
     else:
-        for name, lines in rows(report).items():
+        for name, lines in rows(report, accept_withheld).items():
             for at, line in enumerate(lines):
                 # Escape text from the bundle, so that it cannot control the terminal.
                 print(f"{'' if at else name + ':':16}{line.encode('unicode_escape').decode()}")

@@ -96,7 +96,8 @@ it('verifying an audit bundle names its witnesses, says whether all brokers are 
 it("exporting an audit bundle omits or denies data that the caller's role may not read, and the attempts are audited", async () => {
   const { code, out } = await bundle('--as team --out partial');
   expect(code).toBe(5);
-  expect(out).toMatch(/lacks: +the policy text.*the evidence.*the complete approval/s);
+  expect(out).toMatch(/lacks: +the evidence.*the complete approval.*notes: +the policy text/s);
+  expect((await bundle('--as team --out accepted --accept-withheld')).code).toBe(0);
   expect(await readFile(path('partial'), 'utf8')).not.toMatch(/^policy |^evidence |approver\/anna/m);
   expect((await bundle('--as team', BILLING)).err).toContain('POLICY_DENIED');
   expect((await bundle('--as keys')).err).toContain('POLICY_DENIED');
@@ -114,13 +115,14 @@ it('audit bundle commands reject a missing verifier key, inapplicable options, a
   expect(await offline('audit verify whole')).toMatchObject(usage('a key from a trusted source'));
   expect(await offline('audit verify whole --directory audit')).toMatchObject(usage('--directory'));
   expect(await type('audit verify --origins-key @log.vkey')).toMatchObject(usage('--origins-key'));
+  expect(await type('audit verify --accept-withheld')).toMatchObject(usage('only to a bundle'));
   expect(await bundle('--to 2h')).toMatchObject(usage('is not before --to'));
   expect(await bundle('--as auditor --also team')).toMatchObject(usage('the same log'));
 });
 
 it('`audit mine` shows a workload its own key uses, only counts its other entries, and refuses a frozen workload', async () => {
   const { code, out } = await type('audit mine --as payments --verifier-key @log.vkey --out mine');
-  expect(code).toBe(0);
+  expect(code).toBe(5);
   expect(out).toMatch(/treasury\/moves.*payments\/jwt.*withheld: +5 entries.*proves: .* exactly/s);
   expect(out).toMatch(/does not prove: .*no withheld entry is a key use.*audit monitor/s);
   for (const absent of ['billing/secret', people.spiffeId])

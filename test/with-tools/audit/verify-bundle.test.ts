@@ -9,6 +9,7 @@ import { createInterface } from 'node:readline';
 import { afterAll, describe, expect, it } from 'vitest';
 import type { BundleReport } from '../../../broker/audit/tlog/bundle/verify-bundle.ts';
 import { describeBundleVerifier, ownVerifier } from '../../conformance/bundle-verifier.ts';
+import { ExportingLog } from '../../fakes/exporting-log.ts';
 import { sampleBundle } from '../../fakes/sample-bundle.ts';
 import { linesOf, sealed } from '../../fakes/tampered-bundle.ts';
 
@@ -30,16 +31,18 @@ afterAll(async () => {
 
 describe('the verifier in Python', () =>
   describeBundleVerifier(async (bytes, trust) => {
-    const { verifierKeys = '', originsKeys = '', witnessPolicy = 'quorum none' } = trust;
+    const {
+      verifierKeys = '',
+      originsKeys = '',
+      witnessPolicy = 'quorum none',
+      acceptsWithheld = false,
+    } = trust;
     python.stdin.write(
-      `${JSON.stringify([Buffer.from(bytes).toString('base64'), verifierKeys, originsKeys, witnessPolicy])}\n`,
+      `${JSON.stringify([Buffer.from(bytes).toString('base64'), verifierKeys, originsKeys, witnessPolicy, acceptsWithheld])}\n`,
     );
     const own = await ownVerifier(bytes, trust);
     const report = JSON.parse((await answers.next()).value!) as BundleReport;
-    // Only `lastmile` reports `provenSince`, to compare it with the time of a restore.
-    const common = JSON.parse(
-      JSON.stringify(own, (key, value) => (key === 'provenSince' ? undefined : value)),
-    );
+    const common = JSON.parse(JSON.stringify(own));
     expect(report).toEqual(own.verdict === 'changed' ? { ...common, message: expect.any(String) } : common);
     return report;
   }));
@@ -60,5 +63,17 @@ it('verify_bundle.py prints the verdict on an audit bundle and its caveats, with
   expect(run(sealed(linesOf(bytes).filter((line) => !line.startsWith('evidence '))))).toMatch(
     /^5 .*lacks: +the evidence of 1 /s,
   );
+  const without = (type: string) => sealed(linesOf(bytes).filter((line) => !line.startsWith(type)));
+  const accepted = run(without('evidence '), ['--origins-key', 'key', '--accept-withheld']);
+  expect(accepted).toMatch(/^0 .*result: +valid.*notes: +accepted without the evidence of 1 /s);
+  expect(accepted).not.toContain('is included, unchanged');
+  expect(run(Buffer.from('{"class_uid":6003}\n'))).toMatch(/^2 error: bundle is not an audit bundle/);
+
+  await using restored = await ExportingLog.open('log.example.org/a/restored-0123456789abcdef');
+  await restored.use();
+  writeFileSync(join(scratch.path, 'log.vkey'), restored.signer.verifierKey);
+  const options = ['--verifier-key', 'log.vkey', '--accept-withheld'];
+  expect(run(await restored.bundle(-10), options)).toMatch(/^5 .*lacks: +the time before .* a restore/s);
+  expect(run(await restored.bundle(0), options)).toMatch(/^0 /);
   expect(run(bytes, [])).toMatch(/^2 error: without --verifier-key/);
 });

@@ -16,13 +16,15 @@ import {
 import { type EntryChecks, Section, type SectionReport } from './section.ts';
 import { readSignedTree, type SignedTree } from './signed-tree.ts';
 
-/** The verifier's trust anchors. None of them comes from the bundle. */
+/** The verifier's trust anchors and choices. None of them comes from the bundle. */
 export interface BundleTrust {
   /** Verifier keys of logs. A log without a key here is verified with its key from the list of origins. */
   readonly verifierKeys?: readonly string[] | undefined;
   /** Verifier keys for the list of origins. If omitted, a list in the bundle is ignored. */
   readonly originsKeys?: readonly string[] | undefined;
   readonly witnessPolicy?: WitnessPolicy | undefined;
+  /** Accepts withheld entries, evidence and approvals. A missing log still makes the bundle incomplete. */
+  readonly acceptsWithheld?: boolean | undefined;
 }
 
 export interface BundledLog extends Omit<SignedTree, 'rootHash'>, SectionReport {
@@ -30,7 +32,10 @@ export interface BundledLog extends Omit<SignedTree, 'rootHash'>, SectionReport 
   readonly rootHash: string;
 }
 
-/** A bundle whose contents all verified. It is `incomplete` if it lacks a log, an entry's content or an attachment. */
+/**
+ * A bundle whose contents all verified. It is `incomplete` if it lacks a log, an entry's content, evidence or an
+ * approval. It need not have policy texts or runtime manifests, which a workload's owner may not read.
+ */
 export interface ProvenBundle extends Claim {
   readonly verdict: 'sound' | 'incomplete';
   readonly logs: readonly BundledLog[];
@@ -94,9 +99,14 @@ async function verifyRecords(
     missing: logsServing(list, claim.from, claim.to).flatMap(({ origin }) => (has(origin) ? [] : origin)),
   };
   const isWhole =
-    logs.every(({ withheld, lacking }) => withheld === 0 && Object.values(lacking).every((n) => n === 0)) &&
+    (trust.acceptsWithheld === true || !logs.some(withholdsActivity)) &&
     (origins === undefined || (origins.missing.length === 0 && origins.expires >= claim.to));
   return { verdict: isWhole ? 'sound' : 'incomplete', ...claim, logs, origins };
+}
+
+/** True if the section withholds what the subject did, or the evidence or approvals with which it did so. */
+export function withholdsActivity({ withheld, lacking }: SectionReport): boolean {
+  return withheld > 0 || lacking.evidence > 0 || lacking.approval > 0;
 }
 
 async function readClaim(records: RecordReader): Promise<Claim> {

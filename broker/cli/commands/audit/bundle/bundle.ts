@@ -24,6 +24,7 @@ import type { CliContext } from '../../../shared/context.ts';
 import { write } from '../../../shared/output.ts';
 import { bundlePath, type FetchTrailPage, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
 import { type BundleFlags, readBundleTrust, verifyAndReportBundle } from './verify.ts';
+import { acceptWithheldOption } from './withheld.ts';
 
 interface Flags extends ConnectionFlags, BundleFlags, OriginsFlags {
   readonly workload: string;
@@ -60,6 +61,7 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       verifierKeyOption('verifier key of a log, or @FILE; default: the keys that the brokers report'),
     )
     .addOption(witnessPolicyOption())
+    .addOption(acceptWithheldOption())
     .addHelpText(
       'after',
       '\nExample:\n  lastmile audit bundle --workload spiffe://example.org/ns/payments/sa/api --from 7d --out payments.bundle\n',

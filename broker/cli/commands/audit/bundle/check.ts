@@ -1,6 +1,7 @@
 /** Verifies an audit bundle and its approvals, and summarises its entries. */
 
 import type { CheckedUse } from '../../../../approvals/audit/logged-use.ts';
+import { citedApproval, countingPolicy } from '../../../../approvals/audit/used-approval.ts';
 import { type Gap, gapsIn } from '../../../../audit/query/completeness.ts';
 import type { LogStart } from '../../../../audit/query/queries.ts';
 import { BundleError, type Chunks } from '../../../../audit/tlog/bundle/records.ts';
@@ -75,6 +76,10 @@ async function verifiedApproval(
   const problem = vote === undefined ? checked.problems[0] : `the vote of ${vote.approver} ${vote.problem}`;
   if (problem !== undefined)
     throw new BundleError('approval', `entry ${use.leafIndex} is not covered by its approval: ${problem}`);
+  // A legacy record passes without its policy text, so removing the text could hide a voter who was not enrolled.
+  const cited = citedApproval(use.entry);
+  const policy = cited && countingPolicy(cited, use.entry);
+  if (policy !== undefined && attachments.policy(policy) === undefined) return undefined;
   return checked.untold.length === 0 ? checked : undefined;
 }
 

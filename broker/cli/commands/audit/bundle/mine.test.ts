@@ -1,6 +1,7 @@
 import { afterAll, expect, it } from 'vitest';
 import { CommandLine } from '../../../../../test/fakes/command-line.ts';
 import { ExportingLog, minute } from '../../../../../test/fakes/exporting-log.ts';
+import { SETTLE } from '../../../../../test/fakes/quorum-policy.ts';
 
 const shell = await CommandLine.start();
 afterAll(() => shell.stop());
@@ -26,5 +27,32 @@ it.each([
     expect(run.code, run.err).toBe(code);
     expect(run.out).toContain(minute(30));
     expect(run.err.includes('predecessor log')).toBe(code === 5);
+  },
+);
+
+it.each([
+  ['allow', '', 0, /result: +valid.*notes: +the policy text of 1 entry is withheld: .*runtime manifest/s],
+  ['deny', '', 5, /result: +INCOMPLETE.*lacks: +the content of 1 entry/s],
+  ['deny', ' --accept-withheld', 0, /result: +valid.*notes: +accepted without the content of 1 entry/s],
+] as const)(
+  '`audit mine` and `audit verify` give one verdict on a trail without attachments (decision %s%s: exit %i)',
+  async (decision, option, code, report) => {
+    await using fixture = await ExportingLog.open();
+    await fixture.use({ decision, generation: 0, policy: fixture.keep('policy', 'version: 1\n') });
+    fixture.now = minute(60);
+    const ask = fixture.asBroker(SETTLE, {
+      isShown: (entry) => entry.decision === 'allow',
+      attachment: async () => undefined,
+    });
+    shell.broker.answers.set('GetTrail', ({ since, until }) => ask({ since, until }));
+    const mine = `audit mine --as payments --from ${minute(0)} --to ${minute(60)} --out own.bundle`;
+    for (const line of [mine, 'audit verify own.bundle']) {
+      const run = await shell.run(`${line} --verifier-key ${fixture.signer.verifierKey}${option}`.split(' '));
+      expect(run.code, run.err).toBe(code);
+      expect(run.out).toMatch(report);
+      expect(run.out).not.toContain('is included, unchanged');
+      expect(run.err.includes('--accept-withheld')).toBe(code === 5);
+      expect(run.err).not.toMatch(/unscoped|GetPolicy/);
+    }
   },
 );

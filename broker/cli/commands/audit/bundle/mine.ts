@@ -15,10 +15,16 @@ import type { CliContext } from '../../../shared/context.ts';
 import { fields, json, write } from '../../../shared/output.ts';
 import { checkBundle, gapsOfBundle } from './check.ts';
 import { bundlePath, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
-import { formatEntryCount, ownStatements } from './statements.ts';
+import { ownStatements } from './statements.ts';
 import { requireValidBundle } from './verify.ts';
+import {
+  acceptWithheldOption,
+  formatEntryCount,
+  requireCompleteBundle,
+  type WithheldFlags,
+} from './withheld.ts';
 
-interface Flags extends ConnectionFlags, TrustFlags {
+interface Flags extends ConnectionFlags, TrustFlags, WithheldFlags {
   readonly from?: string;
   readonly to?: string;
   readonly limit: number;
@@ -30,7 +36,7 @@ export function addAuditMine(audit: Command, context: CliContext): void {
     .command('mine')
     .summary("show the calling workload's own entries")
     .description(
-      "Show the calling workload's entries at one broker, newest first, after verifying that none is missing. No role is required. Denials, failures and requests on behalf of another subject are only counted, because their entries reveal more than the caller's response did. Exit code 4 if the proof is invalid.",
+      "Show the calling workload's entries at one broker, newest first, after verifying that none is missing. No role is required. Denials, failures and requests on behalf of another subject are only counted, because their entries reveal more than the caller's response did. Exit code 4 if the proof is invalid, 5 if entries, evidence or approvals are withheld.",
     )
     .option(
       '--from <time>',
@@ -44,10 +50,11 @@ export function addAuditMine(audit: Command, context: CliContext): void {
       verifierKeyOption('verifier key of the log, or @FILE; default: the key that the broker reports'),
     )
     .addOption(witnessPolicyOption())
-    .addHelpText('after', '\nExample:\n  lastmile audit mine --as payments --from 24h\n')
+    .addOption(acceptWithheldOption())
+    .addHelpText('after', '\nExample:\n  lastmile audit mine --as payments --from 24h --accept-withheld\n')
     .action(async (flags: Flags) => {
       const trust = await readTrustOptions(context, flags);
-      const { from = timeOrAgo('1h'), to, limit, out } = flags;
+      const { from = timeOrAgo('1h'), to, limit, out, acceptWithheld: acceptsWithheld = false } = flags;
       const newest: BundledEntry[] = [];
       let seen = 0;
       const checked = await withWorkloadClient(context, flags, async (client) => {
@@ -57,7 +64,7 @@ export function addAuditMine(audit: Command, context: CliContext): void {
           now: Date.now(),
         });
         if (out !== undefined) await writeOutput(context, out, chunks, 0o600);
-        const effectiveTrust = { ...trust, verifierKeys: trust.verifierKeys ?? namedKeys };
+        const effectiveTrust = { ...trust, acceptsWithheld, verifierKeys: trust.verifierKeys ?? namedKeys };
         return await checkBundle(
           out === undefined ? chunks : readChunks(context, out),
           effectiveTrust,
@@ -68,18 +75,26 @@ export function addAuditMine(audit: Command, context: CliContext): void {
       });
       const proven = await requireValidBundle(context, flags, checked);
       const gaps = gapsOfBundle(proven);
-      const trail = { ...trailOf(proven, newest, trust.verifierKeys === undefined), gaps };
+      const report: ProvenBundle = gaps.length === 0 ? proven : { ...proven, verdict: 'incomplete' };
+      const trail = { ...trailOf(report, newest, trust.verifierKeys === undefined, acceptsWithheld), gaps };
       await write(context.stdout, flags.json === true ? json(trail) : trailText(trail));
       requireComplete(gaps);
+      requireCompleteBundle(proven, flags);
     });
   withConnection(command, context, PAGE_TIMEOUT_SECONDS);
 }
 
-function trailOf(report: ProvenBundle, newest: readonly BundledEntry[], isKeyFromBroker: boolean) {
-  const { subject, from, to, logs } = report;
+function trailOf(
+  report: ProvenBundle,
+  newest: readonly BundledEntry[],
+  isKeyFromBroker: boolean,
+  acceptsWithheld: boolean,
+) {
+  const { verdict, subject, from, to, logs } = report;
   const { inPeriod: total, withheld, isWitnessed } = logs[0]!;
   const entries = newest.toSorted((a, b) => b.leafIndex - a.leafIndex);
   return {
+    verdict,
     subject,
     from,
     to,
@@ -87,18 +102,21 @@ function trailOf(report: ProvenBundle, newest: readonly BundledEntry[], isKeyFro
     withheld,
     isWitnessed,
     isKeyFromBroker,
-    ...ownStatements(report, isKeyFromBroker),
+    ...ownStatements(report, isKeyFromBroker, acceptsWithheld),
     entries,
   };
 }
 
 function trailText({
+  verdict,
   subject,
   from,
   to,
   total,
   withheld,
   proves,
+  lacks,
+  notes,
   doesNotProve,
   entries,
 }: ReturnType<typeof trailOf>): string {
@@ -114,9 +132,12 @@ function trailText({
       'withheld',
       withheld === 0
         ? ''
-        : `${formatEntryCount(withheld)} more, such as denials: their number is proven, but only auditors can read them`,
+        : `${formatEntryCount(withheld)} more, such as denials: their number is proven, but the workload cannot read them`,
     ],
+    ['result', verdict === 'sound' ? 'valid' : 'INCOMPLETE'],
     ['proves', proves],
+    ['lacks', lacks],
+    ['notes', notes],
     ['does not prove', doesNotProve],
   ]);
   return entries.length === 0 ? summary : `${entryTable(entries)}\n${summary}`;

@@ -1,30 +1,26 @@
-/** Builds the `proves`, `lacks` and `does not prove` statements for a verified audit bundle. */
+/** Builds the `proves`, `lacks`, `notes` and `does not prove` statements for a verified audit bundle. */
 
 import type { Gap } from '../../../../audit/query/completeness.ts';
 import type { BundledLog, ProvenBundle } from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { commandName } from '../../../../common/command-hint.ts';
+import { formatEntryCount, withheldStatements } from './withheld.ts';
 
 export interface Statements {
   readonly proves: readonly string[];
+  /** Why the bundle is incomplete. */
   readonly lacks: readonly string[];
+  /** What is withheld without making it incomplete. */
+  readonly notes: readonly string[];
   readonly doesNotProve: readonly string[];
 }
 
-const ATTACHMENTS = [
-  ['policy', 'the policy text'],
-  ['evidence', 'the evidence'],
-  ['approval', 'the complete approval'],
-  ['software', 'the runtime manifest'],
-] as const;
-
 const NEEDS_MONITOR = `that the map and time in \`log.heads\` match the rest of the log: ${commandName('audit monitor')} checks that`;
-
-export const formatEntryCount = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`;
 
 export function statementsOf(
   { logs, origins, to }: ProvenBundle,
   isKeyFromBroker: boolean,
   gaps: readonly Gap[],
+  acceptsWithheld: boolean,
 ): Statements {
   const sum = (count: (log: BundledLog) => number): number => logs.reduce((all, log) => all + count(log), 0);
   const { proves, doesNotProve } = logStatements(logs, isKeyFromBroker);
@@ -40,17 +36,14 @@ export function statementsOf(
     if (origins.issued < to) doesNotProve.push(`that no broker was added after ${origins.issued}`);
   }
 
-  const withheld = sum((log) => log.withheld);
-  if (withheld > 0) lacks.push(`the content of ${formatEntryCount(withheld)}: only their number is proven`);
-  const unattached = ATTACHMENTS.flatMap(([what, words]) => {
-    const count = sum(({ lacking }) => lacking[what]);
-    return count === 0 ? [] : `${words} of ${formatEntryCount(count)}`;
-  });
-  lacks.push(...unattached);
-  if (unattached.length === 0 && sum((log) => log.inPeriod) > 0)
+  const withheld = withheldStatements(logs, acceptsWithheld);
+  lacks.push(...withheld.lacks);
+  const isAllAttached = logs.every(({ lacking }) => Object.values(lacking).every((count) => count === 0));
+  if (isAllAttached && sum((log) => log.inPeriod) > 0) {
     proves.push(
       'every policy text, piece of evidence and runtime manifest that the entries cite is included, unchanged',
     );
+  }
   const legacy = sum((log) => log.legacyApproved ?? 0);
   if (legacy > 0) {
     proves.push(
@@ -76,11 +69,15 @@ export function statementsOf(
     "that the broker's clock was correct, or that it evaluated evidence and rules correctly",
     'that no key was used without an entry: a bundle cannot detect broker bypass',
   );
-  return { proves, lacks, doesNotProve };
+  return { proves, lacks, notes: withheld.notes, doesNotProve };
 }
 
 /** Returns the statements for `audit mine`, whose bundle covers one broker and has no attachments. */
-export function ownStatements({ logs }: ProvenBundle, isKeyFromBroker: boolean): Omit<Statements, 'lacks'> {
+export function ownStatements(
+  { logs }: ProvenBundle,
+  isKeyFromBroker: boolean,
+  acceptsWithheld: boolean,
+): Statements {
   const { proves, doesNotProve } = logStatements(logs, isKeyFromBroker);
   if (logs.some(({ withheld }) => withheld > 0))
     doesNotProve.push(
@@ -88,6 +85,7 @@ export function ownStatements({ logs }: ProvenBundle, isKeyFromBroker: boolean):
     );
   return {
     proves,
+    ...withheldStatements(logs, acceptsWithheld),
     doesNotProve: [...doesNotProve, NEEDS_MONITOR, 'anything about other brokers: query each with --target'],
   };
 }

@@ -16,8 +16,9 @@ import { ApprovedUses } from '../approvals/approved-uses.ts';
 import { bundleBytes } from './bundle-file.ts';
 import { Activity, checkBundle, gapsOfBundle } from './check.ts';
 import { type Statements, statementsOf } from './statements.ts';
+import { requireCompleteBundle, type WithheldFlags } from './withheld.ts';
 
-export interface BundleFlags extends TrustFlags {
+export interface BundleFlags extends TrustFlags, WithheldFlags {
   readonly originsKey: readonly string[];
   readonly approvals?: boolean;
   readonly json?: boolean;
@@ -27,6 +28,7 @@ export async function readBundleTrust(context: CliContext, flags: BundleFlags): 
   return {
     ...(await readTrustOptions(context, flags)),
     originsKeys: await readVerifierKeys(context, flags.originsKey),
+    acceptsWithheld: flags.acceptWithheld,
   };
 }
 
@@ -78,7 +80,7 @@ export async function verifyAndReportBundle(
   );
   const gaps = gapsOfBundle(proven, starts);
   const report: ProvenBundle = gaps.length === 0 ? proven : { ...proven, verdict: 'incomplete' };
-  const statements = statementsOf(report, isKeyFromBroker, gaps);
+  const statements = statementsOf(report, isKeyFromBroker, gaps, flags.acceptWithheld === true);
   await write(
     context.stdout,
     flags.json === true
@@ -93,10 +95,7 @@ export async function verifyAndReportBundle(
       : reportText(report, statements) + activityText(activity) + approved.text(),
   );
   requireComplete(gaps);
-  if (report.verdict === 'incomplete')
-    throw new CliError(EXIT.incomplete, 'the bundle is incomplete; its contents are valid', {
-      advice: 'export it from every broker, using an unscoped role with Audit.Export and Audit.GetEvidence',
-    });
+  requireCompleteBundle(proven, flags);
 }
 
 /** @throws CliError with exit code 4, after printing the failure */
@@ -119,7 +118,7 @@ export async function requireValidBundle(
 
 function reportText(
   { subject, from, to, logs, verdict }: ProvenBundle,
-  { proves, lacks, doesNotProve }: Statements,
+  { proves, lacks, notes, doesNotProve }: Statements,
 ): string {
   return fields([
     ['subject', subject],
@@ -132,6 +131,7 @@ function reportText(
     ['result', verdict === 'sound' ? 'valid' : 'INCOMPLETE'],
     ['proves', proves],
     ['lacks', lacks],
+    ['notes', notes],
     ['does not prove', doesNotProve],
   ]);
 }

@@ -37,6 +37,7 @@ import type { CliContext } from '../../../shared/context.ts';
 import { fields, json, printable, write } from '../../../shared/output.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../../../shared/unused-options.ts';
 import { type BundleFlags, verifyBundleCommand } from '../bundle/verify.ts';
+import { acceptWithheldOption } from '../bundle/withheld.ts';
 
 const MAX_CHECKPOINT_BYTES = 1024 * 1024;
 
@@ -62,6 +63,7 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
     )
     .argument('[bundle]', 'verify this audit bundle offline instead, and report the limits of its proof')
     .option('--approvals', "list each of a bundle's approved uses, with its approvers and bound claims")
+    .addOption(acceptWithheldOption())
     .option('--directory <dir>', "a copy of the log, or the broker's audit directory")
     .option('--dossier <file>', 'verify the receipts in this key dossier offline instead')
     .addOption(
@@ -90,13 +92,17 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
         rejectConnectionOptions(asGiven, 'a dossier is verified without a broker');
         rejectUnusedOptions(
           asGiven,
-          ['directory', 'checkpoint', 'earlierKey', 'originsKey', 'approvals'],
+          ['directory', 'checkpoint', 'earlierKey', 'originsKey', 'approvals', 'acceptWithheld'],
           'it does not apply to a dossier',
         );
         return await verifyDossier(context, flags.dossier, flags);
       }
       if (bundle !== undefined) return await verifyBundleCommand(context, bundle, flags, asGiven);
-      rejectUnusedOptions(asGiven, ['originsKey', 'approvals'], 'it applies only to a bundle');
+      rejectUnusedOptions(
+        asGiven,
+        ['originsKey', 'approvals', 'acceptWithheld'],
+        'it applies only to a bundle',
+      );
       if (flags.directory !== undefined)
         rejectConnectionOptions(asGiven, '--directory does not contact a broker');
       const verification =

@@ -1,4 +1,4 @@
-/** The tour's step in which the workload verifies its own audit trail, as `lastmile audit mine` does. */
+/** The tour's step in which the workload verifies its own audit trail, as `lastmile audit mine --accept-withheld` does. */
 
 import { checkBundle } from '../../audit/bundle/check.ts';
 import { fetchBundle } from '../../audit/bundle/fetch.ts';
@@ -12,17 +12,13 @@ export async function trail(session: Session): Promise<string> {
   const from = new Date(Date.now() - HOUR_MS).toISOString();
   const { chunks } = await fetchBundle([(query) => workload.getTrail(query)], { from });
   const proven = new Set<number>();
-  const report = await checkBundle(chunks, { verifierKeys: [verifierKey] }, ({ leafIndex }) => {
+  // The earlier steps caused denials and votes, which a workload may not read.
+  const trust = { verifierKeys: [verifierKey], acceptsWithheld: true };
+  const report = await checkBundle(chunks, trust, ({ leafIndex }) => {
     proven.add(leafIndex);
   });
   if (report.verdict === 'changed') throw new Error(`the trail is invalid: ${report.message}`);
   const missing = session.signedAt.filter((leafIndex) => !proven.has(leafIndex));
   if (missing.length > 0) throw new Error(`the trail lacks ${missing.length} of the workload's signatures`);
-
-  const notShown: string[] = [];
-  if (report.logs.some(({ withheld }) => withheld > 0)) notShown.push('refusals');
-  if (report.logs.some(({ lacking }) => lacking.policy > 0)) notShown.push('policy text');
-  if (report.logs.some(({ lacking }) => lacking.approval > 0)) notShown.push('votes');
-  const withheld = notShown.length === 0 ? '' : ` (withheld: ${notShown.join(', ')})`;
-  return `the workload verifies that its own trail has all its ${session.signedAt.length} signatures${withheld}`;
+  return `the workload verifies that its own trail has all its ${session.signedAt.length} signatures`;
 }

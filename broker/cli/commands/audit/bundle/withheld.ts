@@ -1,0 +1,77 @@
+/** Reports what an audit bundle withholds, and defines the option that accepts it. */
+
+import { Option } from 'commander';
+import {
+  type BundledLog,
+  type ProvenBundle,
+  withholdsActivity,
+} from '../../../../audit/tlog/bundle/verify-bundle.ts';
+import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+
+export interface WithheldFlags {
+  readonly acceptWithheld?: boolean;
+}
+
+export function acceptWithheldOption(): Option {
+  return new Option(
+    '--accept-withheld',
+    'report withheld entries, evidence and approvals as notes, instead of exiting with 5',
+  );
+}
+
+export const formatEntryCount = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`;
+
+/** Each statement names what is withheld, and what the verifier could therefore not check. */
+export function withheldStatements(
+  logs: readonly BundledLog[],
+  acceptsWithheld: boolean,
+): { readonly lacks: readonly string[]; readonly notes: readonly string[] } {
+  const statement = (what: string, countOf: (log: BundledLog) => number, consequence: string): string[] => {
+    const count = logs.reduce((sum, log) => sum + countOf(log), 0);
+    return count === 0 ? [] : [`${what} of ${formatEntryCount(count)}${consequence}`];
+  };
+  const activity = [
+    ...statement('the content', (log) => log.withheld, ': only their number is proven'),
+    ...statement('the evidence', (log) => log.lacking.evidence, ': it was not compared with its digest'),
+    ...statement('the complete approval', (log) => log.lacking.approval, ': who approved was not checked'),
+  ];
+  const notes = [
+    ...statement(
+      'the policy text',
+      (log) => log.lacking.policy,
+      ' is withheld: the bundle names the rules, but cannot show what they allowed',
+    ),
+    ...statement(
+      'the runtime manifest',
+      (log) => log.lacking.software,
+      ' is withheld: the bundle cannot show which software and configuration the broker ran',
+    ),
+  ];
+  if (!acceptsWithheld) return { lacks: activity, notes };
+  return { lacks: [], notes: [...activity.map((text) => `accepted without ${text}`), ...notes] };
+}
+
+/** Call this after printing the report. @throws CliError with exit code 5 if the bundle is incomplete */
+export function requireCompleteBundle(
+  { verdict, logs, origins, to }: ProvenBundle,
+  { acceptWithheld = false }: WithheldFlags,
+): void {
+  if (verdict === 'sound') return;
+  const advice: string[] = [];
+  if (origins !== undefined && (origins.missing.length > 0 || origins.expires < to)) {
+    advice.push('export it from every broker, with a list of origins that covers the period');
+  }
+  if (!acceptWithheld && logs.some(withholdsActivity)) {
+    advice.push(
+      'add --accept-withheld to accept it without the withheld parts, or ask an auditor to verify those',
+    );
+  }
+  if (!acceptWithheld && logs.some(({ withheld, lacking }) => withheld > 0 || lacking.evidence > 0)) {
+    advice.push(
+      'a role that is scoped to this workload can export its entries and evidence with Audit.Export and Audit.GetEvidence',
+    );
+  }
+  throw new CliError(EXIT.incomplete, 'the bundle is incomplete; its contents are valid', {
+    advice: advice.join('\n'),
+  });
+}
