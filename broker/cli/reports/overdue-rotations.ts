@@ -12,6 +12,7 @@ import { reviewedPolicy } from '../investigation/query/reviewed-policy.ts';
 import type { CliContext } from '../shared/context.ts';
 import { isDenial } from '../shared/denied-request.ts';
 import { changesOf, type Logs, logGapsOf, unlessDenied } from './log-records.ts';
+import { isRotationOnTime } from './rotation-on-time.ts';
 
 /** As in automatic rotation, these do not count against `afterUses`. */
 const UNCOUNTED = [...operationsReturning('verdict', 'plaintext'), 'sign-csr', 'sign-crl'];
@@ -75,7 +76,9 @@ export async function overdueRotations(
     const active = activeOf(key);
     if (active === undefined) return [];
     const { version, createdAt } = active;
-    const { everyMs = Infinity, afterUses = Infinity } = terms(key)!.rotation;
+    const { everyMs = Infinity, afterUses = Infinity, overlapMs } = terms(key)!.rotation;
+    const rotation = listed?.rotations.find((one) => one.key === key);
+    if (isRotationOnTime(rotation, versions.get(key) ?? [], Date.parse(access.now), overlapMs)) return [];
     const due = Date.parse(createdAt) + everyMs;
     const uses = groups.find(({ values }) => values[0] === key && values[1] === String(version))?.count ?? 0;
     const isOld = due <= Date.parse(access.now);
