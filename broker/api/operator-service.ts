@@ -11,6 +11,7 @@ import {
 import type { StoredPolicy } from './control/audit/explain-entry.ts';
 import { serveExport } from './control/audit/export-service.ts';
 import { serveFindings } from './control/audit/findings-service.ts';
+import { type GapRecord, serveGaps } from './control/audit/gap-service.ts';
 import { type QueryableLog, serveAuditQueries } from './control/audit/query-service.ts';
 import { serveReconciliation } from './control/audit/reconciliation-service.ts';
 import { type ReviewServices, serveReviews } from './control/audit/review-service.ts';
@@ -82,6 +83,8 @@ export interface OperatorServices
   readonly repairs?: Repairs | undefined;
   /** Absent on a standalone broker. */
   readonly membership?: MembershipControl | undefined;
+  /** Absent on a standalone broker. */
+  readonly sharedGaps?: GapRecord | undefined;
   readonly adoption?: UnknownVersionParts;
   readonly reconciler?: Reconciler | undefined;
   readonly anomalies?: AnomalyMonitor | undefined;
@@ -137,6 +140,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveRepairs(methods, services.repairs);
   serveMembership(methods, services.membership);
   serveFinalLogs(methods, services);
+  serveGaps(methods, services);
   serveExport(methods, services);
   serveAudit(methods, services);
   if (services.attestation !== undefined) serveBrokerAttestation(methods, services.attestation, services);

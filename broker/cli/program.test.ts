@@ -208,6 +208,7 @@ describe('help', async () => {
       'audit copy',
       'audit restore',
       'audit accept',
+      'audit accept-gap',
       'console',
       'incident report',
       'approvals list',

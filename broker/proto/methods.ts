@@ -146,6 +146,7 @@ const ADMIN = {
   RemoveClusterMember: { effect: 'restrictive', administrator: true },
   ListFormerMembers: { effect: 'none', administrator: true },
   RecordFinalLog: { effect: 'permissive', administrator: true },
+  AcceptGap: { effect: 'permissive', administrator: true },
   DiffConfiguration: { effect: 'none' },
   ReloadConfiguration: { effect: 'none' },
   ListOwners: { effect: 'none', tenant: 'custom' },

@@ -43,6 +43,7 @@ export class MemoryCluster {
       privateKey: this.privateKeys.get(origin)!,
       members: () => this.members,
       reviewMembershipChange: async () => undefined,
+      reviewGapAcceptance: async () => undefined,
       acceptsLoss: () => false,
       scratchFile: join(this.#directory, `${this.#stores.size}-${encodeURIComponent(origin)}.db`),
       pollIntervalMs: 20,

@@ -56,7 +56,7 @@ export interface OperatorMethods {
   change<T>(
     permission: Permission,
     detail: Detail,
-    run: (note: AddAuditDetail) => T | Promise<T>,
+    run: (note: AddAuditDetail, begun: number) => T | Promise<T>,
     more?: ChangeOptions,
   ): Promise<{ readonly value: T; readonly leafIndex: number }>;
   /** Audits a read and resolves to the entry's leaf index. Await it before returning any data. */
@@ -120,7 +120,7 @@ export function operatorMethods(
   async function change<T>(
     permission: Permission,
     detail: Detail,
-    run: (note: AddAuditDetail) => T | Promise<T>,
+    run: (note: AddAuditDetail, begun: number) => T | Promise<T>,
     { isRestrictive = false, ...more }: ChangeOptions = {},
   ): Promise<{ readonly value: T; readonly leafIndex: number }> {
     const draft = { ...entryOf(permission), ...more, detail };
@@ -138,7 +138,7 @@ export function operatorMethods(
   /** Makes a restrictive change while the audit log is unavailable, and queues its entries. Always throws. */
   async function restrictUnlogged(
     draft: EntryDraft,
-    run: (note: AddAuditDetail) => unknown,
+    run: (note: AddAuditDetail, begun: number) => unknown,
     cause: AuditError,
   ): Promise<never> {
     let detail = { ...draft.detail, appliedAt: new Date().toISOString() };
@@ -146,7 +146,7 @@ export function operatorMethods(
     try {
       await run((more) => {
         detail = { ...detail, ...more };
-      });
+      }, 0);
     } catch (error) {
       if (!(error instanceof Failure) || error.performed === 'no') throw error;
       unstored = error;

@@ -478,11 +478,17 @@ describe('verifyApprovalUse by content type', () => {
     ).toContain('key');
   });
 
-  it('compares an audited change of membership with the approved origin, key and replaced member', async () => {
-    const wanted = { member: 'd', publicKey: 'KEY', replaces: 'c' };
-    const text = canonicalize({ action: 'add', cluster: 'test 1', ...wanted });
-    const operation = 'Admin.AddClusterMember';
-    const content = { kind: 'shown', type: 'membership', text, sha256: sha256(text) } as const;
+  it.each([
+    [
+      'Admin.AddClusterMember',
+      'membership',
+      { member: 'd', publicKey: 'KEY', replaces: 'c' },
+      { action: 'add', cluster: 'test 1' },
+    ],
+    ['Admin.AcceptGap', 'audit-gap', { origin: 'a', since: 'then', until: 'later' }, {}],
+  ])('compares an audited %s with the approved values', async (operation, type, wanted, more) => {
+    const text = canonicalize({ ...more, ...wanted });
+    const content = { kind: 'shown', type, text, sha256: sha256(text) } as const;
     const asked = approvalRequirement(undefined, { operation, key: '', algorithm: '', content });
     await fixture.approve(await fixture.ask(asked), 0, 1);
     const detail = { ...wanted, approval: (await fixture.service.take(asked)).record };

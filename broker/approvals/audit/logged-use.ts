@@ -305,13 +305,23 @@ function reportOf(
         content: { shownSha256, typed: { type: 'policy', members: { before, after } } },
       };
     }
-    default: {
-      const typed = /^Admin\.(Add|Remove)ClusterMember$/.test(common.operation ?? '')
-        ? { type: 'membership', members: membershipMembers(detail) }
-        : { type: 'key', members: keyMembers(common.key, detail) };
-      return { ...common, content: { shownSha256, typed } };
-    }
+    default:
+      return {
+        ...common,
+        content: { shownSha256, typed: typedChange(common.operation, common.key, detail) },
+      };
   }
+}
+
+function typedChange(operation: string | undefined, key: string, detail: LoggedValue) {
+  if (operation === 'Admin.AcceptGap') {
+    const { origin = '', since = '', until = '' } = detail;
+    return { type: 'audit-gap', members: { origin, since, until } };
+  }
+  if (/^Admin\.(Add|Remove)ClusterMember$/.test(operation ?? '')) {
+    return { type: 'membership', members: membershipMembers(detail) };
+  }
+  return { type: 'key', members: keyMembers(key, detail) };
 }
 
 function membershipMembers({ member = '', publicKey = '', replaces }: LoggedValue): LoggedValue {

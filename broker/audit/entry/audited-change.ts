@@ -11,29 +11,31 @@ export type AddAuditDetail = (more: { readonly [name: string]: EntryValue }) => 
  * Runs a change between two audit entries. The start entry is durable before `run` is called, and the outcome entry
  * before this returns. The outcome entry refers to the start entry in `begun` and includes the fields that `run` noted.
  *
- * A freeze has no start entry, because it must take effect even if the log cannot be written.
+ * `run` receives the start entry's leaf index. A freeze has no start entry, because it must take effect even if the log cannot be written.
  *
  * @throws AuditError if the start entry cannot be written; Failure for any later error
  */
 export async function auditedChange<T>(
   audit: Pick<AuditLog, 'append'>,
   { detail = {}, ...common }: EntryDraft,
-  run: (note: AddAuditDetail) => T | Promise<T>,
+  run: (note: AddAuditDetail, begun: number) => T | Promise<T>,
 ): Promise<{ readonly value: T; readonly leafIndex: number }> {
   let ended = detail;
+  let begunAt = 0;
   if (common.kind !== 'freeze') {
     const begun = await audit.append({
       ...common,
       performed: 'unknown',
       detail: { ...detail, stage: 'begun' },
     });
-    ended = { ...detail, begun: begun.leafIndex };
+    begunAt = begun.leafIndex;
+    ended = { ...detail, begun: begunAt };
   }
   let value: T;
   try {
     value = await run((found) => {
       ended = { ...ended, ...found };
-    });
+    }, begunAt);
   } catch (error) {
     const failure =
       error instanceof AuditError

@@ -1,6 +1,7 @@
 /** Decides whether an audit log covers the period of a query. Every command that answers from the log uses `gapsIn`. */
 
 import type { Entry } from '../entry/entry-format.ts';
+import { acceptedGapsIn, coveringGap, EARLIEST, widestGaps } from './accepted-gaps.ts';
 import { logsOf, type NamedLog } from './multi-log.ts';
 import {
   type Acceptance,
@@ -21,7 +22,7 @@ export interface Period {
 }
 
 export interface Gap {
-  /** `unread` comes from a command that could not read one of its sources. */
+  /** `unread` comes from a command that could not read one of its sources, such as a former member's log. */
   readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
   readonly message: string;
   /** The time that is missing. Absent if nobody can accept the gap, as for an unread broker. */
@@ -48,37 +49,95 @@ const RESTORE_ENTRY_BEFORE = 256;
 const MAX_HISTORY_ENTRIES = 100;
 
 /** Returns the parts of `period` that the log lacks. `include` tells the user how to add a predecessor in `DIR`. */
-export function gapsIn(
-  { prunedBefore = 0, retainedSince, restoredAt, predecessor, losses = [] }: LogStart,
+export function gapsIn(start: LogStart, period: Period, include: string, copy?: PredecessorCopy): Gap[] {
+  const gaps = [
+    ...prunedGap(start, period),
+    ...lostGaps(start, period),
+    ...restoredGap(start, period, include, copy),
+  ];
+  return withAcceptances(gaps, start.acceptedGaps ?? [], period);
+}
+
+function prunedGap(
+  { origin, prunedBefore = 0, retainedSince, restoredAt }: LogStart,
+  { since = '' }: Period,
+): Gap[] {
+  if (prunedBefore === 0) return [];
+  if (retainedSince && since > retainedSince) return [];
+  const message = `entries before #${prunedBefore}${retainedSince ? ` (${retainedSince})` : ''} were pruned, and the period reaches back to them`;
+  return [{ cause: 'pruned', message, ...intervalOf(origin, restoredAt, retainedSince) }];
+}
+
+function lostGaps({ origin, losses = [] }: LogStart, { since = '', until }: Period): Gap[] {
+  return losses
+    .filter((loss) => since <= loss.until && (!until || until > loss.since))
+    .map((loss) => ({
+      cause: 'lost',
+      message: `entries ${loss.since && `from ${loss.since} `}until ${loss.until} may be lost, because #${loss.leaf} records a missing, truncated or changed log. Look in another copy of the log, or in a sink's export`,
+      ...intervalOf(origin, loss.since, loss.until),
+    }));
+}
+
+/** The missing entries are the predecessor's, so an acceptance names that log. */
+function restoredGap(
+  { origin, restoredAt, predecessor }: LogStart,
   { since = '', until }: Period,
   include: string,
-  copy?: PredecessorCopy,
+  copy: PredecessorCopy | undefined,
 ): Gap[] {
-  const gaps: Gap[] = [];
-  if (prunedBefore > 0 && (!retainedSince || since <= retainedSince))
-    gaps.push({
-      cause: 'pruned',
-      message: `entries before #${prunedBefore}${retainedSince ? ` (${retainedSince})` : ''} were pruned, and the period reaches back to them`,
-    });
-  for (const loss of losses)
-    if (since <= loss.until && (!until || until > loss.since))
-      gaps.push({
-        cause: 'lost',
-        message: `entries ${loss.since && `from ${loss.since} `}until ${loss.until} may be lost, because #${loss.leaf} records a missing, truncated or changed log. Look in another copy of the log, or in a sink's export`,
-      });
-  if (!restoredAt || since >= restoredAt) return gaps;
+  if (!restoredAt || since >= restoredAt) return [];
   const name = predecessor ? `the predecessor log ${predecessor}` : 'the predecessor log';
-  if (copy === undefined)
-    gaps.push({
-      cause: 'restored',
-      message: `this log was created by a restore and covers only the time from ${restoredAt}. Earlier entries are in ${name}: ${include}, where DIR is its newest copy, such as BACKUP/log`,
-    });
-  else if (!copy.isFinal && (!until || until > copy.endsAt))
-    gaps.push({
-      cause: 'restored',
-      message: `the copy of ${name} ends at ${copy.endsAt}, and the restore was at ${restoredAt}: entries written in between are missing. Use a newer copy, or look in a sink's export`,
-    });
-  return gaps;
+  const interval = intervalOf(origin && predecessor, copy?.endsAt, restoredAt);
+  if (copy === undefined) {
+    const message = `this log was created by a restore and covers only the time from ${restoredAt}. Earlier entries are in ${name}: ${include}, where DIR is its newest copy, such as BACKUP/log`;
+    return [{ cause: 'restored', message, ...interval }];
+  }
+  if (copy.isFinal || (until && until <= copy.endsAt)) return [];
+  const message = `the copy of ${name} ends at ${copy.endsAt}, and the restore was at ${restoredAt}: entries written in between are missing. Use a newer copy, or look in a sink's export`;
+  return [{ cause: 'restored', message, ...interval }];
+}
+
+/** Returns no interval unless the log and the end are known. Orders the ends, because a clock may have been set back. */
+export function intervalOf(
+  origin: string | undefined,
+  from: string | undefined,
+  to: string | undefined,
+): Pick<Gap, 'interval'> {
+  if (!origin || !to) return {};
+  const since = from || EARLIEST;
+  return { interval: since <= to ? { origin, since, until: to } : { origin, since: to, until: since } };
+}
+
+/** Marks each gap whose part within `period` is covered by `accepted`. */
+export function withAcceptances(
+  gaps: readonly Gap[],
+  accepted: readonly AcceptedGap[],
+  period: Period,
+): Gap[] {
+  return gaps.map((gap) => {
+    const covering = gap.interval && coveringGap(partWithin(gap.interval, period), accepted);
+    if (covering === undefined) return gap;
+    const { by, at, leaf, reason } = covering;
+    return { ...gap, accepted: { by, at, leaf, reason } };
+  });
+}
+
+function partWithin({ origin, since, until }: LogInterval, period: Period): LogInterval {
+  return {
+    origin,
+    since: period.since && period.since > since ? period.since : since,
+    until: period.until && period.until < until ? period.until : until,
+  };
+}
+
+/** Like `withAcceptances`, with what any of `logs` knows. Makes no query unless a gap could be accepted. */
+export async function withAcceptancesOf(
+  logs: readonly Pick<NamedLog, 'log'>[],
+  gaps: readonly Gap[],
+  period: Period,
+): Promise<Gap[]> {
+  if (!gaps.some(({ interval, accepted }) => interval && !accepted)) return [...gaps];
+  return withAcceptances(gaps, await acceptedGapsOf(logs), period);
 }
 
 /** Returns the gaps of each queried log. A log's predecessor counts as included if it is among `logs`. */
@@ -89,6 +148,7 @@ export async function findGaps(
   include: string,
 ): Promise<Gap[][]> {
   const gaps: Gap[][] = [];
+  const accepted: AcceptedGap[] = [];
   for (const [i, { log, unread = [] }] of logs.entries()) {
     const parts = logsOf(log);
     if (parts[0]!.log !== log) {
@@ -97,22 +157,23 @@ export async function findGaps(
       continue;
     }
     const start = await logStartOf(log, answers[i]!);
+    accepted.push(...(start.acceptedGaps ?? []));
     const named = start.predecessor ? logs.find(({ origin }) => origin === start.predecessor) : undefined;
     gaps.push(gapsIn(start, period, include, named && (await predecessorCopy(named, start))));
     gaps[i]!.push(...unreadGaps(unread));
   }
-  return gaps;
+  // A copy of a predecessor or of a former member's log does not know what was accepted later.
+  return gaps.map((own) => withAcceptances(own, accepted, period));
 }
 
 /** Returns every accepted gap that the logs know, oldest first. `acceptedGapId` identifies one across logs and restores. */
 export async function acceptedGapsOf(logs: readonly Pick<NamedLog, 'log'>[]): Promise<AcceptedGap[]> {
   const all: AcceptedGap[] = [];
   for (const { log } of logs.flatMap((one) => logsOf(one.log))) {
-    const { acceptedGaps = [] } = await logStartOf(log, await log.page({}, { before: 0, limit: 1 }), []);
-    all.push(...acceptedGaps);
+    const { start } = await log.page({}, { before: 0, limit: 1 });
+    all.push(...(start === undefined ? await acceptedGapsIn(log) : (start.acceptedGaps ?? [])));
   }
-  const distinct = new Map(all.map((gap) => [acceptedGapId(gap), gap]));
-  return [...distinct.values()].sort((one, other) => one.at.localeCompare(other.at));
+  return widestGaps(all);
 }
 
 export function acceptedGapId({ origin, since, until }: LogInterval): string {
@@ -142,7 +203,7 @@ async function predecessorCopy(
 
 /**
  * Prefers the broker's response to a query, because the role's scope does not limit it.
- * @param losses those of an earlier call, which saves searching the whole log
+ * @param losses those of an earlier call, which saves searching the whole log. The result then has no accepted gaps.
  */
 export async function logStartOf(
   log: LogQueries,
@@ -152,7 +213,11 @@ export async function logStartOf(
   if (start !== undefined) return start;
   const restore = { kind: 'log', operation: 'log.restore' };
   const [first] = (await firstEntries(log, restore, { before: RESTORE_ENTRY_BEFORE, limit: 1 })).entries;
-  const known = { ...(first && restoreIn(first.entry)), losses: losses ?? (await lossesIn(log)) };
+  const known = {
+    ...(log.origin && { origin: log.origin }),
+    ...(first && restoreIn(first.entry)),
+    ...(losses ? { losses } : { losses: await lossesIn(log), acceptedGaps: await acceptedGapsIn(log) }),
+  };
   if (prunedBefore === 0) return known;
   const [oldest] = (await firstEntries(log, {}, { from: prunedBefore, oldestFirst: true, limit: 1 })).entries;
   return { ...known, prunedBefore, retainedSince: oldest?.entry.time ?? '' };

@@ -5,6 +5,13 @@ import type { Gap } from './completeness.ts';
 
 /** Returns the command that accepts each gap that can be accepted, and the `--since` that avoids all such gaps. */
 export function gapAdvice(gaps: readonly Gap[]): string[] {
+  const since = sinceAfter(gaps);
+  if (since === undefined) return [];
+  return [...acceptAdvice(gaps), `to ask only about the time after the gap, use --since ${since}`];
+}
+
+/** Like `gapAdvice`, for a command without `--since`. */
+export function acceptAdvice(gaps: readonly Gap[]): string[] {
   const lines = new Set<string>();
   for (const { interval, accepted } of gaps) {
     if (interval === undefined || accepted !== undefined) continue;
@@ -12,16 +19,14 @@ export function gapAdvice(gaps: readonly Gap[]): string[] {
     const command = lastmile`audit accept-gap --origin ${origin} --since ${since} --until ${until} --reason '…'`;
     lines.add(`if the entries are permanently gone, an administrator can accept the gap: ${command}`);
   }
-  const since = sinceAfter(gaps);
-  if (since === undefined) return [...lines];
   if (gaps.some(({ accepted }) => accepted !== undefined)) {
     lines.add('an accepted gap cannot show that something did not happen');
   }
-  return [...lines, `to ask only about the time after the gap, use --since ${since}`];
+  return [...lines];
 }
 
 /** Returns the earliest start of a period that avoids every gap with a known interval. */
-export function sinceAfter(gaps: readonly Gap[]): string | undefined {
+export function sinceAfter(gaps: readonly Pick<Gap, 'interval'>[]): string | undefined {
   const ends = gaps.flatMap(({ interval }) => (interval ? [Date.parse(interval.until)] : []));
   return ends.length === 0 ? undefined : new Date(Math.max(...ends) + 1).toISOString();
 }

@@ -33,6 +33,8 @@ export interface PageRequest extends LeafRange {
 
 /** Where the history in a log starts. Absent, zero and empty members do not apply. Times are RFC 3339. */
 export interface LogStart {
+  /** Unknown for a broker before 0.5.0. */
+  readonly origin?: string;
   readonly prunedBefore?: number;
   /** Time of the entry at `prunedBefore`. */
   readonly retainedSince?: string;
@@ -57,7 +59,7 @@ export interface LogInterval {
 export interface Acceptance {
   readonly by: string;
   readonly at: string;
-  /** The entry of `audit accept-gap`, in the log of the broker that received it. */
+  /** The first entry of `audit accept-gap`, in the log of the broker that received it. */
   readonly leaf: number;
   readonly reason: string;
 }
@@ -134,6 +136,8 @@ export interface PartialCounts extends Counts {
 
 /** Responses are limited in size and time. `allEntries`, `firstEntries` and `countAll` paginate. */
 export interface LogQueries {
+  /** Set for a copy, whose responses do not name their log. */
+  readonly origin?: string | undefined;
   page(filter: Filter, request?: PageRequest): Promise<Page>;
   count(filter: Filter, by: readonly Dimension[], range?: LeafRange): Promise<PartialCounts>;
 }

@@ -1,7 +1,7 @@
 /** Reports the logs of a cluster that an answer lacks, according to the membership that its own logs record. */
 
 import { type Membership, recordedMembers } from './cluster-members.ts';
-import { type Gap, type Period, unreadGaps } from './completeness.ts';
+import { type Gap, intervalOf, type Period, unreadGaps, withAcceptancesOf } from './completeness.ts';
 import type { NamedLog } from './multi-log.ts';
 import type { Coverage, FormerLog } from './queries.ts';
 
@@ -15,7 +15,8 @@ export async function gapsOfRecordedPeers(
   period: Period,
   include?: string,
 ): Promise<Gap[]> {
-  return gapsOfUnreadMembers(logs, await recordedMembers(logs, period), answer, include);
+  const gaps = gapsOfUnreadMembers(logs, await recordedMembers(logs, period), answer, include);
+  return await withAcceptancesOf(logs, gaps, period);
 }
 
 export function gapsOfUnreadMembers(
@@ -27,20 +28,17 @@ export function gapsOfUnreadMembers(
   const known = new Set([...logs.map(({ origin }) => origin), ...otherOrigins]);
   const missing = [...since.difference(known)];
   const advice = include === undefined ? '' : `: ${include}`;
-  const messages = missing
-    .flatMap((origin) => former.get(origin) ?? [])
-    .map((one) => unreadText(one, advice));
+  const gaps = missing.flatMap((origin) => former.get(origin) ?? []).map((one) => formerGap(one, advice));
   const present = missing.filter((origin) => !former.has(origin));
-  if (present.length > 0 && !logs[0]?.unread?.length) {
-    messages.push(
-      `the logs of ${present.join(', ')}, present or former brokers of the cluster, were not read${advice}`,
-    );
-  }
-  return unreadGaps(messages);
+  if (present.length === 0 || logs[0]?.unread?.length) return gaps;
+  const message = `the logs of ${present.join(', ')}, present or former brokers of the cluster, were not read${advice}`;
+  return [...gaps, ...unreadGaps([message])];
 }
 
-function unreadText({ origin, leftAt, isLost }: FormerLog, advice: string): string {
+/** Only a log that is recorded as lost can be accepted. Any other may still be read. */
+function formerGap({ origin, leftAt, isLost }: FormerLog, advice: string): Gap {
   const log = `the log of ${origin}, a member of the cluster until ${leftAt || 'now'},`;
-  if (isLost) return `${log} is recorded as lost: only an answer about a later period can be complete`;
-  return `${log} was not read${advice}`;
+  if (!isLost) return { cause: 'unread', message: `${log} was not read${advice}` };
+  const message = `${log} is recorded as lost: only an answer about a later period can be complete`;
+  return { cause: 'unread', message, ...intervalOf(origin, '', leftAt) };
 }

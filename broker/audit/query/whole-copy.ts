@@ -2,6 +2,7 @@
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { Entry } from '../entry/entry-format.ts';
+import { type Gap, intervalOf } from './completeness.ts';
 import type { NamedLog } from './multi-log.ts';
 import type { FormerLog } from './queries.ts';
 
@@ -32,6 +33,34 @@ export async function shortfallOf(
   }
   const difference = await differenceOf(copy, member);
   return difference && `${name} ${difference}`;
+}
+
+/**
+ * Returns `shortfallOf` as a gap, for `withAcceptancesOf`. It can be accepted only if the copy is a former member's,
+ * verifies, and merely ends early.
+ */
+export async function gapsOfCopy(
+  copy: NamedLog,
+  last: Entry | undefined,
+  member: FormerLog | undefined,
+): Promise<Gap[]> {
+  const message = await shortfallOf(copy, last, member);
+  if (message === undefined) return [];
+  if (member === undefined || last === undefined) return [{ cause: 'unread', message }];
+  if (!(await isValidPrefix(copy, last.leaf + 1, member))) return [{ cause: 'unread', message }];
+  return [{ cause: 'unread', message, ...intervalOf(copy.origin, last.time, member.leftAt) }];
+}
+
+async function isValidPrefix(
+  { verifiedRootAt }: NamedLog,
+  size: number,
+  member: FormerLog,
+): Promise<boolean> {
+  const { finalSize = 0, finalRoot, heartbeatTreeSize = 0, heartbeatRoot } = member;
+  if (finalRoot && size >= finalSize) return false;
+  const root = await verifiedRootAt?.(Math.min(size, heartbeatTreeSize));
+  if (root === undefined) return false;
+  return !heartbeatRoot || size < heartbeatTreeSize || root === heartbeatRoot;
 }
 
 async function differenceOf({ verifiedRootAt }: NamedLog, member: FormerLog): Promise<string | undefined> {

@@ -15,10 +15,12 @@ const NEVER_PRUNED: ReadonlySet<string> = new Set([
   'log log.accept',
   'log log.restore',
   'log log.history',
+  'log log.gap',
   'log log.witnesses',
   'policy activate',
   'software-generation start',
   'method renew-trust-bundle',
+  'method Admin.AcceptGap',
 ]);
 
 export class PrunedSummary {

@@ -167,10 +167,11 @@ async function* readSince(log: ReadableEntries, since: string): AsyncGenerator<u
   const reading: Promise<readonly unknown[]>[] = [];
   const oldest = ((await readPruned(log))?.size ?? 0) / TILE_WIDTH;
   const begins = oldest === 0 ? '' : timeOf((await bundle(oldest))[0]);
-  if (since < begins)
+  if (since < begins) {
     throw new CliError(EXIT.incomplete, `entries before ${begins} are pruned`, {
-      advice: 'give a later --since, or restore them into a copy of the log',
+      advice: `give a later --since, such as --since ${begins}, or restore them into a copy of the log`,
     });
+  }
   let next = await firstBundle(bundle, oldest, bundles, since);
   try {
     while (next < bundles || reading.length > 0) {

@@ -9,6 +9,7 @@ import {
   type Period,
   unreadGaps,
   WITH_ALSO,
+  withAcceptancesOf,
   withOrigins,
 } from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
@@ -16,7 +17,7 @@ import type { Filter } from '../../audit/query/filter.ts';
 import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { allEntries } from '../../audit/query/queries.ts';
 import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
-import { shortfallOf } from '../../audit/query/whole-copy.ts';
+import { gapsOfCopy } from '../../audit/query/whole-copy.ts';
 import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import { severityOf } from '../../incident/anomaly/severity.ts';
 import type { Citation } from '../../incident/impact/report.ts';
@@ -190,7 +191,7 @@ export async function logGapsOf(logs: Logs, period: Period, withScope = true): P
   const copies = logs
     .filter((_, i) => answers[i]?.origin === undefined)
     .filter(({ origin }) => !starts.some(({ predecessor }) => predecessor === origin));
-  gaps.push(...unreadGaps(await gapsOfCopies(logs, copies, period)));
+  gaps.push(...(await gapsOfCopies(logs, copies, period)));
   if (!withScope) return gaps;
   const unread: string[] = [];
   if (answers.some(({ scoped }) => scoped)) {
@@ -209,19 +210,18 @@ export async function logGapsOf(logs: Logs, period: Period, withScope = true): P
   return [...gaps, ...unreadGaps(unread), ...peers];
 }
 
-async function gapsOfCopies(logs: Logs, copies: Logs, period: Period): Promise<string[]> {
+async function gapsOfCopies(logs: Logs, copies: Logs, period: Period): Promise<Gap[]> {
   if (copies.length === 0) return [];
   const { since, former } = await recordedMembers(logs, period);
-  const gaps: string[] = [];
+  const gaps: Gap[] = [];
   for (const copy of copies) {
     const member = former.get(copy.origin);
     if (member !== undefined && !since.has(copy.origin)) continue;
     const last = (await copy.log.page({}, { limit: 1 })).entries[0]?.entry;
     if (period.until !== undefined && period.until <= (last?.time ?? '')) continue;
-    const shortfall = await shortfallOf(copy, last, member);
-    if (shortfall !== undefined) gaps.push(shortfall);
+    gaps.push(...(await gapsOfCopy(copy, last, member)));
   }
-  return gaps;
+  return await withAcceptancesOf(logs, gaps, period);
 }
 
 /** Describes a change in a few words, such as `Freeze workload spiffe://…`. */

@@ -45,6 +45,7 @@ const cliFields = z
   .object({
     control: z.string(),
     controls: z.array(z.string().regex(/^[^\s,]+:\d{1,5}$/, 'write one control address as host:port')).min(1),
+    archive: z.union([z.string().min(1), z.array(z.string().min(1))], 'write a directory, or a list of them'),
     login: loginSchema,
   })
   .partial();
@@ -53,6 +54,8 @@ export type Profile = ClientProfile & {
   readonly control?: string | undefined;
   /** Control addresses of the cluster's brokers. Commands find the other members through these. */
   readonly controls?: readonly string[] | undefined;
+  /** The directories of the audit logs' archives, as written. */
+  readonly archive?: string | readonly string[] | undefined;
   readonly login?: LoginSettings | undefined;
 };
 

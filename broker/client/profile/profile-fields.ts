@@ -144,7 +144,13 @@ const FIELDS: Readonly<Record<Exclude<keyof ClientProfile, 'file'>, Reader>> = {
 };
 
 /** The fields of `ClientProfile`, and those that only the CLI reads. */
-export const PROFILE_FIELDS: readonly string[] = [...Object.keys(FIELDS), 'control', 'controls', 'login'];
+export const PROFILE_FIELDS: readonly string[] = [
+  ...Object.keys(FIELDS),
+  'control',
+  'controls',
+  'archive',
+  'login',
+];
 
 /**
  * Leaves out other fields.

@@ -5,8 +5,11 @@ import type { AbortPolicyStageRequest as _lastmile_v1_AbortPolicyStageRequest, A
 import type { AbortPolicyStageResponse as _lastmile_v1_AbortPolicyStageResponse, AbortPolicyStageResponse__Output as _lastmile_v1_AbortPolicyStageResponse__Output } from './lastmile/v1/AbortPolicyStageResponse.ts';
 import type { AcceptClockRequest as _lastmile_v1_AcceptClockRequest, AcceptClockRequest__Output as _lastmile_v1_AcceptClockRequest__Output } from './lastmile/v1/AcceptClockRequest.ts';
 import type { AcceptClockResponse as _lastmile_v1_AcceptClockResponse, AcceptClockResponse__Output as _lastmile_v1_AcceptClockResponse__Output } from './lastmile/v1/AcceptClockResponse.ts';
+import type { AcceptGapRequest as _lastmile_v1_AcceptGapRequest, AcceptGapRequest__Output as _lastmile_v1_AcceptGapRequest__Output } from './lastmile/v1/AcceptGapRequest.ts';
+import type { AcceptGapResponse as _lastmile_v1_AcceptGapResponse, AcceptGapResponse__Output as _lastmile_v1_AcceptGapResponse__Output } from './lastmile/v1/AcceptGapResponse.ts';
 import type { AcceptTokenRequest as _lastmile_v1_AcceptTokenRequest, AcceptTokenRequest__Output as _lastmile_v1_AcceptTokenRequest__Output } from './lastmile/v1/AcceptTokenRequest.ts';
 import type { AcceptTokenResponse as _lastmile_v1_AcceptTokenResponse, AcceptTokenResponse__Output as _lastmile_v1_AcceptTokenResponse__Output } from './lastmile/v1/AcceptTokenResponse.ts';
+import type { AcceptedGap as _lastmile_v1_AcceptedGap, AcceptedGap__Output as _lastmile_v1_AcceptedGap__Output } from './lastmile/v1/AcceptedGap.ts';
 import type { AcknowledgeAnomaliesRequest as _lastmile_v1_AcknowledgeAnomaliesRequest, AcknowledgeAnomaliesRequest__Output as _lastmile_v1_AcknowledgeAnomaliesRequest__Output } from './lastmile/v1/AcknowledgeAnomaliesRequest.ts';
 import type { AcknowledgeAnomaliesResponse as _lastmile_v1_AcknowledgeAnomaliesResponse, AcknowledgeAnomaliesResponse__Output as _lastmile_v1_AcknowledgeAnomaliesResponse__Output } from './lastmile/v1/AcknowledgeAnomaliesResponse.ts';
 import type { AcknowledgeFindingsRequest as _lastmile_v1_AcknowledgeFindingsRequest, AcknowledgeFindingsRequest__Output as _lastmile_v1_AcknowledgeFindingsRequest__Output } from './lastmile/v1/AcknowledgeFindingsRequest.ts';
@@ -289,8 +292,11 @@ export interface ProtoGrpcType {
       AbortPolicyStageResponse: MessageTypeDefinition<_lastmile_v1_AbortPolicyStageResponse, _lastmile_v1_AbortPolicyStageResponse__Output>
       AcceptClockRequest: MessageTypeDefinition<_lastmile_v1_AcceptClockRequest, _lastmile_v1_AcceptClockRequest__Output>
       AcceptClockResponse: MessageTypeDefinition<_lastmile_v1_AcceptClockResponse, _lastmile_v1_AcceptClockResponse__Output>
+      AcceptGapRequest: MessageTypeDefinition<_lastmile_v1_AcceptGapRequest, _lastmile_v1_AcceptGapRequest__Output>
+      AcceptGapResponse: MessageTypeDefinition<_lastmile_v1_AcceptGapResponse, _lastmile_v1_AcceptGapResponse__Output>
       AcceptTokenRequest: MessageTypeDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenRequest__Output>
       AcceptTokenResponse: MessageTypeDefinition<_lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenResponse__Output>
+      AcceptedGap: MessageTypeDefinition<_lastmile_v1_AcceptedGap, _lastmile_v1_AcceptedGap__Output>
       AcknowledgeAnomaliesRequest: MessageTypeDefinition<_lastmile_v1_AcknowledgeAnomaliesRequest, _lastmile_v1_AcknowledgeAnomaliesRequest__Output>
       AcknowledgeAnomaliesResponse: MessageTypeDefinition<_lastmile_v1_AcknowledgeAnomaliesResponse, _lastmile_v1_AcknowledgeAnomaliesResponse__Output>
       AcknowledgeFindingsRequest: MessageTypeDefinition<_lastmile_v1_AcknowledgeFindingsRequest, _lastmile_v1_AcknowledgeFindingsRequest__Output>

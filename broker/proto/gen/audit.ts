@@ -1,6 +1,7 @@
 import type * as grpc from '@grpc/grpc-js';
 import type { MessageTypeDefinition } from '@grpc/proto-loader';
 
+import type { AcceptedGap as _lastmile_v1_AcceptedGap, AcceptedGap__Output as _lastmile_v1_AcceptedGap__Output } from './lastmile/v1/AcceptedGap.ts';
 import type { AnomalyFinding as _lastmile_v1_AnomalyFinding, AnomalyFinding__Output as _lastmile_v1_AnomalyFinding__Output } from './lastmile/v1/AnomalyFinding.ts';
 import type { AttestBrokerRequest as _lastmile_v1_AttestBrokerRequest, AttestBrokerRequest__Output as _lastmile_v1_AttestBrokerRequest__Output } from './lastmile/v1/AttestBrokerRequest.ts';
 import type { AttestBrokerResponse as _lastmile_v1_AttestBrokerResponse, AttestBrokerResponse__Output as _lastmile_v1_AttestBrokerResponse__Output } from './lastmile/v1/AttestBrokerResponse.ts';
@@ -60,6 +61,7 @@ type SubtypeConstructor<Constructor extends new (...args: any) => any, Subtype> 
 export interface ProtoGrpcType {
   lastmile: {
     v1: {
+      AcceptedGap: MessageTypeDefinition<_lastmile_v1_AcceptedGap, _lastmile_v1_AcceptedGap__Output>
       AnomalyFinding: MessageTypeDefinition<_lastmile_v1_AnomalyFinding, _lastmile_v1_AnomalyFinding__Output>
       AttestBrokerRequest: MessageTypeDefinition<_lastmile_v1_AttestBrokerRequest, _lastmile_v1_AttestBrokerRequest__Output>
       AttestBrokerResponse: MessageTypeDefinition<_lastmile_v1_AttestBrokerResponse, _lastmile_v1_AttestBrokerResponse__Output>

@@ -7,6 +7,8 @@ import { rm } from 'node:fs/promises';
 import { basename, join } from 'node:path';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { joinSums, sumsOf } from '../../audit/publish/pruned-sums.ts';
+import { acceptedGapIn, widestGaps } from '../../audit/query/accepted-gaps.ts';
+import type { AcceptedGap } from '../../audit/query/queries.ts';
 import { PrunedSummary } from '../../audit/retention/pruned-summary.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -49,6 +51,7 @@ export interface LogTransition {
   /** The last entry of the old log that was read. */
   readonly knownUntil: { readonly leafIndex: number; readonly time: string };
   readonly gaps: readonly (readonly [number, number])[];
+  readonly acceptedGaps: readonly AcceptedGap[];
   /** The active policy for the new log. If undefined, the policy file applies at the first start. */
   readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
   /** The `detail` of each fetched bundle's latest entry, by `credential`. Startup compares the bundles with these. */
@@ -120,6 +123,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   const bundles = new Map<string, NonNullable<Entry['detail']>>();
   /** Budgets and guards used by entries that the state has not seen. The policy that allowed them may be lost. */
   const used: LifetimeAllowances = { budgets: new Set(), guarded: new Set() };
+  const acceptedGaps: AcceptedGap[] = [];
   let knownUntil = { leafIndex: -1, time: '' };
   const poll = ({ leafIndex, entry, bytes }: OldEntry): void => {
     const isPruned = leafIndex < (pruned?.size ?? 0);
@@ -152,6 +156,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   async function* looked(fromLeaf: number): AsyncGenerator<OldEntry> {
     for await (const one of oldEntries(old)) {
       poll(one);
+      acceptedGaps.push(...signedAcceptance(one, checkpoint?.treeSize ?? 0));
       if (one.leafIndex >= fromLeaf) yield one;
     }
   }
@@ -174,8 +179,15 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
     used,
     knownUntil,
     gaps,
+    acceptedGaps: widestGaps(acceptedGaps),
     lostVersions: [...lost].map(([id, state]) => `${id} (${state})`),
   };
+}
+
+/** Accepting a gap is permissive, so an entry that no checkpoint covers does not count. */
+function signedAcceptance({ leafIndex, entry }: OldEntry, signedSize: number): AcceptedGap[] {
+  const gap = leafIndex < signedSize ? acceptedGapIn(entry) : undefined;
+  return gap === undefined ? [] : [gap];
 }
 
 /**

@@ -9,6 +9,7 @@ import { chmod, copyFile, mkdir, readFile, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { TREE_HEAD } from '../../audit/publish/publisher.ts';
+import { copiedGapEntry } from '../../audit/query/accepted-gaps.ts';
 import { recover } from '../../audit/recovery.ts';
 import { LOG_SUBJECT, openAuditLog, type Sequencer } from '../../audit/sequencer.ts';
 import { parseTreeHead, type TreeHead } from '../../audit/tlog/checkpoint.ts';
@@ -164,6 +165,7 @@ async function beginLog(restoreContext: RestoreContext, origin: string): Promise
   const drafts = [
     { ...RESTORE_ENTRY, subject: LOG_SUBJECT, decision: 'allow', detail } as const,
     ...initialEntries(store, succession),
+    ...succession.acceptedGaps.map(copiedGapEntry),
   ];
   const [first] = await Promise.all(drafts.map((draft) => log.append(draft))).finally(() => log.close());
   // Record the new tree. Otherwise an empty log directory would make the broker start this origin a second time.

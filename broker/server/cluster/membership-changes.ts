@@ -13,7 +13,6 @@ import { requireOfEveryMember } from '../../state/cluster/features.ts';
 import type { Member } from '../../state/cluster/member/member.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
-import type { ActivationApproval } from '../../state/tables/activation-rows.ts';
 import type { ApprovalStore } from '../../state/tables/approval-rows.ts';
 import { FormatRows } from '../../state/tables/format-rows.ts';
 import {
@@ -24,6 +23,7 @@ import {
   removedBy,
   rowsAfter,
 } from '../../state/tables/member-rows.ts';
+import { signedApproval } from '../policy/cluster/approval-check.ts';
 import {
   acceptedPolicy,
   checkMembershipApproval,
@@ -134,7 +134,7 @@ export class MembershipChanges implements MembershipControl {
     const use = requirement && (await approvals.take(requirement));
     if (use !== undefined) note({ approval: use.record });
     try {
-      const approved = { ...change, approval: use && (await this.#signedApproval(use.id)) };
+      const approved = { ...change, approval: use && (await signedApproval(this.#options.votes, use.id)) };
       const problem = await checkMembershipApproval(policy, approved, member.id);
       if (problem !== undefined) throw new Failure('CONFLICT', `the change of membership ${problem}`);
       const rejection = use?.rejectionReason();
@@ -163,13 +163,6 @@ export class MembershipChanges implements MembershipControl {
       'CONFLICT',
       `the first change records cluster.members, but ${differing.join(', ')} has not reported the same list as this broker: make the lists identical, then reload or start each broker`,
     );
-  }
-
-  async #signedApproval(id: string): Promise<ActivationApproval> {
-    const { votes: rows } = this.#options;
-    const act = (await rows.find(id))?.act ?? '';
-    const votes = await rows.votes([id]);
-    return { id, act, votes: votes.map(({ approver, key, signature }) => ({ approver, key, signature })) };
   }
 
   #describeRemoved(origin: string): RemovedMember {

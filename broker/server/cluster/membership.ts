@@ -24,6 +24,7 @@ import { publicKeyText, readMemberKey } from './member-key.ts';
 import { reviewMembershipChange } from './membership-approval.ts';
 import { announceMemberList, MembershipChanges } from './membership-changes.ts';
 import { repairsOf } from './repairs.ts';
+import { reviewGapAcceptance } from './shared-gaps.ts';
 
 interface MembershipOptions {
   readonly config: Pick<LastmileConfig, 'state' | 'audit'>;
@@ -83,6 +84,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     members: () => members,
     addedAt: cluster.addedAt,
     reviewMembershipChange: (change, id) => reviewMembershipChange(store, change, id, ownText),
+    reviewGapAcceptance: (acceptance) => reviewGapAcceptance(store, acceptance, ownText),
     acceptsLoss: () => acceptsLoss,
     scratchFile: join(config.state, 'cluster-snapshot.db'),
     seenVersion,

@@ -357,6 +357,10 @@ async function openKeyUse(
     cluster &&
     clusterCode &&
     opened.use(new clusterCode.FormerMembers({ cluster, store, reader, generation }));
+  const sharedGaps =
+    cluster &&
+    clusterCode &&
+    opened.use(new clusterCode.SharedGaps({ cluster, store, audit, votes: portOf(ApprovalRows, store) }));
   const sharedUses =
     sharedKeys &&
     clusterCode &&
@@ -396,7 +400,16 @@ async function openKeyUse(
     tls.close();
     policy.close();
   });
-  return { consumers, freshness, formerMembers, sharedUses, minDecrypt, keyUse, certificateStatus };
+  return {
+    consumers,
+    freshness,
+    formerMembers,
+    sharedGaps,
+    sharedUses,
+    minDecrypt,
+    keyUse,
+    certificateStatus,
+  };
 }
 
 /** Waits for the tokens' logins, then tests and connects the key that signs the audit log. Waits for no other key. */

@@ -7,11 +7,13 @@ import { FormerMembers } from '../cluster/former-members.ts';
 import { shareKeys } from '../cluster/keys.ts';
 import { reportLog } from '../cluster/log-report.ts';
 import { openMembership, requireOwnKey } from '../cluster/membership.ts';
+import { SharedGaps } from '../cluster/shared-gaps.ts';
 import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
 
 export const CLUSTER_CODE = {
   ClusterPolicy,
   FormerMembers,
+  SharedGaps,
   SharedApprovals,
   SharedUses,
   auditAbsences,

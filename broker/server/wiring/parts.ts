@@ -27,6 +27,7 @@ import type { Freezes } from '../../state/freezes.ts';
 import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import type { FormerMembers } from '../cluster/former-members.ts';
+import type { SharedGaps } from '../cluster/shared-gaps.ts';
 import type { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
@@ -100,6 +101,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly destructions: Destructions;
   readonly retiring: RetirementComponents;
   readonly formerMembers: FormerMembers | undefined;
+  readonly sharedGaps: SharedGaps | undefined;
   readonly sharedUses: SharedUses | undefined;
   readonly minDecrypt: MinDecryptVersions;
   readonly consumers: KeyConsumers;

@@ -75,6 +75,7 @@ export function createRouter(
         retirement: parts.retiring.retirement,
         sharedUses: parts.sharedUses,
         formerMembers: parts.formerMembers,
+        sharedGaps: parts.sharedGaps,
         minDecrypt: parts.minDecrypt,
         consumers: parts.consumers,
         keys: parts.keys,

@@ -23,6 +23,7 @@ import { EncryptionRows } from '../tables/encryption-rows.ts';
 import { FinalLogRows } from '../tables/final-log-rows.ts';
 import { FormatRows } from '../tables/format-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
+import { GapRows } from '../tables/gap-rows.ts';
 import { GuardRows } from '../tables/guard-rows.ts';
 import { KeyRows } from '../tables/key-rows.ts';
 import { KeySetAgeRows } from '../tables/key-set-age-rows.ts';
@@ -149,6 +150,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   finalLogs: port(FinalLogRows, { find: 'local', totals: 'local', addTotals: 'spend', finish: 'change' }),
   format: port(FormatRows, { switchOver: 'change' }),
   freezes: port(FreezeRows, { all: 'local', put: 'restrict', putClaim: 'restrict', remove: 'change' }),
+  gaps: port(GapRows, { all: 'local', accept: 'change' }),
   guards: port(GuardRows, {
     progress: 'local',
     heads: 'local',

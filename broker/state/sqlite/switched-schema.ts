@@ -37,4 +37,16 @@ const FINAL_LOGS = `
     PRIMARY KEY (origin, root, key, version)
   ) STRICT;`;
 
-export const SWITCHED_TABLES: readonly string[] = [POLICY_TEXTS, MEMBERS, ABSENCES, FINAL_LOGS];
+const ACCEPTED_GAPS = `
+  CREATE TABLE cluster_accepted_gap (
+    origin TEXT NOT NULL, since TEXT NOT NULL, until TEXT NOT NULL, accepted_by TEXT NOT NULL, at TEXT NOT NULL,
+    leaf INTEGER NOT NULL, reason TEXT NOT NULL, PRIMARY KEY (origin, since, until)
+  ) STRICT;`;
+
+export const SWITCHED_TABLES: readonly string[] = [
+  POLICY_TEXTS,
+  MEMBERS,
+  ABSENCES,
+  FINAL_LOGS,
+  ACCEPTED_GAPS,
+];

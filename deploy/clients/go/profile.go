@@ -113,7 +113,7 @@ func (p *profile) set(field string, value any, instance string, hasSource bool) 
 		}
 	case "onBehalfOf", "statements", "statementSubject", "login":
 		return errors.New("this library lacks the feature; lastmile-agent has it")
-	case "control", "controls", "brokerDnsName", "maintained":
+	case "control", "controls", "archive", "brokerDnsName", "maintained":
 		// These are for other clients and for people.
 	default:
 		return errors.New("this library does not know the setting; remove it")

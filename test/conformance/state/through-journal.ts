@@ -32,6 +32,7 @@ export function throughJournal(name: string, empty: () => Promise<Journal>): Way
       privateKey,
       members: () => members,
       reviewMembershipChange: async () => undefined,
+      reviewGapAcceptance: async () => undefined,
       acceptsLoss: () => false,
       scratchFile: join(directory, 'snapshot.db'),
       log: () => undefined,

@@ -63,6 +63,44 @@ it('`keys dossier --archive` includes pruned entries, and rejects a damaged arch
   await run('keys dossier payments/jwt --archive client', 2);
 });
 
+it('every command reads the archive that the client profile names, and an unreadable one is a gap', async () => {
+  const file = path('client/operator.json');
+  const profile = readFileSync(file, 'utf8');
+  const setArchive = (archive) => writeFileSync(file, JSON.stringify({ ...JSON.parse(profile), archive }));
+  const lines = [
+    'audit query --operation init --all',
+    'keys dossier payments/jwt',
+    'keys uses payments/jwt@1',
+    'audit report --since 60d',
+  ];
+  setArchive(['unmounted', 'archive']);
+  for (const line of lines) await run(line);
+  expect(await run(lines[0])).toContain('init');
+  expect(await run('audit fsck --directory audit')).toContain('the archive has 512');
+  await run('audit checkpoint');
+  cpSync(path('audit'), path('copy'), { recursive: true });
+  expect(await run(`${lines[0]} --directory copy`)).toContain('init');
+  expect(await run('audit restore --directory copy')).toContain('restored 512');
+
+  for (const archive of ['unmounted', 'damaged']) {
+    setArchive(archive);
+    for (const line of [...lines, 'audit fsck --directory audit']) await run(line, 5);
+  }
+  writeFileSync(file, profile);
+});
+
+it('`audit accept-gap` makes a listing of a pruned period complete, but not an empty one', async () => {
+  const [{ interval }] = (await report('audit query --count', 5)).gaps;
+  await run(
+    `audit accept-gap --origin ${interval.origin} --since ${interval.since} --until ${interval.until} --reason GAP-1`,
+  );
+  expect((await report('audit query --count')).gaps).toMatchObject([{ accepted: { reason: 'GAP-1' } }]);
+  await run('audit query --count --key none', 5);
+  expect(await run('inventory')).not.toContain('never');
+  await run('audit checkpoint');
+  await run('audit query --count --directory audit');
+});
+
 it('after a restore into a new audit log, reports are marked incomplete unless --also supplies the whole previous log', async () => {
   await run('backup create backup');
   await instance.end();
@@ -83,6 +121,10 @@ it('after a restore into a new audit log, reports are marked incomplete unless -
   expect(
     await run('audit verify --dossier both.json --verifier-key @old.vkey --verifier-key @new.vkey'),
   ).toMatch(/#\d+ .* init /);
+
+  expect(await run('audit query --operation log.gap --from-leaf 0 --json')).toContain('GAP-1');
+  await run('audit query --count', 5);
+  await run('audit query --count --also ./old-audit');
 
   // Both logs record the freeze.
   const { actions, impact } = await report('incident report INC-1 --also ./old-audit');

@@ -60,6 +60,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'audit fsck': 'needs an archive',
   'audit restore': 'needs an archive',
   'audit accept': 'needs a log that was cut, and no broker',
+  'audit accept-gap': 'needs a log with a gap',
   'approvals watch': 'does not end',
   'approvals accept-state': 'needs a state that the log contradicts',
   init: 'makes the instance',

@@ -35,6 +35,7 @@ import { addAuditBundle } from './bundle/bundle.ts';
 import { addAuditMine } from './bundle/mine.ts';
 import { addAuditFind } from './find.ts';
 import { addAuditImpact } from './impact.ts';
+import { addAuditAcceptGap } from './log/accept-gap.ts';
 import { addAuditAccept } from './log/audit-accept.ts';
 import { addAuditRotateKey } from './log/audit-rotate-key.ts';
 import { addAuditVerifierKey } from './log/audit-verifier-key.ts';
@@ -88,7 +89,7 @@ const HELP_GROUPS: HelpGroups = {
     'verifier-key',
     'attest-broker',
   ],
-  'Maintain the log:': ['reindex', 'rotate-key', 'fsck', 'copy', 'restore', 'accept'],
+  'Maintain the log:': ['reindex', 'rotate-key', 'fsck', 'copy', 'restore', 'accept', 'accept-gap'],
 };
 
 export function addAudit(program: Command, context: CliContext): void {
@@ -122,6 +123,7 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditCopy(audit, context);
   addAuditRestore(audit, context);
   addAuditAccept(audit, context);
+  addAuditAcceptGap(audit, context);
   groupCommands(audit, HELP_GROUPS);
 }
 

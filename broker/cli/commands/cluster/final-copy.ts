@@ -12,7 +12,7 @@ import { FinalTotalsBuilder } from '../../../keys/cluster/final-totals.ts';
 import type { FinalLog, VersionTotals } from '../../../state/tables/final-log-rows.ts';
 import type { ReadableEntries } from '../../input/log-entries.ts';
 import { BACKUP_MARKER, logWithUnpublished, rootAt } from '../../investigation/query/dead-log.ts';
-import { withQueryableLog } from '../../investigation/query/open-log.ts';
+import { withRetainedLog } from '../../investigation/query/open-log.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 
@@ -31,7 +31,7 @@ export async function readFinalCopy(
 ): Promise<FinalCopy> {
   const files = await logWithUnpublished(context, directory, member.origin);
   const flags = { ...connection, directory, files };
-  return await withQueryableLog(context, flags, undefined, async (log) => {
+  return await withRetainedLog(context, flags, undefined, async (log) => {
     const builder = await verified(files, verifierKeys);
     const size = await files.treeSize();
     await requireKnownEntries(files, size, member);

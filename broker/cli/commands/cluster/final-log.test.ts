@@ -77,9 +77,9 @@ beforeAll(async () => {
   rmSync(cli.path('unpublished-lost/segments'), { recursive: true });
 });
 
-function report(more = {}): void {
+function report(more = {}, acceptedGaps: object[] = []): void {
   const formerMembers = [{ ...member, ...more }];
-  const found = { origin: 'example.org/stays', start: {}, formerMembers };
+  const found = { origin: 'example.org/stays', start: { acceptedGaps }, formerMembers };
   const times = { firstAt: '2026-01-01T00:00:00.000Z', lastAt: '2026-01-01T00:00:00.000Z' };
   cli.answers('ListFormerMembers', { members: formerMembers });
   cli.answers('Query', found);
@@ -160,6 +160,22 @@ describe.each([
     expect(await run(`${line} --since 2020-01-02`)).toMatchObject({ code: 0 });
     report({ hasNeverRun: true });
     expect(await run(line)).toMatchObject({ code: 0 });
+  });
+
+  it('and is complete once a lost log or a missing tail is accepted, but never with a copy that fails a check', async () => {
+    const since = '1970-01-01T00:00:00.000Z';
+    const accepted = [{ origin: ORIGIN, since, until: LEFT_AT, by: 'alice', at: LEFT_AT, reason: 'burnt' }];
+    report({ isLost: true });
+    expect(await run(line)).toMatchObject(
+      incomplete(`--origin ${ORIGIN} --since ${since} --until ${LEFT_AT}`),
+    );
+    expect(await also('early')).toMatchObject(incomplete(`accept-gap --origin ${ORIGIN} --since 2`));
+    report({ isLost: true }, accepted);
+    expect(await run(line)).toMatchObject({ code: 0 });
+    expect(await also('early')).toMatchObject({ code: 0 });
+    for (const copy of ['edited', 'other-closed', 'other-crashed']) {
+      expect(await also(copy)).toMatchObject({ code: 5, err: expect.not.stringContaining('accept-gap') });
+    }
   });
 
   it('and accepts a closed copy only if it reaches the last heartbeat', async () => {

@@ -2,13 +2,15 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { unreadGaps } from '../../../audit/query/completeness.ts';
+import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
-import { requireComplete } from '../../investigation/query/completeness.ts';
+import { requireCompleteListing } from '../../investigation/query/completeness.ts';
 import {
   alsoOption,
   type MultiLogFlags,
@@ -70,10 +72,9 @@ export function addInventory(program: Command, context: CliContext): void {
         await (flags.adopt === true
           ? adopt(context, flags, client, inventory)
           : list(context, flags, log, inventory));
-        requireComplete([
-          ...inventory.omissions.map((message) => ({ cause: 'unread' as const, message })),
-          ...inventory.gaps,
-        ]);
+        // The objects come from the tokens, and `addUses` concludes nothing from an accepted gap.
+        const gaps = [...unreadGaps(inventory.omissions), ...inventory.gaps];
+        requireCompleteListing(context, gaps, inventory.tokens.length, acceptAdvice);
       });
     });
   withConnection(command, context, 30);

@@ -115,9 +115,12 @@ export async function addUses(
       `uses at the cluster's other brokers are in their logs: ${counts.otherOrigins.join(', ')}`,
     );
   const byVersion = Map.groupBy(counts.groups, ({ values: [key, version] }) => `${key}@${version}`);
+  const hasAcceptedGap = gaps.some(({ accepted }) => accepted !== undefined);
   // The broker signs checkpoints with its own keys, and writes no `key-use` entry for that.
   for (const object of objects.filter(({ key }) => key !== '' && !isReservedKeyName(key))) {
     const uses = byVersion.get(`${object.key}@${object.version}`) ?? [];
+    // The command may now exit 0, so the users stay unknown instead of empty.
+    if (uses.length === 0 && hasAcceptedGap) continue;
     object.users = uses.map(({ values }) => values[2]!).sort();
     object.lastUsedAt =
       uses

@@ -5,7 +5,6 @@ import { type Command, Option } from 'commander';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
-import { withArchives } from '../../investigation/query/archived-log.ts';
 import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../../investigation/query/several-logs.ts';
 import { assess } from '../../reports/dossier/assess.ts';
 import { collectFacts } from '../../reports/dossier/collect.ts';
@@ -29,29 +28,30 @@ export function addKeyDossier(keys: Command, context: CliContext): void {
         'the archive of one of the logs, to include its pruned entries; repeatable',
       )
         .argParser(collect)
-        .default([], 'none'),
+        .default([], "the client profile's `archive`"),
     )
     .addHelpText(
       'after',
       '\nExamples:\n  lastmile keys dossier payments/jwt\n  lastmile keys dossier payments/jwt --out dossier.html\n',
     )
-    .action(
-      async (key: string, flags: MultiLogFlags & ReportFlags & { readonly archive: readonly string[] }) => {
-        if (!isKeyName(key))
-          throw new CliError(EXIT.usage, `\`${key}\` is not a key name`, {
-            advice: 'give a name such as payments/jwt, without a version',
-          });
-        const dossier = await withQueryableLogs(context, flags, command, (retained, client) =>
-          withArchives(context, retained, flags.archive, async (logs): Promise<Dossier> => {
-            const facts = await collectFacts(client!, logs, key);
-            const receipts = await fetchReceipts(context, logs, facts);
-            return { createdAt: new Date().toISOString(), ...assess(facts), ...facts, receipts };
-          }),
-        );
-        const { out = '-' } = flags;
-        const document = dossierDocument(dossier, out === '-' ? 'FILE' : basename(out));
-        await writeReport(context, flags, dossier, document);
-      },
-    );
+    .action(async (key: string, flags: MultiLogFlags & ReportFlags) => {
+      if (!isKeyName(key))
+        throw new CliError(EXIT.usage, `\`${key}\` is not a key name`, {
+          advice: 'give a name such as payments/jwt, without a version',
+        });
+      const dossier = await withQueryableLogs(
+        context,
+        flags,
+        command,
+        async (logs, client): Promise<Dossier> => {
+          const facts = await collectFacts(client!, logs, key);
+          const receipts = await fetchReceipts(context, logs, facts);
+          return { createdAt: new Date().toISOString(), ...assess(facts), ...facts, receipts };
+        },
+      );
+      const { out = '-' } = flags;
+      const document = dossierDocument(dossier, out === '-' ? 'FILE' : basename(out));
+      await writeReport(context, flags, dossier, document);
+    });
   withConnection(withReportOptions(command), context, 30);
 }

@@ -7,7 +7,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../../proto/methods.ts';
 import { collect } from '../../input/arguments.ts';
 import { withCluster } from '../../investigation/query/cluster.ts';
-import { requireComplete } from '../../investigation/query/completeness.ts';
+import { blockingGaps, requireComplete } from '../../investigation/query/completeness.ts';
 import { alsoOption, type MultiLogFlags } from '../../investigation/query/several-logs.ts';
 import { applyToEach } from '../../shared/apply-to-each.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
@@ -144,7 +144,7 @@ function addUses(keys: Command, context: CliContext): void {
             ids,
             async (id) => {
               const uses = await fetchKeyUses(cluster, parseKeyVersionArgument(id), flags.since);
-              gaps.push(...uses.gaps);
+              gaps.push(...blockingGaps(uses.gaps, uses.totals.length));
               return uses;
             },
             usesText,

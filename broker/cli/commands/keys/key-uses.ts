@@ -1,7 +1,8 @@
 /** Counts and formats the uses of a key version for `keys uses` and `keys compromise`. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import { findGaps, type Gap, unreadGaps } from '../../../audit/query/completeness.ts';
+import { findGaps, type Gap, gapsIn, unreadGaps } from '../../../audit/query/completeness.ts';
+import { gapText } from '../../../audit/query/gap-advice.ts';
 import { formerMembersIn } from '../../../audit/query/multi-log.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';
 import { pagesOf } from '../../../audit/reader/paged-log.ts';
@@ -10,9 +11,9 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { UseTotal__Output } from '../../../proto/gen/lastmile/v1/UseTotal.ts';
 import { timeOrAgo } from '../../input/time.ts';
-import { type Cluster, withCluster } from '../../investigation/query/cluster.ts';
+import { type Cluster, withArchivedCluster } from '../../investigation/query/cluster.ts';
 import type { Broker } from '../../investigation/query/cluster-client.ts';
-import { gapsOfPeers } from '../../investigation/query/completeness.ts';
+import { blockingGaps, gapsOfPeers } from '../../investigation/query/completeness.ts';
 import { gapsOfFormerMembers, gapsOfMembers } from '../../investigation/query/member-logs.ts';
 import { omittedLogsText } from '../../investigation/query/open-log.ts';
 import {
@@ -57,7 +58,7 @@ export function withUseLogs<T>(
   command: Command,
   use: (logs: UseLogs) => Promise<T>,
 ): Promise<T> {
-  if (flags.also.length === 0) return withCluster(context, flags, use);
+  if (flags.also.length === 0) return withArchivedCluster(context, flags, use);
   return withQueryableLogs(context, flags, command, (logs) =>
     use({
       brokers: logs.filter((one): one is Broker => one.client !== undefined),
@@ -77,7 +78,7 @@ export async function fetchKeyUses(
   const query = { ...of, since: typedSince === undefined ? '' : parseSince(typedSince) };
   const byBroker = new Map<string, Part>();
   for (const broker of brokers) {
-    const part = await countAtBroker(broker, query);
+    const part = await countWithArchive(broker, query);
     // Without permission to query the log, only the list of its peers identifies a broker.
     byBroker.getOrInsert(part.otherOrigins?.toSorted().join() || broker.origin, part);
   }
@@ -95,7 +96,8 @@ export async function fetchKeyUses(
 
   const isAllClear = totals.length === 0 && gaps.length === 0;
   const gapsOf = isAllClear || copies.length > 0 ? gapsOfMembers : gapsOfFormerMembers;
-  const answer = { otherOrigins, ...formerMembersIn(parts) };
+  const acceptedGaps = parts.flatMap(({ start }) => start?.acceptedGaps ?? []);
+  const answer = { otherOrigins, ...formerMembersIn(parts), start: { acceptedGaps } };
   const unreadSince = (since: string) => gapsOf([...brokers, ...copies], answer, { since }, include);
   const unread = await unreadSince(query.since);
   // A member that left before the version existed cannot have used it.
@@ -112,6 +114,14 @@ export async function fetchKeyUses(
     ...(isAlone && otherOrigins.length > 0 && { otherOrigins }),
     totals,
   };
+}
+
+/** A broker does not search its archive, so the entries are counted here if the period reaches into it. */
+async function countWithArchive(source: Broker & OpenLog, query: UseQuery): Promise<Part> {
+  const part = await countAtBroker(source, query);
+  if (source.archivedBefore === undefined) return part;
+  const isPruned = gapsIn(part.start ?? {}, query, '').some(({ cause }) => cause === 'pruned');
+  return isPruned ? await countInCopy(source, query) : part;
 }
 
 async function countAtBroker(source: Broker, query: UseQuery): Promise<Part> {
@@ -178,7 +188,10 @@ function parseSince(text: string): string {
 export function usesText({ key, version, since, totals, scoped, gaps, otherOrigins = [] }: Uses): string {
   const count = totals.reduce((sum, { released, failed }) => sum + released + failed, 0);
   const part = scoped ? ', in the part of the audit log that your role can read' : '';
-  const incomplete = gaps.map(({ message }) => `\nINCOMPLETE: ${printable(message)}`).join('');
+  const blocking = blockingGaps(gaps, totals.length);
+  const incomplete = gaps
+    .map((gap) => `\n${blocking.includes(gap) ? 'INCOMPLETE' : 'note'}: ${printable(gapText(gap))}`)
+    .join('');
   const head =
     `${key}@${version}: ${count} ${count === 1 ? 'use' : 'uses'} since ${since || 'its activation'}${part}${incomplete}\n${omittedLogsText(otherOrigins)}`.trimEnd();
   if (count === 0) return head;

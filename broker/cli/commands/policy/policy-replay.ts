@@ -4,6 +4,7 @@ import { type Command, Option } from 'commander';
 import { Simulation, type SimulationReport } from '../../../../policy/replay/replay.ts';
 import { SuggestionBuilder } from '../../../../policy/replay/suggest.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { acceptedGapIn } from '../../../audit/query/accepted-gaps.ts';
 import {
   acceptsLoss,
   type Gap,
@@ -14,7 +15,7 @@ import {
   WITH_ALSO,
 } from '../../../audit/query/completeness.ts';
 import { logsOf, mergeByTime } from '../../../audit/query/multi-log.ts';
-import type { LogLoss, LogStart } from '../../../audit/query/queries.ts';
+import type { AcceptedGap, LogLoss, LogStart } from '../../../audit/query/queries.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
 import { entriesSince, logFromBroker, logFromDirectory, withReadProgress } from '../../input/log-entries.ts';
@@ -22,6 +23,7 @@ import { policyOf } from '../../input/policy-file.ts';
 import { timeOrAgo } from '../../input/time.ts';
 import { gapsOfCluster, withCluster } from '../../investigation/query/cluster.ts';
 import { gapsOfLog, incompleteText, requireComplete } from '../../investigation/query/completeness.ts';
+import { originOfFiles } from '../../investigation/query/dead-log.ts';
 import { gapsOfMembers } from '../../investigation/query/member-logs.ts';
 import {
   alsoOption,
@@ -138,14 +140,19 @@ async function forEachEntry(
     let start: LogStart | undefined;
     let losses: LogLoss[] = [];
     const accepted: LogLoss[] = [];
+    const acceptedGaps: AcceptedGap[] = [];
     for await (const found of entriesSince(withReadProgress(context, log), flags.since)) {
       const entry = found as Entry;
       start ??= restoreIn(entry);
       losses = lostHistoryAfter(losses, entry);
       if (acceptsLoss(entry)) accepted.push({ leaf: entry.leaf, since: '', until: entry.time });
+      const gap = acceptedGapIn(entry);
+      if (gap !== undefined) acceptedGaps.push(gap);
       yield { entry };
     }
-    gaps.push(...gapsIn({ ...start, losses: [...losses, ...accepted] }, flags, WITH_ALSO));
+    const known = { ...start, losses: [...losses, ...accepted], acceptedGaps };
+    if (gapsIn(known, flags, WITH_ALSO).length === 0) return;
+    gaps.push(...gapsIn({ ...known, origin: (await originOfFiles(log)) ?? '' }, flags, WITH_ALSO));
   }
   const read = async (logs: readonly ReplayedLog[]) => {
     for await (const { entry } of mergeByTime(logs.map(entriesOf), true)) take(entry);

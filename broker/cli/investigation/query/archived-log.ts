@@ -3,8 +3,10 @@
 import { resolve } from 'node:path';
 import { requireBundleOf } from '../../../audit/publish/pruned-prefix.ts';
 import { logStartOf } from '../../../audit/query/completeness.ts';
+import type { Filter } from '../../../audit/query/filter.ts';
 import { openCopy } from '../../../audit/query/index/copy.ts';
 import { Search } from '../../../audit/query/index/search.ts';
+import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import type { Coverage, LeafRange, LogQueries } from '../../../audit/query/queries.ts';
 import { Archive, archivePath } from '../../../audit/retention/archive.ts';
 import { PRUNED } from '../../../audit/tlog/pruned.ts';
@@ -12,96 +14,210 @@ import { MissingError, type PublishedLog, requireTile } from '../../../audit/tlo
 import { parseTilePath, TILE_WIDTH } from '../../../audit/tlog/tile.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 import { readIfPresent, StorageError } from '../../../audit/write/storage.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { logFromBroker, logFromDirectory, toLogReadError } from '../../input/log-entries.ts';
+import { messageOf } from '../../../common/unknown.ts';
+import {
+  logFromBroker,
+  logFromDirectory,
+  type ReadableEntries,
+  toLogReadError,
+} from '../../input/log-entries.ts';
+import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import type { OpenLog } from './several-logs.ts';
+import { isDenial } from '../../shared/denied-request.ts';
+import { configuredArchives, findArchive } from './archive-location.ts';
 
-export function filesOf(context: CliContext, { client, directory, files }: OpenLog): PublishedLog {
+/** Has a `client` if it is a broker's, and a `directory` if it is a copy. */
+export interface LogSource extends NamedLog {
+  readonly client?: ControlClient | undefined;
+  readonly directory?: string | undefined;
+  readonly files?: ReadableEntries;
+  /** Entries before this leaf index come from an archive. */
+  readonly archivedBefore?: number;
+}
+
+export interface ArchiveFlags extends ConnectionFlags {
+  /** Replaces the configured archives. */
+  readonly archive?: readonly string[];
+}
+
+type Bounds = Readonly<Record<'from' | 'before', number>>;
+
+export function filesOf(context: CliContext, { client, directory, files }: LogSource): PublishedLog {
   return client ? logFromBroker(client) : (files ?? logFromDirectory(context, directory!));
 }
 
-/** Each archive names its log. Every bundle that is read from it is checked against that log's tree. */
-export async function withArchives<T>(
+/**
+ * Adds the archives of `--archive`, or else the configured ones. Every bundle that is read from an archive is checked
+ * against its log's tree. If a configured archive cannot be opened, its log keeps the gap that pruning left.
+ */
+export async function withArchives<T, Source extends LogSource>(
   context: CliContext,
-  logs: readonly OpenLog[],
-  [directory, ...rest]: readonly string[],
-  use: (logs: readonly OpenLog[]) => Promise<T>,
+  logs: readonly Source[],
+  flags: ArchiveFlags,
+  use: (logs: readonly Source[]) => Promise<T>,
 ): Promise<T> {
-  if (directory === undefined) return await use(logs);
+  const { archive: given = [] } = flags;
+  const configured = given.length > 0 ? [] : configuredArchives(context, flags);
+  if (given.length === 0 && configured.length === 0) return await use(logs);
+  using opened = new DisposableStack();
   try {
-    const archive = new Archive(new FileStorage(resolve(context.cwd, directory)));
-    const origin = await archive.origin();
-    const owner = logs.find((one) => one.origin === origin);
-    if (origin === undefined) throw new CliError(EXIT.usage, `${directory} is not the archive of a log`);
-    if (owner === undefined)
-      throw new CliError(
-        EXIT.incomplete,
-        `${directory} is the archive of ${origin}, whose log was not read`,
-        { advice: 'add that log with --also' },
-      );
-    const end = (await owner.log.page({}, { before: 0, limit: 1 })).prunedBefore;
-    const [first = end] = await archive.segments();
-    if (first >= end) return await withArchives(context, logs, rest, use);
-    const read = async (path: string) => {
-      if (path === PRUNED && first === 0) return undefined;
-      const index = parseTilePath(path)?.index;
-      const name = `${path} of the archive ${directory}`;
-      const bytes = await (index === undefined
-        ? readIfPresent(archive.storage, archivePath(first, path))
-        : archive.readBundle(index));
-      if (bytes === undefined) throw new MissingError(`${name} is missing`);
-      if (index !== undefined)
-        requireBundleOf(
-          await requireTile(filesOf(context, owner), { level: 0, index, width: TILE_WIDTH }),
-          bytes,
-          name,
-        );
-      return bytes;
-    };
-    using copy = await openCopy({ read }, end, undefined, (message) => context.warn?.(message));
-    const log = await joined(new Search(copy.index, copy.source), owner.log, end);
-    const extended = { archivedBefore: end, ...owner, log };
-    return await withArchives(context, logs.with(logs.indexOf(owner), extended), rest, use);
+    const named = await namedArchives(context, logs, given);
+    const extended: Source[] = [];
+    for (const source of logs) {
+      const directory = named.get(source.origin);
+      if (directory === undefined) extended.push(await withConfigured(context, source, configured, opened));
+      else extended.push(await withArchive(context, source, directory, opened));
+    }
+    return await use(extended);
   } catch (cause) {
-    if (cause instanceof StorageError)
-      throw new CliError(EXIT.usage, `cannot use ${cause.message}`, { cause });
     throw toLogReadError(cause, { missingFileHint: 'use a complete copy of the archive' });
   }
 }
 
+/** Returns the directories by the origin of their logs. */
+async function namedArchives(
+  context: CliContext,
+  logs: readonly LogSource[],
+  directories: readonly string[],
+): Promise<ReadonlyMap<string, string>> {
+  const named = new Map<string, string>();
+  for (const directory of directories) {
+    const origin = await archiveIn(context, directory).origin().catch(asMissing);
+    if (origin === undefined) throw new CliError(EXIT.usage, `${directory} is not the archive of a log`);
+    if (!logs.some((one) => one.origin === origin)) {
+      const message = `${directory} is the archive of ${origin}, whose log was not read`;
+      throw new CliError(EXIT.incomplete, message, { advice: 'add that log with --also' });
+    }
+    named.set(origin, directory);
+  }
+  return named;
+}
+
+/** The archive has every entry, so a role with a scope does not use it. */
+async function withConfigured<Source extends LogSource>(
+  context: CliContext,
+  source: Source,
+  directories: readonly string[],
+  opened: DisposableStack,
+): Promise<Source> {
+  if (directories.length === 0) return source;
+  try {
+    const page = await source.log.page({}, { before: 0, limit: 1 });
+    if (page.prunedBefore === 0 || page.scoped) return source;
+    const { directory, problems } = await findArchive(directories, page.origin ?? source.log.origin ?? '');
+    for (const problem of problems) context.warn?.(problem);
+    return directory === undefined ? source : await withArchive(context, source, directory, opened);
+  } catch (error) {
+    if (!(error instanceof MissingError) && !isDenial(error)) throw error;
+    context.warn?.(`the archive was not read: ${messageOf(error)}`);
+    return source;
+  }
+}
+
+async function withArchive<Source extends LogSource>(
+  context: CliContext,
+  source: Source,
+  directory: string,
+  opened: DisposableStack,
+): Promise<Source> {
+  const archive = archiveIn(context, directory);
+  const end = (await source.log.page({}, { before: 0, limit: 1 })).prunedBefore;
+  const [first = end] = await archive.segments().catch(asMissing);
+  if (first >= end) return source;
+  const read = async (path: string) => {
+    if (path === PRUNED && first === 0) return undefined;
+    const index = parseTilePath(path)?.index;
+    const name = `${path} of the archive ${directory}`;
+    const reading =
+      index === undefined
+        ? readIfPresent(archive.storage, archivePath(first, path))
+        : archive.readBundle(index);
+    const bytes = await reading.catch(asMissing);
+    if (bytes === undefined) throw new MissingError(`${name} is missing`);
+    if (index === undefined) return bytes;
+    const hashes = await requireTile(filesOf(context, source), { level: 0, index, width: TILE_WIDTH });
+    requireBundleOf(hashes, bytes, name);
+    return bytes;
+  };
+  const copy = opened.use(await openCopy({ read }, end, undefined, (message) => context.warn?.(message)));
+  const log = await joined(new Search(copy.index, copy.source), source.log, end);
+  return { ...source, archivedBefore: end, log };
+}
+
+function archiveIn(context: CliContext, directory: string): Archive {
+  return new Archive(new FileStorage(resolve(context.cwd, directory)));
+}
+
+/** A file that cannot be read leaves a gap, and is no sign of tampering. */
+function asMissing(error: unknown): never {
+  if (error instanceof StorageError) throw new MissingError(`cannot read the archive: ${error.message}`);
+  throw error;
+}
+
 /** Answers from `old` before the leaf index `end`, and from `live` after it. */
 async function joined(old: LogQueries, live: LogQueries, end: number): Promise<LogQueries> {
-  const [oldPage, livePage] = [await old.page({}, { limit: 1 }), await live.page({}, { limit: 1 })];
-  const [early, late] = [await logStartOf(old, oldPage), await logStartOf(live, livePage)];
+  const oldPage = await old.page({}, { limit: 1 });
+  const livePage = await live.page({}, { limit: 1 });
+  const late = await logStartOf(live, livePage);
+  // Retention keeps the entry of every loss, so the archive is searched only to date one more exactly.
+  const hasOldLoss = late.losses?.some(({ leaf }) => leaf < end);
+  const early = await logStartOf(old, oldPage, hasOldLoss ? undefined : []);
   const { prunedBefore } = oldPage;
   const losses = [...(early.losses ?? []), ...(late.losses ?? []).filter(({ leaf }) => leaf >= end)];
-  const start = { ...late, ...early, prunedBefore, losses };
+  const start = { ...late, ...early, prunedBefore, losses, acceptedGaps: late.acceptedGaps ?? [] };
+  const { entries: _entries, total: _total, isTotalExact: _isExact, rest: _rest, ...ofLive } = livePage;
+  // Retention may have pruned more meanwhile, which leaves a gap after the archive's part.
+  const coverageOf = (answer: Coverage) => (answer.prunedBefore > end ? {} : { prunedBefore, start });
+  /** True if pruning removed no match, which saves reading the whole archive. */
+  const isRetained = ({ since = '', kind }: Filter): boolean =>
+    kind === 'software-generation' || (Boolean(late.retainedSince) && since > (late.retainedSince ?? ''));
   async function query<Answer extends Coverage & { rest: LeafRange | undefined }>(
+    filter: Filter,
     { from = 0, before = livePage.logSize }: LeafRange,
     isForward: boolean,
     ask: (log: LogQueries, range: LeafRange) => Promise<Answer>,
   ): Promise<Answer> {
+    if (isRetained(filter)) {
+      const answer = await ask(live, { from, before });
+      return { ...answer, ...coverageOf(answer), logSize: livePage.logSize };
+    }
     const isOld = from < before && (isForward ? from < end : before <= end);
     const range = isOld ? { from, before: Math.min(before, end) } : { from: Math.max(from, end), before };
     const answer = await ask(isOld ? old : live, range);
-    const rest = isForward
-      ? { from: answer.rest?.from ?? range.before, before }
-      : { from, before: Math.min(before, answer.rest?.before ?? range.from) };
-    // Retention may have pruned more meanwhile, which leaves a gap after the archive's part.
-    const coverage = answer.prunedBefore > end ? {} : { prunedBefore, start };
+    const rest = remainderOf({ from, before }, range, answer.rest, isForward);
     return {
+      ...(isOld && ofLive),
       ...answer,
-      ...coverage,
+      ...coverageOf(answer),
       logSize: livePage.logSize,
-      rest: rest.from < rest.before ? rest : undefined,
+      rest,
     };
   }
   return {
-    page: (filter, request = {}) =>
-      query(request, request.oldestFirst === true, (log, range) =>
+    origin: live.origin,
+    async page(filter, request = {}) {
+      const page = await query(filter, request, request.oldestFirst === true, (log, range) =>
         log.page(filter, { ...request, ...range }),
-      ),
-    count: (filter, by, whole = {}) => query(whole, false, (log, range) => log.count(filter, by, range)),
+      );
+      // Each part counts only its own matches.
+      return { ...page, isTotalExact: page.isTotalExact && (page.rest === undefined || isRetained(filter)) };
+    },
+    count: (filter, by, whole = {}) =>
+      query(filter, whole, false, (log, range) => log.count(filter, by, range)),
   };
+}
+
+/** Returns what is left of `whole` after a query of its part `asked`, which itself left `unread`. */
+function remainderOf(
+  whole: Bounds,
+  asked: Bounds,
+  unread: LeafRange | undefined,
+  isForward: boolean,
+): Bounds | undefined {
+  const rest = isForward
+    ? { from: unread?.from ?? asked.before, before: whole.before }
+    : { from: whole.from, before: Math.min(whole.before, unread?.before ?? asked.from) };
+  return rest.from < rest.before ? rest : undefined;
 }

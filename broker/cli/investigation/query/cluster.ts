@@ -15,6 +15,7 @@ import {
 } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type Attempt, askMembers, identify, type Members } from '../../shared/members.ts';
+import { withArchives } from './archived-log.ts';
 import { brokerQueries } from './broker-queries.ts';
 import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
 import { gapsOfPeers } from './completeness.ts';
@@ -63,6 +64,20 @@ export function withCluster<T>(
     if (brokers.length === 0) throw (members.attempts[0] as PromiseRejectedResult).reason;
     return await use({ brokers, missing, log: mergedLog(brokers), client: clusterClient(brokers, missing) });
   });
+}
+
+/** Like `withCluster`, but each log includes its configured archive. */
+export function withArchivedCluster<T>(
+  context: CliContext,
+  flags: ConnectionFlags,
+  use: (cluster: Cluster) => Promise<T>,
+): Promise<T> {
+  return withCluster(context, flags, (cluster) =>
+    withArchives(context, cluster.brokers, flags, (brokers) => {
+      const [first] = brokers;
+      return use({ ...cluster, brokers, log: first?.origin === '' ? first.log : mergedLog(brokers) });
+    }),
+  );
 }
 
 /** Returns the brokers that a command lacks, if its own responses do not name them. `--control` asks about one broker only. */

@@ -45,13 +45,10 @@ export function incompleteText(gaps: readonly Gap[]): string {
  * For a negative conclusion, such as "none" or "unused". Call this after printing the result.
  * @throws CliError with exit code 5 if there is a gap, even an accepted one
  */
-export function requireComplete(gaps: readonly Gap[]): void {
+export function requireComplete(gaps: readonly Gap[], advise: typeof gapAdvice = gapAdvice): void {
   if (gaps.length === 0) return;
   const messages = new Set(gaps.map(({ message }) => message));
-  const advice = [
-    ...(gaps.some(({ cause }) => cause === 'pruned') ? [ARCHIVE_HINT] : []),
-    ...gapAdvice(gaps),
-  ];
+  const advice = [...(gaps.some(({ cause }) => cause === 'pruned') ? [ARCHIVE_HINT] : []), ...advise(gaps)];
   throw new CliError(
     EXIT.incomplete,
     `the result is incomplete: ${[...messages].join('; ')}`,
@@ -65,11 +62,16 @@ export function requireComplete(gaps: readonly Gap[]): void {
  * @param found the number of rows, or the total of a count
  * @throws CliError with exit code 5 if `blockingGaps` returns any
  */
-export function requireCompleteListing(context: CliContext, gaps: readonly Gap[], found: number): void {
+export function requireCompleteListing(
+  context: Pick<CliContext, 'stderr'>,
+  gaps: readonly Gap[],
+  found: number,
+  advise: typeof gapAdvice = gapAdvice,
+): void {
   const blocking = blockingGaps(gaps, found);
   const notes = gaps.filter((gap) => !blocking.includes(gap)).map(gapText);
   for (const note of new Set(notes)) context.stderr.write(`note: ${printable(note)}\n`);
-  requireComplete(blocking);
+  requireComplete(blocking, advise);
 }
 
 /** Returns the gaps that make a listing of `found` rows incomplete. */

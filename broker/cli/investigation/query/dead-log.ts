@@ -61,8 +61,11 @@ export function verifiedRoots(files: ReadableEntries): (size: number) => Promise
 }
 
 /** Reads the origin, which is the first line of the tree head or checkpoint. */
-export async function originIn(context: CliContext, directory: string): Promise<string | undefined> {
-  const { read } = logFromDirectory(context, directory);
+export function originIn(context: CliContext, directory: string): Promise<string | undefined> {
+  return originOfFiles(logFromDirectory(context, directory));
+}
+
+export async function originOfFiles({ read }: Pick<ReadableEntries, 'read'>): Promise<string | undefined> {
   const head = (await read('treehead')) ?? (await read('checkpoint'));
   return head && Buffer.from(head).toString().split('\n', 1)[0];
 }

@@ -1,11 +1,17 @@
 /** Finds the cluster members, including former ones, whose entries a command's logs lack. */
 
 import { type Membership, recordedMembers, wasMemberSince } from '../../../audit/query/cluster-members.ts';
-import { type Gap, type Period, unreadGaps, WITH_ALSO } from '../../../audit/query/completeness.ts';
+import {
+  type Gap,
+  type Period,
+  WITH_ALSO,
+  withAcceptances,
+  withAcceptancesOf,
+} from '../../../audit/query/completeness.ts';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { type Coverage, firstEntries } from '../../../audit/query/queries.ts';
 import { gapsOfUnreadMembers } from '../../../audit/query/recorded-peers.ts';
-import { shortfallOf } from '../../../audit/query/whole-copy.ts';
+import { gapsOfCopy } from '../../../audit/query/whole-copy.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 
 interface MemberLog extends NamedLog {
@@ -13,7 +19,7 @@ interface MemberLog extends NamedLog {
   readonly directory?: string | undefined;
 }
 
-type Answer = Pick<Coverage, 'otherOrigins' | 'formerMembers'>;
+type Answer = Pick<Coverage, 'otherOrigins' | 'formerMembers' | 'start'>;
 type Members = Pick<Membership, 'since' | 'former'>;
 
 /** Leaves out `otherOrigins`, which `gapsOfPeers` reports. `include` tells the user how to add a log in `DIR`. */
@@ -24,10 +30,7 @@ export async function gapsOfMembers(
   include: string = WITH_ALSO,
 ): Promise<Gap[]> {
   const members = await membersIn(logs, answer, period);
-  return [
-    ...gapsOfUnreadMembers(logs, members, answer, include),
-    ...(await outdatedCopies(logs, members, period)),
-  ];
+  return await gapsAmong(logs, members, answer, period, include);
 }
 
 /**
@@ -43,10 +46,24 @@ export async function gapsOfFormerMembers(
   const hasCopies = logs.length > 1 && logs.some(({ directory }) => directory !== undefined);
   const { since, former } = hasCopies ? await membersIn(logs, answer, period) : reportedIn(answer, period);
   const members = { since: since.intersection(former), former };
-  return [
+  return await gapsAmong(logs, members, answer, period, include);
+}
+
+async function gapsAmong(
+  logs: readonly MemberLog[],
+  members: Members,
+  answer: Answer,
+  period: Period,
+  include: string,
+): Promise<Gap[]> {
+  const found = [
     ...gapsOfUnreadMembers(logs, members, answer, include),
     ...(await outdatedCopies(logs, members, period)),
   ];
+  const gaps = withAcceptances(found, answer.start?.acceptedGaps ?? [], period);
+  return await withAcceptancesOf(logs, gaps, period).catch((error: unknown) =>
+    isDenial(error) ? gaps : Promise.reject(error),
+  );
 }
 
 /** A role may be able to count or replay entries, but not to query them. */
@@ -66,13 +83,12 @@ function reportedIn({ formerMembers = [] }: Answer, period: Period): Members {
 
 /** A copy stands for a member only if it is complete, or reaches the end of the period. */
 async function outdatedCopies(logs: readonly MemberLog[], members: Members, period: Period): Promise<Gap[]> {
-  const messages: string[] = [];
+  const gaps: Gap[] = [];
   for (const copy of logs) {
     if (copy.directory === undefined || !members.since.has(copy.origin)) continue;
     const last = (await firstEntries(copy.log, {}, { limit: 1 })).entries[0]?.entry;
     if (last && period.until && last.time >= period.until) continue;
-    const shortfall = await shortfallOf(copy, last, members.former.get(copy.origin));
-    if (shortfall !== undefined) messages.push(shortfall);
+    gaps.push(...(await gapsOfCopy(copy, last, members.former.get(copy.origin))));
   }
-  return unreadGaps(messages);
+  return gaps;
 }

@@ -22,9 +22,12 @@ import { type ConnectionFlags, withConnection, withControlClient } from '../../s
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../../shared/unused-options.ts';
+import { SET_ARCHIVE } from './archive-location.ts';
+import { withArchives } from './archived-log.ts';
 import { brokerQueries } from './broker-queries.ts';
+import { originIn } from './dead-log.ts';
 
-export const ARCHIVE_HINT: string = `use ${commandName('audit restore')} to add archived entries to a copy of the log, then query it with --directory`;
+export const ARCHIVE_HINT: string = `to include archived entries, ${SET_ARCHIVE}; or use ${commandName('audit restore')} to add them to a copy of the log, and query it with --directory`;
 
 export interface LogFlags extends ConnectionFlags {
   readonly directory?: string | undefined;
@@ -40,11 +43,24 @@ export function withLogOptions(command: Command, context: CliContext): Command {
   return withConnection(command, context, 30);
 }
 
+/** Like `withRetainedLog`, but includes the log's configured archive. */
+export function withQueryableLog<T>(
+  context: CliContext,
+  flags: LogFlags,
+  command: Command | undefined,
+  ask: Parameters<typeof withRetainedLog<T>>[3],
+): Promise<T> {
+  return withRetainedLog(context, flags, command, (log, client, omitted) => {
+    const source = { origin: '', log, client, directory: flags.directory };
+    return withArchives(context, [source], flags, ([whole = source]) => ask(whole.log, client, omitted));
+  });
+}
+
 /**
  * `client` is undefined for a copy, and `omitted` describes its unpublished entries. Exits with code 5 if entries are
  * missing, or 4 if one is damaged.
  */
-export async function withQueryableLog<T>(
+export async function withRetainedLog<T>(
   context: CliContext,
   flags: LogFlags,
   command: Command | undefined,
@@ -52,11 +68,14 @@ export async function withQueryableLog<T>(
 ): Promise<T> {
   return await withLog(context, flags, command, {
     broker: (client) => ask(brokerQueries(client, context.onProgress), client),
-    copy: ({ index, source }, omitted) => ask(new Search(index, source), undefined, omitted),
+    async copy({ index, source }, omitted) {
+      const origin = flags.directory && (await originIn(context, flags.directory));
+      return await ask(Object.assign(new Search(index, source), { origin }), undefined, omitted);
+    },
   });
 }
 
-/** Like `withQueryableLog`, but with separate callbacks for a broker and for a copy. */
+/** Like `withRetainedLog`, but with separate callbacks for a broker and for a copy. */
 export async function withLog<T>(
   context: CliContext,
   flags: LogFlags,

@@ -2,33 +2,28 @@
 
 import { type Command, Option } from 'commander';
 import { recordedMembers } from '../../../audit/query/cluster-members.ts';
-import { mergedLog, type NamedLog, unqueriedOrigins } from '../../../audit/query/multi-log.ts';
+import { mergedLog, unqueriedOrigins } from '../../../audit/query/multi-log.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
-import { logFromDirectory, type ReadableEntries } from '../../input/log-entries.ts';
+import { logFromDirectory } from '../../input/log-entries.ts';
 import { flagsForOtherBroker, listedBrokers } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
+import { type ArchiveFlags, type LogSource, withArchives } from './archived-log.ts';
 import { withCluster } from './cluster.ts';
 import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
 import { BACKUP_MARKER, logWithUnpublished, originIn, verifiedRoots } from './dead-log.ts';
-import { type LogFlags, withQueryableLog } from './open-log.ts';
+import { type LogFlags, withQueryableLog, withRetainedLog } from './open-log.ts';
 
-export interface MultiLogFlags extends LogFlags {
+export interface MultiLogFlags extends LogFlags, ArchiveFlags {
   readonly also: readonly string[];
 }
 
-/** Has a `client` if it is a broker's, and a `directory` if it is a copy. */
-export interface OpenLog extends NamedLog {
-  readonly client?: ControlClient | undefined;
-  readonly directory?: string | undefined;
-  readonly files?: ReadableEntries;
+export interface OpenLog extends LogSource {
   /** True for a copy of a former member's log, if one is recorded as final. */
   readonly isFinal?: boolean;
-  /** Entries before this leaf index come from an archive. */
-  readonly archivedBefore?: number;
 }
 
 export function alsoOption(): Option {
@@ -67,16 +62,14 @@ export function withQueryableLogs<T>(
     if (next === undefined) {
       const { client, unread } = logs[0]!;
       const brokers = logs.filter((one): one is Broker => one.client !== undefined);
-      return ask(
-        logs,
-        client && (unread || brokers.length > 1) ? clusterClient(brokers, unread ?? []) : client,
-      );
+      const all = client && (unread || brokers.length > 1) ? clusterClient(brokers, unread ?? []) : client;
+      return withArchives(context, logs, flags, (whole) => ask(whole, all));
     }
     const { directory } = next;
     // Check for unused options only on the first log: an option that a later log ignores may be meant for it.
     const checked = logs.length === 0 ? command : undefined;
     const copy = directory === undefined ? undefined : await openCopyOf(context, directory, logs);
-    return withQueryableLog(
+    return withRetainedLog(
       context,
       { ...next, files: copy?.files },
       checked,

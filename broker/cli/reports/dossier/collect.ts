@@ -1,9 +1,12 @@
 /** Collects the facts about one key from the catalog and the audit logs. */
 
 import type { Custody } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
+import type { Gap } from '../../../audit/query/completeness.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
+import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { RECORD_OPERATION } from '../../../audit/tlog/reconciled/record.ts';
+import { SET_ARCHIVE } from '../../investigation/query/archive-location.ts';
 import type { ClusterClient } from '../../investigation/query/cluster-client.ts';
 import * as records from '../log-records.ts';
 import { type Change, changesOf, countsOf, type Detail, listOf, unlessDenied } from '../log-records.ts';
@@ -143,15 +146,16 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
     ({ version, provenance }) => provenance !== 'adopted' && creationOf({ events }, version),
   );
   const since = isWhole ? versions.map((one) => one.createdAt).sort()[0] : undefined;
-  gaps.push(
-    ...(await records.gapsOf(whole, { since })).map((gap) =>
-      gap.replace(/were pruned.*/, '$&: add --archive DIR'),
-    ),
-  );
+  gaps.push(...(await records.logGapsOf(whole, { since })).map(withWayOut));
   const pinCustody = await pinCustodyOf(logs, [...serials]);
   const history = { pinCustody, events, selfTests, users, denials, reconciliation, findings, quarantines };
   const sizes = logs.map(({ log: _log, ...size }) => size);
   return { key, origin, logSize, logs: sizes, gaps, versions, tokens, ...history };
+}
+
+function withWayOut(gap: Gap): string {
+  const archive = gap.cause === 'pruned' ? `: add --archive DIR, or ${SET_ARCHIVE}` : '';
+  return [gap.message + archive, ...acceptAdvice([gap])].join('; ');
 }
 
 /** Lists the logins at which a token's custody changed at a broker. Empty if no PIN was ever sealed. */

@@ -25,6 +25,7 @@ import {
   verifyVote,
 } from '../../../approvals/signatures/vote-signature.ts';
 import type { Activation, ActivationApproval } from '../../../state/tables/activation-rows.ts';
+import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { documentedRollout } from '../proposal.ts';
 
 /** Returns the problem, phrased to follow "the activation", or undefined if there is none. */
@@ -66,6 +67,16 @@ export async function checkGovernanceApproval(
   return meetsQuorum(counting, quorum, active)
     ? undefined
     : `has ${approvalCount(counting, quorum, active)} of the ${quorum.approvals} signatures that \`governance\` requires`;
+}
+
+/** Returns an approval in the form that `checkGovernanceApproval` verifies. */
+export async function signedApproval(
+  rows: Pick<ApprovalStore, 'find' | 'votes'>,
+  id: string,
+): Promise<ActivationApproval> {
+  const act = (await rows.find(id))?.act ?? '';
+  const votes = await rows.votes([id]);
+  return { id, act, votes: votes.map(({ approver, key, signature }) => ({ approver, key, signature })) };
 }
 
 async function verifiedVotes({

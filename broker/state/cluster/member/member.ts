@@ -14,7 +14,7 @@ import { nameOfPort, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
 import { recordedExclusion } from './exclusion.ts';
 import { foundOrJoin, type JoinOptions, lossDeclaration } from './joining.ts';
-import type { MembershipReview } from './record-applier.ts';
+import type { GapReview, MembershipReview } from './record-applier.ts';
 import { Roster } from './roster.ts';
 import { unavailable } from './sender.ts';
 import type { SnapshotParts } from './snapshots.ts';
@@ -31,6 +31,7 @@ export interface MemberOptions extends Omit<JoinOptions, 'replica' | 'roster' | 
   /** The list in lastmile.yaml, which applies until the journal records the members. */
   readonly members: () => Members;
   readonly reviewMembershipChange: MembershipReview;
+  readonly reviewGapAcceptance: GapReview;
   /** How long after a failover a majority waits for the other members. */
   readonly absentAfterMs?: number;
   /** Returns true if writes are allowed even though a database failover could lose them. */

@@ -3,6 +3,7 @@
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
+import { type GapAcceptance, GapRows } from '../../tables/gap-rows.ts';
 import { MemberRows, type MembershipChange } from '../../tables/member-rows.ts';
 import { type Call, decodeCall, isCallOf } from '../call.ts';
 import { heldCallFailure } from '../holds.ts';
@@ -20,6 +21,9 @@ import { claimedAuthor, type Statement, type Statements } from './statements.ts'
  */
 export type MembershipReview = (change: MembershipChange, cluster: string) => Promise<string | undefined>;
 
+/** Like `MembershipReview`, for the acceptance of a gap in an audit log. */
+export type GapReview = (acceptance: GapAcceptance) => Promise<string | undefined>;
+
 /** A record that has been persisted locally. */
 export interface Applied {
   readonly id: string;
@@ -36,6 +40,7 @@ export interface ApplierOptions {
   readonly statements: Statements;
   readonly removedSenders: RemovedSenders;
   readonly reviewMembershipChange: MembershipReview;
+  readonly reviewGapAcceptance: GapReview;
   /** Recognises the record that this broker has just signed, which needs no verification. */
   readonly signedHere: (id: string, signature: Uint8Array) => Statement<'record'> | undefined;
   readonly log: Log;
@@ -68,7 +73,7 @@ export class RecordApplier {
   }
 
   /**
-   * Applies, in one transaction, the records before the first membership change, or else the record with that change.
+   * Applies, in one transaction, the records before the first that needs a review, or else that record.
    * @throws if the state cannot be written
    */
   async applyNext(records: readonly StoredRecord[]): Promise<Progress> {
@@ -98,7 +103,7 @@ export class RecordApplier {
       }
       const verified = this.#verify(record);
       if (typeof verified === 'string') return verified;
-      if (verified.calls.some((call) => isCallOf(call, MemberRows, 'change'))) return verified;
+      if (verified.calls.some(needsReview)) return verified;
       applied.push(this.#apply(verified));
     }
     return undefined;
@@ -122,10 +127,14 @@ export class RecordApplier {
     return { id, record, statement, calls };
   }
 
-  /** Returns the refusals of the record's unauthorised membership changes. */
+  /** Returns the refusals of the record's unauthorised membership changes and acceptances of gaps. */
   async #review({ record: { origin }, calls }: Verified): Promise<ReadonlyMap<Call, Failure>> {
     const refusals = new Map<Call, Failure>();
     for (const call of calls) {
+      const gapProblem = await this.#gapProblem(call, origin);
+      if (gapProblem !== undefined) {
+        refusals.set(call, new Failure('CONFLICT', `the acceptance ${gapProblem}`));
+      }
       if (!isCallOf(call, MemberRows, 'change')) continue;
       const [change] = call.parameters;
       const why =
@@ -136,6 +145,15 @@ export class RecordApplier {
       refusals.set(call, new Failure('CONFLICT', `the change of membership ${why}`));
     }
     return refusals;
+  }
+
+  async #gapProblem(call: Call, broker: string): Promise<string | undefined> {
+    if (!isCallOf(call, GapRows, 'accept')) return undefined;
+    const why = await this.#options.reviewGapAcceptance(call.parameters[0]);
+    if (why !== undefined) {
+      this.#options.log('error', 'the acceptance of a gap was rejected', { broker, why });
+    }
+    return why;
   }
 
   #apply({ id, record, statement, calls }: Verified, refusals?: ReadonlyMap<Call, Failure>): Applied {
@@ -157,6 +175,10 @@ export class RecordApplier {
     const isResent = absences.some(({ origin, state }) => origin === author && state === 'open');
     return isResent ? undefined : failure;
   }
+}
+
+function needsReview(call: Call): boolean {
+  return isCallOf(call, MemberRows, 'change') || isCallOf(call, GapRows, 'accept');
 }
 
 /** A key that cannot be loaded would stop every broker. */

@@ -15,7 +15,7 @@ import { exclusionOf } from './exclusion.ts';
 import { Followers } from './followers.ts';
 import { HeartbeatSender } from './heartbeat.ts';
 import { Peers } from './peers.ts';
-import type { Applied, MembershipReview } from './record-applier.ts';
+import type { Applied, GapReview, MembershipReview } from './record-applier.ts';
 import { RemovedSenders } from './removed-senders.ts';
 import { Replicator } from './replicator.ts';
 import { type Outgoing, Sender, unavailable } from './sender.ts';
@@ -31,6 +31,7 @@ interface ExchangeOptions extends SnapshotParts {
   /** See `lossDeclaration`. */
   readonly declareLoss: () => boolean;
   readonly reviewMembershipChange: MembershipReview;
+  readonly reviewGapAcceptance: GapReview;
   readonly log: Log;
 }
 

@@ -215,3 +215,78 @@ describe('a member that left the cluster', () => {
     expect(await run('keys uses k@1')).toMatchObject({ code });
   });
 });
+
+describe.each([
+  ['pruned', 'example.org/log', { prunedBefore: 256, retainedSince: '2021-01-01T00:00:00.000Z' }],
+  ['restored', 'example.org/old', { restoredAt: '2021-01-01T00:00:00.000Z', predecessor: 'example.org/old' }],
+  ['lost', 'example.org/log', { losses: [{ leaf: 3, until: '2021-01-01T00:00:00.000Z' }] }],
+])('a %s gap', (_cause, origin, gap) => {
+  const [since, until] = ['1970-01-01T00:00:00.000Z', '2021-01-01T00:00:00.000Z'];
+  const accepted = { origin, since, until, by: 'alice', at: until, leaf: 9, reason: 'INC-1' };
+  const LATER = '--since 2021-01-01T00:00:00.001Z';
+  const LISTINGS = ['audit query --count', 'audit query --users --json', 'keys uses k@1'];
+
+  function report(acceptedGaps: object[], count: number, more = {}) {
+    const answer = { start: { ...gap, origin: 'example.org/log', acceptedGaps }, ...more };
+    const times = { firstAt: until, lastAt: until };
+    const rows = (row: object) => (count === 0 ? [] : [{ ...row, ...times }]);
+    cli.answers('Query', answer);
+    cli.answers('Count', { ...answer, total: count, groups: rows({ values: ['a', 'k', 'allow'], count }) });
+    cli.answers('CountUses', {
+      ...answer,
+      totals: rows({ workload: API, operation: 'sign', released: count }),
+    });
+    cli.answers('GetKey', {});
+  }
+
+  it.each(LISTINGS)('fails `%s` with the command that accepts it, and is a note afterwards', async (line) => {
+    report([], 1);
+    const command = `lastmile audit accept-gap --origin ${origin} --since ${since} --until ${until} --reason`;
+    expect(await run(line)).toMatchObject({ code: 5, err: expect.stringContaining(command) });
+    report([accepted], 1, { scoped: true });
+    const { code, out, err } = await run(line);
+    expect([code, out + err]).toEqual([
+      0,
+      expect.stringMatching(/note: entries of .* alice accepted .* INC-1/),
+    ]);
+    expect(out).not.toContain('INCOMPLETE');
+  });
+
+  it.each([
+    { origin: 'example.org/other' },
+    { since: '1970-01-01T00:00:00.001Z' },
+    { until: '2020-12-31T23:59:59.999Z' },
+  ])('is not covered by an acceptance with %j', async (more) => {
+    report([{ ...accepted, ...more }], 1);
+    expect(await run('audit query --count')).toMatchObject({ code: 5 });
+  });
+
+  it.each([...LISTINGS, 'audit query', 'audit access-review', 'audit relint'])(
+    'gives no all-clear from `%s` once accepted, and names the --since that avoids it',
+    async (line) => {
+      report([accepted], 0);
+      const { code, err } = await run(`${line} --since 2020-01-01`);
+      expect([code, err]).toEqual([5, expect.stringContaining(LATER)]);
+      expect(err).not.toContain('accept-gap');
+      expect(await run(`${line} ${LATER}`)).toMatchObject({ code: 0 });
+    },
+  );
+
+  it('gives no NOT FOUND once accepted', async () => {
+    report([accepted], 0);
+    expect(await run(`audit find --digest ${'a'.repeat(64)}`)).toMatchObject({
+      code: 5,
+      out: expect.stringContaining('INCONCLUSIVE'),
+    });
+  });
+
+  it('never excuses a log that was not read', async () => {
+    const formerMembers = [{ origin: 'example.org/two', leftAt: until }];
+    report([accepted, { ...accepted, origin: 'example.org/two' }], 1, { formerMembers });
+    for (const line of LISTINGS) {
+      const { code, err } = await run(line);
+      expect([code, err]).toEqual([5, expect.stringContaining('was not read')]);
+      expect(err).not.toContain('accept-gap');
+    }
+  });
+});

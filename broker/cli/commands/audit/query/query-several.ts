@@ -19,7 +19,11 @@ import {
   MAX_LIMIT,
   type Page,
 } from '../../../../audit/query/queries.ts';
-import { gapsOfLogs, gapsOfPeers, requireComplete } from '../../../investigation/query/completeness.ts';
+import {
+  gapsOfLogs,
+  gapsOfPeers,
+  requireCompleteListing,
+} from '../../../investigation/query/completeness.ts';
 import {
   countsText,
   failuresText,
@@ -79,7 +83,7 @@ export async function printMergedEntries(
   if (flags.json === true) {
     const entries = rows.map(({ origin, leafIndex, entry }) => ({ origin, leafIndex, entry }));
     await write(stdout, json({ entries, total, isTotalExact, ...coverageJson(logs, last), gaps }));
-    return requireComplete(gaps);
+    return requireCompleteListing({ stderr }, gaps, shown);
   }
   if (rows.length > 0) await write(stdout, rowsText(rows, format));
   const more = shown < total || !isTotalExact ? ` of ${isTotalExact ? '' : 'at least '}${total}` : '';
@@ -88,7 +92,7 @@ export async function printMergedEntries(
     stderr,
     `${shown}${more} in ${logs.length} logs, ordered by timestamp${next}\n${coveragesText(logs, last)}`,
   );
-  requireComplete(gaps);
+  requireCompleteListing({ stderr }, gaps, shown);
 }
 
 function rowsText(rows: readonly Found[], format: Format): string {
@@ -121,7 +125,7 @@ export async function printMergedCounts(
     await write(stderr, `${total} in ${logs.length} logs: ${parts.join(', ')}\n${coveragesText(logs, each)}`);
     await write(stderr, await failuresText(mergedLog(logs), filter, rows));
   }
-  requireComplete(gaps);
+  requireCompleteListing({ stderr }, gaps, total);
 }
 
 /** Every answer needs the former members, and "no entries" all. With `controls`, `gapsOfLogs` names the present ones. */

@@ -17,7 +17,7 @@ import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { USED } from '../../../../incident/impact/log-snapshot.ts';
 import { count, positiveInteger } from '../../../input/arguments.ts';
 import { requireRange, timeOrAgo } from '../../../input/time.ts';
-import { gapsOfLog, gapsOfPeers, requireComplete } from '../../../investigation/query/completeness.ts';
+import { gapsOfLog, gapsOfPeers, requireCompleteListing } from '../../../investigation/query/completeness.ts';
 import {
   countsText,
   failuresText,
@@ -161,7 +161,7 @@ async function printEntries(
   if (flags.json === true) await write(stdout, pageJson(last!, gaps));
   else await write(stderr, pageText(shown, last!, oldestFirst) + coverageText(last!));
   if (shown === 0 && flags.json !== true) await write(stderr, spellingHint(filter));
-  requireComplete(gaps);
+  requireCompleteListing({ stderr }, gaps, shown);
 }
 
 function pageJson(
@@ -213,7 +213,7 @@ async function printCounts(
       `${entriesText(counts.total)} in a log of ${counts.logSize}${overlap}\n${coverageText(counts)}${await failuresText(log, filter, rows)}`,
     );
   }
-  requireComplete(gaps);
+  requireCompleteListing({ stderr }, gaps, counts.total);
 }
 
 /** Every answer needs the former members, and "no entries" all brokers, unless an address or a leaf index selects one. */

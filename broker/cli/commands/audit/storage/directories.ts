@@ -9,12 +9,28 @@ import { lockDirectory } from '../../../../audit/write/directory-lock.ts';
 import { FileStorage } from '../../../../audit/write/file-storage.ts';
 import { readIfPresent, type Storage, StorageError } from '../../../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import {
+  configuredArchives,
+  type FoundArchive,
+  findArchive,
+} from '../../../investigation/query/archive-location.ts';
+import { originIn } from '../../../investigation/query/dead-log.ts';
 import type { CliContext } from '../../../shared/context.ts';
 
 export interface DirectoryFlags {
   readonly directory: string;
-  readonly archive?: string;
+  readonly archive?: string | undefined;
   readonly json?: boolean;
+}
+
+/** Returns the directory of `--archive`, or else the configured archive of the log in `--directory`. */
+export async function selectedArchive(context: CliContext, flags: DirectoryFlags): Promise<FoundArchive> {
+  if (flags.archive !== undefined) return { directory: flags.archive, problems: [] };
+  const configured = configuredArchives(context, {});
+  if (configured.length === 0) return { directory: undefined, problems: [] };
+  // `withLogDirectory` reports a directory that has no readable log.
+  const origin = await originIn(context, flags.directory).catch(() => undefined);
+  return await findArchive(configured, origin ?? '');
 }
 
 /** `write` access locks the directory, so that no broker can run on it meanwhile. */

@@ -6,6 +6,8 @@ import type { AbortPolicyStageRequest as _lastmile_v1_AbortPolicyStageRequest, A
 import type { AbortPolicyStageResponse as _lastmile_v1_AbortPolicyStageResponse, AbortPolicyStageResponse__Output as _lastmile_v1_AbortPolicyStageResponse__Output } from '../../lastmile/v1/AbortPolicyStageResponse.ts';
 import type { AcceptClockRequest as _lastmile_v1_AcceptClockRequest, AcceptClockRequest__Output as _lastmile_v1_AcceptClockRequest__Output } from '../../lastmile/v1/AcceptClockRequest.ts';
 import type { AcceptClockResponse as _lastmile_v1_AcceptClockResponse, AcceptClockResponse__Output as _lastmile_v1_AcceptClockResponse__Output } from '../../lastmile/v1/AcceptClockResponse.ts';
+import type { AcceptGapRequest as _lastmile_v1_AcceptGapRequest, AcceptGapRequest__Output as _lastmile_v1_AcceptGapRequest__Output } from '../../lastmile/v1/AcceptGapRequest.ts';
+import type { AcceptGapResponse as _lastmile_v1_AcceptGapResponse, AcceptGapResponse__Output as _lastmile_v1_AcceptGapResponse__Output } from '../../lastmile/v1/AcceptGapResponse.ts';
 import type { AcceptTokenRequest as _lastmile_v1_AcceptTokenRequest, AcceptTokenRequest__Output as _lastmile_v1_AcceptTokenRequest__Output } from '../../lastmile/v1/AcceptTokenRequest.ts';
 import type { AcceptTokenResponse as _lastmile_v1_AcceptTokenResponse, AcceptTokenResponse__Output as _lastmile_v1_AcceptTokenResponse__Output } from '../../lastmile/v1/AcceptTokenResponse.ts';
 import type { AcknowledgeAnomaliesRequest as _lastmile_v1_AcknowledgeAnomaliesRequest, AcknowledgeAnomaliesRequest__Output as _lastmile_v1_AcknowledgeAnomaliesRequest__Output } from '../../lastmile/v1/AcknowledgeAnomaliesRequest.ts';
@@ -195,6 +197,15 @@ export interface AdminClient extends grpc.Client {
   acceptClock(argument: _lastmile_v1_AcceptClockRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcceptClockResponse__Output>): grpc.ClientUnaryCall;
   acceptClock(argument: _lastmile_v1_AcceptClockRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptClockResponse__Output>): grpc.ClientUnaryCall;
   acceptClock(argument: _lastmile_v1_AcceptClockRequest, callback: grpc.requestCallback<_lastmile_v1_AcceptClockResponse__Output>): grpc.ClientUnaryCall;
+  
+  AcceptGap(argument: _lastmile_v1_AcceptGapRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptGapResponse__Output>): grpc.ClientUnaryCall;
+  AcceptGap(argument: _lastmile_v1_AcceptGapRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcceptGapResponse__Output>): grpc.ClientUnaryCall;
+  AcceptGap(argument: _lastmile_v1_AcceptGapRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptGapResponse__Output>): grpc.ClientUnaryCall;
+  AcceptGap(argument: _lastmile_v1_AcceptGapRequest, callback: grpc.requestCallback<_lastmile_v1_AcceptGapResponse__Output>): grpc.ClientUnaryCall;
+  acceptGap(argument: _lastmile_v1_AcceptGapRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptGapResponse__Output>): grpc.ClientUnaryCall;
+  acceptGap(argument: _lastmile_v1_AcceptGapRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcceptGapResponse__Output>): grpc.ClientUnaryCall;
+  acceptGap(argument: _lastmile_v1_AcceptGapRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptGapResponse__Output>): grpc.ClientUnaryCall;
+  acceptGap(argument: _lastmile_v1_AcceptGapRequest, callback: grpc.requestCallback<_lastmile_v1_AcceptGapResponse__Output>): grpc.ClientUnaryCall;
   
   AcceptToken(argument: _lastmile_v1_AcceptTokenRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_AcceptTokenResponse__Output>): grpc.ClientUnaryCall;
   AcceptToken(argument: _lastmile_v1_AcceptTokenRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_AcceptTokenResponse__Output>): grpc.ClientUnaryCall;
@@ -968,6 +979,8 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
   
   AcceptClock: grpc.handleUnaryCall<_lastmile_v1_AcceptClockRequest__Output, _lastmile_v1_AcceptClockResponse>;
   
+  AcceptGap: grpc.handleUnaryCall<_lastmile_v1_AcceptGapRequest__Output, _lastmile_v1_AcceptGapResponse>;
+  
   AcceptToken: grpc.handleUnaryCall<_lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse>;
   
   AcknowledgeAnomalies: grpc.handleUnaryCall<_lastmile_v1_AcknowledgeAnomaliesRequest__Output, _lastmile_v1_AcknowledgeAnomaliesResponse>;
@@ -1143,6 +1156,7 @@ export interface AdminHandlers extends grpc.UntypedServiceImplementation {
 export interface AdminDefinition extends grpc.ServiceDefinition {
   AbortPolicyStage: MethodDefinition<_lastmile_v1_AbortPolicyStageRequest, _lastmile_v1_AbortPolicyStageResponse, _lastmile_v1_AbortPolicyStageRequest__Output, _lastmile_v1_AbortPolicyStageResponse__Output>
   AcceptClock: MethodDefinition<_lastmile_v1_AcceptClockRequest, _lastmile_v1_AcceptClockResponse, _lastmile_v1_AcceptClockRequest__Output, _lastmile_v1_AcceptClockResponse__Output>
+  AcceptGap: MethodDefinition<_lastmile_v1_AcceptGapRequest, _lastmile_v1_AcceptGapResponse, _lastmile_v1_AcceptGapRequest__Output, _lastmile_v1_AcceptGapResponse__Output>
   AcceptToken: MethodDefinition<_lastmile_v1_AcceptTokenRequest, _lastmile_v1_AcceptTokenResponse, _lastmile_v1_AcceptTokenRequest__Output, _lastmile_v1_AcceptTokenResponse__Output>
   AcknowledgeAnomalies: MethodDefinition<_lastmile_v1_AcknowledgeAnomaliesRequest, _lastmile_v1_AcknowledgeAnomaliesResponse, _lastmile_v1_AcknowledgeAnomaliesRequest__Output, _lastmile_v1_AcknowledgeAnomaliesResponse__Output>
   AcknowledgeFindings: MethodDefinition<_lastmile_v1_AcknowledgeFindingsRequest, _lastmile_v1_AcknowledgeFindingsResponse, _lastmile_v1_AcknowledgeFindingsRequest__Output, _lastmile_v1_AcknowledgeFindingsResponse__Output>

@@ -13,7 +13,7 @@ _PRODUCTION_INSTANCE = Path("/etc/lastmile")
 _FILE_FIELDS = ("certificate", "key", "trustBundle")
 # `spiffeId` selects an SVID from a source. Without one it is a note, which `workload add --kubernetes` writes.
 _SOURCE_FIELDS = ("workloadApi", "spiffeId")
-_IGNORED_FIELDS = ("control", "controls", "brokerDnsName", "maintained")
+_IGNORED_FIELDS = ("control", "controls", "archive", "brokerDnsName", "maintained")
 _KNOWN_FIELDS = ("target", "brokerId", "evidence", "proof", *_FILE_FIELDS, *_SOURCE_FIELDS, *_IGNORED_FIELDS)
 _AGENT_FIELDS = ("onBehalfOf", "statements", "statementSubject")
 _AGENT_SOURCES = ("variable", "github", "workload-api", "command", "tpm")

@@ -29,7 +29,7 @@ final class Profile {
 
   /** These are for other clients and for people. */
   private static final Set<String> IGNORED =
-      Set.of("control", "controls", "brokerDnsName", "maintained");
+      Set.of("control", "controls", "archive", "brokerDnsName", "maintained");
 
   private static final Set<String> AGENT_FIELDS =
       Set.of("onBehalfOf", "statements", "statementSubject");

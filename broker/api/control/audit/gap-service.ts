@@ -1,0 +1,87 @@
+/** Implements `Admin.AcceptGap`. On a standalone broker, its audit entry is the only record. */
+
+import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
+import type { Approvals } from '../../../approvals/request/approval-requirement.ts';
+import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
+import { ACCEPTED_GAP, contains } from '../../../audit/query/accepted-gaps.ts';
+import type { AcceptedGap } from '../../../audit/query/queries.ts';
+import type { LogReader } from '../../../audit/reader/log-reader.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { forgetLosses, startOfLog } from '../log-start.ts';
+import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { gapRequirement } from './gap-approval.ts';
+
+/** Where accepted gaps are kept, besides the entry of the request. */
+export interface GapRecord {
+  /** Returns the gaps accepted so far, and the policy whose `governance` applies. @throws Failure */
+  read(): Promise<{
+    readonly gaps: readonly AcceptedGap[];
+    readonly policy: Pick<ApprovalPolicy, 'governance'>;
+  }>;
+  add(gap: AcceptedGap, approvalId: string | undefined): Promise<void>;
+}
+
+export interface GapServices {
+  readonly reader: Pick<LogReader, 'queries'>;
+  readonly policy: () => Pick<ApprovalPolicy, 'governance'>;
+  readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
+  /** Absent on a standalone broker. */
+  readonly sharedGaps?: GapRecord | undefined;
+}
+
+export function serveGaps({ serve, change, position }: OperatorMethods, services: GapServices): void {
+  serve('Admin', 'AcceptGap', async ({ origin, since, until, reason }, permission) => {
+    requireReason(reason);
+    const at = new Date().toISOString();
+    const why = truncateForAudit(reason);
+    const gap = validGap({ origin, since, until, by: operatorOf(permission), at, leaf: 0, reason: why });
+    const { value, leafIndex } = await change(permission, { origin, since, until, at, why }, (note, leaf) =>
+      accept(services, { ...gap, leaf }, note),
+    ).finally(() => forgetLosses(services.reader));
+    return { ...value, log: position(leafIndex) };
+  });
+}
+
+function validGap(gap: AcceptedGap): AcceptedGap {
+  const [issue] = ACCEPTED_GAP.safeParse(gap).error?.issues ?? [];
+  if (issue !== undefined) throw new Failure('REQUEST_INVALID', `\`${issue.path.join()}\` ${issue.message}`);
+  return gap;
+}
+
+async function accept(services: GapServices, gap: AcceptedGap, note: AddAuditDetail) {
+  const record = services.sharedGaps ?? ownRecord(services);
+  const { gaps, policy } = await record.read();
+  const earlier = gaps.find((one) => contains(one, gap));
+  if (earlier !== undefined) {
+    note({ isChanged: false });
+    return { gap: earlier, isChanged: false };
+  }
+  const requirement = gapRequirement(policy, gap);
+  const use = requirement && (await approvalsOf(services).take(requirement));
+  if (use !== undefined) note({ approval: use.record });
+  try {
+    const rejection = use?.rejectionReason();
+    if (rejection !== undefined) throw rejection;
+    await record.add(gap, use?.id);
+  } catch (error) {
+    if (error instanceof Failure && error.performed === 'no') await use?.release();
+    else use?.keep();
+    throw error;
+  }
+  use?.keep();
+  note({ isChanged: true });
+  return { gap, isChanged: true };
+}
+
+function approvalsOf(services: GapServices): Pick<Approvals, 'take'> {
+  const approvals = services.approvals?.();
+  if (approvals === undefined) throw new Failure('CONFLICT', 'this broker cannot request approvals');
+  return approvals;
+}
+
+function ownRecord({ reader, policy }: GapServices): GapRecord {
+  return {
+    read: async () => ({ gaps: (await startOfLog(reader)).acceptedGaps ?? [], policy: policy() }),
+    add: () => Promise.resolve(),
+  };
+}

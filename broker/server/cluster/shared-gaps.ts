@@ -1,0 +1,115 @@
+/** Replicates accepted gaps, and repeats each in this broker's audit log, so that its copies and backups have it too. */
+
+import { shownGap } from '../../api/control/audit/gap-approval.ts';
+import type { GapRecord } from '../../api/control/audit/gap-service.ts';
+import { forgetLosses, includeSharedGaps } from '../../api/control/log-start.ts';
+import { canonicalize } from '../../audit/entry/canonical.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import {
+  ACCEPT_GAP_ENTRY,
+  ACCEPTED_GAP,
+  acceptedGapsIn,
+  contains,
+  copiedGapEntry,
+} from '../../audit/query/accepted-gaps.ts';
+import type { AcceptedGap } from '../../audit/query/queries.ts';
+import type { LogReader } from '../../audit/reader/log-reader.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import type { ApprovalStore } from '../../state/tables/approval-rows.ts';
+import { type GapAcceptance, GapRows } from '../../state/tables/gap-rows.ts';
+import { checkGovernanceApproval, signedApproval } from '../policy/cluster/approval-check.ts';
+import { acceptedPolicy, type OwnText } from './membership-approval.ts';
+
+interface SharedGapsOptions {
+  readonly cluster: Pick<Cluster, 'catchUp' | 'isSwitchedOver' | 'watch'>;
+  readonly store: StateStore;
+  readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
+  readonly audit: Pick<AuditLog, 'append'> & { readonly reader: Pick<LogReader, 'queries'> };
+}
+
+export class SharedGaps implements GapRecord, Disposable {
+  readonly #options: SharedGapsOptions;
+  readonly #rows: GapRows;
+  readonly #watching: Disposable;
+  /** The intervals that this broker's log is known to cover. */
+  #logged: readonly AcceptedGap[] = [];
+  #isLogging = false;
+
+  constructor(options: SharedGapsOptions) {
+    this.#options = options;
+    this.#rows = new GapRows(options.store);
+    includeSharedGaps(options.audit.reader, () => this.#rows.all());
+    // The next poll repeats a failed attempt, and `status` reports a log that cannot be written.
+    this.#watching = options.cluster.watch(() => void this.#logNewGaps().catch(() => undefined));
+  }
+
+  async read(): ReturnType<GapRecord['read']> {
+    const { cluster, store } = this.#options;
+    await cluster.catchUp();
+    if (!cluster.isSwitchedOver) {
+      throw new Failure(
+        'CONFLICT',
+        `the cluster cannot accept a gap before ${lastmile`cluster switch-over --reason '…'`}`,
+      );
+    }
+    const policy = await acceptedPolicy(store);
+    if (policy === undefined) throw new Failure('CONFLICT', 'the cluster has no policy yet');
+    return { gaps: this.#rows.all(), policy };
+  }
+
+  async add(gap: AcceptedGap, approvalId: string | undefined): Promise<void> {
+    const { store, votes } = this.#options;
+    const approval = approvalId === undefined ? undefined : await signedApproval(votes, approvalId);
+    await portOf(GapRows, store).accept({ gap, approval });
+  }
+
+  [Symbol.dispose](): void {
+    this.#watching[Symbol.dispose]();
+  }
+
+  async #logNewGaps(): Promise<void> {
+    if (this.#isLogging || this.#unlogged().length === 0) return;
+    const { audit } = this.#options;
+    this.#isLogging = true;
+    try {
+      this.#logged = await acceptedGapsIn(audit.reader.queries());
+      for (const gap of this.#unlogged()) {
+        await audit.append(copiedGapEntry(gap));
+        this.#logged = [...this.#logged, gap];
+      }
+      forgetLosses(audit.reader);
+    } finally {
+      this.#isLogging = false;
+    }
+  }
+
+  #unlogged(): AcceptedGap[] {
+    return this.#rows.all().filter((gap) => !this.#logged.some((one) => contains(one, gap)));
+  }
+}
+
+/** Implements `GapReview`. It keeps no list of used approvals, because accepting an interval again has no effect. */
+export async function reviewGapAcceptance(
+  store: StateStore,
+  acceptance: GapAcceptance,
+  ownText?: OwnText,
+): Promise<string | undefined> {
+  const policy = await acceptedPolicy(store, ownText);
+  if (policy === undefined) return "precedes the cluster's first policy";
+  try {
+    const { gap, approval } = acceptance;
+    if (!ACCEPTED_GAP.safeParse(gap).success) return 'is malformed';
+    return await checkGovernanceApproval(policy, approval, ({ requester, operation, content }) => {
+      if (requester !== gap.by || operation !== ACCEPT_GAP_ENTRY.operation) return false;
+      return canonicalize(content) === canonicalize(shownGap(gap));
+    });
+  } catch (error) {
+    // The sender chooses the fields. An error would make every broker retry its record forever.
+    if (error instanceof TypeError || error instanceof SyntaxError) return 'is malformed';
+    throw error;
+  }
+}
