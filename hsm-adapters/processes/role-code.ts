@@ -258,11 +258,13 @@ export const EGRESS_CODE: RoleCode = {
   own: [
     'broker/api/egress/child/',
     'broker/api/egress/notification',
+    'broker/api/egress/ocsf/',
     'broker/api/egress/protocol',
     'broker/common/http/',
     'broker/common/serial-work',
     'broker/common/text/',
     'hsm-adapters/processes/',
+    'policy/names/peer-address',
   ],
   packages: [],
 };

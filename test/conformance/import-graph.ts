@@ -94,6 +94,7 @@ const CONFINED: Record<string, string[]> = {
     'broker/common/text/',
     PROCESSES,
   ],
+  'broker/api/egress/ocsf/': ['node:crypto', 'broker/common/text/', 'policy/names/peer-address.ts'],
 };
 
 /** Files and packages that only the listed prefixes may import. A package that is not listed may not be imported. */

@@ -2,7 +2,7 @@
 
 export interface SinkConfig {
   readonly name: string;
-  readonly format: 'otlp' | 'jsonl' | 'syslog';
+  readonly format: 'otlp' | 'jsonl' | 'ocsf' | 'syslog';
   /** An `https:`, `http:`, `tls:` or `tcp:` URL. Set either this or `file`. */
   readonly url?: string | undefined;
   readonly file?: string | undefined;

@@ -39,7 +39,7 @@ export function addRestore(program: Command, context: CliContext): void {
     .addOption(verifierKeyOption('verifier key of the old log, or @FILE; it must have signed the backup'))
     .option(
       '--entries <file>',
-      "replay later freezes and revocations from a sink's JSON Lines export (not authenticated)",
+      "replay later freezes and revocations from a sink's JSON Lines or OCSF export (not authenticated)",
     )
     .option('--log <dir>', 'replay later freezes and revocations from a newer copy of the old log')
     .option(

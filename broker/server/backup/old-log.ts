@@ -1,6 +1,7 @@
 /** Reads the surviving entries of the log that a restore replaces: from its directory, then from a sink's export. */
 
 import { canonicalize } from '../../audit/entry/canonical.ts';
+import type { EntryValue } from '../../audit/entry/entry.ts';
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
 import { TREE_HEAD } from '../../audit/publish/publisher.ts';
 import type { Recovered } from '../../audit/recovery.ts';
@@ -12,6 +13,7 @@ import { SEGMENTS } from '../../audit/write/segment.ts';
 import { filesIn, type Storage, StorageError } from '../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { readLines } from '../../common/text/read-lines.ts';
+import { isRecord } from '../../common/unknown.ts';
 
 export interface OldEntry {
   readonly leafIndex: number;
@@ -24,7 +26,7 @@ export interface OldLog {
   /** Already verified, and used read-only. */
   readonly storage: Storage;
   readonly recovered: Recovered;
-  /** Path of a sink's JSON lines. */
+  /** Path of a sink's JSON lines, in the format `jsonl` or `ocsf`. */
   readonly lines: string | undefined;
 }
 
@@ -100,9 +102,18 @@ interface SinkLine {
   readonly entry?: Parameters<typeof canonicalize>[0];
 }
 
-function parseSinkLine(line: string): SinkLine | null | undefined {
+function parseSinkLine(line: string): SinkLine | undefined {
+  const sent = parseObject(line);
+  const { metadata, raw_data: text } = sent ?? {};
+  if (!isRecord(metadata) || typeof text !== 'string') return sent;
+  // An OCSF event has the entry's text in `raw_data`.
+  const { log_name: origin, uid }: Readonly<Record<string, unknown>> = metadata;
+  return { origin, leafHash: uid, entry: parseObject(text) ?? {} };
+}
+
+function parseObject(text: string): { readonly [name: string]: EntryValue } | undefined {
   try {
-    return JSON.parse(line);
+    return Object(JSON.parse(text));
   } catch (error) {
     if (error instanceof SyntaxError) return undefined;
     throw error;

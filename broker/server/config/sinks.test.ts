@@ -24,6 +24,7 @@ it.each([
   ['format: otlp, url: "http://10.0.0.1:4318"', 'only for loopback'],
   ['format: syslog, url: "tls://siem.example"', 'HOST:PORT'],
   ['format: otlp, url: "https://me:secret@siem.example"', 'must not contain a user or password'],
+  ['format: ocsf, url: "http://10.0.0.1:8080"', 'only for loopback'],
   ['format: otlp, file: a', 'only for the format `jsonl`'],
   ['format: jsonl, file: a, max_message: 2KiB', 'only for the format `syslog`'],
   ['format: syslog, url: "tcp://127.0.0.1:514", ca: a', 'only for https:// and tls://'],

@@ -29,7 +29,8 @@ const FACILITIES = {
 const DEFAULT_MESSAGE_BYTES = 8_000;
 /** A healthy sink lags by up to one interval, and by more after a single failed attempt. */
 const MIN_INTERVALS_OF_LAG = 4;
-const SCHEMES = { otlp: ['https', 'http'], syslog: ['tls', 'tcp'], jsonl: ['https', 'tls', 'http', 'tcp'] };
+const LINE_SCHEMES = ['https', 'tls', 'http', 'tcp'];
+const SCHEMES = { otlp: ['https', 'http'], syslog: ['tls', 'tcp'], jsonl: LINE_SCHEMES, ocsf: LINE_SCHEMES };
 
 const path = (kind: ConfiguredPathKind) => markAsPath(kind, z.string().min(1).max(4096)).optional();
 
@@ -52,18 +53,20 @@ const sink = z.strictObject({
       'The name under which the sink’s progress is stored. Renaming a sink restarts its export from the beginning.',
     ),
   format: z
-    .enum(['otlp', 'jsonl', 'syslog'])
-    .describe('OpenTelemetry logs (OTLP/HTTP), JSON lines, or syslog (RFC 5424, octet-counted).'),
+    .enum(['otlp', 'jsonl', 'syslog', 'ocsf'])
+    .describe(
+      'OpenTelemetry logs (OTLP/HTTP), JSON lines, syslog (RFC 5424, octet-counted), or [OCSF events](ocsf.md) as JSON lines.',
+    ),
   url: z
     .string()
     .min(1)
     .max(2048)
     .optional()
     .describe(
-      'The receiver’s URL: `https://…` for `otlp` and `jsonl`, or `tls://HOST:PORT` for `syslog` and `jsonl`. Loopback addresses may use `http://` and `tcp://`. Set either this or `file`.',
+      'The receiver’s URL: `https://…` for `otlp`, `jsonl` and `ocsf`, or `tls://HOST:PORT` for `syslog`, `jsonl` and `ocsf`. Loopback addresses may use `http://` and `tcp://`. Set either this or `file`.',
     ),
   file: path('sink-file').describe(
-    'For `jsonl`: a file to append to. The egress process’s user must be able to write to its directory.',
+    'For `jsonl` and `ocsf`: a file to append to. The egress process’s user must be able to write to its directory.',
   ),
   ...CREDENTIAL_KEYS,
   facility: z
@@ -116,7 +119,7 @@ export function checkSinks(sinks: readonly SinkDocument[], findings: Findings): 
       for (const key of keys)
         if (!applies && one[key] !== undefined) findings.add([...at, key], `is only for ${what}`);
     };
-    onlyFor('the format `jsonl`', one.format === 'jsonl', 'file');
+    onlyFor('the format `jsonl` or `ocsf`', ['jsonl', 'ocsf'].includes(one.format), 'file');
     onlyFor('the format `syslog`', one.format === 'syslog', 'facility', 'max_message');
     onlyFor('https:// and tls://', /^(https|tls):/i.test(one.url ?? ''), 'ca', 'certificate', 'key');
     onlyFor('https:// and http://', /^https?:/i.test(one.url ?? ''), 'headers_file');

@@ -12,6 +12,7 @@ import { createServer as createTlsServer } from 'node:tls';
 import { afterAll, expect, it, onTestFinished } from 'vitest';
 import { openExporter } from '../../../broker/api/egress/child/sinks/exporter.ts';
 import { jsonLine } from '../../../broker/api/egress/child/sinks/formats.ts';
+import { ocsfLine } from '../../../broker/api/egress/ocsf/event.ts';
 import type { SinkConfig } from '../../../broker/api/egress/sink-protocol.ts';
 import { SOURCE, sentEntry, sinkCertificates, sinkOf } from '../../fakes/sinks.ts';
 
@@ -151,4 +152,23 @@ it('a file sink survives a partial line and rotation, and refuses symlinks and u
     writeFileSync(file, other);
     await expect(send({ file })).rejects.toThrow('something other than audit entries');
   }
+});
+
+it('an OCSF sink posts or appends events, and never mixes them with JSON lines in one file', async () => {
+  const events = ENTRIES.map((entry) => `${ocsfLine(entry.text, SOURCE.origin)}\n`).join('');
+  let posted = '';
+  const receiver = createHttpServer(async (request, response) => {
+    posted = `${request.url} ${request.headers['content-type']} ${await text(request)}`;
+    response.end();
+  });
+  await send({ format: 'ocsf', url: `http://127.0.0.1:${await portOf(receiver)}/` });
+  expect(posted).toBe(`/ application/x-ndjson ${events}`);
+
+  const file = join(directory, 'audit.ocsf');
+  await send({ format: 'ocsf', file });
+  await send({ format: 'ocsf', file });
+  await expect(send({ format: 'jsonl', file })).rejects.toThrow('in this format');
+  expect(readFileSync(file, 'utf8')).toBe(events + events);
+  writeFileSync(file, LINES);
+  await expect(send({ format: 'ocsf', file })).rejects.toThrow('in this format');
 });

@@ -6,7 +6,7 @@ import type { Filter } from '../../../audit/query/filter.ts';
 import { countAll, type Group, type LogQueries, MAX_GROUPINGS } from '../../../audit/query/queries.ts';
 import { isRejection } from '../../../audit/query/rejections.ts';
 import { csvRecord, json, table } from '../../shared/output.ts';
-import type { Format } from './entry-records.ts';
+import type { EntryFormat } from './entry-records.ts';
 
 /** Groups of several logs have no leaf indexes. */
 type CountedGroup = Omit<Group, 'firstLeaf' | 'lastLeaf'> & Partial<Group>;
@@ -79,7 +79,7 @@ export function namedRows(rows: readonly Row[], by: readonly Dimension[]): objec
 export function countsText(
   rows: readonly Row[],
   by: readonly Dimension[],
-  { format, total, hasLeaves }: { format: Format; total: number; hasLeaves: boolean },
+  { format, total, hasLeaves }: { format: EntryFormat; total: number; hasLeaves: boolean },
 ): string {
   if (format === 'jsonl')
     return namedRows(rows, by)

@@ -1,11 +1,14 @@
-/** Formats audit entries as JSON Lines or CSV. */
+/** Formats audit entries as JSON Lines, CSV or OCSF events. */
 
 import { Option } from 'commander';
+import { ocsfLine } from '../../../api/egress/ocsf/event.ts';
 import { FIELDS, type Field, isContextDimension, valuesOf } from '../../../audit/query/dimensions.ts';
 import type { LoggedEntry } from '../../../audit/query/queries.ts';
 import { csvRecord, json } from '../../shared/output.ts';
 
 export type Format = 'table' | 'jsonl' | 'csv';
+/** Only entries have an OCSF form. */
+export type EntryFormat = Format | 'ocsf';
 
 /** These follow the digests, because scripts may read the other columns by position. */
 const CONTEXT_COLUMNS = (Object.keys(FIELDS) as Field[]).filter(
@@ -24,14 +27,22 @@ export const CSV_HEADER: string = csvRecord([
   ...CONTEXT_COLUMNS,
 ]);
 
-export function formatOption(): Option {
+export function formatOption(...more: readonly EntryFormat[]): Option {
   return new Option('--format <name>', 'output format')
-    .choices(['table', 'jsonl', 'csv'])
+    .choices(['table', 'jsonl', 'csv', ...more])
     .default('table')
     .conflicts('json');
 }
 
-export function entryRecords(entries: readonly LoggedEntry[], format: 'jsonl' | 'csv'): string {
+/** @param origin the entries' log, which an OCSF event names */
+export function entryRecords(
+  entries: readonly LoggedEntry[],
+  format: Exclude<EntryFormat, 'table'>,
+  origin?: string,
+): string {
+  if (format === 'ocsf') {
+    return entries.map(({ bytes }) => `${ocsfLine(Buffer.from(bytes).toString(), origin)}\n`).join('');
+  }
   return entries.map((logged) => (format === 'csv' ? entryRecord(logged) : json(logged.entry, 0))).join('');
 }
 

@@ -5,10 +5,11 @@ import { createSecureContext, type SecureContext } from 'node:tls';
 import { gzipSync } from 'node:zlib';
 import type { Egress } from '../../../../common/http/proxy.ts';
 import { readTextSync } from '../../../../common/text/read-file.ts';
+import { OCSF_LINE_START, ocsfLine } from '../../ocsf/event.ts';
 import type { SinkConfig, SinkSource } from '../../sink-protocol.ts';
 import { DeliveryError, quoteReceiver } from '../outbound/delivery-error.ts';
 import { checkRoots } from '../outbound/roots.ts';
-import { jsonLine, otlpRequest, type SentEntry, syslogFrames } from './formats.ts';
+import { jsonLine, LINE_START, otlpRequest, type SentEntry, syslogFrames } from './formats.ts';
 import { post, readHeaders, StatusError } from './http.ts';
 import { appendLines } from './lines-file.ts';
 import { isHtml, readPartialSuccess, signalUrl } from './otlp.ts';
@@ -23,13 +24,13 @@ export type Exporter = (
 /** Reads the sink's files immediately. @throws Error naming the unusable file */
 export function openExporter(sink: SinkConfig, source: SinkSource, egress?: Egress): Exporter {
   const { format, file, timeoutMs } = sink;
-  const textOf = (entries: readonly SentEntry[]): string =>
-    entries
-      .map((entry) =>
-        format === 'syslog' ? syslogFrames(entry, source, sink) : `${jsonLine(entry, source)}\n`,
-      )
-      .join('');
-  if (file !== undefined) return (entries) => appendLines(file, textOf(entries));
+  const recordOf = (entry: SentEntry): string => {
+    if (format === 'syslog') return syslogFrames(entry, source, sink);
+    return `${format === 'ocsf' ? ocsfLine(entry.text, source.origin) : jsonLine(entry, source)}\n`;
+  };
+  const textOf = (entries: readonly SentEntry[]): string => entries.map(recordOf).join('');
+  const lineStart = format === 'ocsf' ? OCSF_LINE_START : LINE_START;
+  if (file !== undefined) return (entries) => appendLines(file, textOf(entries), lineStart);
   const url = new URL(sink.url ?? '');
   const connection = { egress, tls: { secureContext: secureContextOf(sink) } };
   if (!url.protocol.startsWith('http'))
@@ -37,10 +38,11 @@ export function openExporter(sink: SinkConfig, source: SinkSource, egress?: Egre
   const secretHeaders = readHeaders(readIfNamed(sink.headersFile) ?? '');
   const send = (to: URL, body: string | Buffer, headers: Record<string, string>) =>
     post(to, body, { ...connection, headers, secretHeaders, timeoutMs });
-  if (format === 'jsonl')
+  if (format === 'jsonl' || format === 'ocsf') {
     return splitIfTooLarge(
       async (entries) => void (await send(url, textOf(entries), { 'content-type': 'application/x-ndjson' })),
     );
+  }
   const sendLogs = toLogsUrl(url, (to, body) =>
     send(to, body, { 'content-type': 'application/json', 'content-encoding': 'gzip' }),
   );

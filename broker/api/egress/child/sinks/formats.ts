@@ -1,6 +1,7 @@
 /** Formats audit entries as JSON lines, syslog and OTLP. See docs/guides/export-audit-log.md. */
 
 import { hash } from 'node:crypto';
+import { asciiJson } from '../../../../common/text/ascii-json.ts';
 import type { SinkConfig, SinkSource } from '../../sink-protocol.ts';
 
 interface Fields {
@@ -31,10 +32,7 @@ export const LINE_START = '{"origin":';
  * reject.
  */
 export function jsonLine({ text, leafHash }: SentEntry, { origin }: SinkSource): string {
-  return `${LINE_START}${JSON.stringify(origin)},"leafHash":"${leafHash}","entry":${text}}`.replace(
-    /[^ -~]/g,
-    (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`,
-  );
+  return asciiJson(`${LINE_START}${JSON.stringify(origin)},"leafHash":"${leafHash}","entry":${text}}`);
 }
 
 function isWarning({ decision, reason }: Fields): boolean {

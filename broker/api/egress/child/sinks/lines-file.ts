@@ -2,13 +2,15 @@
 
 import { chmod, constants, open } from 'node:fs/promises';
 import { DeliveryError } from '../outbound/delivery-error.ts';
-import { LINE_START } from './formats.ts';
 
 const { O_RDWR, O_APPEND, O_CREAT, O_EXCL, O_DSYNC, O_NOFOLLOW, O_NONBLOCK } = constants;
 const APPEND = O_RDWR | O_APPEND | O_DSYNC | O_NOFOLLOW | O_NONBLOCK;
 
-/** Durable on resolve. Reopens the file each time, so rotation needs no signal. Rejects if the write fails. */
-export async function appendLines(path: string, lines: string): Promise<void> {
+/**
+ * Durable on resolve. Reopens the file each time, so rotation needs no signal. Rejects if the write fails.
+ * @param lineStart how every line of the sink's format begins
+ */
+export async function appendLines(path: string, lines: string, lineStart: string): Promise<void> {
   await create(path);
   await using file = await open(path, APPEND);
   const textAt = async (position: number, length: number): Promise<string> => {
@@ -16,9 +18,12 @@ export async function appendLines(path: string, lines: string): Promise<void> {
     return buffer.toString('latin1', 0, bytesRead);
   };
   const stats = await file.stat();
-  // A configuration mistake must not corrupt an unrelated file.
-  if (!stats.isFile() || (stats.size > 0 && (await textAt(0, LINE_START.length)) !== LINE_START))
-    throw new DeliveryError(`${path} contains something other than audit entries and was not modified`);
+  // A configuration mistake must not corrupt an unrelated file, or mix two formats.
+  if (!stats.isFile() || (stats.size > 0 && (await textAt(0, lineStart.length)) !== lineStart)) {
+    throw new DeliveryError(
+      `${path} contains something other than audit entries in this format and was not modified`,
+    );
+  }
   // A crash or full disk may have left a partial line. That entry is resent on a new line.
   const isTorn = stats.size > 0 && (await textAt(stats.size - 1, 1)) !== '\n';
   await file.appendFile(isTorn ? `\n${lines}` : lines);

@@ -31,7 +31,7 @@ import {
   rowsOf,
   withDecision,
 } from '../../../investigation/query/counts.ts';
-import { CSV_HEADER, entryRecords, type Format } from '../../../investigation/query/entry-records.ts';
+import { CSV_HEADER, type EntryFormat, entryRecords } from '../../../investigation/query/entry-records.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
 import { gapsOfFormerMembers, gapsOfMembers } from '../../../investigation/query/member-logs.ts';
 import { coverageText, omittedLogsText } from '../../../investigation/query/open-log.ts';
@@ -43,7 +43,7 @@ export interface QueryOutputFlags {
   readonly oldestFirst?: boolean;
   readonly all?: boolean;
   readonly countBy?: readonly Dimension[];
-  readonly format: Format;
+  readonly format: EntryFormat;
   readonly json?: boolean;
 }
 
@@ -95,8 +95,9 @@ export async function printMergedEntries(
   requireCompleteListing({ stderr }, gaps, shown);
 }
 
-function rowsText(rows: readonly Found[], format: Format): string {
+function rowsText(rows: readonly Found[], format: EntryFormat): string {
   if (format === 'table') return entryTable(rows);
+  if (format === 'ocsf') return rows.map((row) => entryRecords([row], format, row.origin)).join('');
   return rows
     .map(({ origin, ...logged }) =>
       format === 'csv'

@@ -25,7 +25,13 @@ import {
   rowsOf,
   withDecision,
 } from '../../../investigation/query/counts.ts';
-import { CSV_HEADER, entryRecords, formatOption } from '../../../investigation/query/entry-records.ts';
+import { originIn } from '../../../investigation/query/dead-log.ts';
+import {
+  CSV_HEADER,
+  type EntryFormat,
+  entryRecords,
+  formatOption,
+} from '../../../investigation/query/entry-records.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
 import {
   dimensionList,
@@ -67,6 +73,7 @@ Examples:
   lastmile audit query --kind key-use --since 30d --count-by workload,key,rule
   lastmile audit query --key 'payments/*' --users --since 30d
   lastmile audit query --key payments/jwt --all --format csv
+  lastmile audit query --since 1d --all --oldest-first --format ocsf
 `;
 
 export function addAuditQuery(audit: Command, context: CliContext): void {
@@ -99,7 +106,7 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
       '--users',
       'show the users of a key: count only key uses that ran, by workload and key unless --count-by is given',
     )
-    .addOption(formatOption())
+    .addOption(formatOption('ocsf'))
     .addOption(alsoOption())
     .addHelpText('after', EXAMPLES)
     .action(async (given: Flags) => {
@@ -113,8 +120,7 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
       const { since, until, users } = flags;
       const filter = { ...filterFromOptions(command), since, until, ...(users && { allOf: [USED] }) };
       const isCount = flags.count === true || flags.countBy !== undefined;
-      if (isCount)
-        rejectUnusedOptions(command, ['limit', 'all', 'oldestFirst'], 'counts are always complete');
+      if (isCount) rejectListingOptions(command, flags);
       if (readsSeveralLogs(context, flags)) {
         rejectUnusedOptions(
           command,
@@ -133,23 +139,43 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
   withLogOptions(withFilterOptions(command), context);
 }
 
+function rejectListingOptions(command: Command, { format }: Flags): void {
+  rejectUnusedOptions(command, ['limit', 'all', 'oldestFirst'], 'counts are always complete');
+  if (format !== 'ocsf') return;
+  throw new CliError(EXIT.usage, '--format ocsf applies to entries, not to counts', {
+    advice: 'use --format jsonl or csv',
+  });
+}
+
+/** A broker names its log in each page, but a copy does not. */
+async function originOfCopy(context: CliContext, { directory, format }: Flags): Promise<string | undefined> {
+  return directory === undefined || format !== 'ocsf' ? undefined : await originIn(context, directory);
+}
+
+function entriesOfPage({ entries, origin }: Page, format: EntryFormat, copied: string | undefined): string {
+  return format === 'table' ? entryTable(entries) : entryRecords(entries, format, origin ?? copied);
+}
+
 async function printEntries(
-  { stdout, stderr }: CliContext,
+  context: CliContext,
   log: LogQueries,
   filter: Filter,
   flags: Flags,
 ): Promise<void> {
+  const { stdout, stderr } = context;
   const { format, limit, oldestFirst = false } = flags;
   const request = { from: flags.fromLeaf, before: flags.before, oldestFirst };
   const pages = flags.all
     ? allPages(log, filter, request)
     : [await firstEntries(log, filter, { ...request, limit, withTotal: true })];
+  const copied = await originOfCopy(context, flags);
   let last: Page | undefined;
   let shown = 0;
   for await (const page of pages) {
     if (format === 'csv' && last === undefined) await write(stdout, CSV_HEADER);
-    if (page.entries.length > 0 && flags.json !== true)
-      await write(stdout, format === 'table' ? entryTable(page.entries) : entryRecords(page.entries, format));
+    if (page.entries.length > 0 && flags.json !== true) {
+      await write(stdout, entriesOfPage(page, format, copied));
+    }
     shown += page.entries.length;
     last = page;
   }

@@ -10,8 +10,8 @@ import { count, positiveInteger } from '../../../input/arguments.ts';
 import { brokerQueries, filterMessage, loggedEntry } from '../../../investigation/query/broker-queries.ts';
 import {
   CSV_HEADER,
+  type EntryFormat,
   entryRecords,
-  type Format,
   formatOption,
 } from '../../../investigation/query/entry-records.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
@@ -25,7 +25,7 @@ interface Flags extends ConnectionFlags {
   readonly last: number;
   readonly fromLeaf?: number;
   readonly limit?: number;
-  readonly format: Format;
+  readonly format: EntryFormat;
 }
 
 /** Errors that a broker restart or upgrade can cause. */
@@ -51,7 +51,7 @@ export function addAuditTail(audit: Command, context: CliContext): void {
       new Option('--from-leaf <leaf>', 'start at this leaf index instead').argParser(count).conflicts('last'),
     )
     .option('--limit <n>', 'exit after this many entries', positiveInteger)
-    .addOption(formatOption())
+    .addOption(formatOption('ocsf'))
     .addHelpText('after', '\nExample:\n  lastmile audit tail --kind key-use --last 5 --limit 1\n')
     .action(async (flags: Flags) => {
       const filter = filterFromOptions(command);
@@ -83,7 +83,7 @@ async function printTail(
   let shown = 0;
   for await (const batch of follow(context, client, filter, from)) {
     const entries = batch.slice(0, limit - shown);
-    const text = format === 'table' ? entryTable(entries) : entryRecords(entries, format);
+    const text = format === 'table' ? entryTable(entries) : entryRecords(entries, format, earlier.origin);
     await write(context.stdout, format === 'table' && shown > 0 ? text.slice(text.indexOf('\n') + 1) : text);
     shown += entries.length;
     if (shown === limit) return;
