@@ -7,6 +7,7 @@ import { auditFailure } from '../audit/entry/audit-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Caller } from './caller.ts';
 import { callerFields } from './caller-facts.ts';
+import { checkCutOffs } from './cut-off-check.ts';
 import type { Lineage, OwnCertificate } from './identity.ts';
 import { type IdentityFreezes, isEvidenceFrozen, isOriginFrozen } from './origin.ts';
 
@@ -77,7 +78,7 @@ export class CallerValidator {
     ) {
       return new Failure('CREDENTIAL_FROZEN', 'this identity is frozen: ask your security team');
     }
-    return undefined;
+    return checkCutOffs(freezes, identity);
   }
 
   #checkCertificates({ certificates, origin }: Lineage): Failure | undefined {
@@ -132,6 +133,7 @@ export class CallerValidator {
     if (operation !== 'Admin.Unfreeze' && operation !== 'Admin.ListFreezes') return false;
     if (this.#options.administrators?.has(spiffeId.id) !== true) return false;
     if (isOriginFrozen(this.#options.freezes, { spiffeId, credential })) return false;
+    if (checkCutOffs(this.#options.freezes, { spiffeId, credential }) !== undefined) return false;
     return !this.#isFrozenItself(credential);
   }
 

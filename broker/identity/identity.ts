@@ -81,6 +81,8 @@ interface X509SvidCredential {
   /** The earliest expiry in the chain, in milliseconds since the epoch. */
   readonly notAfter: number;
   readonly notBefore: number;
+  /** The leaf's own start, which a newer authority in the chain does not move. Absent in a dry run. */
+  readonly leafNotBefore?: number;
   /** Hex SHA-256 of the DER of the trust bundle authority that anchors the chain. */
   readonly authority: string;
   /** Hex SHA-256 of each CA's SubjectPublicKeyInfo, issuer first. A stolen CA key outlives its certificate. */

@@ -2,6 +2,7 @@
 
 import type { AppraisedEvidence, Attested } from '../../policy/names/attested.ts';
 import { Failure } from '../common/errors/failure.ts';
+import type { CutOff } from '../state/cut-offs.ts';
 import { MAX_ORIGIN, type Requester, type WorkloadIdentity } from './identity.ts';
 
 /** The `issuer` of a requester in audit entries. No configured issuer can have this name. */
@@ -13,6 +14,7 @@ export interface IdentityFreezes {
   isFrozen(kind: 'workload' | 'trust-domain' | 'credential' | 'issuer' | 'subject', name: string): boolean;
   hasFrozenClaim(evidence: AppraisedEvidence): boolean;
   isFrozenByDetector(workload: string): boolean;
+  cutOffsOf(workload: string): readonly CutOff[];
 }
 
 /** Returns the JSON for a certificate that this caller requests: its own origin, then itself. @throws Failure */

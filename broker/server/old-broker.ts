@@ -72,6 +72,7 @@ export async function handOver(
       readsCompressed: true,
       readsSeats: true,
       readsSwitchedOver: true,
+      enforcesCutOffs: true,
     });
     reportUpgradeStep('offered', log);
     await untilHolding(peer, core, checkPins);

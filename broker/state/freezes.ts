@@ -3,9 +3,11 @@
 import type { AppraisedEvidence } from '../../policy/names/attested.ts';
 import { claimSubject } from '../../policy/names/claim-name.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
+import { type CUT_OFF, type CutOff, parseCutOff } from './cut-offs.ts';
 import type { RestrictionWrites } from './restriction-writes.ts';
 import type { FreezeRow, FreezeStore } from './tables/freeze-rows.ts';
 
+/** Omits the cut-off: a new kind here changes the log's format, which ends every rollback. */
 export const FREEZE_KINDS = [
   'workload',
   'key',
@@ -18,7 +20,9 @@ export const FREEZE_KINDS = [
   'rule',
   'claim',
 ] as const;
-export type FreezeKind = (typeof FREEZE_KINDS)[number];
+export type FreezeKind = (typeof FREEZE_KINDS)[number] | typeof CUT_OFF;
+
+const NO_CUT_OFFS: readonly CutOff[] = [];
 
 /** The author of an anomaly detector's freeze, and the start of its reason. */
 export const DETECTOR = { by: 'lastmile', reason: 'anomaly finding ' } as const;
@@ -51,6 +55,8 @@ export class Freezes {
   readonly #rules = new Set<string>();
   readonly #keysByFingerprint = new Map<string, Set<string>>();
   readonly #fingerprintsByKey = new Map<string, Set<string>>();
+  /** By workload, then by the row's subject. */
+  readonly #cutOffs = new Map<string, Map<string, CutOff>>();
   /** Lets key uses skip the lookup if no token has ever been frozen. */
   #hasHadTokens = false;
   #hasHadClaims = false;
@@ -68,6 +74,8 @@ export class Freezes {
     this.#hasHadTokens ||= row.kind === 'token';
     this.#hasHadClaims ||= row.kind === 'claim';
     if (row.kind === 'rule') this.#rules.add(row.subject);
+    const cutOff = parseCutOff(row);
+    if (cutOff !== undefined) this.#cutOffs.getOrInsert(cutOff.workload, new Map()).set(row.subject, cutOff);
     for (const listener of this.#listeners) listener();
     const link = parseKeyRow(row);
     if (link === undefined) return;
@@ -79,6 +87,8 @@ export class Freezes {
   #deactivate(row: FreezeRow): void {
     this.#rows.delete(subjectOf(row));
     if (row.kind === 'rule') this.#rules.delete(row.subject);
+    const cutOff = parseCutOff(row);
+    if (cutOff !== undefined) this.#cutOffs.get(cutOff.workload)?.delete(row.subject);
     const link = parseKeyRow(row);
     if (link === undefined) return;
     this.#keysByFingerprint.get(link.fingerprint)?.delete(link.key);
@@ -89,6 +99,7 @@ export class Freezes {
   protected replaceActive(rows: readonly FreezeRow[]): void {
     this.#rows.clear();
     this.#rules.clear();
+    this.#cutOffs.clear();
     this.#keysByFingerprint.clear();
     this.#fingerprintsByKey.clear();
     for (const row of rows) this.#activate(row);
@@ -111,6 +122,16 @@ export class Freezes {
     if (this.#rows.size === 0) return false;
     if (kind === 'credential' && this.frozenWithKey(subject).length > 0) return true;
     return kind === 'token' ? this.ofToken(subject) !== undefined : this.#rows.has(`${kind} ${subject}`);
+  }
+
+  cutOffsOf(workload: string): readonly CutOff[] {
+    const own = this.#cutOffs.get(workload);
+    return own === undefined ? NO_CUT_OFFS : [...own.values()];
+  }
+
+  /** Returns the workloads that have a cut-off. */
+  cutOffWorkloads(): string[] {
+    return [...this.#cutOffs].filter(([, own]) => own.size > 0).map(([workload]) => workload);
   }
 
   /** False once an operator has repeated the freeze. */

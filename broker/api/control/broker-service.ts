@@ -9,6 +9,7 @@ export interface BrokerControl {
   hasBoundOrManifest?: () => boolean;
   hasSeats?: () => boolean;
   isSwitchedOver?: () => boolean;
+  cutOffWorkloads?: () => readonly string[];
   readonly isDraining: boolean;
   /** Starts an upgrade or a rollback. @throws Failure CONFLICT */
   replace(by: 'installed' | 'previous'): Promise<{ readonly id: string; readonly program: string }>;

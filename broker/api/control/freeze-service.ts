@@ -14,6 +14,7 @@ import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { FreezeRequest__Output } from '../../proto/gen/lastmile/v1/FreezeRequest.ts';
 import type { UnfreezeRequest__Output } from '../../proto/gen/lastmile/v1/UnfreezeRequest.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
+import { CUT_OFF, cutOffSubject, MAX_ADMITTED_KEYS, parseCutOff } from '../../state/cut-offs.ts';
 import { FREEZE_KINDS, type FreezeKind, type Freezes, keySubject } from '../../state/freezes.ts';
 import type { FreezeRow } from '../../state/tables/freeze-rows.ts';
 import { digestsOfIdentity, lockoutWarning, type SearchLog } from './freeze-lockout.ts';
@@ -37,8 +38,13 @@ export interface FreezeServices {
   readonly administrators: () => readonly string[];
   /** Returns the origins of the brokers that compare only fingerprints. */
   readonly peersWithoutKeyFreezes?: () => readonly string[];
+  /** Returns the origins of the members, also stopped ones, that have not announced that they enforce cut-offs. */
+  readonly membersWithoutCutOffs?: () => readonly string[];
 }
 
+const KINDS: readonly FreezeKind[] = [...FREEZE_KINDS, CUT_OFF];
+/** A cut-off has the time of a freeze, which a broker with a faster clock may have made. */
+const MAX_AHEAD_MS = 60_000;
 const SHA256 = /^[0-9a-f]{64}$/;
 const SEARCH_MS = 1000;
 const CLAIM = /^([^:]+):([^=]+)=(.+)$/s;
@@ -146,6 +152,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
       const held = what === 'credential' ? stillFrozen(freezes, subject) : undefined;
       throw new Failure('REQUEST_INVALID', held ?? `${kind} ${truncateForAudit(subject)} is not frozen`);
     }
+    requireUnchanged(row, request);
     if (what !== 'credential') return { log: await lift(permission, row, request) };
     const keys = freezes.keysFrozenWith(subject);
     const keyRows = keys.flatMap((key) => freezes.get(what, keySubject(subject, key)) ?? []);
@@ -154,7 +161,19 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     await Promise.allSettled(keyRows.map((keyRow) => lift(permission, keyRow, request)));
     return { log, warnings: [subject, ...keys].flatMap((key) => stillFrozen(freezes, key) ?? []) };
   });
-  serve('Admin', 'ListFreezes', () => ({ freezes: describeFreezes(services) }));
+  serve('Admin', 'ListFreezes', () => ({
+    freezes: describeFreezes(services),
+    enforcesCutOffs: true,
+    membersWithoutCutOffs: services.membersWithoutCutOffs?.() ?? [],
+  }));
+}
+
+function requireUnchanged(row: FreezeRow, { kind, subject, since }: UnfreezeRequest__Output): void {
+  if (since === '' || since === row.since) return;
+  throw new Failure(
+    'REQUEST_INVALID',
+    `${kind} ${truncateForAudit(subject)} was frozen again at ${row.since}, and stays frozen`,
+  );
 }
 
 function checkKeyOptions(
@@ -194,9 +213,8 @@ function stillFrozen(freezes: Freezes, key: string): string | undefined {
 }
 
 function freezeKind(kind: string): FreezeKind {
-  const found = FREEZE_KINDS.find((candidate) => candidate === kind);
-  if (found === undefined)
-    throw new Failure('REQUEST_INVALID', `kind must be one of ${FREEZE_KINDS.join(', ')}`);
+  const found = KINDS.find((candidate) => candidate === kind);
+  if (found === undefined) throw new Failure('REQUEST_INVALID', `kind must be one of ${KINDS.join(', ')}`);
   return found;
 }
 
@@ -248,9 +266,34 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
       return subject;
     case 'claim':
       return recordedClaim(services, subject);
+    case CUT_OFF:
+      return enforceableCutOff(services, subject);
     default:
       return kind satisfies never;
   }
+}
+
+function enforceableCutOff(services: FreezeServices, subject: string): string {
+  const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
+  const cutOff = parseCutOff({ kind: CUT_OFF, subject });
+  if (cutOff === undefined || cutOffSubject(cutOff) !== subject) {
+    throw invalid('a cut-off must be given as SPIFFE-ID@TIME, then +DIGEST for each admitted key in order');
+  }
+  freezeSubject(services, 'workload', cutOff.workload);
+  if (cutOff.admitted.length > MAX_ADMITTED_KEYS) {
+    throw invalid(`a cut-off admits at most ${MAX_ADMITTED_KEYS} keys`);
+  }
+  if (Date.parse(cutOff.time) > Date.now() + MAX_AHEAD_MS) {
+    throw invalid(
+      `the cut-off ${cutOff.time} is in the future: check the clock, and freeze the workload again`,
+    );
+  }
+  const older = services.membersWithoutCutOffs?.() ?? [];
+  if (older.length === 0) return subject;
+  throw new Failure(
+    'CONFLICT',
+    `not every member has announced support for cut-offs: upgrade and start ${older.join(', ')}, or remove a lost member`,
+  );
 }
 
 function namedSources(services: FreezeServices): EvidenceSource[] {

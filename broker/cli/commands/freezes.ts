@@ -2,9 +2,11 @@
 
 import type { Command } from 'commander';
 import type { FreezeRecord__Output } from '../../proto/gen/lastmile/v1/FreezeRecord.ts';
+import { parseCutOff } from '../../state/cut-offs.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, printable, table, write } from '../shared/output.ts';
+import { cutOffText } from './freeze/cut-offs.ts';
 
 export function addFreezes(program: Command, context: CliContext): void {
   const freezes = program
@@ -12,9 +14,12 @@ export function addFreezes(program: Command, context: CliContext): void {
     .description('List active freezes, with the author, time and reason of each. For operators.')
     .addHelpText('after', '\nExample:\n  lastmile freezes\n')
     .action(async (flags: ConnectionFlags) => {
-      const { freezes: all } = await withControlClient(context, flags, (client) =>
-        client.admin('ListFreezes', {}),
-      );
+      const listed = await withControlClient(context, flags, (client) => client.admin('ListFreezes', {}));
+      const all = listed.freezes;
+      const older = listed.enforcesCutOffs ? listed.membersWithoutCutOffs.join(', ') : 'this broker';
+      if (older !== '' && all.some((one) => parseCutOff(one) !== undefined)) {
+        context.warn?.(`cut-offs are not enforced by ${older}: upgrade it, or freeze their workloads`);
+      }
       await write(context.stdout, flags.json === true ? json(all) : freezeTable(all));
     });
   withConnection(freezes, context);
@@ -25,10 +30,11 @@ export function freezeTable(freezes: readonly FreezeRecord__Output[]): string {
   const keys = freezes.flatMap(({ subject, credentialKeys = [] }) =>
     credentialKeys.map((key) => `${printable(`credential ${subject} covers the public key ${key}`)}\n`),
   );
+  const cutOffs = freezes.flatMap((one) => parseCutOff(one) ?? []).map((one) => `${cutOffText(one)}\n`);
   return (
     table(
       ['KIND', 'SUBJECT', 'SINCE', 'BY', 'REASON'],
       freezes.map((f) => [f.kind, f.subject, f.since, f.by, f.reason]),
-    ) + keys.join('')
+    ) + [...keys, ...cutOffs].join('')
   );
 }

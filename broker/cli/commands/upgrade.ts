@@ -38,7 +38,8 @@ export function addUpgrade(program: Command, context: CliContext): void {
 async function replace(context: CliContext, client: ControlClient, flags: Flags): Promise<void> {
   const isBack = flags.back === true;
   // Fail before the upgrade starts if the caller is not allowed to poll for its outcome.
-  await client.admin('GetUpgrade', {});
+  const { rollbackWarnings } = await client.admin('GetUpgrade', {});
+  if (isBack) warnAll(context, rollbackWarnings);
   const { id, program, log } = await client.admin(isBack ? 'RollBackBroker' : 'UpgradeBroker', {
     reason: flags.reason,
   });
@@ -67,6 +68,10 @@ async function replace(context: CliContext, client: ControlClient, flags: Flags)
     ['next', isBack ? `point ${now.installed} at this build again, because a restart runs its target` : ''],
   ]);
   await write(context.stdout, flags.json === true ? json({ ...now, log }) : text);
+}
+
+function warnAll(context: CliContext, warnings: readonly string[]): void {
+  for (const warning of warnings) context.warn?.(warning);
 }
 
 /** Polls until the upgrade finishes. Either the old or the new broker may respond. */

@@ -23,7 +23,11 @@ it.each(['P-256', 'P-384', 'P-521'] as const)(
       [twin, raw],
     ] as const) {
       const callerValidator = new CallerValidator({
-        freezes: { isFrozen: (_kind, name) => name === hash('sha256', frozen), hasFrozenClaim: () => false },
+        freezes: {
+          isFrozen: (_kind, name) => name === hash('sha256', frozen),
+          hasFrozenClaim: () => false,
+          cutOffsOf: () => [],
+        },
         clock: Date,
         audit: new FakeLog(),
       });

@@ -137,6 +137,7 @@ function identity(
       keySha256: credentialKeyOf(leaf.x509.publicKey),
       aliases: malleated === undefined ? [] : [createHash('sha256').update(malleated).digest('hex')],
       serialNumber: leaf.x509.serialNumber,
+      leafNotBefore: leaf.notBefore,
       authority: createHash('sha256').update(authority.raw).digest('hex'),
       authorityKeys: path.slice(1).map(keyDigest),
       ...facts,

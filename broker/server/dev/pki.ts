@@ -135,13 +135,20 @@ export async function certifyKey(
   return pem(certificate);
 }
 
+interface Reissue {
+  readonly spki?: Uint8Array | undefined;
+  readonly dnsName?: string | undefined;
+  /** The certificate is not backdated beyond this whole second. */
+  readonly earliest?: number | undefined;
+}
+
 /** Keeps the names and the key, unless given a name to add or another key. The caller must check who issued it. */
 export async function reissueCertificate(
   ca: PemPair,
   certificatePem: string,
   now: number,
   lifeMs?: number,
-  { spki, dnsName }: { spki?: Uint8Array | undefined; dnsName?: string | undefined } = {},
+  { spki, dnsName, earliest }: Reissue = {},
 ): Promise<string> {
   const crypto = provider();
   const issuer = new X509Certificate(ca.certificatePem);
@@ -158,6 +165,7 @@ export async function reissueCertificate(
   const certificate = await X509CertificateGenerator.create(
     {
       ...(await issuanceParameters(ca, issuer, now, lifeMs)),
+      notBefore: wholeSeconds(Math.max(now - BACKDATED_MS, earliest ?? 0)),
       subject: old.subjectName,
       publicKey,
       extensions: old.extensions.map((kept) => changed.find(({ type }) => type === kept.type) ?? kept),

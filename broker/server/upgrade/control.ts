@@ -29,6 +29,7 @@ export class UpgradeControl implements BrokerControl {
   hasBoundOrManifest = (): boolean => false;
   hasSeats = (): boolean => false;
   isSwitchedOver = (): boolean => false;
+  cutOffWorkloads = (): readonly string[] => [];
   readonly #options: ControlOptions;
   #requested = Promise.withResolvers<Upgrade>();
   #last:
@@ -40,6 +41,7 @@ export class UpgradeControl implements BrokerControl {
   #plainLogDirectory: string | undefined;
   #previousReadsSeats = true;
   #previousReadsSwitchedOver = true;
+  #previousEnforcesCutOffs = true;
   #isDraining = false;
 
   constructor(options: ControlOptions) {
@@ -84,7 +86,11 @@ export class UpgradeControl implements BrokerControl {
 
   /** `noWayBack` is the reason why a rollback is impossible, or empty. */
   markAsNewBroker(
-    upgrade: Upgrade & Pick<Offer, 'logDirectory' | 'readsCompressed' | 'readsSeats' | 'readsSwitchedOver'>,
+    upgrade: Upgrade &
+      Pick<
+        Offer,
+        'logDirectory' | 'readsCompressed' | 'readsSeats' | 'readsSwitchedOver' | 'enforcesCutOffs'
+      >,
     noWayBack: string,
   ): void {
     this.#last = { upgrade, state: 'running', problem: '' };
@@ -92,6 +98,7 @@ export class UpgradeControl implements BrokerControl {
     this.#noWayBack = noWayBack;
     this.#previousReadsSeats = upgrade.readsSeats === true;
     this.#previousReadsSwitchedOver = upgrade.readsSwitchedOver === true;
+    this.#previousEnforcesCutOffs = upgrade.enforcesCutOffs === true;
     this.#plainLogDirectory = upgrade.readsCompressed ? undefined : upgrade.logDirectory;
   }
 
@@ -137,6 +144,7 @@ export class UpgradeControl implements BrokerControl {
       pid: process.pid,
       previous: noWayBack === '' ? this.#previous : '',
       noWayBack,
+      rollbackWarnings: noWayBack === '' ? this.#rollbackWarnings() : [],
       id: upgrade?.id,
       state,
       problem,
@@ -150,6 +158,14 @@ export class UpgradeControl implements BrokerControl {
     return [
       `${program} is running, but ${installed} points to ${next}, which a restart would run: point it back, or ${lastmile`upgrade --reason '…'`}`,
     ];
+  }
+
+  #rollbackWarnings(): string[] {
+    if (this.#previous === '' || this.#previousEnforcesCutOffs) return [];
+    return this.cutOffWorkloads().map(
+      (workload) =>
+        `the previous build ignores the cut-off of ${workload}, and accepts its unexpired certificates and JWTs from before the freeze: to refuse them, run ${lastmile`freeze workload ${workload} --reason '…'`}`,
+    );
   }
 
   /** Returns why a rollback is permanently impossible, or an empty string. */

@@ -110,3 +110,25 @@ it.each([
     expect(control.describe().noWayBack !== '').toBe(why.includes('switched over'));
   },
 );
+
+it.each([
+  [{}, ['spiffe://example.org/api'], 1],
+  [{}, [], 0],
+  [{ enforcesCutOffs: true } as const, ['spiffe://example.org/api'], 0],
+])('warns of a rollback to a build that ignores a cut-off: %j, %j', (offered, workloads, count) => {
+  const control = new UpgradeControl({
+    installed: 'new',
+    program: 'new',
+    isProduction: false,
+    stop: () => undefined,
+    log: () => undefined,
+  });
+  control.markAsNewBroker(
+    { id: '1', program: 'new', previous: 'old', logDirectory: directory, ...offered },
+    '',
+  );
+  control.cutOffWorkloads = () => workloads;
+  expect(control.describe().rollbackWarnings).toEqual(
+    Array(count).fill(expect.stringContaining('ignores the cut-off of spiffe://example.org/api')),
+  );
+});

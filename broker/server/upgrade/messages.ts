@@ -54,6 +54,8 @@ export interface Offer extends Upgrade {
   readonly readsSeats?: true;
   /** Not sent by versions that cannot read the state of a cluster that has switched over. */
   readonly readsSwitchedOver?: true;
+  /** Not sent by versions that list a cut-off without enforcing it. */
+  readonly enforcesCutOffs?: true;
 }
 
 export interface TokenReport {

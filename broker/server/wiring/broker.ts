@@ -316,6 +316,7 @@ async function openServices(storage: Storage) {
   approvals = approvalService({ ...deciding, others, evidence, pagesAndEgress });
   if (control) control.hasBoundOrManifest = () => new ApprovalRows(store).hasBoundOrManifest();
   if (control) control.hasSeats = () => new ApprovalRows(store).hasSeats();
+  if (control) control.cutOffWorkloads = () => freezes.cutOffWorkloads();
   opened.defer(() => requireApprovals().close());
   const { unfounded } = await approvals.start(audit.reader);
   if (unfounded > 0) state.differences.add('approval', 'contradicted by the audit log', undefined, unfounded);

@@ -9,6 +9,7 @@ import { ownTrailHandler } from '../../api/workload/own-trail.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import { ProofVerifier } from '../../identity/proof/proofs.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
+import { membersWithout } from '../../state/cluster/features.ts';
 import { peerAddresses } from '../cluster/control-addresses.ts';
 import { clusterHandlingOf } from '../cluster/replica-wiring.ts';
 import { peersWithoutKeyFreezes } from '../cluster/version-skew.ts';
@@ -88,6 +89,7 @@ export function createRouter(
         otherOrigins: () => parts.cluster?.peers().map(({ origin }) => origin) ?? [],
         otherAddresses: () => peerAddresses(parts.cluster),
         peersWithoutKeyFreezes: () => peersWithoutKeyFreezes(parts.cluster),
+        membersWithoutCutOffs: () => (parts.cluster ? membersWithout(parts.cluster, 'cut-off') : []),
         heads: audit.heads,
         generation: () => parts.manifest.current,
         logKeyName: config.audit.key,

@@ -13,6 +13,7 @@ const FEATURES = [
   'named limits',
   'Admin.ListBudgets',
   'switch-over',
+  'cut-off',
 ] as const;
 type Feature = (typeof FEATURES)[number];
 

@@ -146,6 +146,18 @@ test('lost freezes return unless they were lifted, and lost unfreezes and resump
   expect([states(), absence?.dropped]).toEqual([['k suspended'], ['freezes.remove', 'keys.changeStates']]);
 });
 
+test('a lost cut-off returns beside a later one, and does not replace it', () => {
+  const cutOff = (day: string) => ({
+    ...freeze(`spiffe://example.org/api@2026-01-${day}T00:00:00.000Z`, day),
+    kind: 'cut-off',
+  });
+  merge({
+    lost: [callOf(FreezeRows, 'put', cutOff('01'))],
+    common: [callOf(FreezeRows, 'put', cutOff('02'))],
+  });
+  expect(new FreezeRows(cluster.store).all()).toEqual([cutOff('01'), cutOff('02')]);
+});
+
 test('lost keys and cancellations return, a later compromise stays, and a lost destruction waits anew', () => {
   const plan = { key: 'doomed', version: 1, dueAt: 0, abandoned: 0, done: [], by: '', reason: '' };
   const before = [

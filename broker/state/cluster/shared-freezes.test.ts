@@ -113,6 +113,20 @@ test('a freeze on an attestation claim made during a database outage applies loc
   expect(a.freezes.hasFrozenClaim(evidence)).toBe(false);
 });
 
+test('a cut-off replicates after an outage, and can be lifted from another broker', async () => {
+  const cutOff = { workload: 'spiffe://example.org/api', time: '2026-01-01T00:00:00.000Z', admitted: [] };
+  const stored = { ...row(), kind: 'cut-off', subject: `${cutOff.workload}@${cutOff.time}` };
+  a.line.isCut = true;
+  await a.freezes.put(stored);
+  expect([a, b].map(({ freezes }) => freezes.cutOffsOf(cutOff.workload))).toEqual([[cutOff], []]);
+  a.line.isCut = false;
+  await once(b, () => b.freezes.cutOffsOf(cutOff.workload).length > 0);
+  await inTouch(a);
+  await b.freezes.lift(stored);
+  await a.cluster.catchUp();
+  expect([a, b].map(({ freezes }) => freezes.cutOffWorkloads())).toEqual([[], []]);
+});
+
 test("a credential's key replicates, outlasts other freezes, and ends with the fingerprint", async () => {
   const fingerprint = { ...row(), kind: 'credential', subject: 'f' };
   await a.freezes.put(fingerprint);

@@ -1,18 +1,27 @@
 /** Asks the broker which identities and keys may get a new certificate. */
 
 import type { KeyObject, X509Certificate } from 'node:crypto';
+import { setTimeout as pause } from 'node:timers/promises';
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { hasPolicyAccess } from '../../../../policy/decide/has-access.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { credentialKeyOf } from '../../../identity/credential-key.ts';
 import { suspectsIn } from '../../../incident/impact/certificate-names.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
+import { cutOffsIn, isCutOff } from '../../../state/cut-offs.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';
 import { spiffeIdIn } from './identity-files.ts';
 
-type Freezes = readonly { readonly subject: string; readonly credentialKeys: readonly string[] }[];
+type Freezes = readonly {
+  readonly kind: string;
+  readonly subject: string;
+  readonly since: string;
+  readonly credentialKeys: readonly string[];
+}[];
 
 const FROZEN = 'it is frozen';
+/** A freeze that is further ahead comes from a wrong clock, which must not postdate a certificate. */
+const MAX_WAIT_MS = 10_000;
 
 export interface Eligibility {
   readonly freezes: Freezes;
@@ -29,9 +38,33 @@ export function isKeyFrozen(freezes: Freezes, publicKey: KeyObject): boolean {
 function isCredentialFrozen(freezes: Freezes, certificate: X509Certificate): boolean {
   if (isKeyFrozen(freezes, certificate.publicKey)) return true;
   if (certificate.ca) return false;
+  if (isCertificateCutOff(freezes, certificate)) return true;
   const suspects = suspectsIn('credential', certificate.raw);
   const digests = suspects.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
   return freezes.some(({ subject }) => digests.includes(subject));
+}
+
+function isCertificateCutOff(freezes: Freezes, certificate: X509Certificate): boolean {
+  return cutOffsIn(freezes, spiffeIdIn(certificate)).some((cutOff) =>
+    isCutOff(cutOff, certificate.validFromDate.getTime(), credentialKeyOf(certificate.publicKey)),
+  );
+}
+
+/**
+ * Returns the first whole second after the identity's cut-off, and after its freeze, which may become one. Waits for
+ * that second, so that a certificate which starts then is valid at once.
+ */
+export async function awaitEarliestStart(freezes: Freezes, spiffeId: string): Promise<number | undefined> {
+  const times = [
+    ...freezes.filter(({ subject }) => subject === spiffeId).map(({ since }) => Date.parse(since)),
+    ...cutOffsIn(freezes, spiffeId).map(({ time }) => Date.parse(time)),
+  ].filter(Number.isFinite);
+  if (times.length === 0) return undefined;
+  const start = Math.floor(Math.max(...times) / 1000) * 1000 + 1000;
+  const waitMs = start - Date.now();
+  if (waitMs > MAX_WAIT_MS) return undefined;
+  if (waitMs > 0) await pause(waitMs);
+  return start;
 }
 
 export function isIdentityFrozen(freezes: Freezes, spiffeId: string): boolean {

@@ -43,7 +43,7 @@ const foreign = await newCa(300);
 const failure = (reason: LastmileError['reason']) =>
   new LastmileError(reason, 'no', { code: 'UNAUTHENTICATED', performed: 'no' });
 
-let freezes: { subject: string; credentialKeys: string[] }[];
+let freezes: { kind?: string; subject: string; since?: string; credentialKeys: string[] }[];
 let workloads: string[];
 let peers: object;
 const freezeKey = (name: string) =>
@@ -140,6 +140,26 @@ describe('ca renew', () => {
     expect(certificate(name).subjectAltName).toBe(before.subjectAltName);
     expect(certificate(name).publicKey.equals(before.publicKey)).toBe(false);
     expect(works(name)).toBe(true);
+  });
+
+  it.each(['workload', 'cut-off'])(
+    'dates a new key after the %s freeze, and renews no old one',
+    async (kind) => {
+      const since = new Date(Date.now() - 5000).toISOString();
+      const subject = kind === 'workload' ? IDS.orders : `${IDS.orders}@${since}`;
+      freezes.push({ kind, subject, since, credentialKeys: [] });
+      await expect(ca('renew orders')).rejects.toThrow('no certificate was renewed');
+      await ca('renew orders --new-key');
+      expect(certificate('orders').validFromDate.getTime()).toBeGreaterThan(Date.parse(since));
+      expect(certificate('orders').validFromDate.getTime()).toBeLessThanOrEqual(Date.now());
+    },
+  );
+
+  it('does not postdate a certificate for a freeze from a fast clock', async () => {
+    const since = new Date(Date.now() + DAY).toISOString();
+    freezes.push({ kind: 'workload', subject: IDS.orders, since, credentialKeys: [] });
+    await ca('renew orders --new-key');
+    expect(certificate('orders').validFromDate.getTime()).toBeLessThan(Date.now());
   });
 
   it('gives an expired administrator a new key if it cannot check the old one', async () => {

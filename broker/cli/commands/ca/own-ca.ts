@@ -42,6 +42,8 @@ interface Changes {
   readonly spki?: Uint8Array | undefined;
   /** A name to add. */
   readonly dnsName?: string | undefined;
+  /** The certificate is not backdated beyond this whole second. */
+  readonly earliest?: number | undefined;
   /** The CA that must have issued the certificate, if this CA replaces it. */
   readonly predecessor?: X509Certificate | undefined;
 }
@@ -145,11 +147,15 @@ export async function openCa(
       const { certificatePem, keyPem } = await pki.issueX509Svid(ca, request, Date.now());
       return { certificate: certificatePem, key: keyPem };
     },
-    async renew(old, days, { spki, dnsName, predecessor = issuer } = {}) {
+    async renew(old, days, { spki, dnsName, earliest, predecessor = issuer } = {}) {
       if (!isIssuedBy(old, predecessor.toString())) return undefined;
       if (dnsName !== undefined) requireDnsName(dnsName);
       const lifeMs = (days ?? lifetimeDays(old, predecessor)) * DAY_MS;
-      return await pki.reissueCertificate(ca, old.toString(), Date.now(), lifeMs, { spki, dnsName });
+      return await pki.reissueCertificate(ca, old.toString(), Date.now(), lifeMs, {
+        spki,
+        dnsName,
+        earliest,
+      });
     },
     async changePassphrase(next) {
       await replaceFile(keyFile, encryptKey(ca.keyPem, next) + ca.certificatePem);

@@ -16,7 +16,13 @@ import { type ConnectionFlags, withControlClient } from '../../shared/connection
 import type { CliContext } from '../../shared/context.ts';
 import { json, table, write } from '../../shared/output.ts';
 import { hasIdentity, readConfig, selectsIdentity, withCaClient } from './ca-connection.ts';
-import { type Eligibility, isKeyFrozen, readEligibility, refusalOf } from './eligibility.ts';
+import {
+  awaitEarliestStart,
+  type Eligibility,
+  isKeyFrozen,
+  readEligibility,
+  refusalOf,
+} from './eligibility.ts';
 import { type Holder, install, isValidNow, missingDnsName, readInventory } from './holders.ts';
 import { spiffeIdIn } from './identity-files.ts';
 import {
@@ -239,7 +245,9 @@ async function issuer(
 ): Promise<Renewer> {
   async function certify(holder: Holder, publicKey?: KeyObject, key?: string): Promise<Outcome> {
     const spki = publicKey?.export({ type: 'spki', format: 'der' });
-    const pem = await ca.renew(holder.old, flags.days, { spki, dnsName: missingDnsName(config, holder) });
+    const earliest = await awaitEarliestStart(eligibility?.freezes ?? [], spiffeIdIn(holder.old));
+    const dnsName = missingDnsName(config, holder);
+    const pem = await ca.renew(holder.old, flags.days, { spki, dnsName, earliest });
     return pem === undefined ? { skipped: 'this CA did not issue it' } : { pem, key };
   }
   if (flags.csr !== undefined) {

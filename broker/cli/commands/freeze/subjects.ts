@@ -32,14 +32,14 @@ const KINDS = [
 
 const MAX_CERTIFICATE_BYTES = 1 << 20;
 
-export function kindArgument(): Argument {
-  return new Argument('<kind>', 'type of the subject').choices(KINDS);
+export function kindArgument(more: readonly string[] = []): Argument {
+  return new Argument('<kind>', 'type of the subject').choices([...KINDS, ...more]);
 }
 
 export const SUBJECT_HELP =
   'SPIFFE ID, key name, token name, trust domain, approver ID, allow rule ID, issuer name, claim as ISSUER:NAME=VALUE, a certificate file, or the hex SHA-256 of a certificate, public key, credential or piece of evidence';
 
-export function outcomeLine({ kind, subject, log }: Frozen, state: string): string {
+export function outcomeLine({ kind, subject, log }: Omit<Frozen, 'warnings'>, state: string): string {
   return `${kind} ${printable(subject)} is ${state}${log ? `; log entry ${log.leafIndex}` : ''}`;
 }
 

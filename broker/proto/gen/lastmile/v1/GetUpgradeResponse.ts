@@ -11,6 +11,7 @@ export interface GetUpgradeResponse {
   'state'?: (string);
   'problem'?: (string);
   'noWayBack'?: (string);
+  'rollbackWarnings'?: (string)[];
 }
 
 export interface GetUpgradeResponse__Output {
@@ -23,4 +24,5 @@ export interface GetUpgradeResponse__Output {
   'state': (string);
   'problem': (string);
   'noWayBack': (string);
+  'rollbackWarnings': (string)[];
 }

@@ -5,10 +5,12 @@ export interface UnfreezeRequest {
   'kind'?: (string);
   'subject'?: (string);
   'reason'?: (string);
+  'since'?: (string);
 }
 
 export interface UnfreezeRequest__Output {
   'kind': (string);
   'subject': (string);
   'reason': (string);
+  'since': (string);
 }

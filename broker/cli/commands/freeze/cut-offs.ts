@@ -1,0 +1,107 @@
+/** Stores, relaxes and lifts a workload's cut-off. */
+
+import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import {
+  CUT_OFF,
+  type CutOff,
+  cutOffSubject,
+  cutOffsIn,
+  MAX_ADMITTED_KEYS,
+} from '../../../state/cut-offs.ts';
+import type { ClusterClient } from '../../investigation/query/cluster-client.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { printable } from '../../shared/output.ts';
+import { targetOf } from './subjects.ts';
+
+type Client = Pick<ClusterClient, 'admin'>;
+
+export interface Lifted {
+  readonly kind: string;
+  readonly subject: string;
+  readonly log: { readonly leafIndex: number } | null;
+  readonly warnings: readonly string[];
+  /** The cut-off that applies afterwards. */
+  readonly cutOff?: CutOff;
+}
+
+/** Reads the values of `--admit`, and returns the digests of their keys. */
+export async function admittedKeys(context: CliContext, values: readonly string[]): Promise<string[]> {
+  const keys = new Set<string>();
+  for (const value of values) {
+    const { subject, credentialKey = subject } = await targetOf(context, 'credential', value);
+    if (!/^[0-9a-f]{64}$/.test(credentialKey)) {
+      throw new CliError(
+        EXIT.usage,
+        `--admit needs a certificate file or the SHA-256 of a public key, not ${printable(value)}`,
+      );
+    }
+    keys.add(credentialKey);
+  }
+  if (keys.size > MAX_ADMITTED_KEYS) {
+    throw new CliError(EXIT.usage, `a cut-off admits at most ${MAX_ADMITTED_KEYS} keys`);
+  }
+  return [...keys].sort();
+}
+
+/** Stores the cut-off, and only then lifts those among `existing` that it replaces. */
+export async function replaceCutOffs(
+  client: Client,
+  next: CutOff,
+  existing: readonly CutOff[],
+  reason: string,
+): Promise<Lifted['log']> {
+  const subject = cutOffSubject(next);
+  const { log } = await client.admin('Freeze', { kind: CUT_OFF, subject, reason });
+  const replaced = existing.filter((one) => one.time <= next.time && cutOffSubject(one) !== subject);
+  await liftAll(client, replaced, reason);
+  return log;
+}
+
+async function liftAll(client: Client, cutOffs: readonly CutOff[], reason: string): Promise<Lifted['log']> {
+  let last: Lifted['log'] = null;
+  for (const one of cutOffs) {
+    last = (await client.admin('Unfreeze', { kind: CUT_OFF, subject: cutOffSubject(one), reason })).log;
+  }
+  return last;
+}
+
+/**
+ * Implements `unfreeze cut-off`. With `keys`, the cut-off stays and admits them.
+ * @param name the SPIFFE ID, or the subject as `freezes` lists it
+ */
+export async function liftCutOff(
+  client: Client,
+  name: string,
+  keys: readonly string[],
+  reason: string,
+): Promise<Lifted> {
+  const [workload = ''] = name.split('@');
+  const { freezes } = await client.admin('ListFreezes', {});
+  const existing = cutOffsIn(freezes, workload).filter(
+    (one) => name === workload || name === cutOffSubject(one),
+  );
+  const latest = existing.toSorted((one, other) => one.time.localeCompare(other.time)).at(-1);
+  if (latest === undefined) {
+    throw new CliError(EXIT.failed, `${printable(name)} has no cut-off`, {
+      advice: `${commandName('freezes')} lists the cut-offs`,
+    });
+  }
+  const outcome = { kind: CUT_OFF, subject: name };
+  if (keys.length === 0) return { ...outcome, log: await liftAll(client, existing, reason), warnings: [] };
+
+  const cutOff = { ...latest, admitted: [...new Set([...latest.admitted, ...keys])].sort() };
+  const log = await replaceCutOffs(client, cutOff, existing, reason);
+  const warnings = freezes
+    .filter(({ subject, credentialKeys }) => [subject, ...credentialKeys].some((one) => keys.includes(one)))
+    .map(
+      ({ subject }) =>
+        `an admitted key stays frozen until you run ${lastmile`unfreeze credential ${subject} --reason '…'`}`,
+    );
+  return { ...outcome, log, warnings, cutOff };
+}
+
+export function cutOffText({ workload, time, admitted }: CutOff): string {
+  const except = admitted.length === 0 ? '' : `, except certificates for the keys ${admitted.join(', ')}`;
+  return printable(`certificates and JWTs of ${workload} dated ${time} or earlier are refused${except}`);
+}
