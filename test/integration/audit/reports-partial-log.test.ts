@@ -96,7 +96,7 @@ it('`audit accept-gap` makes a listing of a pruned period complete, but not an e
   );
   expect((await report('audit query --count')).gaps).toMatchObject([{ accepted: { reason: 'GAP-1' } }]);
   await run('audit query --count --key none', 5);
-  expect(await run('inventory')).not.toContain('never');
+  expect(await run('inventory')).toMatch(/payments\/data@1 +unknown/);
   await run('audit checkpoint');
   await run('audit query --count --directory audit');
 });
