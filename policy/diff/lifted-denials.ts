@@ -1,5 +1,6 @@
 /** Finds the deny rules that may deny less after a change. */
 
+import { implies } from '../condition/implication.ts';
 import { canonical } from '../names/canonical.ts';
 import { areWindowsWithin } from '../rule/window-sets.ts';
 import type { Schedule } from '../rule/windows.ts';
@@ -12,7 +13,7 @@ import type { SearchBudget } from './search-budget.ts';
 const ALWAYS: Schedule = { windows: [], notBefore: undefined, notAfter: undefined };
 
 /**
- * Returns the old rules for which no new rules with the same conditions are open throughout. All rules must match the
+ * Returns the old rules for which no new rules with the same or wider conditions are open throughout. All rules must match the
  * same workload, key, operation and algorithm.
  * @throws BudgetExhausted
  */
@@ -27,21 +28,30 @@ export function liftedDenials(
     if (unchanged.has(wholeText(rule))) return false;
     const alike = byConditions.get(conditionsText(rule)) ?? [];
     budget.spend(alike.length);
-    const heirs = alike.filter((heir) => readsSameSettings(rule, heir));
+    const heirs = alike.filter((heir) => coversCondition(heir, rule) && readsSameSettings(rule, heir));
     return !isOpenThroughout(heirs.map(scheduleOf), scheduleOf(rule));
   });
 }
 
-/** Leaves out the schedule. */
+/** Leaves out the schedule and `when`. */
 function conditionsText({ rule, written, operation }: ResolvedRule): string {
-  const { windows, 'not-before': notBefore, 'not-after': notAfter, ...conditions } = written;
+  const { when, windows, 'not-before': notBefore, 'not-after': notAfter, ...conditions } = written;
   // A condition sees `decrypt-raw` as `decrypt`, unless its rule lists `decrypt-raw`.
   const seesOperation = deniesByRequest(rule.dynamic) && rule.operations.includes(operation);
   return canonical([conditions, seesOperation]);
 }
 
 function wholeText(rule: ResolvedRule): string {
-  return canonical([conditionsText(rule), scheduleOf(rule), settingsReadBy(rule)]);
+  return canonical([
+    conditionsText(rule),
+    rule.rule.dynamic?.when ?? '',
+    scheduleOf(rule),
+    settingsReadBy(rule),
+  ]);
+}
+
+function coversCondition({ rule: heir }: ResolvedRule, { rule }: ResolvedRule): boolean {
+  return implies(rule.dynamic?.when ?? '', heir.dynamic?.when ?? '');
 }
 
 function scheduleOf({ rule }: ResolvedRule): Schedule {

@@ -83,10 +83,13 @@ function dependsOnId(written: Partial<WrittenRule>, operation: Operation): boole
   return Object.keys(written).some((field) => STATE_FIELDS.has(field) && !(field === 'limits' && isShared));
 }
 
-/** A condition sees the claims of the rule's statements, so a further statement can make the same text true. */
+/**
+ * A condition sees the claims of the rule's statements, so a further statement can make the same text true. Their
+ * issuers therefore join the condition as one more operand, which only the same list implies.
+ */
 function conditionOf({ when, statements = [] }: Partial<WrittenRule>): string | undefined {
   if (!when?.includes('claims')) return when;
-  return JSON.stringify([when, statements.map(({ issuer }) => issuer).sort()]);
+  return `(${when}\n) && statements(${JSON.stringify(statements.map(({ issuer }) => issuer).sort())})`;
 }
 
 /** Returns, for each profile, those of its settings that the condition may read from `request.x509`. */

@@ -1,9 +1,11 @@
 /** Defines the directions in which a setting can change without allowing more. */
 
+import { implies } from '../condition/implication.ts';
 import { canonical } from '../names/canonical.ts';
 import { parseDuration } from '../names/duration.ts';
 import { matchesText } from '../names/text-pattern.ts';
 import { parseKeyPattern, parseSpiffeIdPattern, patternCovers } from '../rule/pattern.ts';
+import { readSources } from '../rule/read-sources.ts';
 import { areWindowsWithin } from '../rule/window-sets.ts';
 import type { Window } from '../rule/windows.ts';
 
@@ -81,5 +83,13 @@ export const fewerGlobs = narrower(matchesText);
 export const openLess: Direction<readonly Window[]> = safeIf((old = [], next = []) =>
   areWindowsWithin(next, old),
 );
+
+/** Evidence whose claims a condition reads must meet the rule's `evidence`, so reading less may allow more. */
+export const stricterCondition: Direction<string> = safeIf((old = '', next = '') => {
+  if (!implies(next, old)) return false;
+  const before = readSources([old]);
+  const after = readSources([next]);
+  return before.named.isSubsetOf(after.named) && (after.mayReadAny || !before.mayReadAny);
+});
 
 export const VOTES = { approvals: higher, within: lower, methods: addedOr<string[]>(fewer) };

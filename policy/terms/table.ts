@@ -32,6 +32,7 @@ import {
   openLess,
   removedOr,
   safeIf,
+  stricterCondition,
   turnedOff,
   unchanged,
   VOTES,
@@ -85,7 +86,7 @@ export const RULE_FIELDS = {
     checkSyntax({ when, operations }, at, context) {
       if (when !== undefined) checkExpression(when, 'condition', at, operations, context);
     },
-    direction: () => addedOr(unchanged),
+    direction: () => addedOr(stricterCondition),
   },
   evidence: {
     term: IDENTITY,
