@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startInstance } from '../fakes/instance.ts';
 import { BILLING, PAYMENTS } from '../fakes/instance-clients.ts';
-import { putFile } from '../fakes/instance-config.ts';
+import { editYaml, putFile } from '../fakes/instance-config.ts';
 import { lastmile, makePerson } from '../fakes/instance-people.ts';
 import { endPolicyWith } from '../fakes/instance-policy.ts';
 import { typeIn } from '../fakes/terminal.ts';
@@ -119,6 +119,8 @@ export async function currentCommandResults(): Promise<readonly string[]> {
     'keys create, if absent',
     'keys create mint/later --purpose sign --algorithm ES256 --if-absent --as operator',
   );
+  await editYaml(instance, (yaml) => yaml.set('clock', { maxDoubt: '1h' }), 'policy.yaml');
+  await lastmile(instance, ['policy', 'reload', '--as', 'operator']);
   await run('audit posture, new failure', 'audit posture --baseline posture.json --as auditor');
 
   await instance.end();

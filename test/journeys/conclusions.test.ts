@@ -167,5 +167,5 @@ it('after a restore, the reports give no all-clear without the old log, and list
   const drift = await operator.attempt('audit posture --baseline posture.json');
   expect(partial.code).toBe(5);
   expect(whole.out).toContain('3 records are locked');
-  expect(drift).toMatchObject({ code: 2, err: expect.stringContaining('is the baseline of') });
+  expect(drift).toMatchObject({ code: 1, err: expect.stringContaining('anomaly_detection') });
 });

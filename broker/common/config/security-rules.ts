@@ -37,7 +37,7 @@ const ADDING_WEAKENS: SecurityRule = {
   },
 };
 const REMOVING_WEAKENS = reversed(ADDING_WEAKENS);
-/** For a recipient of audit entries, notifications or metrics: a new one may be a leak. */
+/** For a recipient of notifications or metrics: a new one may be a leak. */
 const RECIPIENT: SecurityRule = { judge: (_before, after) => (after === null ? 'weaker' : 'changed') };
 
 const HIGHER_WEAKENS: SecurityRule = {
@@ -266,7 +266,8 @@ const RULES = {
   'audit.retention.archive': ANY,
   'audit.refusal_window': HIGHER_WEAKENS,
   'audit.refusal_quota': HIGHER_WEAKENS,
-  'audit.sinks[]': RECIPIENT,
+  // A further sink is a further copy of the log. Redirecting an existing one is drift.
+  'audit.sinks[]': REMOVING_WEAKENS,
   'audit.sinks[].name': ITEM_NAME,
   'audit.sinks[].format': ANY,
   'audit.sinks[].url': ENDPOINT,

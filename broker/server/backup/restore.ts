@@ -3,7 +3,6 @@
  * continues its log, and starts a new one with a random origin.
  */
 
-import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { chmod, copyFile, mkdir, readFile, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -11,6 +10,7 @@ import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { TREE_HEAD } from '../../audit/publish/publisher.ts';
 import { copiedGapEntry } from '../../audit/query/accepted-gaps.ts';
 import { recover } from '../../audit/recovery.ts';
+import { newRestoredOrigin } from '../../audit/restored-origin.ts';
 import { LOG_SUBJECT, openAuditLog, type Sequencer } from '../../audit/sequencer.ts';
 import { parseTreeHead, type TreeHead } from '../../audit/tlog/checkpoint.ts';
 import { encodeBase64, TlogError } from '../../audit/tlog/hash.ts';
@@ -46,8 +46,6 @@ import { withRestoreTarget } from './target.ts';
 import { damagedBackupError, requireValidLog, verifyBackup } from './verify.ts';
 
 const MAX_REASON_BYTES = 256;
-/** Maximum length kept from the old origin, so that the suffix fits within the 255 characters of `audit.origin`. */
-const MAX_STEM = 220;
 /** Number of gaps listed in the audit entry. All gaps are counted. */
 const MAX_LISTED_GAPS = 100;
 const MAX_LISTED_COMPROMISES = 200;
@@ -74,8 +72,7 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
       advice:
         'this happens if the broker was stopped or the key was unavailable during the backup: if you trust where the backup was stored, omit --verifier-key',
     });
-  const stem = manifest.origin.replace(/\/restored-[0-9a-f]{16}$/, '').slice(0, MAX_STEM);
-  const origin = `${stem}/restored-${randomBytes(8).toString('hex')}`;
+  const origin = newRestoredOrigin(manifest.origin);
   return await withRestoreTarget(config, keepLog ? 'kept' : { origin }, async () => {
     await copyState(options, config, manifest);
     await restoreSealedPins(config, backup, manifest);

@@ -15,7 +15,7 @@ import { PostgresJournal } from '../../state/cluster/postgres/postgres-journal.t
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
-import { MemberRows } from '../../state/tables/member-rows.ts';
+import { type ListedMember, MemberRows, presentMembers } from '../../state/tables/member-rows.ts';
 import type { ClusterConfig } from '../config/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
@@ -38,6 +38,8 @@ interface MembershipOptions {
 
 export interface Membership extends ReloadableComponent {
   readonly member: Member;
+  /** Empty while `cluster.members` applies. */
+  readonly recordedMembers: () => readonly ListedMember[];
   readonly changes: (approvals: Pick<Approvals, 'take'>) => MembershipChanges;
   readonly repairs: (policyText: () => Promise<Uint8Array | undefined>) => Repairs;
 }
@@ -97,6 +99,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
   announceMemberList(member, listed);
   return {
     member,
+    recordedMembers: () => presentMembers(new MemberRows(store).all()),
     changes: (approvals) =>
       new MembershipChanges({
         member,

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { innerSchema } from '../../common/config/paths.ts';
 import { DEFAULT_MARK, type SecuritySettings, UNREADABLE } from '../../common/config/security-drift.ts';
 import { type SecurityRule, securityRuleOf } from '../../common/config/security-rules.ts';
+import type { ListedMember } from '../../state/tables/member-rows.ts';
 import type { LastmileConfig } from './config.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
 
@@ -26,14 +27,19 @@ interface Setting {
   readonly isDefault: boolean;
 }
 
-/** `digestOf` returns the digest of a file's active content, or undefined if that is not known. */
+/**
+ * @param digestOf returns the digest of a file's active content, or undefined if that is not known
+ * @param recordedMembers those in the cluster's journal, which replace `cluster.members` if there are any
+ */
 export function securitySettings(
   config: Config,
   digestOf: (file: TrustFile) => string | undefined,
+  recordedMembers: readonly ListedMember[] = [],
 ): SecuritySettings {
   const settings: Record<string, string> = {};
-  for (const { key, rule, value, isDefault } of settingsOf(config))
+  for (const { key, rule, value, isDefault } of settingsOf(config, recordedMembers)) {
     settings[key] = (isDefault ? DEFAULT_MARK : '') + JSON.stringify(reported(rule, value));
+  }
   for (const file of trustFilesOf(config)) {
     const digest = digestOf(file);
     settings[file.key] = digest === undefined ? UNREADABLE : JSON.stringify(`sha256:${digest}`);
@@ -56,11 +62,16 @@ function reported(rule: SecurityRule, value: unknown): unknown {
 }
 
 /** Fills in the defaults that depend on the profile or the environment. */
-function settingsOf({ settings, isolation }: Config): Iterable<Setting> {
+function settingsOf(
+  { settings, isolation }: Config,
+  recorded: readonly ListedMember[] = [],
+): Iterable<Setting> {
   const document = settings.parsed as ConfigDocument;
-  const { workload_api: agent } = document;
+  const { workload_api: agent, cluster } = document;
+  const members = recorded.map(({ origin, publicKey }) => ({ origin, public_key: publicKey }));
   return walk('', configSchema, {
     ...document,
+    cluster: cluster && members.length > 0 ? { ...cluster, members } : cluster,
     isolation: { ...document.isolation, mode: isolation.mode },
     workload_api: agent && { ...agent, socket: agent.socket ?? process.env['SPIFFE_ENDPOINT_SOCKET'] },
   });

@@ -7,6 +7,7 @@ import { schemaKeyOf } from '../../common/config/security-rules.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { readBytesSync } from '../../common/text/read-file.ts';
+import type { ListedMember } from '../../state/tables/member-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { securitySettings, type TrustFile, trustFilesOf } from '../config/security-settings.ts';
 import type { ConfigReloader } from './config-reloader.ts';
@@ -29,12 +30,18 @@ const isReadFromDisk = ({ key }: TrustFile): boolean =>
   READ_BY_EGRESS.test(key) || READ_AT_EACH_USE.test(key);
 
 /** Returns `GetAccessResponse.settings` (audit.proto). */
-export function activeSettings(holders: Holders, egress: Pick<EgressReloader, 'refusals'>): SecuritySettings {
+export function activeSettings(
+  holders: Holders,
+  egress: Pick<EgressReloader, 'refusals'>,
+  recordedMembers: readonly ListedMember[] = [],
+): SecuritySettings {
   const digestOf = activeDigests(holders);
   // After a rejection, the egress process keeps content that is no longer on disk.
   const isEgressStale = egress.refusals().length > 0;
-  return securitySettings(holders.configuration.current, (file) =>
-    isEgressStale && READ_BY_EGRESS.test(file.key) ? undefined : digestOf(file),
+  return securitySettings(
+    holders.configuration.current,
+    (file) => (isEgressStale && READ_BY_EGRESS.test(file.key) ? undefined : digestOf(file)),
+    recordedMembers,
   );
 }
 

@@ -121,7 +121,12 @@ export function createRouter(
             ),
         }),
         approvals: () => approvals,
-        securitySettings: () => activeSettings(parts, parts.pagesAndEgress.egressReloader),
+        securitySettings: () =>
+          activeSettings(
+            parts,
+            parts.pagesAndEgress.egressReloader,
+            parts.state.membership?.recordedMembers(),
+          ),
         grantedApprovals: () => approvals.granted(),
         administrators: () => parts.configuration.current.administrators,
         clock: enforcement.clock,

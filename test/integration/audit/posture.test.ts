@@ -49,17 +49,16 @@ it('`audit posture` reads a UTF-16 baseline from PowerShell, and reports no chan
   expect(changes).toMatchObject({ newFailures: [], fixed: [] });
 });
 
-it('`audit posture --baseline` only lists a new workload with a new key name', async () => {
+it('`audit posture --baseline` only lists a new workload with a new key, and their usual shortcomings', async () => {
   await addToPolicy('rules', {
     id: 'own',
     workloads: ['spiffe://example.org/own'],
     keys: ['own/jwt'],
     operations: ['sign'],
-    evidence: { bearer: false },
-    limits: [{ max: 10, per: '1s', by: 'rule' }],
   });
+  await run('keys create own/jwt --purpose sign --algorithm ES256');
   expect((await run('audit posture --baseline posture.json')).out).toMatch(
-    /Other changes.*gains sign with own/s,
+    /Other changes.*gains sign with own.*a kind that the baseline accepts.*rule-limit/s,
   );
 });
 
@@ -72,8 +71,8 @@ it('`audit posture --baseline` exits with code 1 if a new policy rule opens an e
     operations: ['sign'],
     evidence: { bearer: false },
   });
-  expect((await run('audit posture --baseline posture.json', 1)).err).toContain(
-    'new failures (2): policy-drift of payments/jwt, rule-limit of open',
+  expect((await run('audit posture --baseline posture.json', 1)).err).toMatch(
+    /new failures \(1\): policy-drift of payments\/jwt.*undo the change.*audit posture --out posture.json/s,
   );
 });
 
@@ -107,7 +106,7 @@ it('`audit posture` exits with code 1 for a newly failing check, even if the rep
     'audit posture --baseline posture.json --certificate pki/reader.crt --private-key pki/reader.key',
     1,
   );
-  expect(err).toMatch(/new failures.*rule-limit of open.*incomplete/s);
+  expect(err).toMatch(/new failures.*policy-drift of payments\/jwt.*incomplete/s);
 });
 
 it('`audit posture --baseline` exits with code 1 for a new administrator', async () => {

@@ -23,7 +23,7 @@ import {
 const SINCE_0_3_0 = RELEASES.filter((commit) => !['11ca0926', '143a45c1'].includes(commit));
 
 /** Posture checks whose results depend on the date of the test run. */
-const DATED_CHECKS = ['open-finding', 'unused-rule', 'rotation-overdue'];
+const DATED_CHECKS = ['open-finding', 'rotation-overdue'];
 const ISSUER_KEYS = 'attestation.issuers[github].jwks_file at example.org/lastmile/development';
 
 describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit) => {
@@ -59,18 +59,20 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
     expect(tokenOf(await status(admin), 'a').state).toBe('ready');
   });
 
-  it('accepts the failures in the posture baseline, and reports a new one', async () => {
+  it('accepts the failures in the posture baseline, and only lists those of a new key', async () => {
     await lastmile('keys create later/key --purpose sign --algorithm ES256 --token a --as operator');
-    const { code, out, err } = await attempt('audit posture --baseline posture.json --as auditor');
-    expect(code, err).toBe(1);
-    const { knownFailures, newFailures } = JSON.parse(out).changes;
+    const { out } = await attempt('audit posture --baseline posture.json --as auditor');
+    const { knownFailures, similarFailures, newFailures } = JSON.parse(out).changes;
     expect(knownFailures).toContainEqual(
       expect.objectContaining({ check: 'software-token', subject: 'job/data' }),
+    );
+    expect(similarFailures).toContainEqual(
+      expect.objectContaining({ check: 'software-token', subject: 'later/key' }),
     );
     const undated = newFailures.filter(({ check }) => !DATED_CHECKS.includes(check));
     // From 0.4.0 on, a baseline records the settings, and `trustJobIssuer` has replaced the issuer's key.
     const drifted = SINCE_0_4_0.includes(commit) ? [ISSUER_KEYS] : [];
-    expect(new Set(undated.map(({ subject }) => subject))).toEqual(new Set(['later/key', ...drifted]));
+    expect(new Set(undated.map(({ subject }) => subject))).toEqual(new Set(drifted));
   });
 
   it.each(['bound', 'list'] as const)(

@@ -5,7 +5,8 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
 import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../../investigation/query/several-logs.ts';
-import { type ReportFlags, withReportOptions, writeReport } from '../../reports/report-output.ts';
+import type { postureReport } from '../../reports/posture/report.ts';
+import { formatOf, type ReportFlags, withReportOptions, writeReport } from '../../reports/report-output.ts';
 import { withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, write } from '../../shared/output.ts';
@@ -18,7 +19,7 @@ export function addAuditPosture(audit: Command, context: CliContext): void {
     .command('posture')
     .summary('check whether the deployment has become less safe')
     .description(
-      'Check the controls of the policy, the keys and the audit log. With --baseline, exit code 1 for a failure that the baseline lacks, wider access or a weaker setting. Otherwise exit code 5 if the report is incomplete.',
+      'Check the controls of the policy, the keys and the audit log. With --baseline, exit code 1 for wider access, a weaker setting, a check that passed and now fails, a new finding, a newly accepted gap, or a kind of failure that the baseline accepts nowhere. Otherwise exit code 5 if the report is incomplete.',
     )
     .option('--baseline <file>', 'an earlier report in JSON, whose failures are accepted')
     .addOption(alsoOption())
@@ -30,39 +31,55 @@ export function addAuditPosture(audit: Command, context: CliContext): void {
       async ({ baseline: file, ...flags }: MultiLogFlags & ReportFlags & { readonly baseline?: string }) => {
         const { parseBaseline } = await import('../../reports/posture/baseline.ts');
         const { collectPosture } = await import('../../reports/posture/facts.ts');
+        const { lineageOf } = await import('../../reports/posture/lineage.ts');
         const { postureDocument, postureReport } = await import('../../reports/posture/report.ts');
         const report = await withQueryableLogs(context, flags, command, async (logs) => {
           const origins = logs.map(({ origin }) => origin);
+          const lineage = await lineageOf(logs);
           const baseline =
             file === undefined
               ? undefined
-              : parseBaseline(await readTextFile(context, file, MAX_BASELINE_BYTES), file, origins);
-          return postureReport(await collectPosture(context, logs, Date.now()), baseline);
+              : parseBaseline(await readTextFile(context, file, MAX_BASELINE_BYTES), file, origins, lineage);
+          return postureReport(await collectPosture(context, logs, lineage, Date.now()), baseline, lineage);
         });
         // A report in a file may never be read.
         if ((flags.out ?? '-') !== '-' && flags.json !== true)
           for (const hint of report.hints) await write(context.stderr, `hint: ${hint}\n`);
-        const names = report.changes?.newFailures.map(({ check, subject }) => `${check} of ${subject}`) ?? [];
         // A gap can last for months, and must not hide a new failure.
-        const gaps = await writeReport(context, flags, report, postureDocument(report)).then(
-          () => '',
+        const incomplete = await writeReport(context, flags, report, postureDocument(report)).catch(
           (error: unknown) => {
-            if (names.length === 0 || !(error instanceof CliError) || error.exitCode !== EXIT.incomplete)
-              throw error;
-            return `; ${error.message}`;
+            if (error instanceof CliError && error.exitCode === EXIT.incomplete) return error;
+            throw error;
           },
         );
-        if (names.length > 0)
-          throw new CliError(
-            EXIT.failed,
-            printable(
-              `new failures (${names.length}): ${[...new Set(names)].slice(0, MAX_NAMED).join(', ')}${gaps}`,
-            ),
-            {
-              advice: `fix them, or accept the risk with a new baseline: ${lastmile`audit posture --out posture.json`}`,
-            },
-          );
+        requirePassed(report, incomplete ?? undefined, file);
       },
     );
   withConnection(withReportOptions(command), context);
+}
+
+/** @throws CliError with the way back to exit code 0, for new failures or else for an incomplete report */
+function requirePassed(
+  { changes, rows, remedies }: ReturnType<typeof postureReport>,
+  incomplete: CliError | undefined,
+  baseline: string | undefined,
+): void {
+  const names = changes?.newFailures.map(({ check, subject }) => `${check} of ${subject}`) ?? [];
+  const steps = [names.length > 0 ? remedies.failures : [], incomplete?.advice ?? remedies.unknown].flat();
+  const isOutdated = rows.some(({ check, result }) => check.endsWith('-drift') && result === 'unknown');
+  if (baseline !== undefined && (names.length > 0 || isOutdated)) {
+    steps.push(`if the change is intended, accept it with a new baseline: ${renewal(baseline)}`);
+  }
+  const options = steps.length > 0 ? { advice: steps.map((step) => printable(step)).join('\n') } : {};
+  if (names.length > 0) {
+    const named = [...new Set(names)].slice(0, MAX_NAMED).join(', ');
+    const gaps = incomplete ? `; ${incomplete.message}` : '';
+    throw new CliError(EXIT.failed, printable(`new failures (${names.length}): ${named}${gaps}`), options);
+  }
+  if (incomplete !== undefined) throw new CliError(EXIT.incomplete, incomplete.message, options);
+}
+
+function renewal(baseline: string): string {
+  if (formatOf({ out: baseline }) === 'json') return lastmile`audit posture --out ${baseline}`;
+  return lastmile`audit posture --out ${baseline} --format json`;
 }

@@ -4,7 +4,8 @@ import { z } from 'zod';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { printable } from '../../shared/output.ts';
-import { CHECKS, type PostureRow } from './checks.ts';
+import { CHECKS, isJudged, type PostureRow } from './checks.ts';
+import { isEarlierOrigin, type Lineage, NO_LINEAGE } from './lineage.ts';
 import { checksumOf, SNAPSHOT } from './snapshot.ts';
 
 const SCHEMA = z.object({
@@ -23,8 +24,13 @@ const SCHEMA = z.object({
 });
 export type Baseline = z.infer<typeof SCHEMA>;
 
-/** Accepts a cluster that has gained or lost brokers. @throws CliError for a damaged file or another deployment's report */
-export function parseBaseline(text: string, file: string, origins: readonly string[]): Baseline {
+/** Accepts one from before a restore or a change of members. @throws CliError for a damaged file or another deployment's report */
+export function parseBaseline(
+  text: string,
+  file: string,
+  origins: readonly string[],
+  lineage: Lineage = NO_LINEAGE,
+): Baseline {
   const refusal = (why: string): CliError =>
     new CliError(EXIT.usage, printable(`${file} ${why}`), {
       advice: `${lastmile`audit posture --out posture.json`} writes a baseline`,
@@ -46,26 +52,39 @@ export function parseBaseline(text: string, file: string, origins: readonly stri
     throw refusal('is damaged: `snapshot` is missing');
   if (snapshot !== undefined && snapshot.checksum !== checksumOf(snapshot))
     throw refusal('is damaged: `snapshot` does not match its checksum');
-  if (!baseline.origins.some((origin) => origins.includes(origin)))
+  if (!baseline.origins.some((origin) => origins.includes(origin) || isEarlierOrigin(origin, lineage))) {
     throw refusal(`is the baseline of ${baseline.origins.join(', ')}, not of ${origins.join(', ')}`);
+  }
   return baseline;
 }
 
 const idOf = ({ check, subject }: PostureRow): string => `${check} ${subject}`;
-const failures = (rows: readonly PostureRow[]) => rows.filter(({ result }) => result === 'fail');
+const failures = (rows: readonly PostureRow[]) =>
+  rows.filter((row) => isJudged(row) && row.result === 'fail');
 
-/** Only a failure in the baseline accepts a risk; `unknown` does not. A check that it lacks is no regression. */
+/** Each row of these checks is an event of its own, so accepting one accepts no other. */
+const EVENT_CHECKS = ['open-finding', 'accepted-gap'];
+
+/**
+ * Only a failure in the baseline accepts a risk; `unknown` does not. It accepts the risk for its own subject and for
+ * new ones. A check that the baseline lacks is no regression.
+ */
 export function compare(rows: readonly PostureRow[], baseline: Baseline, origins: readonly string[]) {
-  const accepted = new Set(failures(baseline.rows).map(idOf));
+  const earlier = new Map(baseline.rows.map((row) => [idOf(row), row.result]));
+  const acceptedKinds = new Set(failures(baseline.rows).map(({ check }) => check));
   const results = new Map(rows.map((row) => [idOf(row), row.result]));
   const incomplete = new Set(rows.filter(({ result }) => result === 'unknown').map(({ check }) => check));
   const {
     newFailures = [],
     knownFailures = [],
+    similarFailures = [],
     newChecks = [],
   } = Object.groupBy(failures(rows), (row) => {
+    if (earlier.get(idOf(row)) === 'fail') return 'knownFailures';
+    if (EVENT_CHECKS.includes(row.check)) return 'newFailures';
     if (!baseline.checks.includes(row.check)) return 'newChecks';
-    return accepted.has(idOf(row)) ? 'knownFailures' : 'newFailures';
+    if (earlier.has(idOf(row))) return 'newFailures';
+    return acceptedKinds.has(row.check) ? 'similarFailures' : 'newFailures';
   });
   const unread = baseline.origins.filter((origin) => !origins.includes(origin));
   const fixed = failures(baseline.rows).filter((row) => {
@@ -74,5 +93,5 @@ export function compare(rows: readonly PostureRow[], baseline: Baseline, origins
     if (!Object.hasOwn(CHECKS, row.check) || incomplete.has(row.check)) return false;
     return !unread.some((origin) => row.subject === origin || row.subject.endsWith(` at ${origin}`));
   });
-  return { newFailures, fixed, knownFailures, newChecks };
+  return { newFailures, fixed, knownFailures, similarFailures, newChecks };
 }

@@ -1,8 +1,9 @@
+import fc from 'fast-check';
 import { expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
 import { file, GROUPS, load, NOW, PEOPLE, QUORUM, RULE } from '../../../../test/fakes/quorum-policy.ts';
 import { CHECKS } from './checks.ts';
-import { postureReport } from './report.ts';
+import { postureDocument, postureReport } from './report.ts';
 
 const [key] = RULE.keys;
 const origin = 'example.org/log';
@@ -37,9 +38,11 @@ function reportAfter(change, baseline?) {
     versions: [version],
     brokers: [broker],
     history,
+    acceptedGaps: [],
     overdue: { keys: [], gaps: [] },
   };
   change({ rule, policy, version, broker, history, facts });
+  if (broker.access) broker.access.policy = file(policy);
   const loaded = load(file(policy));
   return postureReport({ loaded, policy: compileLoadedPolicy(loaded), ...facts }, baseline);
 }
@@ -52,7 +55,6 @@ const WEAKENINGS = {
   'bearer-tokens': ({ rule }) => delete rule.evidence,
   'rule-limit': ({ rule }) => delete rule.limits,
   'dry-run': ({ rule }) => Object.assign(rule, { mode: 'observe', until: daysFromNow(1) }),
-  'unused-rule': ({ history }) => history.usedRules.clear(),
   'rotation-schedule': ({ policy }) => delete policy.keys,
   'rotation-overdue': ({ facts }) => facts.overdue.keys.push({ key, why: 'due' }),
   replicas: ({ version }) => Object.assign(version.replicas[1], { state: 'unusable' }),
@@ -64,14 +66,18 @@ const WEAKENINGS = {
   'usage-counts': ({ broker }) => Object.assign(broker.reconciled.tokens[0], { source: '' }),
   detection: ({ broker }) => Object.assign(broker.detector, { state: 'off' }),
   'open-finding': ({ broker }) => Object.assign(broker.detector.findings[0], { firstAt: daysFromNow(-8) }),
+  'accepted-gap': ({ facts }) => facts.acceptedGaps.push({ origin, since: 'a', until: 'b' }),
 };
 
-it.each(Object.keys(CHECKS))(
+it.each(Object.keys(CHECKS).filter((check) => check !== 'unused-rule'))(
   'violating the posture check %s fails only that check, and is not a new failure once it is in the baseline report',
   (check) => {
     const weak = reportAfter(WEAKENINGS[check], reportAfter(unchanged));
-    expect(notPassed(weak)).toMatchObject([{ check, result: 'fail' }]);
-    expect(weak.changes.newFailures).toEqual(notPassed(weak));
+    const isOwn = (row) => row.check !== 'policy-drift';
+    expect(notPassed(weak).filter(isOwn)).toMatchObject([{ check, result: 'fail' }]);
+    expect(new Set(weak.changes.newFailures)).toEqual(new Set(notPassed(weak)));
+    expect(weak.remedies.failures.at(-1)).toMatch(new RegExp(`^${check}: `));
+    expect(weak.remedies.failures.at(-1)).not.toBe(`${check}: ${weak.changes.newFailures.at(-1).detail}`);
     expect(reportAfter(WEAKENINGS[check], weak).changes).toMatchObject({
       newFailures: [],
       fixed: [],
@@ -88,6 +94,7 @@ it('reports every posture check as unknown, and none as fixed, if the policy, ke
       policy: undefined,
       versions: undefined,
       history: undefined,
+      acceptedGaps: undefined,
       brokers: [{ origin }],
     });
   const report = reportAfter(blind, reportAfter(WEAKENINGS.governance));
@@ -98,14 +105,85 @@ it('reports every posture check as unknown, and none as fixed, if the policy, ke
   expect(reportAfter(WEAKENINGS.governance, report).changes.newFailures).toHaveLength(1);
 });
 
-it('the check for unused policy rules reports "unknown" if the audit log does not cover the whole reporting period', () => {
-  const report = reportAfter(({ history }) =>
-    Object.assign(history, { usedRules: new Set(), gaps: ['pruned'] }),
+it.each([
+  ['fail', []],
+  ['unknown', ['pruned']],
+])('only lists a rule without uses, whose result is %s', (result, gaps) => {
+  const unused = ({ history }) => Object.assign(history, { usedRules: new Set(), gaps });
+  const report = reportAfter(unused, reportAfter(unchanged));
+  expect(notPassed(report)).toMatchObject([{ check: 'unused-rule', result }]);
+  expect([report.changes.newFailures, report.gaps]).toEqual([[], []]);
+  expect(postureDocument(report).sections.at(-1).title).toBe('Rules with no recorded use');
+});
+
+it.each([
+  ['pass', { 'attestation.jwt_svid': 'default false' }],
+  ['fail', { 'attestation.jwt_svid': 'true' }],
+  ['fail', { 'attestation.jwt_svid': 'default false', 'attestation.issuers[ci]': 'true' }],
+])('gives %s for a rule that would accept bearer tokens, with the settings %j', (result, settings) => {
+  const { rows } = reportAfter(({ rule, broker }) => {
+    delete rule.evidence;
+    Object.assign(broker.access.settings, settings);
+  });
+  expect(rows.find(({ check }) => check === 'bearer-tokens').result).toBe(result);
+});
+
+it('fails at once for a new alert, even if the detector is behind', () => {
+  const alerted = ({ broker: { detector } }) => {
+    detector.problems.push('it is starting');
+    detector.findings.push({ id: 'canary-2', severity: 'alert', firstAt: daysFromNow(0) });
+  };
+  const { changes, remedies, gaps } = reportAfter(alerted, reportAfter(unchanged));
+  expect(changes.newFailures).toMatchObject([{ subject: `canary-2 at ${origin}` }]);
+  expect(remedies.failures.join()).toContain('findings acknowledge canary-2 --reason');
+  expect(gaps).toContain('it is starting');
+});
+
+const addService = (policy, facts, name) => {
+  policy.rules.push({ ...RULE, id: name, workloads: [`${RULE.workloads[0]}-${name}`], keys: [name] });
+  facts.versions.push({ ...facts.versions[0], key: name });
+};
+
+/** The oracle: none of these makes anything weaker than the baseline, which has one service without any control. */
+const HARMLESS = [
+  ({ policy, facts }) => addService(policy, facts, 'second'),
+  ({ rule }) => Object.assign(rule, { when: 'request.bytes < 50 && key.name != "x"' }),
+  ({ rule }) => Object.assign(rule.limits[0], { max: 5 }),
+  ({ policy }) => policy.calendars.holidays.push('12-26'),
+  ({ policy }) => Object.assign(policy.keys[0].rotation, { every: '30d' }),
+  ({ policy }) => {
+    policy.rules.push({ ...policy.rules[1], id: 'first-mac', operations: ['mac'] });
+    policy.rules[1].operations = ['sign'];
+  },
+  ({ version }) => Object.assign(version, { version: 2 }),
+  ({ history }) => history.usedRules.clear(),
+  ({ history }) => history.gaps.push('restored'),
+  ({ broker }) => broker.detector.problems.push('the audit log was restored at noon'),
+  ({ broker }) => broker.detector.findings.push({ id: 'first-use-2', firstAt: daysFromNow(0) }),
+  ({ broker }) => Object.assign(broker.access.settings, { 'audit.sinks[second]': 'true' }),
+];
+
+it('passes after any harmless changes, which hide no weakening', () => {
+  const start = ({ rule, policy, facts }) => {
+    policy.calendars = { holidays: ['12-25'] };
+    rule.windows = [{ zone: 'UTC', from: '09:00', to: '17:00', except: ['holidays'] }];
+    rule.when = 'request.bytes < 100';
+    addService(policy, facts, 'first');
+    policy.rules[1].operations = ['sign', 'mac'];
+  };
+  const baseline = reportAfter(start);
+  const after = (changes) =>
+    reportAfter((parts) => {
+      for (const change of [start, ...changes]) change(parts);
+    }, baseline);
+  fc.assert(
+    fc.property(fc.subarray(HARMLESS), fc.constantFrom(...Object.keys(WEAKENINGS)), (harmless, check) => {
+      expect(after(harmless)).toMatchObject({ gaps: [], changes: { newFailures: [] } });
+      const { newFailures } = after([...harmless, WEAKENINGS[check]]).changes;
+      expect(newFailures.map((row) => row.check)).toContain(check);
+    }),
+    { seed: 1, numRuns: 40, examples: [[HARMLESS, 'rule-limit']] },
   );
-  expect([notPassed(report), report.gaps[0]]).toMatchObject([
-    [{ check: 'unused-rule', result: 'unknown' }],
-    'pruned',
-  ]);
 });
 
 it('does not report a failing security check as a regression if the earlier report used for comparison lacked that check', () => {

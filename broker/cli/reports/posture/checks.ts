@@ -2,6 +2,9 @@
 
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { acceptedGapId } from '../../../audit/query/completeness.ts';
+import { commandName } from '../../../common/command-hint.ts';
+import { DEFAULT_MARK } from '../../../common/config/security-drift.ts';
 import { DAY_MS, type PostureFacts, UNUSED_DAYS } from './facts.ts';
 
 export interface PostureRow {
@@ -60,6 +63,40 @@ const eachBroker =
 
 const replicasOf = ({ replicas }: Versions[number]) => replicas.filter(({ state }) => state !== 'taken-off');
 
+/** An unused rule is only listed. Time alone makes one, and a restore or pruning hides its uses. */
+export const isJudged = ({ check }: PostureRow): boolean => check !== 'unused-rule';
+
+/** A predecessor's findings are not open at any broker, so this problem of the detector leaves no open finding unseen. */
+export const isRestoreNote = (problem: string): boolean =>
+  problem.startsWith('the audit log was restored at ');
+
+/** False only if the broker's settings show that it has no issuer of JWTs. */
+function mayAcceptJwts({ access }: Broker): boolean {
+  const settings = access?.settings ?? {};
+  if (settings['attestation.jwt_svid']?.replace(DEFAULT_MARK, '') !== 'false') return true;
+  return Object.keys(settings).some((key) => key.startsWith('attestation.issuers['));
+}
+
+/** An alert fails at once. A notice, such as a new workload's first use, can wait for a review. */
+function openFindings(
+  { origin, detector, reconciled }: Broker,
+  { history, now }: PostureFacts,
+): ReturnType<Check> {
+  if (detector === undefined || history === undefined) return undefined;
+  const bypasses = history.bypasses
+    .filter((one) => (one.origin ?? origin) === origin)
+    .map((one) => ({ ...one, id: `reconciliation-${one.leaf}` }));
+  const due = [...detector.findings, ...bypasses]
+    .filter(({ severity, firstAt }) => severity === 'alert' || now - Date.parse(firstAt) > OPEN_DAYS * DAY_MS)
+    .map(({ id, firstAt, text }) => [`${id} at ${origin}`, `open since ${firstAt}: ${text}`] as const);
+  const problems = detector.state === 'off' ? [] : detector.problems.filter((one) => !isRestoreNote(one));
+  if (problems.length > 0) return [...due, [origin, { unknown: problems.join('; ') }]];
+  if (reconciled === undefined) return [...due, [origin, UNREAD]];
+  if (reconciled.findings.length <= bypasses.length) return due;
+  const unknown = `the log no longer says when an open reconciliation finding was raised: investigate it, and close it with ${commandName('audit acknowledge')}`;
+  return [...due, [origin, { unknown }]];
+}
+
 /** Baselines store these names, so never rename one. */
 export const CHECKS: Readonly<Record<string, Check>> = {
   governance: ({ loaded }) =>
@@ -70,13 +107,17 @@ export const CHECKS: Readonly<Record<string, Check>> = {
       !policy.lifecycleQuorum('Admin.DestroyKeyVersion', key) &&
       'no `lifecycle` rule names Admin.DestroyKeyVersion for it',
   ),
-  'bearer-tokens': eachRule(({ dynamic }) => {
+  'bearer-tokens': eachRule(({ dynamic }, { brokers, isWhole }) => {
     const { refusesBearer, strength } = dynamic?.identity?.evidence ?? {};
     const isBound =
       refusesBearer ||
       strength === 'hardware-signed' ||
       dynamic?.evidence.some((kind) => !JWT_KINDS.includes(kind));
-    return !isBound && 'it would accept a bearer token: set `evidence: { bearer: false }`';
+    if (isBound) return false;
+    if (brokers.some(mayAcceptJwts)) {
+      return 'it would accept a bearer token: set `evidence: { bearer: false }`';
+    }
+    return !isWhole && PARTIAL;
   }),
   'rule-limit': eachRule(
     ({ dynamic, operations }) =>
@@ -94,8 +135,11 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     if (operations.includes('verify') || dynamic?.quorum?.emergency || history?.usedRules.has(id))
       return false;
     if (history === undefined) return undefined;
-    if (history.gaps.length > 0)
-      return { unknown: `the logs that were read lack part of the last ${UNUSED_DAYS} days` };
+    if (history.gaps.length > 0) {
+      return {
+        unknown: `no use was found, but the logs that were read lack part of the last ${UNUSED_DAYS} days`,
+      };
+    }
     return !history.isYoung && `it allowed nothing in the last ${UNUSED_DAYS} days`;
   }),
   'rotation-schedule': eachKey((key, _, { policy }) => {
@@ -125,8 +169,11 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     const isProven = (replica: Versions[number]['replicas'][number]): boolean =>
       isThere(replica) && replica.state !== 'untested';
     // An untested replica is neither lost nor proven.
-    if (single === undefined && versions.some((one) => replicasOf(one).filter(isProven).length < 2))
-      return { unknown: 'a replica has not been self-tested yet' };
+    if (single === undefined && versions.some((one) => replicasOf(one).filter(isProven).length < 2)) {
+      return {
+        unknown: `a replica has not been self-tested yet: ${commandName('tokens status')} shows the state of its token`,
+      };
+    }
     return single !== undefined && `version ${single.version} has fewer than two replicas`;
   }),
   'software-token': eachKey((_, versions, { brokers }) => {
@@ -167,23 +214,12 @@ export const CHECKS: Readonly<Record<string, Check>> = {
       detector && ['off', 'stalled'].includes(detector.state) && `anomaly detection is ${detector.state}`,
     ],
   ]),
-  'open-finding': eachBroker(({ origin, detector, reconciled }, { history, now }) => {
-    if (detector === undefined || history === undefined) return undefined;
-    if (detector.state !== 'off' && detector.problems.length > 0)
-      return [[origin, { unknown: detector.problems.join('; ') }]];
-    const bypasses = history.bypasses
-      .filter((one) => (one.origin ?? origin) === origin)
-      .map((one) => ({ ...one, id: `reconciliation-${one.leaf}` }));
-    const old = [...detector.findings, ...bypasses]
-      .filter(({ firstAt }) => now - Date.parse(firstAt) > OPEN_DAYS * DAY_MS)
-      .map(({ id, text }) => [`${id} at ${origin}`, `open for over ${OPEN_DAYS} days: ${text}`] as const);
-    if (reconciled === undefined) return [...old, [origin, UNREAD]];
-    if (reconciled.findings.length <= bypasses.length) return old;
-    return [
-      ...old,
-      [origin, { unknown: 'the log no longer says when an open reconciliation finding was raised' }],
-    ];
-  }),
+  'open-finding': eachBroker(openFindings),
+  'accepted-gap': ({ acceptedGaps }) =>
+    acceptedGaps?.map((gap) => [
+      acceptedGapId(gap),
+      `${gap.by} accepted at ${gap.at} (#${gap.leaf}) that these entries are missing: ${gap.reason}`,
+    ]),
 };
 
 export function runChecks(facts: PostureFacts): PostureRow[] {

@@ -1,6 +1,7 @@
 /** Reads what the posture checks judge. A fact that cannot be read is undefined, and adds to `gaps`. */
 
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
+import { acceptedGapsOf } from '../../../audit/query/completeness.ts';
 import { firstEntries } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/client.ts';
 import { reviewedPolicy } from '../../investigation/query/reviewed-policy.ts';
@@ -9,6 +10,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 import { changesOf, countsOf, findingsOf, gapsOf } from '../log-records.ts';
 import { overdueRotations } from '../overdue-rotations.ts';
+import { isEarlierOrigin, type Lineage } from './lineage.ts';
 
 export const DAY_MS = 86_400_000;
 export const UNUSED_DAYS = 90;
@@ -16,7 +18,12 @@ export const UNUSED_DAYS = 90;
 export type PostureFacts = Awaited<ReturnType<typeof collectPosture>>;
 
 /** The first log must be a broker's. */
-export async function collectPosture(context: CliContext, logs: readonly OpenLog[], now: number) {
+export async function collectPosture(
+  context: CliContext,
+  logs: readonly OpenLog[],
+  lineage: Lineage,
+  now: number,
+) {
   const gaps: string[] = [];
   const read = <T>(what: string, call: Promise<T>): Promise<T | undefined> =>
     call.catch((error: unknown) => {
@@ -46,8 +53,12 @@ export async function collectPosture(context: CliContext, logs: readonly OpenLog
   const rotationGaps: string[] = [];
   const rotations = await read('Audit.Count', overdueRotations(context, logs, rotationGaps, first));
   const history = await read('Audit.Count', historyOf(logs, now));
+  const acceptedGaps = await read('Audit.Query', acceptedGapsOf(logs.filter(({ client }) => client)));
+  // A log from before a restore says nothing about the present.
+  const restored = { ...lineage, former: [] };
+  const present = logs.filter(({ origin, client }) => client || !isEarlierOrigin(origin, restored));
   // A scope or a missing broker affects even an empty period.
-  const missing = await gapsOf(logs, { since: new Date(now).toISOString() });
+  const missing = await gapsOf(present, { since: new Date(now).toISOString() });
   return {
     now,
     gaps: [...gaps, ...missing],
@@ -59,6 +70,7 @@ export async function collectPosture(context: CliContext, logs: readonly OpenLog
     isWhole: missing.length === 0,
     overdue: rotations?.keys ? { keys: rotations.keys, gaps: rotationGaps } : undefined,
     history,
+    acceptedGaps,
   };
 }
 

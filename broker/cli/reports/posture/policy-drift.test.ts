@@ -386,6 +386,81 @@ it.each(CASES)(
   },
 );
 
+/** The settings whose cases fail in both directions, by reason. A name also stands for the settings below it. */
+const UNORDERED = Object.values({
+  'each value allows something that the other does not': `tenants.prefix approvers.keys approvers.spiffeId
+    approvers.alsoActsAs keys.keys keys.publish.as keys.retire.destroy keys.rotation.afterLimit weights
+    keys.rotation.windows.zone rules.windows.zone certificateProfiles.issuer certificateProfiles.keyUsage
+    rules.statements.issuer rules.statements.subject rules.jwt.notBefore rules.quorum.emergency`,
+  'other evidence may then meet the rule': 'rules.evidence.has rules.evidence.strength',
+  'the change starts new counters': `rules.id rules.guards keys.decryptionEpoch
+    rules.limits.per rules.limits.by rules.limits.unit rules.limits.window rules.limits.zone
+    limits.name.per limits.name.by limits.name.unit limits.name.window limits.name.zone`,
+  'the diff compares only the text': `governance.of governance.all.of lifecycle.quorum.of lifecycle.quorum.all.of
+    certificateProfiles.subject certificateProfiles.names.uri certificateProfiles.names.email
+    certificateProfiles.names.ip rules.until rules.ssh.criticalOptions`,
+}).flatMap((names) => names.split(/\s+/));
+
+it.each(CASES.filter(({ path }) => !UNORDERED.some((name) => `${path}.`.startsWith(`${name}.`))))(
+  'a stricter $path passes',
+  ({ path, strong, weak, needs, along = {} }) => {
+    const loose = side(policyWith(needs, { [path]: weak }, along));
+    const rows = policyDrift(loose, side(policyWith(needs, { [path]: strong })));
+    expect(rows.filter(({ result }) => result !== 'pass')).toEqual([]);
+  },
+);
+
+it.each([
+  ['request.bytes < 100', 'request.bytes < 50'],
+  ['request.bytes < 100', 'request.bytes < 100 && key.name != "x"'],
+  ['claims.ci.ref in ["a", "b"]', 'claims.ci.ref == "a"'],
+  ['claims.ci.ref == "a" // main', 'claims.ci.ref == "a" && request.bytes < 9'],
+])('tells that `%s` holds more often than `%s`, in allow and deny rules', (wide, narrow) => {
+  const allowing = (when) => side({ rules: [{ ...RULE, when }] });
+  const denying = (when) => side({ rules: [RULE, { ...RULE, id: 'never', effect: 'deny', when }] });
+  expect(failures(allowing(wide), allowing(narrow))).toEqual([]);
+  expect(failures(allowing(narrow), allowing(wide))).not.toEqual([]);
+  expect(failures(denying(narrow), denying(wide))).toEqual([]);
+  expect(failures(denying(wide), denying(narrow))).not.toEqual([]);
+});
+
+it('fails for a stricter condition that stops reading a source, whose evidence then need not qualify', () => {
+  const allowing = (when) => side({ rules: [{ ...RULE, when, evidence: { max_age: '5m' } }] });
+  const before = allowing('claims.ci.ref == "a" || claims.box.pcr0 == "b"');
+  expect(failures(before, allowing('claims.ci.ref == "a"'))).not.toEqual([]);
+});
+
+const limited = (more) => ({ limits: [{ ...LIMIT, ...more }] });
+
+it.each([
+  ['workloads', {}, true],
+  ['operations', { quorum: { ...QUORUM, covers: 'rule' } }, true],
+  ['keys', { limits: ['shared'] }, true],
+  ['workloads', limited({ by: 'workload' }), true],
+  ['keys', limited({ by: 'workload-and-key', per: '1d' }), true],
+  ['workloads', limited({ by: 'rule' }), false],
+  ['workloads', limited({ by: 'key' }), false],
+  ['keys', limited({ by: 'workload' }), false],
+  ['operations', limited({ by: 'workload-and-key' }), false],
+  ['workloads', limited({ by: 'workload', per: 'month', zone: 'UTC' }), false],
+  ['workloads', { 'dormant-after': '30d' }, false],
+  ['workloads', { operations: ['sign-jwt'], guards: [{ unique: 'int(request.jwt.claims.n)' }] }, false],
+])('a rule split by %s, with the terms %j, passes: %s', (field, terms, passes) => {
+  const selectors = { workloads: [id('a'), id('b')], keys: KEYS[1], operations: ['sign', 'mac'] };
+  const whole = { ...RULE, ...selectors, ...terms };
+  const parts = whole[field].map((one, i) => ({ ...whole, id: `part-${i}`, [field]: [one] }));
+  const sides = [[whole], parts].map((rules) => side({ ...BASE, limits: { shared: LIMIT }, rules }));
+  expect(failures(...sides).length === 0).toBe(passes);
+});
+
+it('takes neither a renamed rule, nor a part with a higher limit, for a harmless split', () => {
+  const whole = { ...RULE, workloads: [id('a'), id('b')], ...limited({ by: 'workload' }) };
+  const before = side({ rules: [whole] });
+  expect(failures(before, side({ rules: [{ ...whole, id: 'fresh' }] }))).not.toEqual([]);
+  const higher = { ...whole, id: 'b', workloads: [id('b')], ...limited({ by: 'workload', max: 11 }) };
+  expect(failures(before, side({ rules: [{ ...whole, workloads: [id('a')] }, higher] }))).toHaveLength(1);
+});
+
 it('fails if a rate limit replaces a quorum, and only lists an added quorum', () => {
   const approved = side(policyWith({ 'rules.quorum': QUORUM }));
   expect(failures(approved, side(policyWith({ 'rules.limits': [LIMIT] })))).toMatchObject([

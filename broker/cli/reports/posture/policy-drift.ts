@@ -13,6 +13,7 @@ import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { matchesPattern, parseKeyPattern } from '../../../../policy/rule/pattern.ts';
 import { formatSourceIssue } from '../../../../policy/source/source-issue.ts';
 import type { PostureRow } from './checks.ts';
+import { splitPartTest } from './split-rules.ts';
 
 /** A change whose result is `pass` is only listed. */
 export type Drift = Omit<PostureRow, 'check'>;
@@ -36,7 +37,9 @@ export function policyDrift(before: Side, after: Side, maxSteps?: number): Drift
   const { diff } = compared;
   const existing = keyNames(before, after.policy.loaded);
   const coversExisting = existingKeyTest(existing);
-  const judge = ({ keys, widenedBy }: AccessChange): Drift['result'] => {
+  const isSplitPart = splitPartTest(before.policy.loaded, after.policy.loaded);
+  const judge = ({ keys, widenedBy, rules }: AccessChange): Drift['result'] => {
+    if (widenedBy?.join() === 'counters' && rules.every(isSplitPart)) return 'pass';
     if (widenedBy !== undefined) return 'fail';
     // `random` uses no key.
     if (keys === '') return 'pass';

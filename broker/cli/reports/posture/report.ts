@@ -4,55 +4,87 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { notice } from '../../document/builders.ts';
 import type { Document } from '../../document/document.ts';
 import { formatTime } from '../../document/format.ts';
-import { sectionsOf, table } from '../blocks.ts';
+import { list, sectionsOf, table } from '../blocks.ts';
 import { type Baseline, compare } from './baseline.ts';
-import { CHECKS, type PostureRow, runChecks } from './checks.ts';
+import { CHECKS, isJudged, isRestoreNote, type PostureRow, runChecks } from './checks.ts';
 import { driftRows } from './drift.ts';
 import type { PostureFacts } from './facts.ts';
-import { takeSnapshot } from './snapshot.ts';
+import { followLineage, type Lineage, NO_LINEAGE } from './lineage.ts';
+import { remediesFor } from './remedies.ts';
+import { type Snapshot, takeSnapshot } from './snapshot.ts';
 
-export function postureReport(facts: PostureFacts, baseline: Baseline | undefined) {
+export function postureReport(
+  facts: PostureFacts,
+  recorded: Baseline | undefined,
+  lineage: Lineage = NO_LINEAGE,
+) {
   const origins = facts.brokers.map(({ origin }) => origin);
   const checked = runChecks(facts);
   const snapshot = takeSnapshot(facts.brokers, facts.versions);
+  const { baseline, rows: successions = [] } = recorded ? followLineage(recorded, origins, lineage) : {};
   // Comparing a snapshot with itself finds what it lacks to serve as a baseline.
   const earlier = baseline === undefined ? snapshot : baseline.snapshot;
-  const drift = Object.groupBy(earlier ? driftRows(earlier, snapshot) : [], ({ result }) => result);
-  const rows = checked.concat(drift.fail ?? [], drift.unknown ?? []);
-  const changes = baseline && compare(checked, baseline, origins);
-  const unknown = new Set(rows.filter(({ result }) => result === 'unknown').map(({ check }) => check));
-  const gaps = new Set([
-    ...facts.gaps,
-    ...(snapshot.policies.length > 1
-      ? [`the brokers' policies differ, and the checks of rules and keys used only that of ${origins[0]}`]
-      : []),
-    ...((unknown.has('unused-rule') && facts.history?.gaps) || []),
-    ...((unknown.has('rotation-overdue') && facts.overdue?.gaps) || []),
-    ...(unknown.has('open-finding') ? facts.brokers.flatMap(({ detector }) => detector?.problems ?? []) : []),
-    ...(unknown.size > 0 ? [`these checks have unknown results: ${[...unknown].join(', ')}`] : []),
-  ]);
+  const drifted = [...successions, ...(earlier ? driftRows(earlier, snapshot) : [])];
+  const { fail = [], unknown = [], pass = [] } = Object.groupBy(drifted, ({ result }) => result);
+  const rows = [...checked, ...fail, ...unknown];
+  const compared = baseline && compare(checked, baseline, origins);
+  // A drift row in the baseline accepts nothing: the same setting can be weakened again.
+  const changes = compared && {
+    ...compared,
+    newFailures: [...fail, ...compared.newFailures],
+    otherChanges: pass,
+  };
+  const open = rows.filter((row) => isJudged(row) && row.result === 'unknown');
   return {
     origins,
     generatedAt: new Date(facts.now).toISOString(),
-    gaps: [...gaps],
+    gaps: gapsOf(facts, snapshot, new Set(open.map(({ check }) => check))),
     checks: [...Object.keys(CHECKS), 'policy-drift', 'settings-drift'],
     rows,
-    changes:
-      changes === undefined
-        ? null
-        : {
-            ...changes,
-            // A drift row in the baseline accepts nothing: the same setting can be weakened again.
-            newFailures: [...(drift.fail ?? []), ...changes.newFailures],
-            otherChanges: drift.pass ?? [],
-          },
-    hints: earlier
-      ? []
-      : [
-          `The baseline holds no policy or settings, so drift in them was not checked. Write a new one with ${lastmile`audit posture --out posture.json`}.`,
-        ],
+    changes: changes ?? null,
+    remedies: {
+      failures: remediesFor(changes?.newFailures ?? failuresIn(rows), origins.length > 1),
+      unknown: remediesFor(open, origins.length > 1),
+    },
+    hints: [...baselineHints(earlier, snapshot), ...detectorProblems(facts).filter(isRestoreNote)],
     snapshot,
   };
+}
+
+function failuresIn(rows: readonly PostureRow[]): PostureRow[] {
+  return rows.filter((row) => isJudged(row) && row.result === 'fail');
+}
+
+function detectorProblems({ brokers }: PostureFacts): string[] {
+  return brokers.flatMap(({ detector }) => detector?.problems ?? []);
+}
+
+/** @param unknown the checks that have an unknown result */
+function gapsOf(
+  facts: PostureFacts,
+  { policies, brokers }: Snapshot,
+  unknown: ReadonlySet<string>,
+): string[] {
+  const gaps = [...facts.gaps];
+  if (policies.length > 1) {
+    gaps.push(
+      `the brokers' policies differ, and the checks of rules and keys used only that of ${brokers[0]?.origin}`,
+    );
+  }
+  if (unknown.has('rotation-overdue')) gaps.push(...(facts.overdue?.gaps ?? []));
+  if (unknown.has('open-finding')) gaps.push(...detectorProblems(facts).filter((one) => !isRestoreNote(one)));
+  if (unknown.size > 0) gaps.push(`these checks have unknown results: ${[...unknown].join(', ')}`);
+  return [...new Set(gaps)];
+}
+
+function baselineHints(earlier: Snapshot | undefined, { keys }: Snapshot): string[] {
+  const renew = `Write a new one with ${lastmile`audit posture --out posture.json`}.`;
+  if (earlier === undefined) {
+    return [`The baseline holds no policy or settings, so drift in them was not checked. ${renew}`];
+  }
+  const { size } = new Set(keys).difference(new Set(earlier.keys));
+  if (size === 0) return [];
+  return [`The baseline lacks ${size} of the keys, so wider access to them may only be listed. ${renew}`];
 }
 
 export function postureDocument({
@@ -61,29 +93,31 @@ export function postureDocument({
   gaps,
   rows,
   changes,
+  remedies,
   hints,
 }: ReturnType<typeof postureReport>): Document {
   const listed = (some: readonly PostureRow[] = []) => [
     table(some, { Check: (row) => row.check, Subject: (row) => row.subject, Detail: (row) => row.detail }),
   ];
-  const { fail = [], unknown } = Object.groupBy(rows, ({ result }) => result);
-  const { length } = changes?.newFailures ?? fail;
+  const failures = changes?.newFailures ?? failuresIn(rows);
+  const { length } = failures;
   const lead = `${changes ? 'New failures since the baseline' : 'Failures'}: ${gaps.length > 0 ? 'at least ' : ''}${length}.`;
+  const calm = gaps.length + hints.length > 0 ? 'warning' : 'good';
   return {
     title: 'Posture report',
     subtitle: `${origins.join(', ')}, ${formatTime(generatedAt)}`,
     gaps,
     sections: sectionsOf({
-      '': [
-        notice(length > 0 ? 'bad' : gaps.length + hints.length > 0 ? 'warning' : 'good', lead),
-        hints.map((hint) => notice('warning', hint)),
-      ],
-      [changes ? 'New failures' : 'Failures']: listed(changes?.newFailures ?? fail),
+      '': [notice(length > 0 ? 'bad' : calm, lead), hints.map((hint) => notice('warning', hint))],
+      [changes ? 'New failures' : 'Failures']: listed(failures),
+      'What to do': [list(remedies.failures)],
       'Other changes since the baseline': listed(changes?.otherChanges),
+      'Failures of a kind that the baseline accepts': listed(changes?.similarFailures),
       Fixed: listed(changes?.fixed),
       'Failures of checks that are newer than the baseline': listed(changes?.newChecks),
       'Known failures': listed(changes?.knownFailures),
-      Unknown: listed(unknown),
+      'Rules with no recorded use': listed(rows.filter((row) => !isJudged(row) && row.result !== 'pass')),
+      Unknown: listed(rows.filter((row) => isJudged(row) && row.result === 'unknown')),
     }),
   };
 }

@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { innerSchema } from '../../../common/config/paths.ts';
 import { type ConfigDocument, configSchema } from '../../../server/config/schema.ts';
 import { securitySettings } from '../../../server/config/security-settings.ts';
+import type { ListedMember } from '../../../state/tables/member-rows.ts';
 import { driftRows } from './drift.ts';
 import { takeSnapshot } from './snapshot.ts';
 
@@ -19,7 +20,8 @@ const IRRELEVANT = keys(`
   ^version ^policy certificate (broker|pages|publication|sinks.0|cluster|database|otlp).key dns_name
   ek_certificate_file endorsement_password_file jwks_token_file headers_file secret..* password.* database.user
   pin.(file|credential|command) next_pin.* gateways public_port create_key compression queue_size sessions hang_limit
-  (sinks.0|database|otlp).timeout max_deadline max_connections max_connection_age max_stream.* traces.* log_level`);
+  (sinks.0|database|otlp).timeout max_deadline max_connections max_connection_age max_stream.* traces.* log_level
+  added_at`);
 /** Lower means a smaller number, false, a shorter list, loopback, or an earlier value of an enum. */
 const SAFE_TO_LOWER = keys(`
   administrators workloads control address listen.metrics credential_lifetime self_signed jwt_svid extra_.*
@@ -33,7 +35,8 @@ const SAFE_TO_REMOVE = keys(`
   (trust_domains|issuers|hardware|statements|members).1 pages retention hardware.0.spiffe_id extra_.*
   ek_certificate tcb_statuses measures_workload never_promoted accept isolation.mode`);
 const SAFE_TO_ADD = keys(`
-  evidence ek_file min_tcb.* crls repository_id data_id witnesses pin.sealed tokens.0.require.* metrics_file`);
+  evidence ek_file min_tcb.* crls repository_id data_id witnesses pin.sealed tokens.0.require.* metrics_file
+  sinks.1`);
 /** The enums that the schema does not list from strong to weak. */
 const ORDERED = [
   [keys('signals..*'), ['freeze', 'notify', 'off']],
@@ -124,11 +127,11 @@ function edited(node: unknown, [name, ...rest]: readonly string[], value: unknow
 }
 
 /** Skips the checks between keys, so that one document can set all of them. Each path has different content. */
-function snapshotOf(document: unknown) {
+function snapshotOf(document: unknown, recordedMembers: readonly ListedMember[] = []) {
   const parsed = document as ConfigDocument;
   const isolation = { mode: parsed.isolation.mode ?? 'users', uidBase: parsed.isolation.uid_base };
   const config = { settings: { parsed, written: {} }, directory: '/', isolation };
-  const settings = securitySettings(config, ({ path }) => hash('sha256', path));
+  const settings = securitySettings(config, ({ path }) => hash('sha256', path), recordedMembers);
   return takeSnapshot([{ origin: 'a', access: { policy: Buffer.from('version: 1\n'), settings } }], []);
 }
 
@@ -151,4 +154,14 @@ it('weakening any one setting fails posture, and tightening it passes', () => {
   }
   expect(wrong).toEqual([]);
   expect(cases.length).toBeGreaterThan(400);
+});
+
+it('fails for a member that the journal adds, but not for recording the listed ones', () => {
+  const document = generate('', configSchema, SEED, []) as ConfigDocument;
+  const listed = document.cluster!.members.map((one) => ({ origin: one.origin, publicKey: one.public_key }));
+  const before = snapshotOf(document);
+  expect(driftRows(before, snapshotOf(document, listed))).toEqual([]);
+  expect(
+    driftRows(before, snapshotOf(document, [...listed, { origin: 'new', publicKey: 'k' }])),
+  ).toMatchObject([{ subject: 'cluster.members[new] at a', result: 'fail' }]);
 });
