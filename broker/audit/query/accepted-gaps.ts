@@ -8,7 +8,7 @@ import { type AcceptedGap, allEntries, type LogInterval, type LogQueries } from 
 
 export const ACCEPT_GAP_ENTRY = { kind: 'method', operation: 'Admin.AcceptGap' } as const;
 /** Repeats an acceptance from the log that a restore replaced, or from a broker of the cluster. */
-export const COPIED_GAP_ENTRY = { kind: 'log', operation: 'log.gap' } as const;
+const COPIED_GAP_ENTRY = { kind: 'log', operation: 'log.gap' } as const;
 /** The start of a gap that includes all earlier time. */
 export const EARLIEST = '1970-01-01T00:00:00.000Z';
 

@@ -4,7 +4,7 @@ import type { StateStore } from '../sqlite/database.ts';
 import type { ActivationApproval } from './activation-rows.ts';
 
 /** `AcceptedGap` in audit.proto describes the members. */
-export interface GapRow {
+interface GapRow {
   readonly origin: string;
   readonly since: string;
   readonly until: string;

@@ -21,7 +21,7 @@ export interface GapRecord {
   add(gap: AcceptedGap, approvalId: string | undefined): Promise<void>;
 }
 
-export interface GapServices {
+interface GapServices {
   readonly reader: Pick<LogReader, 'queries'>;
   readonly policy: () => Pick<ApprovalPolicy, 'governance'>;
   readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
