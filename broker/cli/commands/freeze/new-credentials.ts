@@ -5,11 +5,12 @@
  */
 
 import type { Gap } from '../../../audit/query/completeness.ts';
-import { gapAdvice, gapText } from '../../../audit/query/gap-advice.ts';
+import { acceptAdvice, gapText } from '../../../audit/query/gap-advice.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ListFreezesResponse__Output } from '../../../proto/gen/lastmile/v1/ListFreezesResponse.ts';
 import { type CutOff, cutOffsIn } from '../../../state/cut-offs.ts';
+import { SET_ARCHIVE } from '../../investigation/query/archive-location.ts';
 import type { ClusterClient } from '../../investigation/query/cluster-client.ts';
 import { printable } from '../../shared/output.ts';
 import { type Lifted, replaceCutOffs } from './cut-offs.ts';
@@ -128,8 +129,8 @@ function requireWholeSearch(gaps: readonly Gap[], workload: string, warnings: re
   const advice = [
     'the cut-off is stored, and the keys that were found are frozen',
     'repeat the command when every broker responds, with --also DIR for each other log',
-    // The other advice is to shorten the period, which would miss keys.
-    ...gapAdvice(gaps).filter((line) => line.includes('accept-gap')),
+    ...(gaps.some(({ cause }) => cause === 'pruned') ? [`to include archived entries, ${SET_ARCHIVE}`] : []),
+    ...acceptAdvice(gaps),
     `to do without the entries, ${lastmile`unfreeze workload ${workload} --reason '…'`} lifts the freeze and keeps the cut-off; a key that only they show then works with a later certificate`,
     ...warnings,
   ];
