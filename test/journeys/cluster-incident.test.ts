@@ -130,7 +130,10 @@ it('the web console shows the findings, entries and impact from all three broker
     expect(await pageText()).toMatch(text);
     expect(await pageText()).not.toContain('incomplete');
   };
-  await expectPage('overview', /3 brokers.*Contained by a freeze.*Key uses\s*6\D/is);
+  await expectPage(
+    'overview',
+    /3 brokers.*Not contained: an affected key is not withdrawn.*Key uses\s*6\D/is,
+  );
   await follow(() =>
     page
       .getByRole('table')

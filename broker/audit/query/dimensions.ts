@@ -12,6 +12,7 @@ interface Evidence {
   readonly issuer?: unknown;
   readonly sub?: unknown;
   readonly digest?: unknown;
+  readonly issuedAt?: unknown;
   readonly claims?: Readonly<Record<string, unknown>>;
 }
 

@@ -47,7 +47,7 @@ export function addIncident(program: Command, context: CliContext): void {
       const { incidentDocument } = await import('../reports/incident-document.ts');
       const query = { reference: name, since: flags.since, detectedAt: flags.detectedAt };
       const report = await gatherReport(context, command, (logs) => gatherIncident(logs, query, Date.now()));
-      await writeReport(context, flags, report, incidentDocument(report));
+      await writeReport(context, flags, report, incidentDocument(report), report.gapAdvice);
     });
   withLogOptions(withReportOptions(command), context);
 }

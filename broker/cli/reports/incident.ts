@@ -1,28 +1,24 @@
 /** Reconstructs an incident from the audit entries whose reason contains its reference. */
 
+import { gapAdvice, gapText } from '../../audit/query/gap-advice.ts';
 import { commandName, lastmile, shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type Assessment, type LogFacts, mergeFacts } from '../../incident/impact/assessment.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
 import { assessImpact } from '../../incident/impact/impact.ts';
 import { sumOf, USED } from '../../incident/impact/log-snapshot.ts';
-import type {
-  Citation,
-  ImpactQuery,
-  ImpactReport,
-  Suspect,
-  SuspectReport,
-} from '../../incident/impact/report.ts';
+import { holdsCredentials } from '../../incident/impact/recovery.ts';
+import type { Citation, ImpactQuery, ImpactReport, Suspect } from '../../incident/impact/report.ts';
 import { SUSPECT_KINDS } from '../../incident/impact/report.ts';
 import { checkSources } from '../../incident/impact/sources.ts';
-import { containmentOf } from '../investigation/impact/conclusion.ts';
+import { CUT_OFF, parseCutOff } from '../../state/cut-offs.ts';
+import { containmentOf } from '../investigation/impact/containment.ts';
+import { LOOKBACK_MS } from '../investigation/impact/finding-containment.ts';
 import { nextSteps } from '../investigation/impact/next-steps.ts';
 import * as records from './log-records.ts';
 import { byTime, type Change, citationOf, type Finding, type Logs } from './log-records.ts';
 
 const DAY_MS = 86_400_000;
-/** Findings and freezes are gathered from this long before the first command, and uses before the first sign. */
-const LOOKBACK_MS = 7 * DAY_MS;
 const EXAMPLES = 10;
 /** These count a whole hour, whose first requests may be legitimate. The sign of misuse is the finding itself. */
 const HOURLY = ['unusual-rate', 'decryption-spike'];
@@ -76,7 +72,8 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
 
   const all = await records.findingsOf(logs, done);
   const closed = all.filter(({ acknowledged }) => acknowledged && mentions(acknowledged.reason));
-  const credential = taken.flatMap(({ kind, detail }) =>
+  const named = await namedFreezes(logs, taken);
+  const credential = named.flatMap(({ kind, detail }) =>
     kind === 'freeze' && detail.what === 'credential' ? detail.whom! : [],
   );
   const holding = credential.length > 0 ? await records.countsOf(logs, { credential }, 'workload') : [];
@@ -84,7 +81,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   const holders = new Set(holding.map(({ workload }) => workload));
   const compromises = taken.filter(({ operation }) => operation === 'Admin.CompromiseKeyVersion');
   const names = new Set([
-    ...taken.filter(isFreeze).map(frozenName),
+    ...named.map(frozenName),
     ...closed.flatMap(({ id, workload }) =>
       holders.has(workload) ? [] : workload ? `workload ${workload}` : id,
     ),
@@ -131,24 +128,29 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   const { impact, queries, usesBefore } = await assessSubjects(logs, subjects, { since, firstSignAt, now });
   // An unfreeze without its freeze shows that the incident began before the entries that are left.
   const isOlder = subjects.some(({ frozen, unfrozen }) => unfrozen && !frozen);
-  const gaps = await records.gapsOf(logs, { since: isOlder ? '' : [since, from, start.time].sort()[0] });
-  const isCut = gaps.length === 0 && (await records.gapsOf(logs, {}, false)).length > 0;
+  const missing = await records.logGapsOf(logs, {
+    since: isOlder ? '' : [since, from, start.time].sort()[0],
+  });
+  const gaps = missing.map(gapText);
+  const older = gaps.length === 0 ? await records.logGapsOf(logs, {}, false) : [];
   for (const { name } of subjects.filter(({ kind }) => kind === 'trust-domain'))
     gaps.push(`the impact on trust domain ${name} is not assessed: run ${lastmile`audit impact --ca FILE`}`);
   if (queries.length === 0 && gaps.length === 0) gaps.push(...(await checkSources(logs, { since })).gaps);
   const doubts = subjects
     .filter((one) => !isKnown(one) && one.kind !== 'claim')
     .map(({ kind, name }) => `${`${kind} ${name}`.trim()} is not assessed`);
-  if (isCut) doubts.push('older commands with this reference would be missing');
+  if (older.some(({ accepted }) => accepted === undefined)) {
+    doubts.push('older commands with this reference would be missing');
+  }
   const merged = mergeFacts(queries.flat(), EXAMPLES, { gaps, doubts });
-  const remaining = withoutUnfrozen(merged, subjects);
-  const open = [...impactSteps(remaining, rotations), ...closingSteps(attempts, findings, subjects)];
+  const open = [...impactSteps(merged, rotations), ...closingSteps(attempts, findings, subjects)];
   const found = { subjects, findings, actions, attempts, rotations, impact };
   return {
     reference,
     generatedAt: new Date(now).toISOString(),
     gaps: [...merged.gaps],
-    notes: isCut ? [OLDER_COMMANDS] : [],
+    gapAdvice: gapAdvice(missing),
+    notes: older.length > 0 ? [OLDER_COMMANDS] : [],
     start,
     ...responseTimes(start, actions, rotations),
     ...found,
@@ -156,13 +158,27 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
     assessments: queries.map((facts) => figuresOf(mergeFacts(facts, EXAMPLES))),
     firstSignAt,
     usesBefore,
-    containment: containmentOf(remaining),
+    ...containmentOf(merged),
     open: [...new Set(open)].map((step) => step.replaceAll("'…'", () => shellWord(reference))),
     impactBasis: query.since
       ? 'at the time given with --since'
       : '7 days before the first sign of the incident; if the compromise began earlier, give --since',
     claims: await claimsOf(logs, reference),
   };
+}
+
+/** Omits the cut-offs of `unfreeze --new-credentials` and the keys that it froze. They are part of the workload. */
+async function namedFreezes(logs: Logs, taken: readonly Change[]): Promise<Change[]> {
+  const freezes = taken.filter(isFreeze);
+  const workload = freezes.flatMap(({ detail: { what = '', whom = '' } }) => {
+    return parseCutOff({ kind: what, subject: whom })?.workload ?? [];
+  });
+  if (workload.length === 0) return freezes;
+  const seen = await records.countsOf(logs, { workload }, 'credential', 'credentialKey');
+  const keys = new Set(
+    seen.map(({ credential, credentialKey }) => `credential ${credentialKey || credential}`),
+  );
+  return freezes.filter((one) => one.detail.what !== CUT_OFF && !keys.has(frozenName(one)));
 }
 
 /** Omits what only all queries together can decide. */
@@ -293,16 +309,17 @@ async function assessSubjects(
   // Uses after the last unfreeze are legitimate again, unless another subject was not yet frozen by then.
   const isFrozenInTime = ({ changedAt }: Subject) =>
     changedAt !== undefined && callers.some(({ unfrozen }) => unfrozen && unfrozen.time > changedAt);
-  const ends = callers.filter((one) => one.unfrozen || !isFrozenInTime(one)).map(({ unfrozen }) => unfrozen);
-  const holders = callers.filter(({ kind }) => kind === 'workload' || kind === 'subject');
-  const unfrozenAt = new Map(
-    holders.flatMap(({ name, unfrozen }) => (unfrozen ? [[name, unfrozen.time] as const] : [])),
-  );
-  await assess({ ...suspectsOf(callers), unfrozenAt }, ends);
-  for (const { name, unfrozen } of subjects.filter(({ kind }) => kind === 'claim')) {
-    const [, issuer, claim = '', value = ''] = /^([^:]+):([^=]+)=(.+)$/s.exec(name) ?? [];
+  // The assessment itself tells a workload's owner from an attacker who outlasted the unfreeze.
+  const ends = callers
+    .filter((one) => one.unfrozen || !isFrozenInTime(one))
+    .map((one) => (holdsCredentials(one) ? undefined : one.unfrozen));
+  await assess({ ...suspectsOf(callers), unfrozenAt: unfreezesOf(callers) }, ends);
+  for (const claimed of subjects.filter(({ kind }) => kind === 'claim')) {
+    const [, issuer, claim = '', value = ''] = /^([^:]+):([^=]+)=(.+)$/s.exec(claimed.name) ?? [];
+    if (!issuer) continue;
     const claims = new Map([[claim, [value]]]);
-    if (issuer) await assess({ suspects: [{ kind: 'issuer', name: issuer }], claims }, [unfrozen]);
+    const unfrozenAt = unfreezesOf([{ ...claimed, name: issuer }]);
+    await assess({ suspects: [{ kind: 'issuer', name: issuer }], claims, unfrozenAt }, [claimed.unfrozen]);
   }
   const used = reports.flatMap(({ keys }) => keys.flatMap(({ key, version }) => [key, `${key}@${version}`]));
   const isCovered = (key: string) =>
@@ -310,20 +327,19 @@ async function assessSubjects(
   const held = known.filter(({ kind, name }) => kind === 'token' || (kind === 'key' && !isCovered(name)));
   // Versions that were created after the freeze are replacements.
   const frozen = held.map((one) => one.frozenAgain ?? one.frozen);
-  await assess(suspectsOf(held), frozen);
+  await assess({ ...suspectsOf(held), unfrozenAt: unfreezesOf(held) }, frozen);
   return { impact: reports, queries, usesBefore };
 }
 
-/** Omits deliberately unfrozen subjects that have no credential left to freeze, and the advice to export entries. */
-function withoutUnfrozen(merged: Assessment, subjects: Subject[]): Assessment {
-  const lifted = subjects.filter(({ unfrozen }) => unfrozen);
-  const names = lifted.map(({ kind, name }) => (kind === 'claim' ? name.split(':')[0] : name));
-  const isSuspect = ({ name, unfrozenCredentials }: SuspectReport) =>
-    !names.includes(name) || (unfrozenCredentials?.count ?? 0) > 0;
-  return { ...merged, uses: 0, suspects: merged.suspects.filter(isSuspect) };
+function unfreezesOf(subjects: readonly Subject[]): Map<string, string> {
+  return new Map(
+    subjects.flatMap(({ name, unfrozen }) => (unfrozen ? [[name, unfrozen.time] as const] : [])),
+  );
 }
 
-function impactSteps(remaining: Assessment, rotations: Rotation[]): string[] {
+function impactSteps(merged: Assessment, rotations: Rotation[]): string[] {
+  // Without uses, the steps omit the advice to export entries.
+  const remaining = { ...merged, uses: 0 };
   const rotating = rotations.filter(({ state }) => state === 'under way').map(({ key }) => key);
   return [
     ...nextSteps(remaining).filter((step) => !rotating.some((key) => step.startsWith(`Rotate ${key}:`))),
@@ -338,10 +354,12 @@ function* closingSteps(attempts: Change[], findings: Finding[], subjects: Subjec
     yield signal === 'reconciliation'
       ? `Acknowledge the findings of ${id}: ${lastmile`audit acknowledge ${id.slice('token '.length)} --reason '…'`}`
       : `Acknowledge finding ${id}: ${lastmile`findings acknowledge ${id} --reason '…' --misuse`}`;
-  // A stolen credential stays frozen.
-  for (const { kind, name, frozen, unfrozen } of subjects)
-    if (frozen && !unfrozen && kind !== 'credential')
+  // A stolen credential stays frozen, and the assessment has the command for a workload.
+  for (const { kind, name, frozen, unfrozen } of subjects) {
+    if (frozen && !unfrozen && kind !== 'credential' && kind !== 'workload') {
       yield `When it is safe again, lift the freeze of ${kind} ${name} with ${commandName('unfreeze')}.`;
+    }
+  }
 }
 
 /** Returns the requests whose unverified context names the reference. They affect nothing else in the report. */

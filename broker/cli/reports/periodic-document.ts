@@ -9,6 +9,7 @@ import { type Change, describeChange, listOf } from './log-records.ts';
 import type { PeriodicReport } from './periodic.ts';
 
 const ROWS = 8;
+const NONE_READ = 'The entries that were read show none. The accepted gap may hide some.';
 const TOTALS = [
   ['uses', 'Key uses'],
   ['workloads', 'Active workloads'],
@@ -19,7 +20,7 @@ const TOTALS = [
 
 export function periodicDocument(report: PeriodicReport, timeline?: Timeline): Document {
   const { headline, totals, previous, detector, overdueRotations: overdue } = report;
-  const none = part.noneIn(report);
+  const none = report.acceptedGaps.length > 0 ? NONE_READ : part.noneIn(report);
   const table: typeof part.table = (rows, columns) => part.table(rows, columns, none, ROWS);
   const span = ({ since, until }: typeof previous | PeriodicReport) =>
     `${formatTime(since)} to ${formatTime(until)}`;
@@ -43,6 +44,7 @@ export function periodicDocument(report: PeriodicReport, timeline?: Timeline): D
       notice(headline.tone === 'good' && report.gaps.length > 0 ? 'warning' : headline.tone, headline.text),
       { type: 'stats', stats },
       previous.totals ? paragraph(`Compared with ${span(previous)}.`) : notice('warning', uncompared),
+      report.acceptedGaps.map((gap) => notice('warning', `The figures omit a gap: ${gap}`)),
       report.notes.map((note) => notice('warning', note)),
     ],
     Use: timeline ? [timeline] : [],

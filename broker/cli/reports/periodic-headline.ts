@@ -1,16 +1,25 @@
 /** States the worst news of the periodic report's period, and whether it is contained. */
 
-import { firstEntries } from '../../audit/query/queries.ts';
 import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
 import { METHODS } from '../../proto/methods.ts';
+import { CUT_OFF } from '../../state/cut-offs.ts';
 import type { ClosedPeriod } from '../document/activity.ts';
+import {
+  containmentOfSigns,
+  containmentText,
+  type Sign,
+  type SubjectContainment,
+} from '../investigation/impact/finding-containment.ts';
 import type { EmergencyUse } from './emergency-uses.ts';
-import { type Change, changesOf, type Finding, findingsOf, gapsOf, type Logs } from './log-records.ts';
+import { type Change, changesOf, type Finding, findingsOf, type Logs } from './log-records.ts';
 
 interface Headline {
   readonly tone: 'bad' | 'warning' | 'good';
   readonly text: string;
 }
+
+/** The most names in one sentence, and the most verdicts. */
+const MAX_NAMES = 3;
 
 const NEWS = {
   anyOf: [
@@ -30,7 +39,8 @@ export async function headlineOf(
   logs: Logs,
   period: ClosedPeriod,
   emergencyUses: readonly EmergencyUse[],
-): Promise<Headline> {
+  now: number,
+): Promise<{ headline: Headline; containment: SubjectContainment[] }> {
   const changes = (await changesOf(logs, NEWS)).filter(({ outcome }) => outcome === 'done');
   const findings = (await findingsOf(logs, changes, { until: period.until })).filter(
     ({ acknowledged }) => !acknowledged || acknowledged.time >= period.since,
@@ -47,14 +57,9 @@ export async function headlineOf(
     (one) => one.severity,
   );
   const serious = [...misuse, ...alerts];
-  const loose = new Set<string>();
-  for (const finding of serious) {
-    const name = finding.workload || finding.id;
-    if (loose.has(name) || isFrozen(`workload ${name}`)) continue;
-    const credentials = latest.size > 0 ? await credentialsOf(logs, finding) : [];
-    if (credentials.length === 0 || !credentials.every((one) => isFrozen(`credential ${one}`)))
-      loose.add(name);
-  }
+  const containment = await containmentOfSigns(logs, serious.map(signOf), now);
+  const unresolved = containment.filter(({ verdict }) => verdict !== 'contained');
+  const worstFirst = [...unresolved, ...containment.filter((one) => !unresolved.includes(one))];
   const described = (rows: readonly Finding[]) =>
     rows.map(({ signal, workload, id }) => `${signal} of ${workload || id}`);
   const compromised = own
@@ -66,20 +71,19 @@ export async function headlineOf(
     .filter(
       (one) => one.time >= period.since || (one.detail.what !== 'credential' && isFrozen(subjectOf(one))),
     )
+    .filter(({ detail }) => detail.what !== CUT_OFF)
     .map(subjectOf)
     // The entry for a credential's key is part of that credential's freeze.
     .filter((subject) => !KEY_FREEZE.test(subject));
-  // An entry that was not read may lift a freeze, or report another workload.
-  const isComplete = (await gapsOf(logs, { since: period.since })).length === 0;
-  const contained = isComplete
-    ? 'Further use is contained: each workload or its cited credentials are frozen.'
-    : 'Containment is unknown: freezes are recorded, but not every entry up to now was read.';
   const news = [
     sentence('Marked compromised', compromised),
     sentence('Confirmed misuse', described(misuse)),
     sentence(`Open alerts (${alerts.length})`, described(alerts)),
-    sentence('Not contained by a freeze', [...loose]),
-    serious.length > 0 && loose.size === 0 && contained,
+    ...worstFirst.slice(0, MAX_NAMES).map((one) => `${one.name}: ${containmentText(one)}`),
+    sentence(
+      'Not shown to be contained either',
+      unresolved.slice(MAX_NAMES).map(({ name }) => name),
+    ),
     sentence(
       'Emergency access was used',
       emergencyUses.map(({ workload, key }) => `${key} by ${workload}`),
@@ -91,25 +95,25 @@ export async function headlineOf(
     ),
     notices.length > 0 && `Open notices to review: ${notices.length}.`,
   ].filter(Boolean);
-  if (news.length === 0)
-    return {
-      tone: 'good',
-      text: 'The entries that were read show no open finding, misuse or freeze in this period.',
-    };
-  return { tone: serious.length + compromised.length > 0 ? 'bad' : 'warning', text: news.join(' ') };
+  if (news.length === 0) {
+    const text = 'The entries that were read show no open finding, misuse or freeze in this period.';
+    return { headline: { tone: 'good', text }, containment };
+  }
+  // Misuse that is confirmed and contained needs nobody, and neither does the withdrawal that contained it.
+  const isFinished = misuse.length > 0 && alerts.length + unresolved.length === 0;
+  const isBad = serious.length + compromised.length > 0 && !isFinished;
+  return { headline: { tone: isBad ? 'bad' : 'warning', text: news.join(' ') }, containment };
 }
 
-async function credentialsOf(logs: Logs, { origin, leaves }: Finding): Promise<(string | undefined)[]> {
-  const { log } = logs.find((one) => one.origin === origin) ?? logs[0]!;
-  const pages = await Promise.all(
-    leaves.map((leaf) => firstEntries(log, {}, { from: leaf, before: leaf + 1 })),
-  );
-  return pages.map(({ entries }) => entries[0]?.entry.credential);
+/** A reconciliation finding has the id `token NAME`, and no workload. */
+function signOf({ id, workload, firstAt, origin, leaves }: Finding): Sign {
+  if (workload) return { subject: { kind: 'workload', name: workload }, firstAt, origin, leaves };
+  return { subject: { kind: 'token', name: id.slice('token '.length) }, firstAt, leaves: [] };
 }
 
 function sentence(label: string, items: readonly string[]): string {
   const all = [...new Set(items)];
   return all.length === 0
     ? ''
-    : `${label}: ${all.slice(0, 3).join(', ')}${all.length > 3 ? ` and ${all.length - 3} more` : ''}.`;
+    : `${label}: ${all.slice(0, MAX_NAMES).join(', ')}${all.length > MAX_NAMES ? ` and ${all.length - MAX_NAMES} more` : ''}.`;
 }

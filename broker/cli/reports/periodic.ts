@@ -1,6 +1,8 @@
 /** Summarizes a period of the audit log, and the equally long period before it. */
 
+import type { Gap } from '../../audit/query/completeness.ts';
 import { FAILURE_REASONS } from '../../audit/query/denials.ts';
+import { gapAdvice, gapText } from '../../audit/query/gap-advice.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import { REJECTED, withoutRejections } from '../../audit/query/rejections.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
@@ -18,6 +20,7 @@ import {
   findingsOf,
   gapsOf,
   type Logs,
+  logGapsOf,
 } from './log-records.ts';
 import type { overdueRotations } from './overdue-rotations.ts';
 import { headlineOf } from './periodic-headline.ts';
@@ -49,7 +52,27 @@ export type PeriodicReport = Awaited<ReturnType<typeof gatherPeriod>> & {
 
 const sum = (rows: readonly { count: number }[]): number => rows.reduce((all, { count }) => all + count, 0);
 
-export async function gatherPeriod(logs: Logs, period: ClosedPeriod) {
+/** What the report lacks. It concludes nothing from an accepted gap, so that is only a note. */
+interface Omissions {
+  readonly gaps: string[];
+  readonly acceptedGaps: string[];
+  readonly gapAdvice: string[];
+}
+
+export function addGaps(
+  report: Omissions,
+  found: readonly Gap[],
+  advise: typeof gapAdvice = gapAdvice,
+): void {
+  const open = found.filter(({ accepted }) => accepted === undefined);
+  const add = (list: string[], texts: readonly string[]) =>
+    list.push(...new Set(texts).difference(new Set(list)));
+  add(report.gaps, open.map(gapText));
+  add(report.acceptedGaps, found.filter((gap) => !open.includes(gap)).map(gapText));
+  add(report.gapAdvice, advise(open));
+}
+
+export async function gatherPeriod(logs: Logs, period: ClosedPeriod, now: number = Date.now()) {
   const since = new Date(Math.max(0, 2 * Date.parse(period.since) - Date.parse(period.until))).toISOString();
   const earlier = { since, until: period.since };
   const logged = (await changesOf(logs, { since })).filter(({ outcome }) => outcome === 'done');
@@ -74,19 +97,22 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod) {
       `Refused requests include ${own} for ${OWN_CALLS.join(', ')}, which reports and the console also call.`,
     );
   const emergencyUses = await emergencyUsesOf(logs, period);
-  const headline = await headlineOf(logs, period, emergencyUses);
-  const gaps = await gapsOf(logs, period);
+  const { headline, containment } = await headlineOf(logs, period, emergencyUses, now);
+  const omissions: Omissions = { gaps: [], acceptedGaps: [], gapAdvice: [] };
+  addGaps(omissions, await logGapsOf(logs, period));
   // A gap of both periods, such as a scope, still allows a comparison of the visible parts.
   const missing = [...startsAfter(since), ...(await gapsOf(logs, earlier, false))];
   const previous = { ...earlier, totals: missing.length > 0 ? null : before.totals, gaps: missing };
-  const isUnproven = headline.tone === 'good' && gaps.length > 0;
-  const unproven = { tone: 'warning', text: `The report is incomplete. ${headline.text}` } as const;
+  const isUnproven = headline.tone === 'good' && omissions.gaps.length + omissions.acceptedGaps.length > 0;
+  const caveat = omissions.gaps.length > 0 ? 'The report is incomplete.' : 'The period has an accepted gap.';
+  const unproven = { tone: 'warning', text: `${caveat} ${headline.text}` } as const;
   return {
     headline: isUnproven ? unproven : headline,
+    containment,
     ...current,
     emergencyUses,
-    generatedAt: new Date().toISOString(),
-    gaps,
+    generatedAt: new Date(now).toISOString(),
+    ...omissions,
     notes,
     previous,
   };

@@ -170,7 +170,7 @@ describe('incident report', () => {
     await unfreeze('INC-12');
     expect(await incident()).toMatchObject({
       impact: [{ uses: 1 }],
-      containment: 'Contained at the broker.',
+      containment: expect.stringMatching(/^Contained at the broker\. .*assumes that the issuer has revoked/),
     });
   });
 
@@ -184,6 +184,7 @@ describe('incident report', () => {
     const { containment, open } = await incident();
     expect(containment).toMatch(/^Not contained.*was unfrozen/);
     expect(open.join('\n').match(/lastmile freeze [^`]*/g)).toEqual([
+      `lastmile freeze workload ${THIEF} --reason INC-12`,
       'lastmile freeze credential stolen k --reason INC-12',
     ]);
     await freeze('INC-12', {}, { what: 'credential', whom: 'k' });
@@ -265,7 +266,7 @@ describe('incident report', () => {
     await use('other');
     await freeze('INC-12');
     await freeze('INC-12', {}, { what: 'key', whom: 'payments/jwt' });
-    expect((await incident()).open.join()).toContain(`lift the freeze of workload ${THIEF}`);
+    expect((await incident()).open.join()).toContain(`unfreeze workload ${THIEF} --new-credentials`);
     pass(MINUTE);
     await unfreeze('redeployed');
     pass(MINUTE);
@@ -427,6 +428,30 @@ describe('audit report', () => {
     expect([await gaps(0.5), await gaps(9, before)]).toEqual([[], []]);
   });
 
+  it('turns an accepted gap into a note and concludes nothing from it, while the incident report stays incomplete', async () => {
+    await use();
+    await freeze('INC-12');
+    await unfreeze('INC-12');
+    const loss = { leaf: 1, since: now(), until: new Date(fixture.clock.now() + 30 * DAY).toISOString() };
+    pass(30.5 * DAY);
+    await use();
+    pass(MINUTE);
+    const open = await gatherPeriod(logs({ start: { origin: 'a', losses: [loss] } }), period(1));
+    expect(open.gapAdvice.join()).toContain('audit accept-gap');
+    const acceptedGaps = [{ ...loss, origin: 'a', by: 'admin', at: now(), reason: 'disk' }];
+    const accepted = logs({ start: { origin: 'a', losses: [loss], acceptedGaps } });
+    expect(await gatherPeriod(accepted, period(1))).toMatchObject({
+      gaps: [],
+      acceptedGaps: [expect.stringContaining('admin accepted this gap')],
+      headline: { tone: 'warning' },
+    });
+    expect(await markdown(accepted)).not.toContain('None.');
+    expect(await incident('INC-12', {}, accepted)).toMatchObject({
+      gaps: [expect.stringContaining('admin accepted this gap')],
+      gapAdvice: expect.arrayContaining([expect.stringContaining('--since')]),
+    });
+  });
+
   it("lists a workload's denied Admin.ListRotations calls, although generating the report also calls that method", async () => {
     const denial = { kind: 'method', decision: 'deny', reason: 'POLICY_DENIED' } as const;
     await use('thief', { ...denial, operation: 'Admin.ListRotations' });
@@ -488,14 +513,15 @@ it("the periodic report's headline shows a finding that escalated to an alert, a
   const headline = async () => (await gatherPeriod(logs(), period)).headline;
   const append = (kind, operation, detail) =>
     log.append({ kind, operation, detail, subject: 'lastmile', decision: 'allow' });
+  await use('thief', { operation: 'decrypt', credential: 'stolen', credentialKey: 'k' });
   const id = await finding();
   expect(await headline()).toEqual({ tone: 'warning', text: 'Open notices to review: 1.' });
   await append('log', 'anomaly.update', { finding: id, alertReason: 'several signals' });
   expect((await headline()).text).toMatch(/^Open alerts \(1\): first-use.*Not contained/);
-  await append('freeze', 'Admin.Freeze', { what: 'workload', whom: THIEF });
-  expect((await headline()).text).toContain('Further use is contained:');
+  await append('freeze', 'Admin.Freeze', { what: 'workload', whom: THIEF, isAdministrator: false });
+  expect((await headline()).text).toContain(`${THIEF}: Contained at the broker`);
   const partial = await gatherPeriod(logs({ otherOrigins: ['b'] }), period);
-  expect(partial.headline.text).toContain('Containment is unknown');
+  expect(partial.headline.text).toMatch(/does not show whether this is contained.*assessment is incomplete/);
   await append('unfreeze', 'Admin.Unfreeze', { what: 'workload', whom: THIEF });
   expect((await headline()).text).toMatch(/Not contained.*unfrozen since/);
 });

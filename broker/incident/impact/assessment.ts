@@ -65,6 +65,7 @@ export function mergeFacts(logs: readonly LogFacts[], limit: number, omitted: Om
     search: searchOf(reports.length, gaps, doubts),
     gaps,
     containmentUnknown: doubts,
+    containmentAssumes: [...new Set(all('containmentAssumes').flatMap((some) => some ?? []))],
     isPruned: reports.some(({ prunedBefore }) => prunedBefore > 0),
     notes: [...new Set(all('notes').flat())],
     since: reports[0]?.since,

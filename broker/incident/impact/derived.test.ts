@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { containmentOf } from '../../cli/investigation/impact/conclusion.ts';
+import { containmentOf } from '../../cli/investigation/impact/containment.ts';
 import { nextSteps } from '../../cli/investigation/impact/next-steps.ts';
 import { mergeFacts } from './assessment.ts';
 import { assessImpact } from './impact.ts';
@@ -58,7 +58,7 @@ async function impact(kind: SuspectKind, name: string, second = b.reader.queries
   return {
     credentials: reports.map(({ credentials }) => credentials.listed.map((one) => one.credential).sort()),
     gaps: reports.flatMap(({ gaps }) => gaps),
-    containment: containmentOf(mergeFacts(assessed, 50)),
+    containment: containmentOf(mergeFacts(assessed, 50)).containment,
     steps: nextSteps(mergeFacts(assessed, 50)).join('\n'),
   };
 }

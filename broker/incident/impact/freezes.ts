@@ -3,6 +3,7 @@
 import { claimSubject } from '../../../policy/names/claim-name.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { evidenceOf } from '../../audit/query/dimensions.ts';
+import { CUT_OFF, type CutOff, parseCutOff } from '../../state/cut-offs.ts';
 import { cite, type LogSnapshot } from './log-snapshot.ts';
 import type { Citation } from './report.ts';
 
@@ -12,16 +13,36 @@ export const KEY_FREEZE: RegExp = /^credential (\w+)\/key\/(\w+)$/;
 /** Keyed by `KIND NAME`. */
 export type Freezes = ReadonlyMap<string, Citation>;
 
-/** Returns the active freezes by kind and name. Omits a freeze that may have been lifted. */
-export async function activeFreezes(snapshot: LogSnapshot): Promise<Freezes> {
-  const freezes = new Map<string, Citation>();
+export interface FreezeChange {
+  readonly kind: 'freeze' | 'unfreeze';
+  /** `KIND NAME`. */
+  readonly name: string;
+  readonly citation: Citation;
+  /** True if no outcome is recorded. */
+  readonly isUncertain: boolean;
+}
+
+/** Returns the freezes and unfreezes that took effect, or may have, oldest first. */
+export async function freezeChanges(snapshot: LogSnapshot): Promise<FreezeChange[]> {
   const entries = await snapshot.everywhere([{ kind: ['freeze', 'unfreeze'], decision: 'allow' }]);
   const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${entry.detail?.['begun']}`));
-  for (const { origin, entry } of entries.reverse()) {
-    if (entry.performed === 'no' || ended.has(`${origin} ${entry.leaf}`)) continue;
-    const name = `${entry.detail?.['what']} ${entry.detail?.['whom']}`;
-    if (entry.kind === 'unfreeze') freezes.delete(name);
-    else if (!freezes.has(name)) freezes.set(name, cite(entry, origin));
+  return entries
+    .reverse()
+    .filter(({ origin, entry }) => entry.performed !== 'no' && !ended.has(`${origin} ${entry.leaf}`))
+    .map(({ origin, entry }) => ({
+      kind: entry.kind === 'unfreeze' ? 'unfreeze' : 'freeze',
+      name: `${entry.detail?.['what']} ${entry.detail?.['whom']}`,
+      citation: cite(entry, origin),
+      isUncertain: entry.performed === 'unknown',
+    }));
+}
+
+/** Returns the active freezes by kind and name. Omits a freeze that may have been lifted. */
+export function activeFreezes(changes: readonly FreezeChange[]): Freezes {
+  const freezes = new Map<string, Citation>();
+  for (const { kind, name, citation } of changes) {
+    if (kind === 'unfreeze') freezes.delete(name);
+    else if (!freezes.has(name)) freezes.set(name, citation);
   }
   for (const [name, citation] of [...freezes]) {
     const [, fingerprint, key] = KEY_FREEZE.exec(name) ?? [];
@@ -29,6 +50,15 @@ export async function activeFreezes(snapshot: LogSnapshot): Promise<Freezes> {
       freezes.set(`credential ${key}`, citation);
   }
   return freezes;
+}
+
+/** Returns the workload's active cut-offs, which `unfreeze --new-credentials` sets. */
+export function cutOffsOf(freezes: Freezes, workload: string): (CutOff & { readonly loggedAt: string })[] {
+  return [...freezes].flatMap(([name, { time }]) => {
+    if (!name.startsWith(`${CUT_OFF} `)) return [];
+    const cutOff = parseCutOff({ kind: CUT_OFF, subject: name.slice(CUT_OFF.length + 1) });
+    return cutOff?.workload === workload ? { ...cutOff, loggedAt: time } : [];
+  });
 }
 
 /** Returns the keys that freezes have recorded for these fingerprints, perhaps from a certificate file. */

@@ -4,7 +4,7 @@
  */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { findGaps, WITH_ALSO } from '../../audit/query/completeness.ts';
+import { findGaps, type Gap, WITH_ALSO } from '../../audit/query/completeness.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { isRejection, REJECTED } from '../../audit/query/rejections.ts';
 import { type Tally, tally } from './activity.ts';
@@ -13,7 +13,7 @@ import type { LogFacts } from './assessment.ts';
 import { MAX_CREDENTIALS } from './credential-keys.ts';
 import { checkRelabelling, encryptionContextsOf } from './encryption-contexts.ts';
 import { examine } from './examination.ts';
-import { activeFreezes, type Freezes } from './freezes.ts';
+import { activeFreezes, type Freezes, freezeChanges } from './freezes.ts';
 import { limitedRecordsOf } from './limited-records.ts';
 import {
   DECRYPTING,
@@ -48,6 +48,8 @@ interface Assessed extends LogFacts {
   /** This log's part of `--json`. Conclusions need `mergeFacts`. */
   readonly report: ImpactReport;
   readonly affected: Filter;
+  /** The parts of the window that this log lacks. `facts.gaps` describes them too. */
+  readonly windowGaps: readonly Gap[];
 }
 
 /** Returns one report per log, matching freezes, keys and revocations across all logs. `now` is in Unix milliseconds. */
@@ -57,15 +59,14 @@ export async function assessImpact(
   now: number,
 ): Promise<readonly Assessed[]> {
   const { since, until } = query;
-  const byOrigin = new Map<string, LogSnapshot>();
-  for (const { origin, log } of logs) byOrigin.set(origin, await LogSnapshot.open(log));
-  const snapshots = [...byOrigin.values()];
+  const snapshots = await LogSnapshot.openAll(logs);
   const coverages = snapshots.map(({ coverage }) => coverage);
   const windowGaps = await findGaps(logs, coverages, query, WITH_ALSO);
+  const historyGaps = await findGaps(logs, coverages, {}, WITH_ALSO);
   const sources = await checkSources(logs, query);
   const shared = { affected: new Map<LogSnapshot, Filter>(), unwrapped: new Map<LogSnapshot, Unwrapped>() };
   for (const [i, snapshot] of snapshots.entries()) {
-    snapshot.others = new Map([...byOrigin].filter(([, other]) => other !== snapshot));
+    snapshot.historyGaps = (historyGaps[i] ?? []).filter(({ cause }) => cause !== 'unread');
     snapshot.checkWindow(
       logs[i]!.origin,
       query,
@@ -73,8 +74,9 @@ export async function assessImpact(
       sources.upToDate.has(logs[i]!.origin),
     );
   }
-  const freezes = await Promise.all(snapshots.map(activeFreezes));
-  const suspects = await resolveSuspects(snapshots, freezes[0]!, query);
+  const changes = await Promise.all(snapshots.map(freezeChanges));
+  const freezes = changes.map(activeFreezes);
+  const suspects = await resolveSuspects(snapshots, changes[0] ?? [], query);
   for (const [i, snapshot] of snapshots.entries())
     shared.affected.set(snapshot, { since, until, ...unionOf(suspects[i]!) });
   const surveys = new Map<LogSnapshot, Survey>();
@@ -103,7 +105,7 @@ export async function assessImpact(
   const ofAll = [...snapshots.map(({ unmatched }) => unmatched).reduce((all, one) => all.intersection(one))];
   ofAll.push(...sources.gaps);
   return findings.map(({ affected, ...found }, i) => {
-    const { coverage, endsAt, gaps, notes, containmentUnknown } = snapshots[i]!;
+    const { coverage, endsAt, gaps, notes, containmentUnknown, containmentAssumes } = snapshots[i]!;
     const { logSize, prunedBefore } = coverage;
     const isAlone = logs.length === 1;
     const head = {
@@ -114,9 +116,11 @@ export async function assessImpact(
       endsAt,
       prunedBefore,
       containmentUnknown: [...sources.doubts, ...containmentUnknown],
+      containmentAssumes: [...sources.assumptions, ...containmentAssumes],
     };
     const facts = { ...head, gaps: [...ofAll, ...gaps], notes: [...notes], ...found, records: records[i]! };
-    return { facts, report: reportOf(facts, surveys.get(snapshots[i]!)!, query.limit), affected };
+    const report = reportOf(facts, surveys.get(snapshots[i]!)!, query.limit);
+    return { facts, report, affected, windowGaps: windowGaps[i] ?? [] };
   });
 }
 

@@ -5,7 +5,8 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import { type Gap, logStartOf } from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { mergeByTime } from '../../audit/query/multi-log.ts';
+import { gapText } from '../../audit/query/gap-advice.ts';
+import { mergeByTime, type NamedLog } from '../../audit/query/multi-log.ts';
 import {
   addTo,
   allPages,
@@ -53,6 +54,9 @@ export class LogSnapshot {
   readonly endsAt: string | undefined;
   readonly gaps: Set<string> = new Set();
   readonly containmentUnknown: Set<string> = new Set();
+  readonly containmentAssumes: Set<string> = new Set();
+  /** The entries that this log lacks at any time, also before the window. */
+  historyGaps: readonly Gap[] = [];
   readonly notes: Set<string> = new Set();
   /** Messages for selectors that match nothing in this log. They become gaps only if they apply to every log. */
   readonly unmatched: Set<string> = new Set();
@@ -70,6 +74,16 @@ export class LogSnapshot {
     const snapshot = new LogSnapshot(log, last, await logStartOf(log, last));
     snapshot.#check(last);
     return snapshot;
+  }
+
+  /** Opens the logs in order, and makes each aware of the others. */
+  static async openAll(logs: readonly NamedLog[]): Promise<LogSnapshot[]> {
+    const byOrigin = new Map<string, LogSnapshot>();
+    for (const { origin, log } of logs) byOrigin.set(origin, await LogSnapshot.open(log));
+    for (const snapshot of byOrigin.values()) {
+      snapshot.others = new Map([...byOrigin].filter(([, other]) => other !== snapshot));
+    }
+    return [...byOrigin.values()];
   }
 
   /** The origin of the log that a restore replaced with this one, unless it is among `others`. */
@@ -99,7 +113,7 @@ export class LogSnapshot {
     return (await Promise.all(this.all.map((log) => log.knowsCredentialKeys()))).every(Boolean);
   }
 
-  /** Records which parts of the window this log lacks. Call it after setting `others`. */
+  /** Records which parts of the window this log lacks. */
   checkWindow(
     origin: string,
     { since = '', until }: Window,
@@ -111,7 +125,7 @@ export class LogSnapshot {
     // An outdated copy lacks recent entries, which must not look like an absence of impact.
     if (!isReplaced && !isUpToDate && !coverage.scoped && endsAt !== undefined && endsAt < (until ?? since))
       this.gaps.add(`the log ends at ${endsAt}, but the window extends beyond that`);
-    for (const { message } of gaps) this.gaps.add(message);
+    for (const gap of gaps) this.gaps.add(gapText(gap));
     if (gaps.length > 0) return;
     const unseen = 'the window is fully covered, but earlier uses, freezes and key changes are not visible';
     if (coverage.prunedBefore > 0)

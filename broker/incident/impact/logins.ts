@@ -3,6 +3,7 @@
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
+import { acceptAdvice } from '../../audit/query/gap-advice.ts';
 import { commandName } from '../../common/command-hint.ts';
 import type { CertificateSummary } from '../../state/tables/certificate-rows.ts';
 import {
@@ -81,11 +82,17 @@ export function caKeysOf(logins: readonly TracedLogin[]): string[] {
   return distinct(logins.filter(({ isCa }) => isCa).map(({ key }) => key));
 }
 
-function noteMissingHistory({ coverage, missingPredecessor, containmentUnknown }: LogSnapshot): void {
-  if (coverage.prunedBefore === 0 && missingPredecessor === undefined) return;
-  containmentUnknown.add(
-    `a login or CA from before the log's first entry may still be valid, so check ${commandName('certificates list')}`,
-  );
+/** An administrator's acceptance turns the doubt into an assumption. A window that reaches the gap stays incomplete. */
+function noteMissingHistory(snapshot: LogSnapshot): void {
+  const { historyGaps, containmentUnknown, containmentAssumes, notes } = snapshot;
+  if (historyGaps.length === 0) return;
+  const check = commandName('certificates list');
+  if (historyGaps.every(({ accepted }) => accepted !== undefined)) {
+    containmentAssumes.add(`no login or CA from the accepted gap is still valid (check ${check})`);
+    return;
+  }
+  containmentUnknown.add(`a login or CA from entries that are missing may still be valid, so check ${check}`);
+  for (const line of acceptAdvice(historyGaps)) notes.add(line);
 }
 
 async function withUses(

@@ -13,6 +13,7 @@ export const SUSPECT_KINDS = [
   'firmware',
   'module',
   'generation',
+  'peer',
 ] as const;
 export type SuspectKind = (typeof SUSPECT_KINDS)[number];
 
@@ -42,7 +43,7 @@ export interface ImpactQuery extends Window {
   readonly split?:
     | { readonly claim: string; readonly knownGood?: ReadonlySet<string> | undefined }
     | undefined;
-  /** By suspect name, when it was unfrozen. Credentials that it first used later are replacements. */
+  /** By suspect name, the time of the unfreeze that ended an incident. The default is the last one in the logs. */
   readonly unfrozenAt?: ReadonlyMap<string, string>;
   /** Maximum rows per list. It limits no count. */
   readonly limit: number;
@@ -176,10 +177,20 @@ export interface SuspectReport extends Suspect {
   readonly unfrozenClaims?: readonly string[];
   /** True if the private key works despite `frozen`: with another certificate, or to unfreeze an administrator. */
   readonly isKeyUsable?: boolean;
-  /** True if the query says that its freeze was deliberately lifted. */
+  /** True if the freeze that answered this compromise was lifted. */
   readonly wasUnfrozen?: boolean;
+  readonly recovery?: Recovery;
+  /** True if neither the freeze of a workload nor its requests show whether it is an administrator. */
+  readonly isRoleUnknown?: boolean;
   /** What is left to freeze. For a workload or subject, these work again when it is unfrozen. */
   readonly unfrozenCredentials?: Listed<UnfrozenCredential>;
+}
+
+/** The owner got a workload or subject back. Later requests with new credentials are not affected. */
+export interface Recovery {
+  readonly at: string;
+  /** True if the broker also refuses the older certificates and JWTs that no log shows. */
+  readonly isCutOff: boolean;
 }
 
 export interface UnfrozenCredential {
@@ -251,6 +262,8 @@ export interface ImpactReport extends Window {
   readonly gaps: readonly string[];
   /** Reasons why the log cannot confirm containment, even if it covers the window. */
   readonly containmentUnknown?: readonly string[];
+  /** What the verdict takes for granted about accepted gaps before the window. */
+  readonly containmentAssumes?: readonly string[];
   readonly notes: readonly string[];
   /** Number of entries for key uses that were not refused. */
   readonly uses: number;

@@ -3,6 +3,7 @@
 import { hasUnnamedPeers, recordedMembers } from '../../audit/query/cluster-members.ts';
 import { logStartOf } from '../../audit/query/completeness.ts';
 import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
+import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
 import { shortfallOf } from '../../audit/query/whole-copy.ts';
 import type { Window } from './report.ts';
 
@@ -15,12 +16,13 @@ interface SourceCheck {
   readonly gaps: string[];
   /** These leave the window covered, but rule out an all-clear. */
   readonly doubts: string[];
+  readonly assumptions: string[];
   /** The origins of the logs that lack nothing although they end early: idle brokers and removed members. */
   readonly upToDate: Set<string>;
 }
 
 export async function checkSources(logs: readonly Source[], window: Window): Promise<SourceCheck> {
-  const check: SourceCheck = { gaps: [], doubts: [], upToDate: new Set() };
+  const check: SourceCheck = { gaps: [], doubts: [], assumptions: [], upToDate: new Set() };
   const heads = await Promise.all(
     logs.map(async (source) => ({ source, page: await source.log.page({}, { limit: 1 }) })),
   );
@@ -38,8 +40,7 @@ export async function checkSources(logs: readonly Source[], window: Window): Pro
     check.gaps.push(
       `the logs of ${missing.join(', ')}, brokers of the same cluster, are not included: name each with --also`,
     );
-  for (const origin of members.ever.difference(members.since).difference(known))
-    check.doubts.push(`the log of ${origin}, which left the cluster before the window, is not included`);
+  await checkEarlierMembers(logs, members.ever.difference(members.since).difference(known), check);
 
   if (await isMembershipUnknown(logs))
     (logs.length === 1 ? check.gaps : check.doubts).push(
@@ -63,6 +64,22 @@ export async function checkSources(logs: readonly Source[], window: Window): Pro
     (isInWindow ? check.gaps : check.doubts).push(shortfall);
   }
   return check;
+}
+
+async function checkEarlierMembers(
+  logs: readonly Source[],
+  origins: ReadonlySet<string>,
+  check: SourceCheck,
+): Promise<void> {
+  if (origins.size === 0) return;
+  const gaps = await gapsOfRecordedPeers(logs, {}, {});
+  for (const origin of origins) {
+    if (gaps.some(({ accepted, interval }) => accepted !== undefined && interval?.origin === origin)) {
+      check.assumptions.push(`nothing in the lost log of ${origin} still gives access`);
+    } else {
+      check.doubts.push(`the log of ${origin}, which left the cluster before the window, is not included`);
+    }
+  }
 }
 
 async function isMembershipUnknown(logs: readonly Source[]): Promise<boolean> {

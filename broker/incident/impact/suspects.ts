@@ -6,16 +6,24 @@ import type { Filter } from '../../audit/query/filter.ts';
 import { ORIGIN_ISSUER } from '../../identity/origin.ts';
 import { type Tally, tally } from './activity.ts';
 import { credentialsIn, type FollowedKey, followKey, type SeenCredential } from './credential-keys.ts';
-import { type Freezes, frozenKeysOf } from './freezes.ts';
+import { activeFreezes, type FreezeChange, type Freezes, frozenKeysOf } from './freezes.ts';
 import { type LogSnapshot, RELEASED, spanOf, sumOf, USED } from './log-snapshot.ts';
 import { caKeysOf, requestsWith, type TracedLogin, traceLogins } from './logins.ts';
-import type { Citation, ClaimBreakdown, ImpactQuery, Suspect, SuspectReport, Window } from './report.ts';
+import { holdsCredentials, justAfter, recoveryOf, type Unfreeze, unfreezeOf } from './recovery.ts';
+import type {
+  Citation,
+  ClaimBreakdown,
+  ImpactQuery,
+  Recovery,
+  Suspect,
+  SuspectReport,
+  Window,
+} from './report.ts';
 import { RuntimeManifests } from './runtime-manifests.ts';
 import {
   isAdministrator,
   isKeyUsable,
-  lastCredential,
-  unfrozenKeys,
+  unfrozenKeysOfWorkload,
   unfrozenTokens,
   unfrozenWithKey,
 } from './unfrozen-credentials.ts';
@@ -38,6 +46,10 @@ export interface ResolvedSuspect extends SuspectFilters {
   readonly suspect: Suspect;
   readonly followed?: FollowedKey | undefined;
   readonly logins?: readonly TracedLogin[];
+  readonly unfreeze?: Unfreeze;
+  readonly recovery?: Recovery;
+  /** Set if `filter` omits the requests that followed an unfreeze. Matches those too. */
+  readonly atAnyTime?: Filter;
 }
 
 /** The kinds whose entries are an attacker's requests, so that the certificates in them are the attacker's. */
@@ -49,19 +61,22 @@ const REQUESTERS: readonly string[] = [
   'approver',
   'rule',
   'subject',
+  'peer',
 ];
 
 /** Returns the suspects for each log. A key or login that one log reveals is followed in all of them. */
 export async function resolveSuspects(
   snapshots: readonly LogSnapshot[],
-  freezes: Freezes,
+  changes: readonly FreezeChange[],
   query: ImpactQuery,
 ): Promise<ResolvedSuspect[][]> {
+  const freezes = activeFreezes(changes);
   const keys = new Map<Suspect, FollowedKey>();
   for (const suspect of query.suspects)
     if (suspect.kind === 'credential') keys.set(suspect, await followKey(snapshots, suspect, freezes, query));
   const byLog = new Map<LogSnapshot, ResolvedSuspect[]>();
   for (const snapshot of snapshots) byLog.set(snapshot, await resolveIn(snapshot, query, keys));
+  await endAtUnfreezes(byLog, changes, query);
   const logins = new Map<Suspect, TracedLogin[]>();
   for (const [i, suspect] of query.suspects.entries()) {
     if (!REQUESTERS.includes(suspect.kind)) continue;
@@ -71,6 +86,52 @@ export async function resolveSuspects(
   return [...byLog.values()].map((resolved) =>
     resolved.map((one) => withLogins(one, logins.get(one.suspect))),
   );
+}
+
+/** Narrows each suspect to the requests from before its owner got it back. The first log decides for all. */
+async function endAtUnfreezes(
+  byLog: Map<LogSnapshot, ResolvedSuspect[]>,
+  changes: readonly FreezeChange[],
+  query: ImpactQuery,
+): Promise<void> {
+  const [first] = byLog;
+  if (first === undefined) return;
+  const [snapshot, resolved] = first;
+  const endings: Partial<ResolvedSuspect>[] = [];
+  for (const one of resolved) endings.push(await endingOf(snapshot, one, changes, query));
+  for (const [log, suspects] of byLog) {
+    byLog.set(
+      log,
+      suspects.map((one, i) => ({ ...one, ...endings[i] })),
+    );
+  }
+}
+
+async function endingOf(
+  snapshot: LogSnapshot,
+  { suspect, filter, held, claimFreezes = [] }: ResolvedSuspect,
+  changes: readonly FreezeChange[],
+  query: ImpactQuery,
+): Promise<Partial<ResolvedSuspect>> {
+  const { kind, name } = suspect;
+  const [claims = []] = claimFreezes;
+  // The unfreeze of one claim value says nothing about the others.
+  const frozenAs = claims.length === 1 ? `claim ${claims[0]}` : `${kind} ${name}`;
+  const own = changes.filter((change) => change.name === frozenAs);
+  const unfreeze = unfreezeOf(suspect, own, query);
+  if (unfreeze === undefined) return {};
+  const later = justAfter(unfreeze.time);
+  if (!holdsCredentials(suspect)) {
+    if (held !== undefined || !query.unfrozenAt?.has(name)) return { unfreeze };
+    return { unfreeze, atAnyTime: filter, filter: { allOf: [filter], until: later } };
+  }
+  const freezes = activeFreezes(changes);
+  const found = await recoveryOf({ snapshot, suspect, filter, freezes, unfreeze, since: query.since });
+  if (found === undefined) return { unfreeze };
+  snapshot.notes.add(
+    `requests of ${name} with new credentials count as its owner's. If it was compromised again, freeze it, or assess it with --since ${later}`,
+  );
+  return { unfreeze, atAnyTime: filter, ...found };
 }
 
 function withLogins(resolved: ResolvedSuspect, logins: readonly TracedLogin[] = []): ResolvedSuspect {
@@ -148,6 +209,7 @@ async function filtersOf(
     case 'ca':
     case 'approver':
     case 'rule':
+    case 'peer':
       return { filter: { [kind]: name } };
     case 'subject':
       return { filter: { onBehalfOf: name } };
@@ -290,7 +352,7 @@ export async function describeSuspects(
   resolved: readonly ResolvedSuspect[],
   all: Tally,
   freezes: Freezes,
-  { since, until, limit, unfrozenAt }: ImpactQuery,
+  { since, until, limit }: ImpactQuery,
 ): Promise<SuspectReport[]> {
   const window = { since, until };
   const reports: SuspectReport[] = [];
@@ -302,73 +364,70 @@ export async function describeSuspects(
       cleared ?? (window.since === undefined ? undefined : { allOf: [filter], until: window.since });
     const freezeOf = (claim: string): Citation | undefined => freezes.get(`claim ${claim}`);
     const blocking = claimFreezes.find((claims) => claims.every(freezeOf));
-    const liftedAt = unfrozenAt?.get(suspect.name);
     reports.push({
       ...suspect,
       uses: sumOf(uses),
       firstUse: used && { leaf: used.firstLeaf, time: used.firstAt },
       lastGoodUse: good && (await snapshot.last([good, RELEASED, { until: window.until }], used?.firstLeaf)),
-      lastUse: await snapshot.last([filter, USED]),
+      lastUse: await snapshot.last([one.atAnyTime ?? filter, USED]),
       frozen:
         frozenAs.map((name) => freezes.get(`${suspect.kind} ${name}`)).find(Boolean) ??
         blocking?.map(freezeOf)[0],
       ...(claimFreezes[0] && { unfrozenClaims: claimFreezes[0].filter((claim) => !freezeOf(claim)) }),
-      ...(liftedAt !== undefined && { wasUnfrozen: true }),
-      ...(await remainingAccess(snapshot, one, freezes, { since, until: liftedAt ?? until }, limit)),
+      ...(one.unfreeze && { wasUnfrozen: true }),
+      ...(await remainingAccess(snapshot, one, freezes, since, limit)),
     });
   }
   return reports;
 }
 
+type RemainingAccess = Pick<
+  SuspectReport,
+  'isKeyUsable' | 'isRoleUnknown' | 'unfrozenCredentials' | 'recovery'
+>;
+
 /** Reports what a freeze of the suspect leaves to the attacker, at once or after it is lifted. */
 async function remainingAccess(
   snapshot: LogSnapshot,
-  { suspect: { kind, name }, filter, followed, logins = [] }: ResolvedSuspect,
+  { suspect, filter, followed, unfreeze, recovery, logins = [] }: ResolvedSuspect,
   freezes: Freezes,
-  window: Window,
+  since: string | undefined,
   limit: number,
-): Promise<Pick<SuspectReport, 'isKeyUsable' | 'unfrozenCredentials'>> {
-  // Certificates under a subordinate CA end when it is revoked.
-  const ca = caKeysOf(logins);
-  const theirs = { ...window, allOf: [filter], ...(ca.length > 0 && { not: { ca } }) };
+): Promise<RemainingAccess> {
   if (followed !== undefined) {
     if (!(await isKeyUsable(snapshot, followed, freezes))) return {};
-    const open = await unfrozenWithKey(snapshot, name, followed, freezes);
+    const open = await unfrozenWithKey(snapshot, suspect.name, followed, freezes);
     return { isKeyUsable: true, unfrozenCredentials: { count: open.length, listed: open.slice(0, limit) } };
   }
-  if (kind !== 'workload' && kind !== 'subject') return {};
-  // The keys in a subject's entries belong to the workloads that acted for it.
-  const { keys, isKeyUsable: isUsable } =
-    kind === 'workload'
-      ? await keysOfWorkload(snapshot, name, theirs, freezes)
+  if (!holdsCredentials(suspect)) return {};
+  if (recovery) return { recovery, isKeyUsable: false, unfrozenCredentials: { count: 0, listed: [] } };
+  // Certificates under a subordinate CA end when it is revoked.
+  const ca = caKeysOf(logins);
+  const until = unfreeze && justAfter(unfreeze.time);
+  const theirs = { until, allOf: [filter], ...(ca.length > 0 && { not: { ca } }) };
+  // A key can be certified again, so one of any age counts. Those in a subject's entries belong to its workloads.
+  const { keys, ...role } =
+    suspect.kind === 'workload'
+      ? await keysOfWorkload(snapshot, suspect.name, theirs, freezes)
       : { keys: [], isKeyUsable: false };
-  const tokens = await unfrozenTokens(snapshot, theirs, kind, freezes);
+  const tokens = await unfrozenTokens(snapshot, { ...theirs, since }, suspect, freezes);
   const listed = [...keys.slice(0, limit), ...tokens.slice(0, limit).map((digest) => ({ digest }))];
-  return {
-    isKeyUsable: isUsable,
-    unfrozenCredentials: { count: keys.length + tokens.length, listed },
-  };
+  return { ...role, unfrozenCredentials: { count: keys.length + tokens.length, listed } };
 }
 
 /** Returns the workload's unfrozen keys, and whether one of its keys can lift the freeze of its name. */
-async function keysOfWorkload(
-  snapshot: LogSnapshot,
-  workload: string,
-  theirs: Filter & Window,
-  freezes: Freezes,
-) {
-  const credential = await lastCredential(snapshot, workload, theirs.until);
-  const held =
-    credential === undefined ? theirs : { anyOf: [theirs, { workload, credential, until: theirs.until }] };
-  const keys = await unfrozenKeys(snapshot, held, freezes);
+async function keysOfWorkload(snapshot: LogSnapshot, workload: string, theirs: Filter, freezes: Freezes) {
+  const keys = await unfrozenKeysOfWorkload(snapshot, workload, theirs, freezes);
   const canUnfreeze = await isAdministrator(snapshot, workload);
-  if (canUnfreeze === undefined && keys.length > 0 && freezes.has(`workload ${workload}`))
+  if (canUnfreeze === undefined && keys.length > 0 && freezes.has(`workload ${workload}`)) {
     snapshot.containmentUnknown.add(
       `the freeze does not record whether ${workload} is an administrator, who could lift it, so freeze its credentials too`,
     );
+    return { keys, isKeyUsable: false, isRoleUnknown: true };
+  }
   if (!canUnfreeze) return { keys, isKeyUsable: false };
   if (keys.length > 0) return { keys, isKeyUsable: true };
-  const known = credential === undefined ? [] : await credentialsIn(snapshot.all, held);
+  const known = await credentialsIn(snapshot.all, theirs);
   if (known.length === 0 || known.some((one) => !isKeyKnown(one, freezes)))
     snapshot.containmentUnknown.add(
       `a key of the administrator ${workload} is not in the log, so freeze and assess the certificate file`,

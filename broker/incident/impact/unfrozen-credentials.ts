@@ -4,10 +4,11 @@ import { ADMINISTRATORS_ROLE } from '../../../policy/load/load-roles.ts';
 import type { Attested } from '../../../policy/names/attested.ts';
 import { evidenceOf } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
+import { isCutOff } from '../../state/cut-offs.ts';
 import { credentialsIn, distinct, type FollowedKey, MAX_CREDENTIALS } from './credential-keys.ts';
-import type { Freezes } from './freezes.ts';
+import { cutOffsOf, type Freezes } from './freezes.ts';
 import type { LogSnapshot } from './log-snapshot.ts';
-import type { UnfrozenCredential } from './report.ts';
+import type { Suspect, UnfrozenCredential } from './report.ts';
 
 /** Returns one credential for each key, newest first, or every credential if a broker cannot freeze keys. */
 export async function unfrozenKeys(
@@ -26,19 +27,38 @@ export async function unfrozenKeys(
   return [...byKey.values()];
 }
 
+/** Like `unfrozenKeys`, without the owner's new keys that the workload's latest cut-off admits. */
+export async function unfrozenKeysOfWorkload(
+  snapshot: LogSnapshot,
+  workload: string,
+  filter: Filter,
+  freezes: Freezes,
+): Promise<UnfrozenCredential[]> {
+  const cutOffs = cutOffsOf(freezes, workload);
+  const frozenAt = freezes.get(`workload ${workload}`)?.time ?? '';
+  const latest = cutOffs.findLast(({ loggedAt }) => loggedAt >= frozenAt);
+  const keys = await unfrozenKeys(snapshot, filter, freezes);
+  return keys.filter(({ key = '' }) => !latest?.admitted.includes(key));
+}
+
 /** Returns digests, newest first. Statements are omitted, because they are public and other workloads share them. */
 export async function unfrozenTokens(
   snapshot: LogSnapshot,
   filter: Filter,
-  whose: 'workload' | 'subject',
+  { kind: whose, name }: Suspect,
   freezes: Freezes,
 ): Promise<string[]> {
   const attestations = [{ kind: 'attestation', decision: 'allow' }, filter];
   const each = await Promise.all(snapshot.all.map((log) => log.entries(attestations, MAX_CREDENTIALS)));
-  if (each.some(({ length }) => length === MAX_CREDENTIALS))
+  const cutOffs = whose === 'workload' ? cutOffsOf(freezes, name) : [];
+  // A cut-off refuses the tokens of all attestations before it.
+  const isCovered = (time: string): boolean => cutOffs.some((one) => time <= one.time);
+  const lastRead = each.flatMap((entries) => entries[MAX_CREDENTIALS - 1] ?? []);
+  if (lastRead.some(({ time }) => !isCovered(time))) {
     snapshot.containmentUnknown.add(
       `only the newest ${MAX_CREDENTIALS} attestations of a log were searched for tokens to freeze, so shorten the window`,
     );
+  }
   const tokens = each
     .flat()
     .sort((one, other) => other.time.localeCompare(one.time))
@@ -48,7 +68,8 @@ export async function unfrozenTokens(
           ? (entry.attested as Attested | undefined)?.onBehalfOf?.evidence
           : evidenceOf(entry)) ?? [],
     )
-    .filter(({ kind }) => kind === 'oidc' || kind === 'jwt-svid');
+    .filter(({ kind }) => kind === 'oidc' || kind === 'jwt-svid')
+    .filter(({ issuedAt }) => !cutOffs.some((one) => isCutOff(one, Number(issuedAt))));
   return distinct(tokens.map(({ digest }) => String(digest))).filter(
     (one) => !freezes.has(`credential ${one}`),
   );
@@ -91,15 +112,4 @@ export async function isAdministrator(snapshot: LogSnapshot, workload: string): 
   for (const log of snapshot.all)
     if (await log.last([{ workload, rule: ADMINISTRATORS_ROLE, since }])) return true;
   return recorded === false ? false : undefined;
-}
-
-/** Returns the credential of the workload's last allowed request. An idle workload still holds it. */
-export async function lastCredential(
-  snapshot: LogSnapshot,
-  workload: string,
-  until: string | undefined,
-): Promise<string | undefined> {
-  const filter = { workload, until, decision: 'allow', not: { credential: '' } };
-  const each = await Promise.all(snapshot.all.map((log) => log.entries([filter], 1)));
-  return each.flat().sort((one, other) => other.time.localeCompare(one.time))[0]?.credential;
 }

@@ -5,7 +5,7 @@ import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { startInstance } from '../../fakes/instance.ts';
-import { fingerprint, issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
+import { issueSvid, PAYMENTS } from '../../fakes/instance-clients.ts';
 import { OnCall } from './on-call.ts';
 
 const LONG = { timeout: 180_000 };
@@ -23,25 +23,30 @@ afterAll(() => at?.instance.stop());
 it('workload-compromised.md blocks the stolen certificate and restores the workload', LONG, async () => {
   const runbook = at.open('workload-compromised.md');
   const pki = join(at.instance.directory, 'pki');
-  const stolen = { FINGERPRINT: fingerprint(at.instance, 'payments') };
   cpSync(pki, at.file('loot'), { recursive: true });
   await at.types('decrypt payments/data archive/one --as payments');
   await at.types(
     'sign-certificate payments/ca --self --profile root --subject CN=ca --as payments --out ca.pem',
   );
 
-  await runbook.follow('Symptoms', stolen);
+  await runbook.follow('Symptoms');
   await runbook.follow('1.');
+  const frozenBy = Date.now();
   runbook.shows('Impact', await at.signs(1));
   await at.types('sign billing/invoices message --as billing');
   for (const step of ['2.', '3.', '4.']) await runbook.follow(step);
-  await issueSvid(at.instance, 'payments', { spiffeId: PAYMENTS });
-  await runbook.follow('5.', stolen);
+  await runbook.follow('6.');
+  // A certificate's date has whole seconds, and `issueSvid` backdates it by five minutes.
+  await expect.poll(() => Date.now(), { timeout: 30_000 }).toBeGreaterThan(frozenBy + 1000);
+  await issueSvid(at.instance, 'payments', { spiffeId: PAYMENTS }, { now: Date.now() + 300_000 });
+  const report = await runbook.follow('7.');
+  expect(report).toContain('assumes that the issuer has revoked');
+  expect(report).not.toContain('lastmile freeze');
 
   await runbook.next('Multiple workloads');
   expect(await at.types('sign billing/invoices message --as billing', 1)).toContain('CREDENTIAL_FROZEN');
   await runbook.next('Multiple workloads');
-  await runbook.follow('Verify recovery', stolen);
+  await runbook.follow('Verify recovery');
   await at.signs();
   expect(
     await at.types(

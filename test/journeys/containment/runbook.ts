@@ -44,11 +44,9 @@ export class Runbook {
     const fill = {
       'spiffe://example.org/ns/payments/sa/api': id,
       'affected.jsonl': `${id.split('/').at(-1)}.jsonl`,
-      // The report prints this command with each fingerprint.
-      FINGERPRINT: undefined,
       NAME: profile,
     };
-    for (const step of ['1.', '2.', '3.', '5.']) await this.follow(step, fill);
+    for (const step of ['1.', '2.', '3.', '6.']) await this.follow(step, fill);
   }
 
   async #assess(line: string): Promise<void> {

@@ -17,8 +17,10 @@ beforeAll(async () => {
   const log = await new AuditLogFixture().open({ storage: new FileStorage(cli.path('copy')) });
   for (const run of ['1', HOSTILE]) {
     const attested = { evidence: [{ issuer: 'github', claims: { run_id: run } }] };
-    for (const operation of ['sign', 'sign', 'generate-data-key'])
-      await log.append(draftOf('ci', { operation, attested, version: 1, performed: 'yes' }));
+    for (const [i, operation] of ['sign', 'sign', 'generate-data-key'].entries()) {
+      const peer = `192.0.2.${7 + i}:4000`;
+      await log.append(draftOf('ci', { operation, attested, peer, version: 1, performed: 'yes' }));
+    }
   }
   for (const performed of ['unknown', 'yes'] as const)
     await log.append(draftOf('operator', { kind: 'method', operation: 'Admin.ImportKey', performed }));
@@ -64,6 +66,28 @@ it.each([
     expect(out.split('\n').filter(({ length }) => length > 100)).toEqual([]);
   },
 );
+
+it('`audit impact` fits the conclusion and the first steps on one screen, and prints the others below', async () => {
+  const { out } = await impact(
+    `--issuer github --workload ${LONG_ID} --workload spiffe://example.org/operator`,
+  );
+  const [screen] = out.split('\nCompromised:');
+  expect(screen).toMatch(/^Conclusion: .*\nRemaining steps\n.*more, under "Further steps"\n$/s);
+  expect(screen.split('\n').length).toBeLessThanOrEqual(24);
+  expect(out.match(/^ {2}- /gm).length).toBeGreaterThanOrEqual(Number(/(\d+)\s+steps\s+remain/.exec(out)[1]));
+  expect(out).toMatch(/\nFurther steps\n.*Preserve the evidence/s);
+});
+
+it('`audit impact --peer` selects the requests from one address, and points to their workload', async () => {
+  const { out } = await impact('--peer ::ffff:192.0.2.7');
+  expect(out).toMatch(
+    /^Conclusion: 2 key uses are affected.*audit impact --workload spiffe:\/\/example.org\/ci\n/s,
+  );
+  expect(JSON.parse((await impact('--peer 192.0.2.7 --json')).out)).toMatchObject({
+    verdict: 'not-contained',
+    uses: 2,
+  });
+});
 
 const withList = (stdin) =>
   cli.run(
@@ -136,7 +160,7 @@ it('`audit impact` reports an incomplete result, not an absence of impact, for a
 
 it('`audit impact` lists the admin changes that a compromised operator attempted, and advises reviewing them', async () => {
   const { out } = await impact('--workload spiffe://example.org/operator');
-  expect(out).toMatch(/Changes attempted: +1 Admin.ImportKey\n.*Remaining steps.*Review/s);
+  expect(out).toMatch(/Remaining steps.*Review.*Changes attempted: +1 Admin.ImportKey\n/s);
 });
 
 it('`audit query --directory` warns about entries that are only in write-ahead files and not yet in tiles', async () => {
@@ -149,6 +173,7 @@ it.each([
   ['--since 1d', 'select the compromised item'],
   ['--workload spiffe://example.org/*', '--workload takes'],
   ['--key payments/jwt@0', '--key takes'],
+  ['--peer example.org', '--peer takes'],
   ['--firmware old', '--firmware takes'],
   ['--ca copy/checkpoint', 'give a certificate'],
   ['--rule r --claim run_id', 'exactly one --issuer'],

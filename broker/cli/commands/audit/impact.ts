@@ -1,11 +1,14 @@
 /** Implements `lastmile audit impact`, which reports the scope of a compromise. */
 
 import type { Command } from 'commander';
+import type { Gap } from '../../../audit/query/completeness.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
+import { gapAdvice } from '../../../audit/query/gap-advice.ts';
 import { allPages, type LogQueries } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { Source } from '../../../incident/impact/sources.ts';
 import { writeOutput } from '../../input/files.ts';
+import { containmentOf } from '../../investigation/impact/containment.ts';
 import { reportText } from '../../investigation/impact/report-text.ts';
 import {
   parseImpactQuery,
@@ -39,6 +42,7 @@ export function addAuditImpact(audit: Command, context: CliContext): void {
       `
 Examples:
   lastmile audit impact --workload spiffe://example.org/ns/payments/sa/api --since 7d
+  lastmile audit impact --peer 203.0.113.7 --since 7d
   lastmile audit impact --issuer github --claim run_id --known-good runs.txt --since 42d
   lastmile audit impact --firmware '<7.8.4' --key payments/jwt@1 --json
 `,
@@ -49,13 +53,14 @@ Examples:
       const query = await parseImpactQuery(context, flags);
       const { assessImpact } = await import('../../../incident/impact/impact.ts');
       const { mergeFacts } = await import('../../../incident/impact/assessment.ts');
-      const assess = async (logs: readonly Source[]): Promise<readonly string[]> => {
+      const assess = async (logs: readonly Source[]): Promise<void> => {
         const assessed = await assessImpact(logs, query, Date.now());
         const reports = assessed.map(({ report }) => report);
         const merged = mergeFacts(assessed, flags.limit);
         const { gaps, search, split } = merged;
-        const alone = reports.length === 1 ? { ...reports[0], search } : undefined;
-        if (flags.json === true) await write(context.stdout, json(alone ?? { ...merged, logs: reports }));
+        const facts = reports.length === 1 ? { ...reports[0], search } : { ...merged, logs: reports };
+        const whole = { ...containmentOf(merged), ...facts };
+        if (flags.json === true) await write(context.stdout, json(whole));
         else await write(context.stdout, reportText(merged, reports, flags.limit));
         if (split?.knownGoodUses === 0 && split.values.length > 0) await write(context.stderr, NO_MATCH);
         async function* lines(): AsyncGenerator<Uint8Array> {
@@ -63,17 +68,28 @@ Examples:
             yield* linesOf(logs[i]!.log, affected, report.logSize);
         }
         if (flags.entries !== undefined) await writeOutput(context, flags.entries, lines(), 0o600);
-        return gaps;
+        requireNoGaps(
+          gaps,
+          assessed.flatMap(({ windowGaps }) => windowGaps),
+        );
       };
-      const gaps = readsSeveralLogs(context, flags)
-        ? await withQueryableLogs(context, flags, command, assess)
-        : await withQueryableLog(context, flags, command, (log) =>
-            assess([{ origin: '', log, directory: flags.directory }]),
-          );
-      if (gaps.length > 0)
-        throw new CliError(EXIT.incomplete, `the report is incomplete: ${gaps.join('; ')}`);
+      if (readsSeveralLogs(context, flags)) return await withQueryableLogs(context, flags, command, assess);
+      await withQueryableLog(context, flags, command, (log) =>
+        assess([{ origin: '', log, directory: flags.directory }]),
+      );
     });
   withLogOptions(command, context);
+}
+
+/** The report's counts and verdict are conclusions, so an accepted gap fails it too. */
+function requireNoGaps(gaps: readonly string[], windowGaps: readonly Gap[]): void {
+  if (gaps.length === 0) return;
+  const advice = gapAdvice(windowGaps).join('\n');
+  throw new CliError(
+    EXIT.incomplete,
+    `the report is incomplete: ${gaps.join('; ')}`,
+    advice ? { advice } : {},
+  );
 }
 
 async function* linesOf(log: LogQueries, filter: Filter, before: number): AsyncGenerator<Uint8Array> {

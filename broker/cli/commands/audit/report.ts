@@ -1,6 +1,7 @@
 /** Defines `lastmile audit report`, which summarizes a period. */
 
 import type { Command } from 'commander';
+import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
 import { requireRange, timeOrAgo } from '../../input/time.ts';
 import { withLogOptions } from '../../investigation/query/open-log.ts';
 import { alsoOption, type MultiLogFlags } from '../../investigation/query/several-logs.ts';
@@ -15,7 +16,7 @@ export function addAuditReport(audit: Command, context: CliContext): void {
     .command('report')
     .summary('summarize a period on one page')
     .description(
-      'Summarize key use, refused requests, findings, overdue rotations and access changes, and compare them with the period before. Exit code 5 if the report may be incomplete.',
+      'Summarize key use, refused requests, findings, overdue rotations and access changes, and compare them with the period before. Exit code 5 if the report may be incomplete, except for an accepted gap.',
     )
     .option('--since <time>', 'start of the period: RFC 3339, or a time ago; default 30d', timeOrAgo)
     .option('--until <time>', 'end of the period, exclusive; default now', timeOrAgo)
@@ -29,7 +30,7 @@ export function addAuditReport(audit: Command, context: CliContext): void {
       const { since = timeOrAgo('30d'), until = now } = flags;
       const period = { since, until: [until, now].sort()[0]! };
       requireRange(period);
-      const { gatherPeriod, usesOverTime } = await import('../../reports/periodic.ts');
+      const { addGaps, gatherPeriod, usesOverTime } = await import('../../reports/periodic.ts');
       const { periodicDocument } = await import('../../reports/periodic-document.ts');
       const { overdueRotations } = await import('../../reports/overdue-rotations.ts');
       const { timeline, ...report } = await gatherReport(context, command, async (logs, client) => {
@@ -39,10 +40,12 @@ export function addAuditReport(audit: Command, context: CliContext): void {
         return {
           ...found,
           timeline,
-          overdueRotations: await overdueRotations(context, logs, found.gaps, client),
+          overdueRotations: await overdueRotations(context, logs, found.gaps, client, (gap) =>
+            addGaps(found, [gap], acceptAdvice),
+          ),
         };
       });
-      await writeReport(context, flags, report, periodicDocument(report, timeline));
+      await writeReport(context, flags, report, periodicDocument(report, timeline), report.gapAdvice);
     });
   withLogOptions(withReportOptions(command), context);
 }

@@ -56,3 +56,17 @@ test.each([[['list']], [['show', 'canary-1']]])(
     }
   },
 );
+
+test.each([true, false])(
+  '`findings show` offers the response to a theft before learning the use as normal (frozen: %s)',
+  async (frozen) => {
+    const { out } = await run(['show', 'canary-1'], {
+      findings: [{ id: 'canary-1', workload: 'w', frozen }],
+    });
+    const [theft, normal] = out.split('Only if the owner confirms');
+    expect(theft.match(/lastmile (findings|unfreeze).*/g)).toEqual([expect.stringContaining('--misuse')]);
+    expect(theft.includes('lastmile freeze workload w')).toBe(!frozen);
+    expect(normal).toContain('findings acknowledge canary-1 --reason');
+    expect(normal.includes('lastmile unfreeze workload w')).toBe(frozen);
+  },
+);

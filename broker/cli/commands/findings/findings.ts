@@ -152,17 +152,8 @@ function details(
     ({ peer, credential }) =>
       `${peer ? ` from ${peer}` : ''}${credential ? ` with credential ${credential}` : ''}`,
   );
-  const { id, workload, firstAt, leaves, frozen, acknowledged } = finding;
+  const { id, workload, firstAt, acknowledged } = finding;
   const closed = `${finding.acknowledgedAt} by ${finding.acknowledgedBy}: ${finding.acknowledgedReason}`;
-  const first = leaves[0] ?? finding.leafIndex;
-  const steps = [
-    address ? lastmileLine`audit show ${first} --control ${address}` : lastmileLine`audit show ${first}`,
-    lastmileLine`audit impact --workload ${workload}`,
-    frozen
-      ? lastmileLine`unfreeze workload ${workload} --reason '…'`
-      : lastmileLine`freeze workload ${workload} --reason ${id}`,
-    lastmileLine`findings acknowledge ${id} --reason '…'`,
-  ];
   const described = wrappedFields([
     ['finding', `${id} (${acknowledged ? verdictOf(finding) : 'open'})`],
     ['signal', finding.signal],
@@ -179,8 +170,30 @@ function details(
     ['action', responseText(finding)],
     ['acknowledged', acknowledged ? closed : ''],
   ]);
-  // Commands are not wrapped, so that they can be copied.
-  return `${described}${acknowledged ? '' : `\nNext steps:\n${steps.map((step) => `  ${printable(step)}\n`).join('')}`}`;
+  return acknowledged ? described : described + stepsText(finding, address);
+}
+
+/** Commands are not wrapped, so that they can be copied. */
+function stepsText(finding: AnomalyFinding__Output, address?: string): string {
+  const { id, workload, leaves, frozen } = finding;
+  const first = leaves[0] ?? finding.leafIndex;
+  const steps = {
+    'Next steps': [
+      address ? lastmileLine`audit show ${first} --control ${address}` : lastmileLine`audit show ${first}`,
+      lastmileLine`audit impact --workload ${workload}`,
+    ],
+    'If this is misuse, freeze the workload and follow the steps of its impact report': [
+      ...(frozen ? [] : [lastmileLine`freeze workload ${workload} --reason ${id}`]),
+      lastmileLine`findings acknowledge ${id} --misuse --reason '…'`,
+    ],
+    'Only if the owner confirms the use, have the detector learn it as normal': [
+      lastmileLine`findings acknowledge ${id} --reason '…'`,
+      ...(frozen ? [lastmileLine`unfreeze workload ${workload} --reason '…'`] : []),
+    ],
+  };
+  return Object.entries(steps)
+    .map(([title, lines]) => `\n${title}:\n${lines.map((line) => `  ${printable(line)}\n`).join('')}`)
+    .join('');
 }
 
 function coverage(answer: ListFindingsResponse__Output): string[] {

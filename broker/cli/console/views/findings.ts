@@ -117,11 +117,12 @@ export async function finding(request: ViewRequest): Promise<Document> {
       'Acknowledged',
       `${formatTime(acknowledgedAt)} by ${acknowledgedBy}: ${acknowledgedReason}`,
     ]);
-  else
+  else {
     actions.push(
-      command('Close it as expected behaviour', lastmileLine`findings acknowledge ${id} --reason '…'`),
       command('Close it as misuse', lastmileLine`findings acknowledge ${id} --misuse --reason '…'`),
+      command('Close it as expected behaviour', lastmileLine`findings acknowledge ${id} --reason '…'`),
     );
+  }
   return {
     title: `Finding ${found.id}`,
     subtitle: signalBadge(found),

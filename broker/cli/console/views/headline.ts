@@ -1,12 +1,20 @@
 /** Opens the Overview with the worst news, and whether it is contained. */
 
+import { logsOf } from '../../../audit/query/multi-log.ts';
 import { countAll } from '../../../audit/query/queries.ts';
 import { severityOf } from '../../../incident/anomaly/severity.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
+import { CUT_OFF } from '../../../state/cut-offs.ts';
 import { code, joined, notice } from '../../document/builders.ts';
-import type { Block, Inline } from '../../document/document.ts';
+import type { Block, Inline, Tone } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
-import { countLink, keyLink, workloadLink } from '../../document/links.ts';
+import { countLink, keyLink, viewLink, workloadLink } from '../../document/links.ts';
+import {
+  containmentOfSigns,
+  containmentText,
+  type Sign,
+} from '../../investigation/impact/finding-containment.ts';
+import { parseFindingId } from '../../investigation/query/cluster-client.ts';
 import { activeFreezes } from './freezes.ts';
 import type { ViewRequest } from './view.ts';
 
@@ -18,45 +26,38 @@ const UNFREEZE = 'Admin.Unfreeze';
 export async function headline(request: ViewRequest, findings: readonly Finding[]): Promise<Block[]> {
   const { log, period } = request;
   const done = { ...period, decision: 'allow', performed: 'yes' };
-  const [freezes, { groups, scoped }] = await Promise.all([
+  const [freezes, { groups }] = await Promise.all([
     activeFreezes(request),
     countAll(log, { ...done, operation: [COMPROMISE, UNFREEZE] }, ['operation', 'key']),
   ]);
-  const containment = (workload: string): string => {
-    if (freezes?.some(({ kind, subject }) => kind === 'workload' && subject === workload))
-      return 'Further use is contained by a freeze. Earlier results may still be trusted.';
-    if (freezes === undefined || scoped) return 'Your role cannot tell whether a freeze contains this.';
-    return freezes.length > 0
-      ? 'Not contained, unless a freeze below covers it.'
-      : 'Not contained by a freeze.';
-  };
-  const about = (title: string, some: readonly Finding[]): Block[] =>
-    [...Map.groupBy(new Set(some.map(({ workload }) => workload)), containment)].flatMap(
-      ([state, workloads]) =>
-        line(
-          title,
-          workloads.map((name) => workloadLink(name)),
-          state,
-        ),
-    );
   const compromised = groups.filter(({ values }) => values[0] === COMPROMISE);
   const lifted = groups.reduce((sum, { values, count }) => sum + (values[0] === UNFREEZE ? count : 0), 0);
   const isInPeriod = ({ firstAt, lastAt }: Finding) => lastAt >= period.since && firstAt < period.until;
+  const confirmed = findings.filter((one) => one.misuse && isInPeriod(one));
+  const suspected = findings.filter((one) => !one.acknowledged && severityOf(one) === 'alert');
+  // A stolen credential stays frozen, so that is news only once.
+  const { credential = [], lasting = [] } = Object.groupBy(
+    freezes?.filter(({ kind }) => kind !== CUT_OFF) ?? [],
+    ({ kind }) => (kind === 'credential' ? kind : 'lasting'),
+  );
+  const recent = credential.filter(({ since = '' }) => since >= period.since && since < period.until);
   return [
     ...line(
       'Marked as compromised in this period',
       compromised.map(({ values }) => keyLink(values[1]!)),
       'The broker has withdrawn those versions, but other systems may still trust them.',
     ),
-    ...about(
-      'Confirmed misuse in this period',
-      findings.filter((one) => one.misuse && isInPeriod(one)),
+    ...(await misuseBlocks(request, confirmed, suspected)),
+    ...line(
+      'Frozen now',
+      lasting.map(({ kind, subject }) => [`${kind} `, code(subject)]),
     ),
-    ...about(
-      'Suspected misuse',
-      findings.filter((one) => !one.acknowledged && severityOf(one) === 'alert'),
+    ...line(
+      'Credentials frozen in this period',
+      recent.map(({ subject }) => code(subject)),
+      '',
+      'warning',
     ),
-    ...line('Frozen now', freezes?.map(({ kind, subject }) => [`${kind} `, code(subject)]) ?? []),
     ...(freezes === undefined ? [notice('warning', 'Your role cannot read the active freezes.')] : []),
     ...(lifted > 0
       ? [
@@ -69,8 +70,47 @@ export async function headline(request: ViewRequest, findings: readonly Finding[
   ];
 }
 
-function line(title: string, names: readonly Inline[], state = ''): Block[] {
+/** Shows each workload once, with the verdict of its impact report. */
+async function misuseBlocks(
+  { log }: ViewRequest,
+  confirmed: Finding[],
+  suspected: Finding[],
+): Promise<Block[]> {
+  const verdicts = await containmentOfSigns(
+    logsOf(log),
+    [...confirmed, ...suspected].map(signOf),
+    Date.now(),
+  );
+  const isAmong = (some: readonly Finding[], name: string) => some.some(({ workload }) => workload === name);
+  const isFinished = ({ name, verdict }: (typeof verdicts)[number]) =>
+    verdict === 'contained' && !isAmong(suspected, name);
+  const worstFirst = verdicts.toSorted((one, other) => Number(isFinished(one)) - Number(isFinished(other)));
+  const blocks = worstFirst.slice(0, MAX_NAMES).map((one) => {
+    const { name, since } = one;
+    const title = isAmong(confirmed, name) ? 'Confirmed misuse in this period' : 'Suspected misuse';
+    const report = { text: 'Impact', href: viewLink('/impact', { workload: name, since }) };
+    return notice(isFinished(one) ? 'warning' : 'bad', [
+      `${title}: `,
+      workloadLink(name),
+      `. ${containmentText(one)} `,
+      report,
+    ]);
+  });
+  const others = worstFirst.slice(MAX_NAMES).map(({ name }) => workloadLink(name));
+  return [...blocks, ...line('Other workloads with misuse', others)];
+}
+
+function signOf({ id, workload, firstAt, leaves }: Finding): Sign {
+  return {
+    subject: { kind: 'workload', name: workload },
+    firstAt,
+    origin: parseFindingId(id).origin,
+    leaves,
+  };
+}
+
+function line(title: string, names: readonly Inline[], state = '', tone: Tone = 'bad'): Block[] {
   if (names.length === 0) return [];
   const more = names.length > MAX_NAMES ? ` and ${formatCount(names.length - MAX_NAMES)} more` : '';
-  return [notice('bad', [`${title}: `, joined(names.slice(0, MAX_NAMES)), `${more}. ${state}`.trimEnd()])];
+  return [notice(tone, [`${title}: `, joined(names.slice(0, MAX_NAMES)), `${more}. ${state}`.trimEnd()])];
 }

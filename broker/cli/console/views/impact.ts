@@ -14,6 +14,7 @@ import type { Block, Document, Inline, Section, Stat } from '../../document/docu
 import { formatPeriod, formatTime } from '../../document/format.ts';
 import { searchLink, viewLink, workloadLink } from '../../document/links.ts';
 import { conclusionOf } from '../../investigation/impact/conclusion.ts';
+import { containmentOf } from '../../investigation/impact/containment.ts';
 import { nextSteps } from '../../investigation/impact/next-steps.ts';
 import { suspectNamed } from '../../investigation/impact/selectors.ts';
 import { recordTables, type Table, tablesOf } from '../../investigation/impact/tables.ts';
@@ -73,8 +74,9 @@ export async function impact({ log, period, params }: ViewRequest): Promise<Docu
   };
 }
 
-function toneOf({ uses, search }: Assessment, steps: readonly string[]): 'bad' | 'warning' | 'good' {
-  if (uses > 0) return 'bad';
+function toneOf(assessment: Assessment, steps: readonly string[]): 'bad' | 'warning' | 'good' {
+  const { uses, search } = assessment;
+  if (uses > 0) return containmentOf(assessment).verdict === 'contained' ? 'warning' : 'bad';
   if (steps.length > 0) return 'warning';
   return supportedBy(search, { complete: 'good', uncertain: 'warning', incomplete: 'warning' });
 }
@@ -86,7 +88,7 @@ function chooserOf(params: URLSearchParams, kind: string, name: string): Section
     ...periodFields(params),
   ];
   const text =
-    'Name a workload by its SPIFFE ID, a key as KEY or KEY@VERSION, a credential by its SHA-256, and a measurement or other claim as ISSUER:NAME=VALUE. The period is the time of the compromise.';
+    'Name a workload by its SPIFFE ID, a key as KEY or KEY@VERSION, a credential by its SHA-256, a peer by its IP address, and a measurement or other claim as ISSUER:NAME=VALUE. The period is the time of the compromise.';
   const form: Block = { type: 'form', action: '/impact', submit: 'Assess', fields };
   return { title: 'Assess a compromise', blocks: [form, paragraph(text)] };
 }

@@ -6,6 +6,7 @@ import { renderMarkdown } from '../../document/markdown.ts';
 import { filterIn } from './entry-links.ts';
 import { overview } from './overview.ts';
 
+const THIEF = 'spiffe://example.org/thief';
 const HOUR = 3_600_000;
 let fixture: AuditLogFixture;
 let log: Awaited<ReturnType<AuditLogFixture['open']>>;
@@ -113,7 +114,7 @@ it('warns when anomaly detection is off or lagging instead of showing zero findi
 it('the overview shows findings, token problems and paused rotations, each with a suggested CLI command', async () => {
   const at = new Date(fixture.clock.now()).toISOString();
   answers.ListFindings.findings = [
-    { id: 'F-7', signal: 'canary', workload: 'w', text: 'why', firstAt: at, lastAt: at },
+    { id: 'F-7', signal: 'canary', workload: 'w', text: 'why', firstAt: at, lastAt: at, leaves: [] },
   ];
   answers.ListTokens.tokens = [
     { name: 'a', state: 'down', model: 'm', advice: 'check the cable', unusableKeys: [] },
@@ -124,14 +125,15 @@ it('the overview shows findings, token problems and paused rotations, each with 
   );
 });
 
-it('the overview shows compromised keys, misuse and freezes first, and says whether the suspect workload is frozen', async () => {
+it('the overview shows compromised keys, misuse and freezes first, and says whether the misuse is contained', async () => {
   const lead = async () => renderMarkdown(await show()).split('Denials')[0];
   const at = new Date(fixture.clock.now()).toISOString();
   const finding = {
     id: 'F-7',
     signal: 'canary',
     severity: 'alert',
-    workload: 'thief',
+    workload: THIEF,
+    leaves: [],
     text: 'why',
     firstAt: at,
     lastAt: at,
@@ -139,16 +141,29 @@ it('the overview shows compromised keys, misuse and freezes first, and says whet
   answers.ListFindings.findings = [{ ...finding, signal: 'first-use', severity: 'notice' }];
   expect(await lead()).not.toContain('misuse');
   answers.ListFindings.findings = [finding];
-  expect(await lead()).toContain('cannot tell whether a freeze');
+  await log.append(draftOf('thief', { operation: 'decrypt', version: 1 }));
+  expect(await lead()).toContain('cannot read the active freezes');
   answers.ListFreezes = { freezes: [] };
   expect(await lead()).toMatch(/Suspected misuse.*thief.*Not contained/);
-  expect(renderMarkdown(await show({ scoped: true }))).toContain('cannot tell whether a freeze');
-  answers.ListFreezes = { freezes: [{ kind: 'workload', subject: 'thief' }] };
+  await log.append(draftOf('operator', { kind: 'freeze', detail: { what: 'workload', whom: THIEF } }));
+  expect(renderMarkdown(await show({ scoped: true }))).toContain('does not show whether this is contained');
+  answers.ListFreezes = { freezes: [{ kind: 'workload', subject: THIEF }] };
   answers.ListFindings.findings = [{ ...finding, acknowledged: true, misuse: true }];
   for (const operation of ['Admin.CompromiseKeyVersion', 'Admin.Unfreeze'])
     await log.append(draftOf('operator', { kind: 'method', operation, performed: 'yes' }));
   expect(await lead()).toMatch(
-    /compromised.*payments.jwt.*Confirmed misuse.*is contained by.*Frozen now.*thief.*lifted in this period: 1/s,
+    /compromised.*payments.jwt.*Confirmed misuse.*Contained at the broker.*Frozen now.*thief.*lifted in this period: 1/s,
   );
   expect(renderMarkdown(await show())).toContain('No open findings');
+});
+
+it('mentions a frozen credential only in the period of its freeze, never in red, and omits cut-offs', async () => {
+  const since = new Date(fixture.clock.now()).toISOString();
+  answers.ListFreezes = {
+    freezes: ['credential', 'cut-off'].map((kind) => ({ kind, subject: kind, since })),
+  };
+  const notices = async () => (await show()).sections[0].blocks.filter(({ type }) => type === 'notice');
+  expect(await notices()).toMatchObject([{ tone: 'warning' }]);
+  fixture.clock.jump(25 * HOUR);
+  expect(await notices()).toEqual([]);
 });

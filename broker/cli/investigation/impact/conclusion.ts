@@ -1,64 +1,22 @@
 /** States the result of an impact assessment in a few sentences. */
 
 import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
-import type { SuspectReport } from '../../../incident/impact/report.ts';
 import type { Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
+import { containmentOf, validIn } from './containment.ts';
 import { changesIn, mustBeWithdrawn, nextSteps } from './next-steps.ts';
 import { recordClauses } from './record-harm.ts';
-import { trustSteps } from './remaining-trust.ts';
-
-/** The log records no step that ends these. */
-const UNCONFIRMABLE: readonly string[] = ['ca', 'firmware', 'module', 'generation'];
-
-/** Says whether the attacker can still use the broker, or has output that the broker accepts. */
-export function containmentOf(assessment: Assessment): string {
-  const { suspects, logins, keys, search, containmentUnknown = [] } = assessment;
-  const open = suspects.filter(({ kind, frozen }) => kind !== 'key' && !frozen);
-  const causes = new Set([
-    ...open.filter(({ kind }) => !UNCONFIRMABLE.includes(kind)).map(whyOpen),
-    ...suspects
-      .filter(({ frozen, isKeyUsable }) => frozen && isKeyUsable)
-      .map(({ kind, name }) => `the key of ${kind} ${name} still works`),
-    ...logins
-      .filter(({ status }) => status === 'valid')
-      .map(({ isCa }) =>
-        isCa ? 'a subordinate CA can still issue identities' : 'a derived login still works',
-      ),
-    ...(keys.some(mustBeWithdrawn) ? ['an affected key is not withdrawn'] : []),
-  ]);
-  if (causes.size > 0) return `Not contained: ${[...causes].join('; ')}.`;
-  const why = containmentUnknown.length > 0 ? `: ${containmentUnknown.join('; ')}` : '';
-  const unknown = `The log does not show whether this is contained${why}.`;
-  if (open.length > 0) return unknown;
-  const isTrusted =
-    validIn(assessment) > 0 || trustSteps(keys).length > 0 || assessment.records.forged.count > 0;
-  return supportedBy(search, {
-    complete: `Contained at the broker${isTrusted ? ", but other systems may still accept the attacker's results" : ''}.`,
-    uncertain: unknown,
-    incomplete: unknown,
-  });
-}
-
-function whyOpen({ kind, name, unfrozenClaims, wasUnfrozen }: SuspectReport): string {
-  if (wasUnfrozen)
-    return `${kind} ${name} was unfrozen, and its earlier credentials work unless they have expired`;
-  return `${unfrozenClaims ? 'the claim of' : kind} ${name} is not frozen`;
-}
-
-function validIn({ certificates, sshCertificates, jwts }: Assessment): number {
-  return certificates.count + sshCertificates.count + jwts.count;
-}
 
 /** States the harm, the number of remaining steps, and whether the harm is contained. */
 export function conclusionOf(assessment: Assessment, hrefs: readonly string[] = []): Inline {
-  const { activity, keys, logins } = assessment;
+  const { activity, keys, logins, suspects } = assessment;
   const steps = nextSteps(assessment).length;
-  const isAffected = activity.length + keys.length + logins.length > 0;
+  const isAffected =
+    activity.length + keys.length + logins.length > 0 || suspects.some(({ recovery }) => recovery);
   return [
     harmOf(assessment, hrefs),
     steps > 0 ? ` ${formatCount(steps)} ${steps === 1 ? 'step remains' : 'steps remain'}.` : '',
-    isAffected ? ` ${containmentOf(assessment)}` : '',
+    isAffected ? ` ${containmentOf(assessment).containment}` : '',
   ];
 }
 

@@ -2,6 +2,7 @@
 
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import type { Assessment } from '../../../incident/impact/assessment.ts';
+import { holdsCredentials } from '../../../incident/impact/recovery.ts';
 import type {
   Activity,
   AffectedKey,
@@ -24,19 +25,29 @@ export function mustBeWithdrawn({ harm, standing }: AffectedKey): boolean {
   return (harm === 'exposed' || harm === 'misused') && standing !== 'withdrawn';
 }
 
+/** True unless the item is frozen, or its freeze was lifted after it became safe again. A key is withdrawn instead. */
+export function isOpen(suspect: SuspectReport): boolean {
+  const { kind, frozen, recovery, wasUnfrozen, isKeyUsable } = suspect;
+  if (kind === 'key' || frozen || recovery) return false;
+  return holdsCredentials(suspect) || !wasUnfrozen || isKeyUsable === true;
+}
+
 export function nextSteps(assessment: Assessment): string[] {
   const { suspects, keys, logins, isPruned, gaps, uses } = assessment;
   const { dataKeys, decrypted, certificates, sshCertificates, jwts } = assessment;
   // Freezing an issuer stops many workloads, so recommend it only if a key was used.
-  const open = suspects.filter((one) => one.frozen === undefined && (one.kind !== 'issuer' || one.uses > 0));
+  const open = suspects.filter((one) => isOpen(one) && (one.kind !== 'issuer' || one.uses > 0));
   const isAllWithdrawn = keys.length > 0 && keys.every(({ standing }) => standing === 'withdrawn');
   const steps = [
     ...suspects
-      .flatMap(({ frozen, unfrozenClaims = [] }) => (frozen === undefined ? unfrozenClaims : []))
+      .filter(isOpen)
+      .flatMap(({ unfrozenClaims = [] }) => unfrozenClaims)
       .map((claim) => `Block every caller with this claim: ${lastmile`freeze claim ${claim} --reason '…'`}`),
-    ...open.filter(({ wasUnfrozen }) => !wasUnfrozen).map(containment),
+    ...open.map(containment),
+    ...addressSteps(assessment),
     ...logins.map(loginStep),
     ...suspects.flatMap(credentialSteps),
+    ...suspects.map(unfreezeStep),
     changesIn(assessment).length > 0 &&
       'Review and undo each change. This report omits operations that the changes enabled for other callers. --entries FILE has the details.',
     isPruned && gaps.length > 0 && `For pruned entries: ${ARCHIVE_HINT}`,
@@ -59,15 +70,7 @@ export function nextSteps(assessment: Assessment): string[] {
   return [...new Set(steps.filter((step) => typeof step === 'string'))];
 }
 
-function loginStep({
-  status,
-  isCa,
-  isRevocable,
-
-  workload,
-  serial,
-  expiresAt,
-}: Login): string | undefined {
+function loginStep({ status, isCa, isRevocable, workload, serial, expiresAt }: Login): string | undefined {
   if (status !== 'valid' && status !== 'suspended') return undefined;
   if (isCa) {
     const first = isRevocable ? '' : 'An older broker accepts revoked CAs, so upgrade or stop it. ';
@@ -78,10 +81,33 @@ function loginStep({
   return `An older broker accepts revoked logins, so keep this name frozen until ${expiresAt}: ${lastmile`freeze workload ${workload} --reason '…'`}`;
 }
 
+/** An address cannot be frozen, so the response goes through the workloads whose credentials it had. */
+function addressSteps({ suspects, activity, since }: Assessment): string[] {
+  if (!suspects.some(({ kind }) => kind === 'peer')) return [];
+  const named = new Set(suspects.map(({ name }) => name));
+  const callers = new Set(activity.map(({ workload }) => workload).filter((id) => id.startsWith('spiffe:')));
+  return [...callers.difference(named)].map((workload) => {
+    const command =
+      since === undefined
+        ? lastmile`audit impact --workload ${workload}`
+        : lastmile`audit impact --workload ${workload} --since ${since}`;
+    return `An address cannot be frozen. Contain the workload that it called as: ${command}`;
+  });
+}
+
+/** A workload that is not frozen gets this step together with its freeze, unless freezing credentials is enough. */
+function unfreezeStep(suspect: SuspectReport): string | undefined {
+  const { kind, name, frozen, recovery, wasUnfrozen } = suspect;
+  if (kind !== 'workload' || recovery || (wasUnfrozen && !frozen)) return undefined;
+  return `Fix the leak and revoke the credentials at their issuer. Then lift the freeze: ${lastmile`unfreeze workload ${name} --new-credentials --reason '…'`}`;
+}
+
 function credentialSteps(suspect: SuspectReport): string[] {
   const { kind, name, frozen, isKeyUsable, wasUnfrozen, unfrozenCredentials } = suspect;
   if (unfrozenCredentials === undefined) return [];
-  if (!frozen && !isKeyUsable && !wasUnfrozen) return [];
+  // `unfreeze --new-credentials` freezes a workload's credentials, but an administrator's cannot wait for that.
+  const isDue = frozen ? kind !== 'workload' || suspect.isRoleUnknown : wasUnfrozen;
+  if (!isDue && !isKeyUsable) return [];
   const { count, listed } = unfrozenCredentials;
   if (kind === 'credential' && count === 0)
     return [
@@ -95,12 +121,13 @@ function credentialSteps(suspect: SuspectReport): string[] {
   return steps;
 }
 
-function reasonToFreeze({ kind, isKeyUsable, wasUnfrozen }: SuspectReport): string {
+function reasonToFreeze({ kind, frozen, isKeyUsable }: SuspectReport): string {
   if (kind === 'credential') return 'Freeze the credential and its key';
   if (isKeyUsable)
     return 'An administrator can unfreeze their own name. Make sure that one has a safe key, then freeze this one';
-  if (wasUnfrozen)
+  if (!frozen) {
     return `The ${kind} is no longer frozen. Unless this credential is safe or has expired, freeze it`;
+  }
   return `Before you unfreeze the ${kind}, freeze its credential`;
 }
 
@@ -110,9 +137,12 @@ function freezeCommand({ digest, key = digest }: UnfrozenCredential): string {
   return lastmile`freeze credential ${digest} ${key} --reason '…'`;
 }
 
-function containment({ kind, name, unfrozenClaims, unfrozenCredentials }: SuspectReport): string | undefined {
+function containment(suspect: SuspectReport): string | undefined {
+  const { kind, name, unfrozenClaims, unfrozenCredentials, wasUnfrozen } = suspect;
+  const again = wasUnfrozen ? ' again, unless only its owner has its newer credentials' : '';
   switch (kind) {
     case 'key':
+    case 'peer':
       return undefined;
     case 'ca':
       return 'If the CA is still trusted, remove it from the trust bundle; for an intermediate, replace its root.';
@@ -126,7 +156,7 @@ function containment({ kind, name, unfrozenClaims, unfrozenCredentials }: Suspec
         return `If ${name} itself is breached, block all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
       return `Fix the breach at ${name}. Until then, block all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
     case 'workload':
-      return `Freeze the workload: ${lastmile`freeze workload ${name} --reason '…'`}`;
+      return `Freeze the workload${again}: ${lastmile`freeze workload ${name} --reason '…'`}`;
     case 'credential':
       if (unfrozenCredentials?.listed.some(({ digest }) => digest === name)) return undefined;
       return `Freeze the credential: ${lastmile`freeze credential ${name} --reason '…'`}`;
@@ -135,7 +165,7 @@ function containment({ kind, name, unfrozenClaims, unfrozenCredentials }: Suspec
     case 'rule':
       return `Freeze the rule: ${lastmile`freeze rule ${name} --reason '…'`}`;
     case 'subject':
-      return `Freeze the subject: ${lastmile`freeze subject ${name} --reason '…'`}`;
+      return `Freeze the subject${again}: ${lastmile`freeze subject ${name} --reason '…'`}`;
     case 'token':
       return `Freeze the token, and replace it before you rotate any key, or the new version will be created on it: ${lastmile`freeze token ${name} --reason '…'`}`;
     default:

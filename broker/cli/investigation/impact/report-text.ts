@@ -1,4 +1,4 @@
-/** Formats an impact report as text, in this order: the conclusion, a summary, the remaining steps, then the details. */
+/** Formats an impact report as text, in this order: the conclusion, the remaining steps, a summary, then the details. */
 
 import { type Assessment, supportedBy } from '../../../incident/impact/assessment.ts';
 import type { Expiring, ImpactReport } from '../../../incident/impact/report.ts';
@@ -8,6 +8,9 @@ import { conclusionOf } from './conclusion.ts';
 import { fittedTable, list, paragraph, wrappedFields } from './layout.ts';
 import { changesIn, mustBeWithdrawn, nextSteps } from './next-steps.ts';
 import { STATUS_LABELS, second, type Table, tablesOf } from './tables.ts';
+
+/** The height of a standard terminal, less a line for the command. */
+const SCREEN_LINES = 23;
 
 const SUMS: Readonly<Record<string, (report: ImpactReport) => number>> = {
   'KEY USES': ({ uses }) => uses,
@@ -22,16 +25,34 @@ const SUMS: Readonly<Record<string, (report: ImpactReport) => number>> = {
 /** `reports` supply only each log's size and totals. @param limit maximum rows per table */
 export function reportText(assessment: Assessment, reports: readonly ImpactReport[], limit: number): string {
   const warnings = assessment.gaps.map((gap) => paragraph('INCOMPLETE: ', gap));
+  const conclusion = warnings.join('') + paragraph('Conclusion: ', plainText(conclusionOf(assessment)));
+  const steps = nextSteps(assessment);
+  const shown = stepsOnScreen(conclusion, steps);
   return [
-    warnings.join('') + paragraph('Conclusion: ', plainText(conclusionOf(assessment))),
+    firstScreen(conclusion, steps, shown),
     summaryText(assessment, reports),
     reports.length > 1 ? totalsText(reports) : '',
-    list('Remaining steps', nextSteps(assessment)),
+    list('Further steps', steps.slice(shown)),
     ...Object.values(tablesOf(assessment, limit)).map(tableText),
     list('Notes', assessment.notes),
   ]
     .filter((part) => part !== '')
     .join('\n');
+}
+
+function firstScreen(conclusion: string, steps: readonly string[], shown: number): string {
+  if (steps.length === 0) return conclusion;
+  const more = shown < steps.length ? `  and ${steps.length - shown} more, under "Further steps"\n` : '';
+  return `${conclusion}\n${list('Remaining steps', steps.slice(0, shown))}${more}`;
+}
+
+/** The most urgent step is always shown. */
+function stepsOnScreen(conclusion: string, steps: readonly string[]): number {
+  const fits = (shown: number): boolean =>
+    firstScreen(conclusion, steps, shown).trimEnd().split('\n').length <= SCREEN_LINES;
+  let shown = Math.min(steps.length, SCREEN_LINES);
+  while (shown > 1 && !fits(shown)) shown--;
+  return shown;
 }
 
 function totalsText(reports: readonly ImpactReport[]): string {

@@ -3,6 +3,7 @@
 import { type Command, Option } from 'commander';
 import { isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
+import { peerAddress } from '../../../../policy/names/peer-address.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import {
@@ -77,6 +78,7 @@ const OPTIONS: Readonly<
     'the leaf index of a runtime manifest, or the SHA-256 of its build, lockfile or Node binary',
     (text) => /^(?:0|[1-9]\d{0,14})$/.exec(text)?.[0] ?? sha256(text),
   ],
+  peer: ['address', 'the IP address of a caller', peerAddress],
 };
 
 export function withImpactSelectors(command: Command): Command {

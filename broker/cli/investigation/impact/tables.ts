@@ -14,6 +14,7 @@ import type {
   LimitedRecords,
   Listed,
   Span,
+  UnfrozenCredential,
   Use,
 } from '../../../incident/impact/report.ts';
 import { code, type Fields, plainText } from '../../document/builders.ts';
@@ -166,6 +167,10 @@ export function tablesOf(report: Assessment, limit: number): Record<Shown, Table
       Workload,
       ...SPAN,
     }),
+    unfrozen: table('Credentials that are not frozen, of any age', unfrozenIn(report), {
+      Credential: (row) => row.digest,
+      'Public key': (row) => row.key,
+    }),
     peers: table('Source addresses', report.peers, { Address: (row) => row.peer, ...SPAN }),
     other: table('Other activity of these credentials, not counted above', cut(report.elsewhere), ACTIVITY),
     timeline: table('Timeline', cut(report.suspects), {
@@ -191,6 +196,14 @@ export function tablesOf(report: Assessment, limit: number): Record<Shown, Table
       cut(users),
       { Key, Workload, ...SPAN, Entries },
     ),
+  };
+}
+
+function unfrozenIn({ suspects }: Assessment): Listed<UnfrozenCredential> {
+  const lists = suspects.flatMap(({ unfrozenCredentials }) => unfrozenCredentials ?? []);
+  return {
+    count: lists.reduce((sum, { count }) => sum + count, 0),
+    listed: lists.flatMap(({ listed }) => listed),
   };
 }
 

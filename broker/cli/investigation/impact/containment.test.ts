@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest';
-import { containmentOf } from './conclusion.ts';
+import { containmentOf } from './containment.ts';
 
 const FROZEN = { kind: 'workload', name: 'api', frozen: true };
 const NONE = { count: 0 };
@@ -16,9 +16,12 @@ const CONTAINED = {
 const STOLEN = { key: 'a/b', version: 1, harm: 'issued', standing: 'withdrawn', operations: ['sign'] };
 
 it('calls an incident contained only if the whole log was read', () => {
-  expect(containmentOf(CONTAINED)).toBe('Contained at the broker.');
+  expect(containmentOf(CONTAINED)).toEqual({ verdict: 'contained', containment: 'Contained at the broker.' });
   for (const extent of ['uncertain', 'incomplete'])
-    expect(containmentOf({ ...CONTAINED, search: { extent } })).toContain('does not show whether');
+    expect(containmentOf({ ...CONTAINED, search: { extent } })).toEqual({
+      verdict: 'unknown',
+      containment: expect.stringContaining('does not show whether'),
+    });
 });
 
 it.each([
@@ -30,5 +33,5 @@ it.each([
   ['a forged record', { records: { forged: { count: 1 } } }, 'other systems may still accept'],
   ['a valid JWT', { jwts: { count: 1 } }, 'other systems may still accept'],
 ])('warns of %s', (_what, difference, message) => {
-  expect(containmentOf({ ...CONTAINED, ...difference })).toContain(message);
+  expect(containmentOf({ ...CONTAINED, ...difference }).containment).toContain(message);
 });
