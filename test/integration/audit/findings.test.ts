@@ -113,9 +113,7 @@ test('the anomaly detection guide works as written, and a canary key finding app
   expect((await findings()).expected).toEqual([]);
   expect(guide.left()).toEqual([]);
   await payments.sign({ ...message, key: 'payments/jwt' });
-  expect(
-    (await guide.run('lastmile audit mine --accept-withheld --from 1h --out trail.txt --as payments')).code,
-  ).toBe(0);
+  expect((await guide.run('lastmile audit mine --from 1h --out trail.txt --as payments')).code).toBe(0);
   expect(readFileSync(join(instance.directory, '../trail.txt'), 'utf8')).not.toMatch(/canary|anomaly|master/);
 });
 

@@ -48,10 +48,12 @@ it.each([
     const mine = `audit mine --as payments --from ${minute(0)} --to ${minute(60)} --out own.bundle`;
     for (const line of [mine, 'audit verify own.bundle']) {
       const run = await shell.run(`${line} --verifier-key ${fixture.signer.verifierKey}${option}`.split(' '));
-      expect(run.code, run.err).toBe(code);
+      // Listing a trail has never failed because of a denial in it.
+      const expected = line === mine ? 0 : code;
+      expect(run.code, run.err).toBe(expected);
       expect(run.out).toMatch(report);
       expect(run.out).not.toContain('is included, unchanged');
-      expect(run.err.includes('--accept-withheld')).toBe(code === 5);
+      expect(run.err.includes('--accept-withheld')).toBe(expected === 5);
       expect(run.err).not.toMatch(/unscoped|GetPolicy/);
     }
   },

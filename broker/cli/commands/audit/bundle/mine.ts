@@ -17,12 +17,7 @@ import { checkBundle, gapsOfBundle } from './check.ts';
 import { bundlePath, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
 import { ownStatements } from './statements.ts';
 import { requireValidBundle } from './verify.ts';
-import {
-  acceptWithheldOption,
-  formatEntryCount,
-  requireCompleteBundle,
-  type WithheldFlags,
-} from './withheld.ts';
+import { acceptWithheldOption, formatEntryCount, type WithheldFlags } from './withheld.ts';
 
 interface Flags extends ConnectionFlags, TrustFlags, WithheldFlags {
   readonly from?: string;
@@ -36,7 +31,7 @@ export function addAuditMine(audit: Command, context: CliContext): void {
     .command('mine')
     .summary("show the calling workload's own entries")
     .description(
-      "Show the calling workload's entries at one broker, newest first, after verifying that none is missing. No role is required. Denials, failures and requests on behalf of another subject are only counted, because their entries reveal more than the caller's response did. Exit code 4 if the proof is invalid, 5 if entries, evidence or approvals are withheld.",
+      "Show the calling workload's entries at one broker, newest first, after verifying that none is missing. No role is required. Denials, failures and requests on behalf of another subject are only counted, because their entries reveal more than the caller's response did. Exit code 4 if the proof is invalid. Withheld items do not change the exit code, but audit verify on the saved trail exits 5 for them.",
     )
     .option(
       '--from <time>',
@@ -51,7 +46,7 @@ export function addAuditMine(audit: Command, context: CliContext): void {
     )
     .addOption(witnessPolicyOption())
     .addOption(acceptWithheldOption())
-    .addHelpText('after', '\nExample:\n  lastmile audit mine --as payments --from 24h --accept-withheld\n')
+    .addHelpText('after', '\nExample:\n  lastmile audit mine --as payments --from 24h\n')
     .action(async (flags: Flags) => {
       const trust = await readTrustOptions(context, flags);
       const { from = timeOrAgo('1h'), to, limit, out, acceptWithheld: acceptsWithheld = false } = flags;
@@ -79,7 +74,6 @@ export function addAuditMine(audit: Command, context: CliContext): void {
       const trail = { ...trailOf(report, newest, trust.verifierKeys === undefined, acceptsWithheld), gaps };
       await write(context.stdout, flags.json === true ? json(trail) : trailText(trail));
       requireComplete(gaps);
-      requireCompleteBundle(proven, flags);
     });
   withConnection(command, context, PAGE_TIMEOUT_SECONDS);
 }
