@@ -19,6 +19,7 @@ const ASIDE = ['broker/cli/', 'broker/api/approver-pages/', 'broker/server/wirin
 
 /** These files create such functions once per process, token, policy or stream, or a few times a second. */
 const SELDOM = [
+  'broker/server/cluster/membership-approval.ts',
   'broker/server/cluster/replica-wiring.ts',
   'broker/server/metrics-listener.ts',
   'broker/server/policy/cluster/cluster-policy.ts',
