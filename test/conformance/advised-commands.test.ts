@@ -22,6 +22,8 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/commands/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
   'broker/cli/commands/workload/jwt-identity.ts': /^--raw$/,
   'broker/cli/commands/init/systemd.ts': /^--now$/,
+  // apksigner and rpmkeys.
+  'broker/cli/investigation/find/signed-files/signed-file.ts': /^--(print-certs|checksig|verbose)$/,
   // pkcs11-tool.
   'broker/keys/existing-object.ts': /^--set-id$/,
   'broker/client/agent/main.ts': /^--semi-space-growth-factor$/,

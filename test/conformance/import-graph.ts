@@ -163,6 +163,7 @@ const IMPORTERS: Record<string, string[]> = {
   '@sigstore/': ['broker/identity/statement/verify/'],
   '@simplewebauthn/server': ['broker/approvals/signatures/'],
   'age-encryption': ['broker/cli/commands/pin/'],
+  asn1js: ['broker/cli/investigation/find/signed-files/'],
   cborg: ['broker/identity/enclave/'],
   commander: ['broker/cli/'],
   'graphene-pk11': ['hsm-adapters/pkcs11/doctor/'],

@@ -131,6 +131,9 @@ counterpart('OpenPGP signing with the `lastmile-agent openpgp` commands', NEEDS,
     expect(await guide.follow('Sign with Maven')).toMatch(/SIG_CREATED D 1 8 00 \d+ [0-9A-F]{40}/);
     await shell('sqv --keyring release.asc app.spec.asc app.spec');
     await guide.follow('Audit');
+    expect(await shell('lastmile audit find --file app.rpm --as auditor', 5)).toMatch(
+      /SIGNATURE ONLY.*rpmkeys --checksig/s,
+    );
   });
 
   it('verifies earlier releases after adding a user ID and extending the expiry', async () => {

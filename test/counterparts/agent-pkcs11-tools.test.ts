@@ -15,7 +15,7 @@ import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { condaBin } from './conda.ts';
 import { NGINX, SERVER_ENV } from './debian-tools.ts';
 import { counterpart, must } from './support.ts';
-import { androidManifest, windowsExecutable } from './unsigned-files.ts';
+import { androidManifest, windowsExecutable, windowsInstaller } from './unsigned-files.ts';
 
 const NEEDS = [
   'pkcs11-tool',
@@ -138,6 +138,62 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
     const { cwd, followAll } = open('osslsigncode', key);
     writeFileSync(join(cwd, 'app.exe'), windowsExecutable());
     await followAll();
+  });
+
+  /** Runs commands in a new folder, and `audit find` on their results. */
+  function signingFolder() {
+    const { cwd, guide } = open('osslsigncode', 'release-ec');
+    const shell = async (command: string, code = 0) => {
+      const ran = await guide.run(command);
+      expect(ran.code, `${command}\n${ran.printed}`).toBe(code);
+      return ran.printed;
+    };
+    const find = async (options: string, code = 0) => {
+      await shell(`lastmile audit find ${options} --json --as auditor > found.json`, code);
+      return JSON.parse(readFileSync(join(cwd, 'found.json'), 'utf8')).findings;
+    };
+    return { cwd, shell, find };
+  }
+
+  test.each([
+    ['exe', windowsExecutable],
+    ['msi', windowsInstaller],
+  ])('`audit find` traces the nested signatures of a timestamped %s', async (type, unsigned) => {
+    const { cwd, shell, find } = signingFolder();
+    writeFileSync(join(cwd, `0.${type}`), unsigned());
+    await shell(
+      'openssl req -x509 -newkey rsa:2048 -noenc -keyout tsa.key -out tsa.pem -subj /CN=TSA -addext extendedKeyUsage=critical,timeStamping',
+    );
+    const sign = (key: string, options: string) =>
+      shell(
+        `lastmile-agent exec --as billing -- osslsigncode sign -pkcs11module "$PKCS11_MODULE_PATH" -key pkcs11:object=billing/${key} -certs certs/${key}.pem ${options}`,
+      );
+    await sign('release-ec', `-in 0.${type} -out 1.${type}`);
+    await sign('release-rsa', `-nest -TSA-certs tsa.pem -TSA-key tsa.key -in 1.${type} -out 2.${type}`);
+    const findings = await find(`--signature 1.${type} 2.${type}`);
+    expect(findings.map(({ entries }) => entries[0].key)).toEqual(
+      ['release-ec', 'release-ec', 'release-rsa'].map((key) => `billing/${key}`),
+    );
+    expect(await find(`--file 2.${type}`, 5)).toMatchObject([{ verdict: 'signature-only', count: 2 }]);
+    await find(`--file 0.${type}`, 4);
+    expect(await find(`--signature <(head -c 1200 2.${type})`, 5)).toMatchObject([
+      { count: 0, isConclusive: false },
+    ]);
+    await shell(findings[0].uncheckedContent.verifyWith.replace(' CA ', ' certs/ca.pem '));
+  });
+
+  test('`audit find` traces each form of `openssl cms`, and prints a command that verifies it', async () => {
+    const { shell, find } = signingFolder();
+    await shell('seq 5000 > CONTENT && cp certs/ca.pem CA');
+    const forms = ['-binary -outform DER', '-binary -outform DER -nodetach -stream -keyid', '-outform SMIME'];
+    for (const [i, form] of forms.entries()) {
+      await shell(
+        `lastmile-agent exec --as billing -- openssl cms -sign -engine pkcs11 -keyform engine -inkey pkcs11:object=billing/release-ec -signer certs/release-ec.pem -in CONTENT ${form} -out "it's ${i}"`,
+      );
+    }
+    const findings = await find('--signature it*');
+    expect(findings).toHaveLength(forms.length);
+    for (const { uncheckedContent } of findings) await shell(uncheckedContent.verifyWith);
   });
 
   describe.each(['release-ec', 'release-rsa'])(

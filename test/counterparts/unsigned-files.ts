@@ -1,4 +1,4 @@
-/** Builds the smallest Android manifest and Windows executable that the signing tools accept. */
+/** Builds the smallest Android manifest, Windows executable and installer that the signing tools accept. */
 
 const u16 = (...values: number[]) => Buffer.from(Uint16Array.from(values).buffer);
 const u32 = (...values: number[]) => Buffer.from(Uint32Array.from(values).buffer);
@@ -53,4 +53,34 @@ export function windowsExecutable(): Buffer {
   Buffer.concat([...coffHeader, ...optionalHeader, ...section]).copy(file, 0x40);
   file[0x200] = 0xc3;
   return file;
+}
+
+/** A compound file of three sectors: the header, the allocation table, and a directory with one empty stream. */
+export function windowsInstaller(): Buffer {
+  const [end, none] = [0xfffffffe, 0xffffffff];
+  const sector = (fill: number, ...parts: Buffer[]) => {
+    const bytes = Buffer.alloc(512, fill);
+    Buffer.concat(parts).copy(bytes);
+    return bytes;
+  };
+  const entry = (name: string, type: number, child: number) =>
+    Buffer.concat([
+      Buffer.from(name.padEnd(32, '\0'), 'utf16le'),
+      u16(2 * name.length + 2, 0x100 | type),
+      u32(none, none, child),
+      Buffer.alloc(36),
+      u32(end, 0, 0),
+    ]);
+  const magic = Buffer.from('d0cf11e0a1b11ae1', 'hex');
+  return Buffer.concat([
+    sector(
+      0xff,
+      magic,
+      Buffer.alloc(16),
+      u16(0x3e, 3, 0xfffe, 9, 6, 0, 0, 0),
+      u32(0, 1, 1, 0, 4096, end, 0, end, 0, 0),
+    ),
+    sector(0xff, u32(0xfffffffd, end)),
+    sector(0, entry('Root Entry', 5, 1), entry('Data', 2, none)),
+  ]);
 }

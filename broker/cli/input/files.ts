@@ -65,7 +65,7 @@ export async function readAtMost(source: ByteSource, maxBytes: number, tooLarge:
   return content;
 }
 
-function cannotRead(file: string, cause: unknown): CliError {
+export function cannotRead(file: string, cause: unknown): CliError {
   return new CliError(EXIT.usage, `cannot read \`${file}\`: ${(cause as NodeJS.ErrnoException).code}`, {
     cause,
   });

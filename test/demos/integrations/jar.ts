@@ -8,7 +8,6 @@ import { print, type Shell } from './shell.ts';
 export const P11_KIT_CLIENT: string = `/usr/lib/${machine()}-linux-gnu/pkcs11/p11-kit-client.so`;
 
 const APPROVERS = ['alice', 'bob'];
-const SIGNATURE_BYTES = 256;
 /** jarsigner may send only a digest, so the rule must allow blind approval. */
 const RULE = `  - id: releases-need-two
     workloads: [spiffe://example.org/ns/ci/sa/release]
@@ -76,11 +75,9 @@ export async function signJar(shell: Shell): Promise<string> {
   await shell.run(
     'openssl cms -verify -binary -inform DER -in META-INF/RELEASE.RSA -content META-INF/RELEASE.SF -CAfile certs/ca.pem -out /dev/null',
   );
-  // Without a timestamp, the signature is the last field of the CMS structure.
-  shell.write('app.jar.sig', shell.read('META-INF/RELEASE.RSA').subarray(-SIGNATURE_BYTES));
   const [, entry] = await shell.run(
-    'lastmile audit find --signature app.jar.sig --key release/jar --as auditor',
-    /entry: +(\d+)/,
+    'lastmile audit find --signature app.jar --key release/jar --as auditor',
+    /approved by: +alice, bob.*entry: +(\d+)/s,
   );
   await shell.excerpt(
     `lastmile audit show ${entry} --policy instance/policy.yaml --as auditor`,

@@ -4,11 +4,13 @@ import type { Command } from 'commander';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { type Gap, unreadGaps } from '../../../audit/query/completeness.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { logsOf, originOf } from '../../../audit/query/multi-log.ts';
+import { logsOf } from '../../../audit/query/multi-log.ts';
 import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { withListOptions } from '../../input/list.ts';
+import { timeOrAgo } from '../../input/time.ts';
+import { attributor, ownLog } from '../../investigation/find/attribution.ts';
 import {
   findingRows,
   findingText,
@@ -16,14 +18,19 @@ import {
   generationId,
   type JudgedFinding,
   labelOf,
+  uncheckedText,
 } from '../../investigation/find/findings-text.ts';
-import { type Finding, lookUp, VERDICTS } from '../../investigation/find/lookup.ts';
+import { type Finding, isMade, lookUp, VERDICTS } from '../../investigation/find/lookup.ts';
 import {
   readSearchItems,
   type SearchItem,
   type SearchItemFlags,
 } from '../../investigation/find/search-items.ts';
-import { gapsOfLog, requireComplete } from '../../investigation/query/completeness.ts';
+import {
+  gapsOfLog,
+  requireComplete,
+  requireCompleteListing,
+} from '../../investigation/query/completeness.ts';
 import { type Format, formatOption } from '../../investigation/query/entry-records.ts';
 import { filterFromOptions, withFilterOptions } from '../../investigation/query/filter-options.ts';
 import { gapsOfFormerMembers, gapsOfMembers } from '../../investigation/query/member-logs.ts';
@@ -34,6 +41,7 @@ import { json, write } from '../../shared/output.ts';
 
 interface Flags extends MultiLogFlags, SearchItemFlags {
   readonly format: Format;
+  readonly since?: string;
 }
 
 export function addAuditFind(audit: Command, context: CliContext): void {
@@ -41,23 +49,24 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     .command('find')
     .summary('trace a signature or signed file to its entry')
     .description(
-      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, evidence and software involved. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read.',
+      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if --file finds only a signature inside the file.',
     )
     .option(
       '--signature <files...>',
-      'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, OpenPGP, X.509 or SSH certificate, or CRL',
+      'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, OpenPGP, X.509 or SSH certificate, or CRL; or a signed JAR, APK, EXE, MSI, CMS or rpm file',
     )
     .option('--file <files...>', 'files that were signed or named in an in-toto statement, or ciphertexts')
     .option('--digest <digests...>', 'SHA-256 digests of such files, in hex or base64')
     .option('--digests <files...>', 'lists of digests: sha256sum output, CSV or JSON; - for standard input')
+    .option('--since <time>', 'search only from this time: RFC 3339, or a time ago such as 7d', timeOrAgo)
     .addOption(formatOption())
     .addOption(alsoOption())
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile audit find --signature README.sig\n  lastmile audit find --file README.md --key payments/jwt\n',
+      '\nExamples:\n  lastmile audit find --signature README.sig\n  lastmile audit find --signature app.jar\n  lastmile audit find --file README.md --key payments/jwt\n',
     )
     .action(async (flags: Flags) => {
-      const within = filterFromOptions(command);
+      const within = { ...filterFromOptions(command), since: flags.since };
       const sought = await readSearchItems(context, flags);
       const { findings, generations, ...coverage } = await withClusterLog(
         context,
@@ -68,9 +77,10 @@ export function addAuditFind(audit: Command, context: CliContext): void {
       if (flags.json === true) await write(context.stdout, json({ findings, generations, ...coverage }));
       else {
         await write(context.stdout, findingsText(findings, generations, flags));
+        await write(flags.format === 'table' ? context.stdout : context.stderr, uncheckedText(findings));
         await write(context.stderr, summaryText(findings, coverage));
       }
-      requireAllFound(findings, coverage);
+      requireAllFound(context, findings, coverage.gaps, flags.since);
     });
   withLogOptions(withFilterOptions(withListOptions(command)), context);
 }
@@ -83,19 +93,37 @@ async function search(
   omitted: readonly string[],
 ) {
   const found = await lookUp(log, sought, within);
-  const gaps = await gapsOfLog(log, found, {});
+  const gaps = await gapsOfLog(log, found, within);
   const missed = sought.filter((_, i) => found.findings[i]?.verdict === 'not-found');
   if (missed.length > 0) gaps.push(...unreadGaps(omitted));
   const gapsOf = missed.length > 0 ? gapsOfMembers : gapsOfFormerMembers;
   gaps.push(...(await gapsOf(logsOf(log), found, within)));
   const isWholeLog = !found.scoped && !found.otherOrigins?.length && gaps.length === 0;
-  const findings = found.findings.map((finding, i): JudgedFinding => {
-    if (finding.verdict !== 'not-found') return { ...finding, isConclusive: finding.verdict !== 'attempted' };
-    return { ...finding, isConclusive: isWholeLog && !sought[i]?.isOpaque };
-  });
-  for (const { name } of missed.filter(({ isOpaque }) => isOpaque))
-    gaps.push({ cause: 'unread', message: `${name} has an unknown format: extract the signature from it` });
+  const attribute = attributor(log);
+  const findings: JudgedFinding[] = [];
+  for (const [i, finding] of found.findings.entries()) {
+    const attributions = [];
+    for (const entry of finding.entries) attributions.push(await attribute(entry));
+    findings.push({ ...finding, ...judge(finding, sought[i], isWholeLog), attributions });
+  }
+  gaps.push(...unreadGaps(missed.flatMap(({ doubt }) => doubt ?? [])));
+  for (const { name } of findings.filter(({ verdict }) => verdict === 'signature-only')) {
+    gaps.push(...unreadGaps([`${name} has a signature from this broker, but its content was not checked`]));
+  }
   return { ...found, findings, gaps, generations: await generationsOf(log, findings) };
+}
+
+function judge(
+  { verdict }: Finding,
+  item: SearchItem | undefined,
+  isWholeLog: boolean,
+): Pick<JudgedFinding, 'isConclusive' | 'uncheckedContent'> {
+  const { doubt, isSignature, verifyWith } = item ?? {};
+  const unchecked = verifyWith === undefined ? {} : { uncheckedContent: { verifyWith } };
+  if (verdict === 'not-found') return { isConclusive: isWholeLog && doubt === undefined };
+  if (verdict === 'signature-only') return { isConclusive: false, ...unchecked };
+  // A file that matches by its own digest needs no further check.
+  return { isConclusive: verdict !== 'attempted', ...(isSignature && unchecked) };
 }
 
 async function generationsOf(log: LogQueries, findings: readonly Finding[]): Promise<Generations> {
@@ -103,7 +131,7 @@ async function generationsOf(log: LogQueries, findings: readonly Finding[]): Pro
   for (const entry of findings.flatMap(({ entries }) => entries)) {
     const from = entry.generation;
     if (from === undefined || generationId(entry) in generations) continue;
-    const own = logsOf(log).find(({ origin }) => origin === originOf(entry))?.log ?? log;
+    const own = ownLog(log, entry);
     const { entries } = await firstEntries(own, { kind: 'software-generation' }, { from, before: from + 1 });
     generations[generationId(entry)] = entries[0]?.entry.detail;
   }
@@ -133,20 +161,24 @@ function summaryText(findings: readonly JudgedFinding[], coverage: Coverage): st
 
 /** Exits with code 4 on a conclusive failure, otherwise 5. A missing item is conclusive only in a complete log. */
 function requireAllFound(
+  context: CliContext,
   findings: readonly JudgedFinding[],
-  { gaps }: { readonly gaps: readonly Gap[] },
+  gaps: readonly Gap[],
+  since: string | undefined,
 ): void {
-  const open = findings.filter(({ verdict }) => verdict !== 'made' && verdict !== 'claimed');
+  const open = findings.filter(({ verdict }) => !isMade(verdict) && verdict !== 'signature-only');
   // A missing broker may have signed the same content for another workload.
   if (open.length === 0) {
-    requireComplete(gaps.filter(({ cause }) => cause === 'unread'));
+    const relevant = gaps.filter(({ cause, accepted }) => cause === 'unread' || accepted !== undefined);
+    requireCompleteListing(context, relevant, findings.length);
     return;
   }
   const isCertain = open.some(({ isConclusive }) => isConclusive);
   if (!isCertain) requireComplete(gaps);
+  const period = since === undefined ? '' : ` since ${since}`;
   throw new CliError(
     isCertain ? EXIT.unverified : EXIT.incomplete,
-    `${open.length} of ${findings.length} not recorded as produced by this broker${isCertain ? '' : ', but the search is inconclusive'}`,
+    `${open.length} of ${findings.length} not recorded as produced by this broker${period}${isCertain ? '' : ', but the search is inconclusive'}`,
     {
       advice: `each broker has its own log, so list all in the client profile's \`controls\`. Attempts with a lost response have no signature digest: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
     },

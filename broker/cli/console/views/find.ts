@@ -14,7 +14,7 @@ import type { Upload } from './upload.ts';
 import type { ViewRequest } from './view.ts';
 
 const LABEL =
-  'Drop or choose a signed file, signature, JWT, DSSE envelope or certificate. Only digests leave this machine.';
+  'Drop or choose a signed file or package, signature, JWT, DSSE envelope or certificate. Only digests leave this machine.';
 const TOO_LARGE =
   'the file is too large to be read as a signature, so it was searched for only as signed content';
 
@@ -33,9 +33,11 @@ export async function find({ log, upload }: ViewRequest): Promise<Document> {
   const [file, ...signed] = answer.findings;
   // Any binary file could be a bare signature, so report signatures only if one matches or the format is certain.
   const isSignature =
-    signed.some(({ count }) => count > 0) || signatures.some(({ input }) => input.length > 0);
+    signed.some(({ count }) => count > 0) ||
+    signatures.some(({ input, verifyWith }) => input.length > 0 || verifyWith !== undefined);
   const results = isSignature ? [...signed, ...(file!.count > 0 ? [file!] : [])] : [file!];
   const gaps = [...(await coverageGaps(log, answer, {})), ...(file!.count > 0 ? [] : notes)];
+  const scope = logsOf(log)[0]?.address ? 'cluster' : 'broker';
   return {
     title: 'Signer',
     subtitle: [code(upload.name), ', searched for in the whole log'],
@@ -43,7 +45,7 @@ export async function find({ log, upload }: ViewRequest): Promise<Document> {
     sections: [
       ...results.map((one) => ({
         title: one.name,
-        blocks: resultOf(one, gaps.length === 0, logsOf(log)[0]!.address ? 'cluster' : 'broker'),
+        blocks: resultOf(one, gaps.length === 0, scope, signatures[signed.indexOf(one)]?.verifyWith),
       })),
       UPLOAD_FORM,
     ],
@@ -57,14 +59,20 @@ function signaturesOf({ name, bytes }: Upload): { signatures: SearchItem[]; note
     const signatures = signatureItems(bytes, name, (item) =>
       skipped.push(`${item} has no signature and is skipped`),
     );
-    return { signatures, notes: signatures.length > 0 ? skipped : [] };
+    const unread = signatures.filter(({ isUnreadable }) => isUnreadable).flatMap(({ doubt }) => doubt ?? []);
+    return { signatures, notes: signatures.length > 0 ? [...skipped, ...unread] : [] };
   } catch (error) {
     if (!(error instanceof CliError)) throw error;
     return { signatures: [], notes: [`it cannot be read as a signature: ${error.message}`] };
   }
 }
 
-function resultOf({ verdict, count, entries }: Finding, isComplete: boolean, scope: string): Block[] {
+function resultOf(
+  { verdict, count, entries }: Finding,
+  isComplete: boolean,
+  scope: string,
+  verifyWith?: string,
+): Block[] {
   if (verdict === 'not-found') {
     const text = isComplete
       ? `Not found: this ${scope} has no record of producing or signing it.`
@@ -75,5 +83,9 @@ function resultOf({ verdict, count, entries }: Finding, isComplete: boolean, sco
   const repeats = count > entries.length ? ' The first entry of each workload, key and outcome follows.' : '';
   const text = `${label[0]!.toUpperCase()}${label.slice(1).toLowerCase()}${EXPLANATIONS[verdict]}.${repeats}`;
   const details = entries.length > 1 ? entryTable(entries, '') : entries.map(entryFields);
+  if (verifyWith !== undefined) {
+    const unchecked = `This ${scope} produced the signature, but the content was not checked. To check it: `;
+    return [notice('warning', [unchecked, code(verifyWith)]), ...details];
+  }
   return [notice(verdict === 'made' ? 'good' : verdict === 'claimed' ? 'warning' : 'bad', text), ...details];
 }

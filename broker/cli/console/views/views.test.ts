@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { AgedLog, signatureDraft } from '../../../../test/fakes/aged-log.ts';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
+import { jar, signedData, signerInfo } from '../../../../test/fakes/signed-files.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { AnomalyDetector } from '../../../incident/anomaly/detector.ts';
 import { IndexFeed } from '../../../incident/findings/feed.ts';
@@ -61,7 +62,7 @@ function show(address, coverage = {}, upload?) {
 }
 
 const text = async (...args: Parameters<typeof show>) => renderMarkdown(await show(...args));
-const fileOf = (content: string) => ({
+const fileOf = (content: string | Buffer) => ({
   name: 'a.bin',
   bytes: Buffer.from(content),
   digests: [hash('sha256', content, 'buffer')],
@@ -109,6 +110,17 @@ it.each([
     expect(await text('/find', coverage, fileOf('x'))).toContain('may still have');
   },
 );
+
+it('the signer of a JAR comes with a warning about its content, and a damaged JAR is not called foreign', async () => {
+  const signature = Buffer.alloc(256, 1);
+  const output = { kind: 'signature', bytes: 256, sha256: hash('sha256', signature, 'base64url') } as const;
+  await log.append(draftOf('api', { performed: 'yes', output }));
+  const signed = jar(signedData([signerInfo(signature)]));
+  const page = await text('/find', {}, fileOf(signed));
+  expect(page).toMatch(/content was not checked.*jarsigner -verify/);
+  expect(page).not.toContain('Made here');
+  expect(await text('/find', {}, fileOf(signed.subarray(0, -30)))).toContain('may still have');
+});
 
 /** Follows each number that links to a search, expects the same number there, and returns the numbers above zero. */
 async function followCounts(content) {

@@ -8,6 +8,7 @@ import { originOf } from '../../../audit/query/multi-log.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { csvRecord, fields, printable, table } from '../../shared/output.ts';
 import { describeContext } from '../query/entry-table.ts';
+import type { Attribution } from './attribution.ts';
 import type { Finding, Verdict } from './lookup.ts';
 
 /** `detail` of `software-generation` entries, by `generationId`. */
@@ -20,6 +21,7 @@ export const generationId = (entry: Entry): string =>
 export const VERDICT_LABELS: Readonly<Record<Verdict, string>> = {
   made: 'made here',
   claimed: "made here (caller's claim)",
+  'signature-only': 'SIGNATURE ONLY',
   'other-content': 'OTHER CONTENT',
   attempted: 'ATTEMPTED',
   'not-found': 'NOT FOUND',
@@ -28,16 +30,33 @@ export const VERDICT_LABELS: Readonly<Record<Verdict, string>> = {
 export const EXPLANATIONS: Readonly<Record<Verdict, string>> = {
   made: '',
   claimed: ': the broker signed a digest that the caller says it derived from this file',
+  'signature-only': ': this broker produced a signature in this file, but the content was not checked',
   'other-content': ": this broker produced the signature, but not over the file's content",
   attempted: ': a token may have signed this content, but the broker released no signature',
   'not-found': '',
 };
 
-/** `isConclusive` is false if the search may have missed the item. */
-export type JudgedFinding = Finding & { readonly isConclusive: boolean };
+export interface JudgedFinding extends Finding {
+  /** False if the search may have missed the item, or found only a signature inside it. */
+  readonly isConclusive: boolean;
+  /** One for each of `entries`. */
+  readonly attributions: readonly Attribution[];
+  /** Present if the signature came out of a signed file, which may have changed since. */
+  readonly uncheckedContent?: { readonly verifyWith: string };
+}
 
-export function labelOf({ verdict, isConclusive }: JudgedFinding): string {
-  return verdict === 'not-found' && !isConclusive ? 'INCONCLUSIVE' : VERDICT_LABELS[verdict];
+export function labelOf({ verdict, isConclusive, uncheckedContent }: JudgedFinding): string {
+  if (verdict === 'not-found' && !isConclusive) return 'INCONCLUSIVE';
+  if (verdict === 'made' && uncheckedContent) return 'made here (content not checked)';
+  return VERDICT_LABELS[verdict];
+}
+
+/** Returns one note for each signed file whose signature was found. */
+export function uncheckedText(findings: readonly JudgedFinding[]): string {
+  const commands = new Set(findings.flatMap(({ uncheckedContent }) => uncheckedContent?.verifyWith ?? []));
+  if (commands.size === 0) return '';
+  const lines = [...commands].map((command) => `  ${printable(command)}\n`);
+  return `\nThe content was not checked, and a signature can be copied into another file. To check it:\n${lines.join('')}`;
 }
 
 const COLUMNS = [
@@ -53,18 +72,35 @@ const COLUMNS = [
   'failed',
 ];
 
+/** These follow the others, and appear only if a row has a value. */
+const OPTIONAL_COLUMNS = ['origin', 'approvers', 'commit', 'content'] as const;
+
+function rowsOf(finding: JudgedFinding, format: 'table' | 'csv') {
+  const { verdict, name, count, entries, attributions, uncheckedContent } = finding;
+  return (entries.length === 0 ? [undefined] : entries).map((entry, i) => {
+    const { leaf, time, subject, key, version, rule, reason } = entry ?? {};
+    const cells = [leaf, time, subject, key, version, rule, reason].map((cell) => cell ?? '');
+    return {
+      cells: [format === 'csv' ? verdict : labelOf(finding), name, count, ...cells],
+      origin: originOf(entry ?? {}) ?? '',
+      approvers: approversText(attributions[i]),
+      commit: [...new Set(attributions[i]?.commits.map(({ commit }) => commit))].join(' '),
+      // In a table, the label says so.
+      content: format === 'csv' && uncheckedContent ? 'not checked' : '',
+    };
+  });
+}
+
+function approversText(attribution: Attribution | undefined): string {
+  const { approvers = [], unreadVotes = [] } = attribution ?? {};
+  return [...approvers, ...unreadVotes.map((leaf) => `unknown (you cannot read entry ${leaf})`)].join(', ');
+}
+
 export function findingRows(findings: readonly JudgedFinding[], format: 'table' | 'csv'): string {
-  const hasOrigins = findings.some(({ entries }) => entries.some(originOf));
-  const columns = hasOrigins ? [...COLUMNS, 'origin'] : COLUMNS;
-  const rows = findings.flatMap((finding) =>
-    (finding.entries.length === 0 ? [undefined] : finding.entries).map((entry) => {
-      const { verdict, name, count } = finding;
-      const { leaf, time, subject, key, version, rule, reason } = entry ?? {};
-      const cells = [leaf, time, subject, key, version, rule, reason].map((cell) => cell ?? '');
-      if (hasOrigins) cells.push(originOf(entry ?? {}) ?? '');
-      return [format === 'csv' ? verdict : labelOf(finding), name, count, ...cells];
-    }),
-  );
+  const all = findings.flatMap((finding) => rowsOf(finding, format));
+  const optional = OPTIONAL_COLUMNS.filter((name) => all.some((row) => row[name] !== ''));
+  const columns = [...COLUMNS, ...optional];
+  const rows = all.map((row) => [...row.cells, ...optional.map((name) => row[name])]);
   if (format === 'csv') return [columns, ...rows].map(csvRecord).join('');
   return table(
     columns.map((name) => name.toUpperCase()),
@@ -73,14 +109,14 @@ export function findingRows(findings: readonly JudgedFinding[], format: 'table' 
 }
 
 export function findingText(finding: JudgedFinding, generations: Generations): string {
-  const { name, verdict, count, entries } = finding;
+  const { name, verdict, count, entries, attributions } = finding;
   const cut =
     count > entries.length ? ` (${count} entries; the first of each workload, key and outcome follows)` : '';
   const head = `${printable(name)}: ${labelOf(finding)}${EXPLANATIONS[verdict]}${cut}\n`;
-  return [head, ...entries.map((entry) => entryText(entry, generations))].join('\n');
+  return [head, ...entries.map((entry, i) => entryText(entry, generations, attributions[i]))].join('\n');
 }
 
-function entryText(entry: Entry, generations: Generations): string {
+function entryText(entry: Entry, generations: Generations, attribution: Attribution | undefined): string {
   const evidence = evidenceOf(entry) ?? [];
   const software = generations[generationId(entry)];
   const tokens = (software?.['tokens'] ?? []) as readonly Readonly<Record<string, string>>[];
@@ -102,6 +138,11 @@ function entryText(entry: Entry, generations: Generations): string {
       valuesOf(entry, 'approval').map(
         (id) => `${id}, votes in entries ${valuesOf(entry, 'vote').join(', ')}`,
       ),
+    ],
+    ['approved by', approversText(attribution)],
+    [
+      'commit',
+      attribution?.commits.map(({ commit, issuer, claim }) => `${commit} (claim ${claim} from ${issuer})`),
     ],
     [entry.attested?.evidence?.length ? 'credential' : 'X.509-SVID', entry.credential],
     [

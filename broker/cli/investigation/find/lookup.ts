@@ -9,7 +9,14 @@ import { claimedFile } from '../../../proto/file-claim.ts';
 import type { SearchItem } from './search-items.ts';
 
 /** In order of precedence: if an item's entries give different verdicts, the earliest in this list wins. */
-export const VERDICTS = ['made', 'claimed', 'other-content', 'attempted', 'not-found'] as const;
+export const VERDICTS = [
+  'made',
+  'claimed',
+  'signature-only',
+  'other-content',
+  'attempted',
+  'not-found',
+] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
 export interface Finding {
@@ -21,8 +28,9 @@ export interface Finding {
 }
 
 const SEARCHED = ['input', 'output', 'artifact'] as const;
-/** Items per query. Each has up to 16 digests, and a batch must fit in one request. */
+/** Items per query. Most have up to 16 digests, and a batch must fit in one request. */
 const BATCH_SIZE = 2000;
+const MAX_BATCH_DIGESTS = 16 * BATCH_SIZE;
 
 /** Returns one finding per item, in the same order. `sought` must not be empty. */
 export async function lookUp(
@@ -35,13 +43,14 @@ export async function lookUp(
     return { item, finding };
   });
   let coverage: Coverage | undefined;
-  for (let at = 0; at < all.length; at += BATCH_SIZE) {
-    const batch = all.slice(at, at + BATCH_SIZE);
+  for (const batch of batchesOf(all)) {
     const byDigest = new Map<string | undefined, typeof batch>();
-    for (const one of batch)
-      for (const digest of SEARCHED.flatMap((name) => one.item[name]))
+    for (const one of batch) {
+      for (const digest of SEARCHED.flatMap((name) => digestsIn(one.item, name))) {
         byDigest.getOrInsert(digest, []).push(one);
-    const anyOf = SEARCHED.map((name) => ({ [name]: batch.flatMap(({ item }) => item[name]) }));
+      }
+    }
+    const anyOf = SEARCHED.map((name) => ({ [name]: batch.flatMap(({ item }) => digestsIn(item, name)) }));
     for await (const page of allPages(log, { allOf: [within], anyOf }, { oldestFirst: true })) {
       const { entries, logSize, prunedBefore, scoped, start, otherOrigins } = page;
       coverage = {
@@ -62,26 +71,64 @@ export async function lookUp(
   return { ...coverage!, findings: all.map(({ finding }) => finding) };
 }
 
+function digestsIn(item: SearchItem, name: (typeof SEARCHED)[number]): readonly string[] {
+  return name === 'output' ? [...item.output, ...(item.embedded ?? [])] : item[name];
+}
+
+function* batchesOf<T extends { readonly item: SearchItem }>(all: readonly T[]): Generator<T[]> {
+  let batch: T[] = [];
+  let digests = 0;
+  for (const one of all) {
+    const count = SEARCHED.flatMap((name) => digestsIn(one.item, name)).length;
+    if (batch.length === BATCH_SIZE || digests + count > MAX_BATCH_DIGESTS) {
+      yield batch;
+      batch = [];
+      digests = 0;
+    }
+    batch.push(one);
+    digests += count;
+  }
+  yield batch;
+}
+
+export function isMade(verdict: Verdict): boolean {
+  return verdict === 'made' || verdict === 'claimed';
+}
+
 function verdictOf(sought: SearchItem, entry: Entry): Verdict {
-  const { kind, operation, input, output, performed } = entry;
-  if (kind !== 'key-use') return 'not-found';
-  if (sought.output.includes(output?.sha256 ?? '')) {
-    const isOther =
-      sought.isSignature && sought.input.length > 0 && !sought.input.includes(input?.sha256 ?? '');
+  if (entry.kind !== 'key-use') return 'not-found';
+  const output = entry.output?.sha256 ?? '';
+  const hasInput = sought.input.includes(entry.input?.sha256 ?? '');
+  if (sought.output.includes(output)) {
+    const isOther = sought.isSignature && sought.input.length > 0 && !hasInput;
     return isOther ? 'other-content' : 'made';
   }
-  // Only the input matches from here on. That counts for signing alone: decrypting a ciphertext does not produce it.
-  if (!operation.startsWith('sign')) return 'not-found';
-  if (output?.sha256 !== undefined) {
-    if (sought.isSignature) return 'not-found';
-    const isClaimed = sought.artifact.includes(claimedFile(entry.request) ?? '');
-    return isClaimed && !sought.input.includes(input?.sha256 ?? '') ? 'claimed' : 'made';
+  if (hasInput || valuesOf(entry, 'artifact').some((digest) => sought.artifact.includes(digest))) {
+    return contentVerdict(sought, entry, hasInput);
   }
-  return performed === 'yes' || performed === 'unknown' ? 'attempted' : 'not-found';
+  return sought.embedded?.includes(output) ? 'signature-only' : 'not-found';
+}
+
+/** Judges an entry that names the item's content. That counts for signing alone: decrypting a ciphertext does not produce it. */
+function contentVerdict(sought: SearchItem, entry: Entry, hasInput: boolean): Verdict {
+  const { operation, output, performed } = entry;
+  if (!operation.startsWith('sign')) return 'not-found';
+  if (output?.sha256 === undefined) {
+    return performed === 'yes' || performed === 'unknown' ? 'attempted' : 'not-found';
+  }
+  if (sought.isSignature) return 'not-found';
+  const isClaimed = sought.artifact.includes(claimedFile(entry.request) ?? '');
+  return isClaimed && !hasInput ? 'claimed' : 'made';
 }
 
 function addMatch(finding: Finding, verdict: Verdict, entry: Entry): void {
   if (verdict === 'not-found') return;
+  // Whoever made a signature inside the file must not be listed as a signer of the whole file.
+  if (verdict === 'signature-only' && isMade(finding.verdict)) return;
+  if (isMade(verdict) && finding.verdict === 'signature-only') {
+    finding.count = 0;
+    finding.entries.length = 0;
+  }
   if (VERDICTS.indexOf(verdict) < VERDICTS.indexOf(finding.verdict)) finding.verdict = verdict;
   finding.count++;
   const isAlike = ({ subject, key, reason }: Entry) =>

@@ -1,22 +1,40 @@
 /** Converts the arguments of `audit find` to the digests that the audit log records. */
 
 import { createHash, hash } from 'node:crypto';
+import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { InputFileError } from '../../../common/text/decode.ts';
 import { sha256Text } from '../../../keys/algorithms.ts';
 import { inputName, openInput, readInput, readTextInput } from '../../input/files.ts';
 import { type ListFlags, type ListKind, parseList } from '../../input/list.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, write } from '../../shared/output.ts';
 import { digestBytes } from '../query/digests.ts';
-import { signaturesIn } from './signature-file.ts';
+import { isRegularFile, KeptStream, MAX_PIPE_BYTES, signedFileAt } from './input-file.ts';
+import { digestsOf, signaturesIn } from './signature-file.ts';
+import { bytesOf, type FileBytes, MIB } from './signed-files/reader.ts';
+import {
+  CMS_TEXT,
+  filePath,
+  MAX_SIGNATURES,
+  type SignedFile,
+  signedFileIn,
+  verifyCommand,
+} from './signed-files/signed-file.ts';
 
 /** One item to find. `input`, `output` and `artifact` hold values of the query dimensions with those names. */
 export interface SearchItem {
   readonly name: string;
   /** If true, only a match on `output` counts, and `input` is the content that the signature claims to cover. */
   readonly isSignature: boolean;
-  /** The file's format is unknown, so a miss proves nothing. */
-  readonly isOpaque?: boolean;
+  /** Why a miss proves nothing, such as an unknown format. */
+  readonly doubt?: string;
+  /** The file has a known format, and may carry a signature that could not be read. */
+  readonly isUnreadable?: boolean;
+  /** For a file: the `output` values of the signatures inside it, which say nothing about its content. */
+  readonly embedded?: readonly string[];
+  /** The command that checks the content, if the item's signatures were taken out of a signed file. */
+  readonly verifyWith?: string;
   readonly input: readonly string[];
   readonly output: readonly string[];
   readonly artifact: readonly string[];
@@ -30,7 +48,6 @@ export interface SearchItemFlags extends ListFlags {
 }
 
 export const HASHES: readonly string[] = ['sha256', 'sha384', 'sha512'];
-const MIB = 1024 * 1024;
 export const MAX_SIGNATURE_FILE_BYTES: number = 4 * MIB;
 
 /** @throws CliError with exit code 2 for invalid input, or if no item is given */
@@ -39,7 +56,7 @@ export async function readSearchItems(context: CliContext, flags: SearchItemFlag
     (flags.digest ?? []).map((text) => ofDigests(text, [parsedDigest(text, '--digest')])),
   ];
   for (const file of flags.signature ?? []) parts.push(await ofSignatures(context, file));
-  for (const file of flags.file ?? []) parts.push([ofDigests(file, await digestsOfFile(context, file))]);
+  for (const file of flags.file ?? []) parts.push([await ofFile(context, file)]);
   for (const file of flags.digests ?? [])
     parts.push(ofList(inputName(file), await readTextInput(context, file, 256 * MIB), flags));
   const sought = parts.flat();
@@ -67,8 +84,15 @@ export function ofDigests(name: string, digests: readonly Buffer[]): SearchItem 
 }
 
 async function ofSignatures(context: CliContext, file: string): Promise<SearchItem[]> {
+  const isRegular = await isRegularFile(context, file);
+  const piped = isRegular ? undefined : await readInput(context, file, MAX_PIPE_BYTES);
+  const signed = piped ? signedFileIn(bytesOf(piped)) : await signedFileAt(context, file);
+  if (signed !== undefined && !mayHaveOtherBlocks(signed)) return signerItems(signed, file);
+  const bytes = piped ?? (await readInput(context, file, signed ? MAX_PIPE_BYTES : MAX_SIGNATURE_FILE_BYTES));
+  if (signed === undefined && bytes.length > MAX_SIGNATURE_FILE_BYTES) {
+    throw new CliError(EXIT.usage, `${inputName(file)} is larger than ${MAX_SIGNATURE_FILE_BYTES} bytes`);
+  }
   const leftOut: string[] = [];
-  const bytes = await readInput(context, file, MAX_SIGNATURE_FILE_BYTES);
   const signatures = signatureItems(bytes, file, (item) => leftOut.push(item));
   if (signatures.length === 0)
     throw new CliError(EXIT.usage, `${file} is not a signature, JWS, DSSE envelope, certificate or CRL`, {
@@ -80,15 +104,101 @@ async function ofSignatures(context: CliContext, file: string): Promise<SearchIt
 }
 
 export function signatureItems(bytes: Buffer, file: string, onLeftOut: (item: string) => void): SearchItem[] {
+  const signed = signedFileIn(bytesOf(bytes));
+  if (signed === undefined) return plainItems(bytes, file, onLeftOut);
+  const others = mayHaveOtherBlocks(signed) ? plainItems(bytes, file, onLeftOut) : [];
+  if (others.length > 0 && signed.signatures.length === 0) return others;
+  return [...signerItems(signed, file), ...others];
+}
+
+/** PEM may have certificates beside its CMS blocks. */
+function mayHaveOtherBlocks({ format, signatures, problem }: SignedFile): boolean {
+  if (format !== CMS_TEXT || problem !== undefined) return false;
+  return signatures.every(({ verifier }) => verifier === 'cms PEM');
+}
+
+function plainItems(bytes: Buffer, file: string, onLeftOut?: (item: string) => void): SearchItem[] {
   const signatures = signaturesIn(bytes, inputName(file), onLeftOut);
-  return signatures.map(({ digests, content, isOpaque }, i) => ({
-    name: signatures.length === 1 ? file : `${file}, signature ${i + 1}`,
-    isSignature: true,
-    ...(isOpaque && { isOpaque }),
-    input: content === undefined ? [] : HASHES.map((name) => asInput(hash(name, content, 'buffer'))),
-    output: digests,
-    artifact: [],
-  }));
+  return signatures.map(({ digests, content, isOpaque }, i) => {
+    const name = signatures.length === 1 ? file : `${file}, signature ${i + 1}`;
+    return {
+      name,
+      isSignature: true,
+      ...(isOpaque && { doubt: `${name} has an unknown format: extract the signature from it` }),
+      input: content === undefined ? [] : HASHES.map((one) => asInput(hash(one, content, 'buffer'))),
+      output: digests,
+      artifact: [],
+    };
+  });
+}
+
+/** Returns an item for each signer, and one that matches nothing if the file has none or is not fully readable. */
+function signerItems(signed: SignedFile, file: string): SearchItem[] {
+  const { format, signatures, problem } = signed;
+  const empty = { name: file, isSignature: true, input: [], output: [], artifact: [] };
+  const items = signatures.map(
+    (signature, i): SearchItem => ({
+      ...empty,
+      name: signatures.length === 1 ? file : `${file}, signature ${i + 1} (${signature.place})`,
+      output: signature.forms.flatMap(digestsOf),
+      verifyWith: verifyCommand(signature, file),
+    }),
+  );
+  if (problem !== undefined) return [...items, { ...empty, ...unreadable(signed, file) }];
+  if (items.length > 0) return items;
+  return [
+    { ...empty, doubt: `${file} is ${format} without a signature: give its detached signature, or --file` },
+  ];
+}
+
+function unreadable(
+  { format, problem }: SignedFile,
+  file: string,
+): Pick<SearchItem, 'doubt' | 'isUnreadable'> {
+  return {
+    doubt: `${file} is ${format}, and its signatures could not all be read: ${problem}`,
+    isUnreadable: true,
+  };
+}
+
+/** Searches for the file's digests, and for the signatures inside it, so that a signed file is not called foreign. */
+async function ofFile(context: CliContext, file: string): Promise<SearchItem> {
+  const isRegular = await isRegularFile(context, file);
+  const kept = new KeptStream(isRegular ? MAX_SIGNATURE_FILE_BYTES : MAX_PIPE_BYTES);
+  const source = openInput(context, file);
+  const hashes = HASHES.map((name) => createHash(name));
+  for (let chunk = await source.read(MIB); chunk.length > 0; chunk = await source.read(MIB)) {
+    for (const one of hashes) one.update(chunk);
+    kept.add(chunk);
+  }
+  const item = ofDigests(
+    file,
+    hashes.map((one) => one.digest()),
+  );
+  const signed = isRegular ? await signedFileAt(context, file) : signedFileIn(kept);
+  if (signed === undefined) return { ...item, ...documentSignatures(kept, file) };
+  const [first] = signed.signatures;
+  return {
+    ...item,
+    embedded: signed.signatures.flatMap(({ forms }) => forms.flatMap(digestsOf)),
+    ...(first && { verifyWith: verifyCommand(first, file) }),
+    ...(signed.problem !== undefined && unreadable(signed, file)),
+  };
+}
+
+/** Covers the documents whose content `--signature` checks: JWS, DSSE, certificates, CRLs and clear-signed text. */
+function documentSignatures(kept: FileBytes, file: string): Pick<SearchItem, 'embedded' | 'verifyWith'> {
+  if (kept.size > MAX_SIGNATURE_FILE_BYTES) return {};
+  try {
+    const items = plainItems(kept.read(0, kept.size), file).filter(({ input }) => input.length > 0);
+    if (items.length === 0 || items.length > MAX_SIGNATURES) return {};
+    const verifyWith = lastmileLine`audit find --signature ${filePath(file)}`;
+    return { embedded: items.flatMap(({ output }) => output), verifyWith };
+  } catch (error) {
+    // Any file may be signed content, also one that looks like a damaged document.
+    if (error instanceof CliError || error instanceof InputFileError) return {};
+    throw error;
+  }
 }
 
 const isDigest = (text: string): boolean => digestBytes(text) !== undefined;
@@ -126,12 +236,4 @@ function parsedDigest(text: string, where: string): Buffer {
   if (digest === undefined)
     throw new CliError(EXIT.usage, `${where}: not a SHA-256, SHA-384 or SHA-512 in hex or base64`);
   return digest;
-}
-
-async function digestsOfFile(context: CliContext, file: string): Promise<Buffer[]> {
-  const source = openInput(context, file);
-  const hashes = HASHES.map((name) => createHash(name));
-  for (let chunk = await source.read(MIB); chunk.length > 0; chunk = await source.read(MIB))
-    for (const one of hashes) one.update(chunk);
-  return hashes.map((one) => one.digest());
 }

@@ -13,14 +13,15 @@ import { derElement } from '../../../common/text/der.ts';
 import { ecdsaFromDer, FACTS, normaliseEcdsa, sha256Text } from '../../../keys/algorithms.ts';
 import { derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
 import { jsonDocuments } from '../../input/list.ts';
-import { openPgpSignatures } from './openpgp-signatures.ts';
+import { CMS_LABELS } from './signed-files/cms.ts';
+import { openPgpSignatures } from './signed-files/openpgp-signatures.ts';
 
 interface FileSignature {
   /** Candidates for `output.sha256`. There are several because a file states neither its encoding nor its curve. */
   readonly digests: readonly string[];
   /** The bytes that the signature claims to cover, if the file contains them. */
   readonly content?: Uint8Array | undefined;
-  /** The bytes have the shape of no bare signature, so they may be a container, such as CMS, with one inside. */
+  /** The bytes have the shape of no bare signature, so they may be an unknown container with one inside. */
   readonly isOpaque?: boolean;
 }
 
@@ -42,24 +43,27 @@ const envelopeSchema = z.object({
 /**
  * Reads bare signatures (raw or DER; binary, hex or base64), compact JWSs, DSSE envelopes, OpenPGP, X.509 and SSH
  * certificates, CRLs and CSRs. Returns none for other files, and throws for a truncated one. `onLeftOut` receives each
- * unsigned item.
+ * unsigned item. CMS blocks are left to `signedFileIn`.
  */
 export function signaturesIn(
   file: Buffer,
   name = 'the file',
   onLeftOut: (item: string) => void = () => undefined,
 ): FileSignature[] {
-  const ofEach = <T>(items: readonly T[], noun: string, read: (item: T) => FileSignature[]) =>
+  const ofEach = <T>(items: readonly T[], noun: string, read: (item: T) => FileSignature[] | undefined) =>
     items.flatMap((item, i) => {
       const signatures = read(item);
-      if (signatures.length === 0) onLeftOut(`${noun} ${i + 1}`);
-      return signatures;
+      if (signatures?.length === 0) onLeftOut(`${noun} ${i + 1}`);
+      return signatures ?? [];
     });
   const openPgp = openPgpSignatures(file, name);
   if (openPgp) return openPgp.map(({ forms, content }) => ({ digests: forms.flatMap(digestsOf), content }));
   const items = derItems(file, name);
-  if (items.some(({ label, der }) => label !== undefined || signedStructure(der).length > 0))
-    return ofEach(items, 'block', ({ der }) => signedStructure(der));
+  if (items.some(({ label, der }) => label !== undefined || signedStructure(der).length > 0)) {
+    return ofEach(items, 'block', ({ label = '', der }) =>
+      CMS_LABELS.includes(label) ? undefined : signedStructure(der),
+    );
+  }
   const text = textIn(file, name)
     ?.replaceAll(/^[ \t]*#[ -~]*$/gm, '')
     .trim();
@@ -113,7 +117,7 @@ function sshCertificateSignatures(line: string): FileSignature[] {
 }
 
 /** For ECDSA, the log has the digest of r‖min(s, n−s), whichever form the caller received. */
-function digestsOf(signature: Buffer): string[] {
+export function digestsOf(signature: Buffer): string[] {
   const normalised = CURVES.flatMap((curve) => {
     const raw = signature.length === 2 * curve.bytes ? signature : ecdsaFromDer(signature, curve.bytes);
     return raw === undefined ? [] : [normaliseEcdsa(raw, curve)];

@@ -1,9 +1,9 @@
 /** Extracts the signatures from OpenPGP signature files, clear-signed text and armored certificates. */
 
-import { canonicalText, dearmor } from '../../../client/agent/openpgp/armor.ts';
-import { type Packet, readPackets, readSignature, TAG } from '../../../client/agent/openpgp/packets.ts';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { textIn } from '../../input/der-items.ts';
+import { canonicalText, dearmor } from '../../../../client/agent/openpgp/armor.ts';
+import { type Packet, readPackets, readSignature, TAG } from '../../../../client/agent/openpgp/packets.ts';
+import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
+import { textIn } from '../../../input/der-items.ts';
 
 interface OpenPgpSignature {
   /** The signature as a token may have returned it. There are several, because OpenPGP strips leading zeros. */
@@ -36,7 +36,7 @@ export function openPgpSignatures(file: Buffer, name: string): OpenPgpSignature[
   }
 }
 
-function signaturesOf(packets: readonly Packet[], text?: Buffer): OpenPgpSignature[] {
+export function signaturesOf(packets: readonly Packet[], text?: Buffer): OpenPgpSignature[] {
   return packets
     .filter(({ tag }) => tag === TAG.signature)
     .map(({ body }) => {

@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest';
-import { writePackets } from '../../../client/agent/openpgp/packets.ts';
-import { mpi } from '../../../proto/openpgp-format.ts';
-import { signaturesIn } from './signature-file.ts';
+import { writePackets } from '../../../../client/agent/openpgp/packets.ts';
+import { mpi } from '../../../../proto/openpgp-format.ts';
+import { signaturesIn } from '../signature-file.ts';
 
 const number = (bytes, zeros) => Buffer.alloc(bytes, 7).fill(0, 0, zeros);
 const packet = (algorithm, integers) =>
