@@ -54,9 +54,10 @@ export async function parse(line: string): Promise<string> {
 /** Like `parse`, but fills each `{}` with a name, an operation, a number or a time. */
 export async function parseFilled(line: string): Promise<string> {
   if (!line.includes('{}')) return await parse(line);
+  const dated = line.replace('--since {} --until {}', '--since 2026-01-01 --until 2026-01-02');
   return await parse(line.replaceAll('{}', 'sign')).catch((error: unknown) =>
     error instanceof CommanderError && error.code === 'commander.invalidArgument'
-      ? parse(line.replace('--since {}', '--since 1h').replaceAll('{}', '1'))
+      ? parse(dated.replace('--since {}', '--since 1h').replaceAll('{}', '1'))
       : Promise.reject(error),
   );
 }
