@@ -11,7 +11,7 @@ import type { LogSnapshot } from './log-snapshot.ts';
 import type { Suspect, UnfrozenCredential } from './report.ts';
 
 /** Returns one credential for each key, newest first, or every credential if a broker cannot freeze keys. */
-export async function unfrozenKeys(
+async function unfrozenKeys(
   snapshot: LogSnapshot,
   filter: Filter,
   freezes: Freezes,
