@@ -27,6 +27,9 @@ it.each([
     expect(run.code, run.err).toBe(code);
     expect(run.out).toContain(minute(30));
     expect(run.err.includes('predecessor log')).toBe(code === 5);
+    const advised = /use (--from \S+)/.exec(run.err)?.[1];
+    const again = await shell.run(line.replace(/--from \S+/, (given) => advised ?? given).split(' '));
+    expect(again.code, again.err).toBe(0);
   },
 );
 

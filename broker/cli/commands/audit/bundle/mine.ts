@@ -73,7 +73,9 @@ export function addAuditMine(audit: Command, context: CliContext): void {
       const report: ProvenBundle = gaps.length === 0 ? proven : { ...proven, verdict: 'incomplete' };
       const trail = { ...trailOf(report, newest, trust.verifierKeys === undefined, acceptsWithheld), gaps };
       await write(context.stdout, flags.json === true ? json(trail) : trailText(trail));
-      requireComplete(gaps);
+      requireComplete(gaps, () =>
+        proven.logs.map(({ provenSince }) => `to ask only about this log, use --from ${provenSince}`),
+      );
     });
   withConnection(command, context, PAGE_TIMEOUT_SECONDS);
 }
