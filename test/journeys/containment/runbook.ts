@@ -1,6 +1,7 @@
 /** Runs the commands that the compromise runbook and the impact report print, and no others. */
 
 import { readFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 import { expect } from 'vitest';
 import type { Deployment } from './deployment.ts';
 
@@ -36,6 +37,8 @@ export class Runbook {
       );
       if (line.startsWith('audit impact')) await this.#assess(line);
       else await this.#run(line);
+      // A token is dated in whole seconds, and the owner's next one must be later than the cut-off.
+      if (line.includes('--new-credentials')) await delay(1000);
     }
   }
 
