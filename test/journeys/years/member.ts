@@ -14,7 +14,7 @@ import { HostClock } from './host-clock.ts';
 export const DATA = '/var/lib/lastmile';
 const SOCKET = 'commands.sock';
 
-type Result = Awaited<ReturnType<Site['attempt']>>;
+export type Result = Awaited<ReturnType<Site['attempt']>>;
 
 export class Member {
   readonly name: string;
@@ -66,9 +66,9 @@ export class Member {
   }
 
   /** Runs a `lastmile` command that may fail. */
-  async attempt(words: string): Promise<Result> {
+  async attempt(words: string | readonly string[]): Promise<Result> {
     const connection = connect(this.site.path(SOCKET));
-    connection.write(`${JSON.stringify(words.split(' '))}\n`);
+    connection.write(`${JSON.stringify(typeof words === 'string' ? words.split(' ') : words)}\n`);
     return (await json(connection)) as Result;
   }
 
