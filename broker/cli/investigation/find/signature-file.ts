@@ -69,13 +69,20 @@ export function signaturesIn(
     .trim();
   if (text !== undefined && /^(?:\[\s*)?\{\s*"\w+"\s*:/.test(text))
     return ofEach(jsonDocuments(text, name).flat(), 'JSON item', envelopeSignatures);
-  if (text !== undefined && /^(?:sk-)?(?:ssh|ecdsa)-\S+[ \t]+AAAA/.test(text))
-    return ofEach(text.split(/\s*\n\s*/), 'item', sshCertificateSignatures);
+  if (text !== undefined && /^(?:sk-)?(?:ssh|ecdsa)-\S+[ \t]+AAAA/.test(text)) {
+    return ofEach(linesOf(text), 'item', sshCertificateSignatures);
+  }
   if (text === undefined || !/^[\s!-~]*$/.test(text))
     return file.length < 64 ? [] : [{ digests: digestsOf(file), isOpaque: !isBareSignature(file) }];
-  const lines = text.split(/\s*\n\s*/);
+  const lines = linesOf(text);
   const isWrapped = lines.some(({ length }) => length < MIN_SIGNATURE_CHARACTERS) && !text.includes('.');
   return ofEach(isWrapped ? text.split(/(?<==)\n(?!=)|\n\s*\n/) : lines, 'item', textSignatures);
+}
+
+/** Splitting on white space around each line break would take quadratic time. */
+function linesOf(text: string): string[] {
+  const lines = text.split('\n').map((line) => line.trim());
+  return lines.length === 1 ? lines : lines.filter((line) => line !== '');
 }
 
 function textSignatures(text: string): FileSignature[] {

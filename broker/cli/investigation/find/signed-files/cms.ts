@@ -26,6 +26,8 @@ const CONTEXT_0 = 0xa0;
 const CONTEXT_1 = 0xa1;
 const INDEFINITE = 0x80;
 const MAX_NESTING = 4;
+/** A structure without a signer does not count against the limit on signatures. */
+const MAX_STRUCTURES = 64;
 const MAX_SIGNER_BYTES = MIB;
 const SIGNER_LIMITS = { maxDepth: 64, maxNodes: 50_000, parseEmbedded: false };
 /** OpenSSL streams content in pieces of 4 KiB. */
@@ -41,7 +43,9 @@ export function* cmsFileSignatures(
   verifier: Verifier = 'cms DER',
 ): Generator<SignerSignature> {
   let at = 0;
+  let count = 0;
   do {
+    if (++count > MAX_STRUCTURES) throw new UnreadableError(`it has over ${MAX_STRUCTURES} CMS structures`);
     yield* signedDataAt(file, at, { place: 'CMS', verifier }, 0);
     at = endOf(file, at);
   } while (!isPadding(file, at));

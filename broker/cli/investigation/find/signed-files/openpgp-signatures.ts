@@ -27,7 +27,9 @@ export function openPgpSignatures(file: Buffer, name: string): OpenPgpSignature[
     // Signed text need not be UTF-8, so keep its bytes, unless the file was saved as UTF-16.
     const exact = (file.includes(0) ? Buffer.from(text) : file).toString('latin1');
     return exact.split(/(?<=\n|^\xef\xbb\xbf)(?=-----BEGIN PGP SIGNED MESSAGE-----)/).flatMap((message) => {
-      const [, signed, block = message] = CLEAR_SIGNED.exec(message) ?? [];
+      // Without a signature block, the expression would take quadratic time to fail.
+      const match = message.includes('\n-----BEGIN PGP SIGNATURE-----') ? CLEAR_SIGNED.exec(message) : null;
+      const [, signed, block = message] = match ?? [];
       const content = signed === undefined ? undefined : canonicalText(signed.replace(/(?<=^|\n)- /g, ''));
       return signaturesOf(dearmor(block), content);
     });

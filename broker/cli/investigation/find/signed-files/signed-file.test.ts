@@ -105,6 +105,7 @@ it.each([
   ['a block without a signer', jar(signedData([])), 'no signer'],
   ['an unknown APK scheme', apk({ 1: A }), 'known scheme'],
   ['too many signers', signedData(Array(65).fill(signerInfo(A))), 'over 64'],
+  ['many structures without a signer', join(...Array(65).fill(signedData([]))), '64 CMS structures'],
   ['deeply nested signatures', nested(5), 'nested over 4'],
   ['deeply nested ASN.1', cms(A, { [TIMESTAMP]: deep }), 'cannot be parsed'],
   ['endless content', signedData([signerInfo(A)], ber, pieces), 'pieces'],
