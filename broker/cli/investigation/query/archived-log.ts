@@ -173,15 +173,19 @@ async function joined(old: LogQueries, live: LogQueries, end: number): Promise<L
   /** True if pruning removed no match, which saves reading the whole archive. */
   const isRetained = ({ since = '', kind }: Filter): boolean =>
     kind === 'software-generation' || (Boolean(late.retainedSince) && since > (late.retainedSince ?? ''));
+  let { logSize } = livePage;
   async function query<Answer extends Coverage & { rest: LeafRange | undefined }>(
     filter: Filter,
-    { from = 0, before = livePage.logSize }: LeafRange,
+    asked: LeafRange,
     isForward: boolean,
     ask: (log: LogQueries, range: LeafRange) => Promise<Answer>,
   ): Promise<Answer> {
+    // The command itself may have caused entries since it opened the log, such as a finding.
+    if (!asked.before) ({ logSize } = await live.page({}, { before: 0, limit: 1 }));
+    const { from = 0, before = logSize } = asked;
     if (isRetained(filter)) {
       const answer = await ask(live, { from, before });
-      return { ...answer, ...coverageOf(answer), logSize: livePage.logSize };
+      return { ...answer, ...coverageOf(answer), logSize };
     }
     const isOld = from < before && (isForward ? from < end : before <= end);
     const range = isOld ? { from, before: Math.min(before, end) } : { from: Math.max(from, end), before };
@@ -191,7 +195,7 @@ async function joined(old: LogQueries, live: LogQueries, end: number): Promise<L
       ...(isOld && ofLive),
       ...answer,
       ...coverageOf(answer),
-      logSize: livePage.logSize,
+      logSize,
       rest,
     };
   }
