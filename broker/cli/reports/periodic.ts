@@ -10,6 +10,7 @@ import type { Reason } from '../../proto/reasons.ts';
 import { activity, type ClosedPeriod } from '../document/activity.ts';
 import type { Timeline } from '../document/document.ts';
 import { formatTime } from '../document/format.ts';
+import { blockingGaps } from '../investigation/query/completeness.ts';
 import { emergencyUsesOf } from './emergency-uses.ts';
 import {
   byTime,
@@ -59,12 +60,14 @@ interface Omissions {
   readonly gapAdvice: string[];
 }
 
+/** @param rows the number of results that the report shows despite the gaps; 0 is a negative conclusion */
 export function addGaps(
   report: Omissions,
   found: readonly Gap[],
+  rows: number,
   advise: typeof gapAdvice = gapAdvice,
 ): void {
-  const open = found.filter(({ accepted }) => accepted === undefined);
+  const open = blockingGaps(found, rows);
   const add = (list: string[], texts: readonly string[]) =>
     list.push(...new Set(texts).difference(new Set(list)));
   add(report.gaps, open.map(gapText));
@@ -99,7 +102,7 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod, now: number
   const emergencyUses = await emergencyUsesOf(logs, period);
   const { headline, containment } = await headlineOf(logs, period, emergencyUses, now);
   const omissions: Omissions = { gaps: [], acceptedGaps: [], gapAdvice: [] };
-  addGaps(omissions, await logGapsOf(logs, period));
+  addGaps(omissions, await logGapsOf(logs, period), current.totals.uses);
   // A gap of both periods, such as a scope, still allows a comparison of the visible parts.
   const missing = [...startsAfter(since), ...(await gapsOf(logs, earlier, false))];
   const previous = { ...earlier, totals: missing.length > 0 ? null : before.totals, gaps: missing };

@@ -446,6 +446,12 @@ describe('audit report', () => {
       headline: { tone: 'warning' },
     });
     expect(await markdown(accepted)).not.toContain('None.');
+    const since = new Date(Date.parse(loss.since) + DAY).toISOString();
+    expect(await gatherPeriod(accepted, { since, until: loss.until })).toMatchObject({
+      totals: { uses: 0 },
+      gaps: [expect.stringContaining('admin accepted this gap')],
+      gapAdvice: expect.arrayContaining([expect.stringContaining('--since')]),
+    });
     expect(await incident('INC-12', {}, accepted)).toMatchObject({
       gaps: [expect.stringContaining('admin accepted this gap')],
       gapAdvice: expect.arrayContaining([expect.stringContaining('--since')]),

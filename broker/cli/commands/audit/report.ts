@@ -41,7 +41,7 @@ export function addAuditReport(audit: Command, context: CliContext): void {
           ...found,
           timeline,
           overdueRotations: await overdueRotations(context, logs, found.gaps, client, (gap) =>
-            addGaps(found, [gap], acceptAdvice),
+            addGaps(found, [gap], 0, acceptAdvice),
           ),
         };
       });
