@@ -10,7 +10,7 @@ import type { FormerLog } from './queries.ts';
  * Returns why the copy may lack entries, or undefined if it is complete. A former member's copy must verify, reach the
  * member's last heartbeat, and be closed or recorded as final.
  */
-export async function shortfallOf(
+async function shortfallOf(
   copy: NamedLog,
   last: Entry | undefined,
   member: FormerLog | undefined,

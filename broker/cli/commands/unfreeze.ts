@@ -10,7 +10,14 @@ import { applyToEach } from '../shared/apply-to-each.ts';
 import { withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable } from '../shared/output.ts';
-import { admittedKeys, cutOffText, type Lifted, liftCutOff } from './freeze/cut-offs.ts';
+import {
+  admitKeys,
+  admittedKeys,
+  cutOffText,
+  type Lifted,
+  liftCutOff,
+  type Sources,
+} from './freeze/cut-offs.ts';
 import { type Contained, unfreezeWithNewCredentials } from './freeze/new-credentials.ts';
 import { searchCredentials } from './freeze/seen-credentials.ts';
 import { type FreezeFlags, kindArgument, outcomeLine, SUBJECT_HELP, targetOf } from './freeze/subjects.ts';
@@ -45,8 +52,19 @@ export function addUnfreeze(program: Command, context: CliContext): void {
     .action(async (kind: string, subjects: readonly string[], flags: UnfreezeFlags) => {
       checkOptions(kind, subjects, flags);
       const keys = await admittedKeys(context, flags.admit ?? []);
-      if (flags.newCredentials === true) await containAll(context, subjects, keys, flags, unfreeze);
-      else await unfreezeAll(context, kind, subjects, keys, flags);
+      if (flags.newCredentials !== true && keys.length === 0) {
+        await unfreezeAll(context, kind, subjects, flags);
+        return;
+      }
+      await withSources(context, flags, unfreeze, (sources) => {
+        const isJson = flags.json === true;
+        if (kind === CUT_OFF) {
+          const admit = (name: string) => admitKeys(sources, name, keys, flags.reason);
+          return applyToEach(context, isJson, subjects, admit, liftedText);
+        }
+        const contain = (name: string) => unfreezeWithNewCredentials(sources, name, keys, flags.reason);
+        return applyToEach(context, isJson, subjects, contain, containedText);
+      });
     });
   withConnection(unfreeze, context);
 }
@@ -56,8 +74,8 @@ function checkOptions(kind: string, subjects: readonly string[], flags: Unfreeze
   if (isContaining && kind !== 'workload') {
     throw new CliError(EXIT.usage, '--new-credentials applies only to a workload');
   }
-  if (!isContaining && flags.also.length > 0) {
-    throw new CliError(EXIT.usage, '--also needs --new-credentials');
+  if (!isContaining && flags.admit === undefined && flags.also.length > 0) {
+    throw new CliError(EXIT.usage, '--also needs --new-credentials or --admit');
   }
   if (flags.admit === undefined) return;
   if (!isContaining && kind !== CUT_OFF) {
@@ -70,7 +88,6 @@ function unfreezeAll(
   context: CliContext,
   kind: string,
   subjects: readonly string[],
-  keys: readonly string[],
   flags: FreezeFlags,
 ): Promise<void> {
   return withControlClient(context, flags, (client) =>
@@ -79,7 +96,7 @@ function unfreezeAll(
       flags.json === true,
       subjects,
       async (argument): Promise<Lifted> => {
-        if (kind === CUT_OFF) return await liftCutOff(client, argument, keys, flags.reason);
+        if (kind === CUT_OFF) return await liftCutOff(client, argument, flags.reason);
         const { subject } = await targetOf(context, kind, argument);
         const { log, warnings } = await client.admin('Unfreeze', { kind, subject, reason: flags.reason });
         return { kind, subject, log, warnings };
@@ -89,23 +106,15 @@ function unfreezeAll(
   );
 }
 
-function containAll(
+function withSources(
   context: CliContext,
-  workloads: readonly string[],
-  keys: readonly string[],
   flags: UnfreezeFlags,
   command: Command,
+  use: (sources: Sources) => Promise<void>,
 ): Promise<void> {
   return withQueryableLogs(context, flags, command, (logs, client) => {
     if (client === undefined) throw new Error("the first log is not a broker's");
-    const search = (workload: string, time: string) => searchCredentials(logs, workload, time);
-    return applyToEach(
-      context,
-      flags.json === true,
-      workloads,
-      (workload) => unfreezeWithNewCredentials({ client, search }, workload, keys, flags.reason),
-      containedText,
-    );
+    return use({ client, search: (workload, time) => searchCredentials(logs, workload, time) });
   });
 }
 

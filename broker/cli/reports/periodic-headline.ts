@@ -106,9 +106,9 @@ export async function headlineOf(
 }
 
 /** A reconciliation finding has the id `token NAME`, and no workload. */
-function signOf({ id, workload, firstAt, origin, leaves }: Finding): Sign {
-  if (workload) return { subject: { kind: 'workload', name: workload }, firstAt, origin, leaves };
-  return { subject: { kind: 'token', name: id.slice('token '.length) }, firstAt, leaves: [] };
+function signOf({ id, workload, firstAt }: Finding): Sign {
+  if (workload) return { subject: { kind: 'workload', name: workload }, firstAt };
+  return { subject: { kind: 'token', name: id.slice('token '.length) }, firstAt };
 }
 
 function sentence(label: string, items: readonly string[]): string {

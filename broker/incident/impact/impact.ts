@@ -48,7 +48,7 @@ interface Assessed extends LogFacts {
   /** This log's part of `--json`. Conclusions need `mergeFacts`. */
   readonly report: ImpactReport;
   readonly affected: Filter;
-  /** The parts of the window that this log lacks. `facts.gaps` describes them too. */
+  /** The parts of the window that this log, or a former member's, lacks. `facts.gaps` describes them too. */
   readonly windowGaps: readonly Gap[];
 }
 
@@ -120,7 +120,7 @@ export async function assessImpact(
     };
     const facts = { ...head, gaps: [...ofAll, ...gaps], notes: [...notes], ...found, records: records[i]! };
     const report = reportOf(facts, surveys.get(snapshots[i]!)!, query.limit);
-    return { facts, report, affected, windowGaps: windowGaps[i] ?? [] };
+    return { facts, report, affected, windowGaps: [...(windowGaps[i] ?? []), ...sources.acceptable] };
   });
 }
 

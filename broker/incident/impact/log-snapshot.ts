@@ -113,6 +113,12 @@ export class LogSnapshot {
     return (await Promise.all(this.all.map((log) => log.knowsCredentialKeys()))).every(Boolean);
   }
 
+  /** False if a running broker is of 0.4.0 or earlier, which also leaves the origin in its `LogStart` empty. */
+  async allEnforceCutOffs(): Promise<boolean> {
+    if (this.all.some(({ coverage }) => coverage.start.origin === '')) return false;
+    return await this.allKnowCredentialKeys();
+  }
+
   /** Records which parts of the window this log lacks. */
   checkWindow(
     origin: string,

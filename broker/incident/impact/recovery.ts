@@ -2,7 +2,9 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
+import { lastmile } from '../../common/command-hint.ts';
 import { severityOf } from '../anomaly/severity.ts';
+import { ACKNOWLEDGE, acknowledgedIn } from '../findings/records.ts';
 import { credentialsIn, distinct, MAX_CREDENTIALS } from './credential-keys.ts';
 import { cutOffsOf, type FreezeChange, type Freezes } from './freezes.ts';
 import type { LogSnapshot } from './log-snapshot.ts';
@@ -63,15 +65,18 @@ export function unfreezeOf(
  */
 export async function recoveryOf(scope: Scope): Promise<{ recovery: Recovery; filter: Filter } | undefined> {
   const { snapshot, suspect, filter, freezes, unfreeze } = scope;
-  const cutOffs = suspect.kind === 'workload' ? cutOffsOf(freezes, suspect.name) : [];
+  const cutOffs = suspect.kind === 'workload' ? await cutOffsOf(snapshot, freezes, suspect.name) : [];
   const isCutOff = cutOffs.some(({ loggedAt }) => loggedAt >= unfreeze.frozenAt);
   if (!isCutOff && !(await hasEarlierCredentials(scope))) return undefined;
   if (await hasUnfrozenCredentials(scope)) return undefined;
   const stolen = await stolenSinceUnfreeze(scope);
   if (stolen.length > MAX_CREDENTIALS) return undefined;
-  for (const log of unfreeze.isLatest ? snapshot.all : []) {
+  const logs = unfreeze.isLatest ? snapshot.all : [];
+  for (const log of logs) {
     if (await hasLaterAlert(log, scope, stolen)) return undefined;
   }
+  for (const log of logs) await noteEarlierAlerts(log, scope);
+  noteAcceptedGaps(scope);
   const until = justAfter(unfreeze.time);
   return {
     recovery: { at: unfreeze.time, isCutOff },
@@ -141,7 +146,7 @@ async function hasLaterAlert(log: LogSnapshot, scope: Scope, stolen: readonly st
   });
   if (findings.length === 0) return false;
   const changes = await log.entries([
-    { since, decision: 'allow', operation: ['anomaly.update', 'Admin.AcknowledgeAnomalies'] },
+    { since, decision: 'allow', operation: ['anomaly.update', ACKNOWLEDGE] },
   ]);
   for (const finding of findings.filter((one) => isSerious(one, changes))) {
     const leaves = [finding.detail?.['leaves']].flat().filter((leaf) => typeof leaf === 'number');
@@ -152,6 +157,37 @@ async function hasLaterAlert(log: LogSnapshot, scope: Scope, stolen: readonly st
     }
   }
   return false;
+}
+
+/** The detector merges a repeat into an open finding and writes no entry, so an earlier alert can hide the thief's return. */
+async function noteEarlierAlerts(log: LogSnapshot, scope: Scope): Promise<void> {
+  const { snapshot, suspect, filter, unfreeze } = scope;
+  const since = justAfter(unfreeze.time);
+  const later = { since, kind: ['key-use', 'refusals'], not: { reason: 'CREDENTIAL_FROZEN' } };
+  if (!(await log.last([filter, later]))) return;
+  const raised = await log.entries([{ kind: 'log', operation: 'anomaly.finding', until: since }]);
+  const findings = raised.filter(({ detail }) => detail?.['workload'] === suspect.name);
+  if (findings.length === 0) return;
+  const changes = await log.entries([{ decision: 'allow', operation: ['anomaly.update', ACKNOWLEDGE] }]);
+  const closed = new Set(changes.flatMap(acknowledgedIn));
+  for (const finding of findings) {
+    const id = String(finding.detail?.['id']);
+    if (closed.has(id) || !isSerious(finding, changes)) continue;
+    const show = lastmile`findings show ${id}`;
+    const acknowledge = lastmile`findings acknowledge ${id} --misuse --reason '…'`;
+    snapshot.containmentUnknown.add(
+      `an alert from before the unfreeze is open, and hides any repeat. If ${show} lists a request that was allowed after ${unfreeze.time}, freeze ${suspect.name} again. Otherwise run ${acknowledge}, without --misuse for a false alarm`,
+    );
+  }
+}
+
+function noteAcceptedGaps({ snapshot, suspect }: Scope): void {
+  if (suspect.kind !== 'workload') return;
+  const gaps = snapshot.all.flatMap(({ historyGaps }) => historyGaps);
+  if (gaps.every(({ accepted }) => accepted === undefined)) return;
+  snapshot.containmentAssumes.add(
+    `no stolen key of ${suspect.name} was used only in the accepted gap (such a key is not frozen)`,
+  );
 }
 
 function isSerious({ detail = {} }: Entry, changes: readonly Entry[]): boolean {

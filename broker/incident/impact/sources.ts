@@ -1,10 +1,11 @@
 /** Checks that the logs of an assessment are all that there are, and that none is an outdated copy. */
 
-import { hasUnnamedPeers, recordedMembers } from '../../audit/query/cluster-members.ts';
-import { logStartOf } from '../../audit/query/completeness.ts';
+import { hasUnnamedPeers, recordedMembers, wasMemberSince } from '../../audit/query/cluster-members.ts';
+import { type Gap, logStartOf, withAcceptancesOf } from '../../audit/query/completeness.ts';
+import { acceptAdvice, gapText } from '../../audit/query/gap-advice.ts';
 import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
-import { shortfallOf } from '../../audit/query/whole-copy.ts';
+import { gapsOfCopy } from '../../audit/query/whole-copy.ts';
 import type { Window } from './report.ts';
 
 export interface Source extends NamedLog {
@@ -14,6 +15,8 @@ export interface Source extends NamedLog {
 
 interface SourceCheck {
   readonly gaps: string[];
+  /** Those of `gaps` that an administrator can accept, or has accepted. */
+  readonly acceptable: Gap[];
   /** These leave the window covered, but rule out an all-clear. */
   readonly doubts: string[];
   readonly assumptions: string[];
@@ -22,7 +25,7 @@ interface SourceCheck {
 }
 
 export async function checkSources(logs: readonly Source[], window: Window): Promise<SourceCheck> {
-  const check: SourceCheck = { gaps: [], doubts: [], assumptions: [], upToDate: new Set() };
+  const check: SourceCheck = { gaps: [], acceptable: [], doubts: [], assumptions: [], upToDate: new Set() };
   const heads = await Promise.all(
     logs.map(async (source) => ({ source, page: await source.log.page({}, { limit: 1 }) })),
   );
@@ -33,9 +36,12 @@ export async function checkSources(logs: readonly Source[], window: Window): Pro
   const unread = logs[0]?.unread;
   const reported = unqueriedOrigins(origins, pages);
   const known = new Set([...origins, ...reported]);
+  const lost = await lostLogs(logs, window);
+  const named = new Set([...known, ...lost.map(({ interval }) => interval?.origin)]);
   // `unread` already names the members that running brokers report.
-  const missing = [...(unread ? [] : reported), ...members.since.difference(known)];
-  check.gaps.push(...(unread ?? []));
+  const missing = [...(unread ? [] : reported), ...members.since.difference(named)];
+  check.gaps.push(...(unread ?? []), ...lost.map(gapText));
+  check.acceptable.push(...lost);
   if (missing.length > 0)
     check.gaps.push(
       `the logs of ${missing.join(', ')}, brokers of the same cluster, are not included: name each with --also`,
@@ -55,15 +61,36 @@ export async function checkSources(logs: readonly Source[], window: Window): Pro
   for (const { source, page } of heads) {
     const { origin, directory } = source;
     const isRunning = page.origin !== undefined;
-    const shortfall = await shortfallOf(source, page.entries[0]?.entry, members.former.get(origin));
-    const isWholeFormer = shortfall === undefined && members.former.has(origin);
+    const member = members.former.get(origin);
+    const [gap] = await withAcceptancesOf(logs, await gapsOfCopy(source, page.entries[0]?.entry, member), {});
+    const isGapEarlier =
+      member !== undefined && gap?.interval !== undefined && !wasMemberSince(member, window);
+    const isWholeFormer = member !== undefined && (gap === undefined || isGapEarlier);
     if (isEndReached && (isRunning || isWholeFormer)) check.upToDate.add(origin);
-    if (directory === undefined || shortfall === undefined || replaced.includes(origin)) continue;
-    // The window of a single copy ends where the copy does, but a freeze may have been lifted since.
-    const isInWindow = logs.length > 1 && window.until === undefined;
-    (isInWindow ? check.gaps : check.doubts).push(shortfall);
+    if (directory === undefined || gap === undefined || replaced.includes(origin)) continue;
+    if (isGapEarlier) noteEarlierGap(gap, `the missing end of the log of ${origin}`, check);
+    else noteShortfall(gap, logs, window, check);
   }
   return check;
+}
+
+/** Returns a gap for each log of the window that is recorded as lost. */
+async function lostLogs(logs: readonly Source[], window: Window): Promise<Gap[]> {
+  const gaps = await gapsOfRecordedPeers(logs, {}, window);
+  return gaps.filter(({ interval }) => interval !== undefined);
+}
+
+function noteShortfall(gap: Gap, logs: readonly Source[], window: Window, check: SourceCheck): void {
+  // The window of a single copy ends where the copy does, but a freeze may have been lifted since.
+  const isInWindow = logs.length > 1 && window.until === undefined;
+  (isInWindow ? check.gaps : check.doubts).push(gapText(gap));
+  if (isInWindow && gap.interval !== undefined) check.acceptable.push(gap);
+}
+
+/** An administrator's acceptance turns the doubt about entries from before the window into an assumption. */
+function noteEarlierGap(gap: Gap, what: string, check: SourceCheck): void {
+  if (gap.accepted !== undefined) check.assumptions.push(`nothing in ${what} still gives access`);
+  else check.doubts.push([gap.message, ...acceptAdvice([gap])].join('; '));
 }
 
 async function checkEarlierMembers(
@@ -74,11 +101,9 @@ async function checkEarlierMembers(
   if (origins.size === 0) return;
   const gaps = await gapsOfRecordedPeers(logs, {}, {});
   for (const origin of origins) {
-    if (gaps.some(({ accepted, interval }) => accepted !== undefined && interval?.origin === origin)) {
-      check.assumptions.push(`nothing in the lost log of ${origin} still gives access`);
-    } else {
-      check.doubts.push(`the log of ${origin}, which left the cluster before the window, is not included`);
-    }
+    const message = `the log of ${origin}, which left the cluster before the window, is not included`;
+    const lost = gaps.find(({ interval }) => interval?.origin === origin);
+    noteEarlierGap({ ...lost, cause: 'unread', message }, `the lost log of ${origin}`, check);
   }
 }
 

@@ -34,11 +34,15 @@ export async function unfrozenKeysOfWorkload(
   filter: Filter,
   freezes: Freezes,
 ): Promise<UnfrozenCredential[]> {
-  const cutOffs = cutOffsOf(freezes, workload);
+  const cutOffs = await cutOffsOf(snapshot, freezes, workload);
   const frozenAt = freezes.get(`workload ${workload}`)?.time ?? '';
   const latest = cutOffs.findLast(({ loggedAt }) => loggedAt >= frozenAt);
   const keys = await unfrozenKeys(snapshot, filter, freezes);
-  return keys.filter(({ key = '' }) => !latest?.admitted.includes(key));
+  if (latest === undefined || latest.admitted.length === 0) return keys;
+  // A key that was used before the cut-off may be the stolen one, whoever admitted it.
+  const seen = await credentialsIn(snapshot.all, filter);
+  const old = new Set(seen.filter(({ firstAt }) => firstAt <= latest.time).map(({ key }) => key));
+  return keys.filter(({ key = '' }) => old.has(key) || !latest.admitted.includes(key));
 }
 
 /** Returns digests, newest first. Statements are omitted, because they are public and other workloads share them. */
@@ -50,7 +54,7 @@ export async function unfrozenTokens(
 ): Promise<string[]> {
   const attestations = [{ kind: 'attestation', decision: 'allow' }, filter];
   const each = await Promise.all(snapshot.all.map((log) => log.entries(attestations, MAX_CREDENTIALS)));
-  const cutOffs = whose === 'workload' ? cutOffsOf(freezes, name) : [];
+  const cutOffs = whose === 'workload' ? await cutOffsOf(snapshot, freezes, name) : [];
   // A cut-off refuses the tokens of all attestations before it.
   const isCovered = (time: string): boolean => cutOffs.some((one) => time <= one.time);
   const lastRead = each.flatMap((entries) => entries[MAX_CREDENTIALS - 1] ?? []);

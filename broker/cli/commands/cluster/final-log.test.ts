@@ -196,6 +196,36 @@ describe.each([
   });
 });
 
+it.each([
+  ['a lost log', ''],
+  ['a missing tail', ' --also ./early'],
+])(
+  '`audit impact` says how to accept %s, and assumes it harmless once it is before the window',
+  async (_what, also) => {
+    const impact = `audit impact --workload spiffe://example.org/api --json${also}`;
+    const reportLost = (accepted: object[] = []) => {
+      report({ isLost: true }, accepted);
+      cli.answers('Count', {});
+    };
+    const advice = `accept-gap --origin ${ORIGIN}`;
+    const later = async () => JSON.parse((await run(`${impact} --since 2999-01-02`)).out);
+    reportLost();
+    expect(await run(impact)).toMatchObject({ code: 5, err: expect.stringContaining(advice) });
+    expect((await later()).containmentUnknown).toEqual([expect.stringContaining(advice)]);
+
+    const since = '1970-01-01T00:00:00.000Z';
+    reportLost([{ origin: ORIGIN, since, until: LEFT_AT, by: 'alice', at: LEFT_AT, reason: 'burnt' }]);
+    expect(await run(impact)).toMatchObject({
+      code: 5,
+      err: expect.stringMatching(/alice accepted.*--since 2999/s),
+    });
+    expect(await later()).toMatchObject({
+      containmentUnknown: [],
+      containmentAssumes: [expect.stringContaining(`log of ${ORIGIN}`)],
+    });
+  },
+);
+
 it('`keys outstanding` exits 5 with a count that lacks a former member', async () => {
   cli.answers('GetOutstanding', {
     total: 3,

@@ -1,5 +1,6 @@
 /** Stores, relaxes and lifts a workload's cut-off. */
 
+import { gapText } from '../../../audit/query/gap-advice.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import {
@@ -12,9 +13,15 @@ import {
 import type { ClusterClient } from '../../investigation/query/cluster-client.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
+import type { CredentialSearch, SeenCredential } from './seen-credentials.ts';
 import { targetOf } from './subjects.ts';
 
 type Client = Pick<ClusterClient, 'admin'>;
+
+export interface Sources {
+  readonly client: Client;
+  readonly search: (workload: string, time: string) => Promise<CredentialSearch>;
+}
 
 export interface Lifted {
   readonly kind: string;
@@ -44,6 +51,17 @@ export async function admittedKeys(context: CliContext, values: readonly string[
   return [...keys].sort();
 }
 
+/** A key that was used before the freeze may be the stolen one. */
+export function requireNewKeys(seen: readonly SeenCredential[], { time, admitted }: CutOff): void {
+  const old = seen.find(({ digest, firstAt }) => admitted.includes(digest) && firstAt <= time);
+  if (old === undefined) return;
+  throw new CliError(
+    EXIT.failed,
+    `the key ${old.digest} was used at ${old.firstAt}, before the freeze, so it cannot be admitted and nothing was changed`,
+    { advice: 'give the workload a new key' },
+  );
+}
+
 /** Stores the cut-off, and only then lifts those among `existing` that it replaces. */
 export async function replaceCutOffs(
   client: Client,
@@ -66,16 +84,8 @@ async function liftAll(client: Client, cutOffs: readonly CutOff[], reason: strin
   return last;
 }
 
-/**
- * Implements `unfreeze cut-off`. With `keys`, the cut-off stays and admits them.
- * @param name the SPIFFE ID, or the subject as `freezes` lists it
- */
-export async function liftCutOff(
-  client: Client,
-  name: string,
-  keys: readonly string[],
-  reason: string,
-): Promise<Lifted> {
+/** @param name the SPIFFE ID, or the subject as `freezes` lists it */
+async function findCutOffs(client: Client, name: string) {
   const [workload = ''] = name.split('@');
   const { freezes } = await client.admin('ListFreezes', {});
   const existing = cutOffsIn(freezes, workload).filter(
@@ -87,8 +97,25 @@ export async function liftCutOff(
       advice: `${commandName('freezes')} lists the cut-offs`,
     });
   }
-  const outcome = { kind: CUT_OFF, subject: name };
-  if (keys.length === 0) return { ...outcome, log: await liftAll(client, existing, reason), warnings: [] };
+  return { freezes, existing, latest };
+}
+
+/** Implements `unfreeze cut-off`. */
+export async function liftCutOff(client: Client, name: string, reason: string): Promise<Lifted> {
+  const { existing } = await findCutOffs(client, name);
+  return { kind: CUT_OFF, subject: name, log: await liftAll(client, existing, reason), warnings: [] };
+}
+
+/** Implements `unfreeze cut-off --admit`. The cut-off stays, and admits `keys` too. */
+export async function admitKeys(
+  { client, search }: Sources,
+  name: string,
+  keys: readonly string[],
+  reason: string,
+): Promise<Lifted> {
+  const { freezes, existing, latest } = await findCutOffs(client, name);
+  const { seen, gaps } = await search(latest.workload, latest.time);
+  requireNewKeys(seen, { ...latest, admitted: keys });
 
   const cutOff = { ...latest, admitted: [...new Set([...latest.admitted, ...keys])].sort() };
   const log = await replaceCutOffs(client, cutOff, existing, reason);
@@ -98,7 +125,10 @@ export async function liftCutOff(
       ({ subject }) =>
         `an admitted key stays frozen until you run ${lastmile`unfreeze credential ${subject} --reason '…'`}`,
     );
-  return { ...outcome, log, warnings, cutOff };
+  warnings.push(
+    ...new Set(gaps.map((gap) => `the logs do not show that the admitted keys are new: ${gapText(gap)}`)),
+  );
+  return { kind: CUT_OFF, subject: name, log, warnings, cutOff };
 }
 
 export function cutOffText({ workload, time, admitted }: CutOff): string {

@@ -1,5 +1,6 @@
 import { afterAll, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { admitKeys } from './cut-offs.ts';
 import { unfreezeWithNewCredentials } from './new-credentials.ts';
 import { searchCredentials } from './seen-credentials.ts';
 
@@ -141,6 +142,33 @@ it('lifts the freeze despite an accepted gap, and names it', async () => {
   expect(warnings).toEqual([expect.stringContaining('alice accepted this gap')]);
 });
 
+it('admits a key to a cut-off only if no log shows it before the freeze, and warns of a gap', async () => {
+  const changes: string[] = [];
+  const admin = async (method: string) => {
+    if (method !== 'ListFreezes') changes.push(method);
+    return { freezes: [{ kind: 'cut-off', subject: `${API}@${TIME}`, credentialKeys: [] }], log: null };
+  };
+  const logs = [
+    logOf(
+      'a',
+      [
+        ['c1', 'old', BEFORE],
+        ['c2', 'new', AFTER],
+      ],
+      { otherOrigins: ['b'] },
+    ),
+  ];
+  const search = (workload: string, time: string) => searchCredentials(logs, workload, time);
+  const admit = (key: string) => admitKeys({ client: { admin }, search }, API, [key], 'INC-1');
+  await expect(admit('old')).rejects.toThrow('before the freeze');
+  expect(changes).toEqual([]);
+  expect(await admit('new')).toMatchObject({
+    cutOff: { admitted: ['new'] },
+    warnings: [expect.stringContaining('do not show that the admitted keys are new')],
+  });
+  expect(changes).toEqual(['Freeze', 'Unfreeze']);
+});
+
 describe('the command line', async () => {
   const cli = await CommandLine.start();
   afterAll(() => cli.stop());
@@ -154,6 +182,18 @@ describe('the command line', async () => {
     `cut-off ${API} ${API}2 --admit ${'a'.repeat(64)}`,
   ])('rejects `unfreeze %s`', async (words) => {
     expect((await run(`unfreeze ${words} --reason r`)).code).toBe(2);
+  });
+
+  it('refuses to admit a key that the broker saw before the cut-off', async () => {
+    const key = 'a'.repeat(64);
+    const groups = [{ values: ['c1', key], count: 1, firstAt: BEFORE, lastAt: BEFORE }];
+    cli.answers('ListFreezes', { freezes: [{ kind: 'cut-off', subject: `${API}@${TIME}` }] });
+    cli.answers('Query', { origin: 'a', start: {} });
+    cli.answers('Count', { start: {}, total: 1, groups });
+    expect(await run(`unfreeze cut-off ${API} --admit ${key} --reason r`)).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('before the freeze'),
+    });
   });
 
   it('warns of a member that ignores a listed cut-off', async () => {

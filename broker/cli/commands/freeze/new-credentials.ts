@@ -11,15 +11,9 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ListFreezesResponse__Output } from '../../../proto/gen/lastmile/v1/ListFreezesResponse.ts';
 import { type CutOff, cutOffsIn } from '../../../state/cut-offs.ts';
 import { SET_ARCHIVE } from '../../investigation/query/archive-location.ts';
-import type { ClusterClient } from '../../investigation/query/cluster-client.ts';
 import { printable } from '../../shared/output.ts';
-import { type Lifted, replaceCutOffs } from './cut-offs.ts';
-import type { CredentialSearch, SeenCredential } from './seen-credentials.ts';
-
-interface Sources {
-  readonly client: Pick<ClusterClient, 'admin'>;
-  readonly search: (workload: string, time: string) => Promise<CredentialSearch>;
-}
+import { type Lifted, replaceCutOffs, requireNewKeys, type Sources } from './cut-offs.ts';
+import type { SeenCredential } from './seen-credentials.ts';
 
 export interface Contained extends Lifted {
   readonly cutOff: CutOff;
@@ -73,16 +67,6 @@ function frozenSince({ freezes }: ListFreezesResponse__Output, workload: string)
   throw new CliError(EXIT.failed, `workload ${printable(workload)} is not frozen`, {
     advice: `first run ${lastmile`freeze workload ${workload} --reason '…'`}`,
   });
-}
-
-function requireNewKeys(seen: readonly SeenCredential[], { time, admitted }: CutOff): void {
-  const old = seen.find(({ digest, firstAt }) => admitted.includes(digest) && firstAt <= time);
-  if (old === undefined) return;
-  throw new CliError(
-    EXIT.failed,
-    `the key ${old.digest} was used at ${old.firstAt}, before the freeze, so it cannot be admitted and nothing was changed`,
-    { advice: 'give the workload a new key' },
-  );
 }
 
 function unfrozenAmong(seen: readonly SeenCredential[], { freezes }: ListFreezesResponse__Output): string[] {

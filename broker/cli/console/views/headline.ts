@@ -14,7 +14,6 @@ import {
   containmentText,
   type Sign,
 } from '../../investigation/impact/finding-containment.ts';
-import { parseFindingId } from '../../investigation/query/cluster-client.ts';
 import { activeFreezes } from './freezes.ts';
 import type { ViewRequest } from './view.ts';
 
@@ -100,13 +99,8 @@ async function misuseBlocks(
   return [...blocks, ...line('Other workloads with misuse', others)];
 }
 
-function signOf({ id, workload, firstAt, leaves }: Finding): Sign {
-  return {
-    subject: { kind: 'workload', name: workload },
-    firstAt,
-    origin: parseFindingId(id).origin,
-    leaves,
-  };
+function signOf({ workload, firstAt }: Finding): Sign {
+  return { subject: { kind: 'workload', name: workload }, firstAt };
 }
 
 function line(title: string, names: readonly Inline[], state = '', tone: Tone = 'bad'): Block[] {

@@ -59,6 +59,8 @@ const alert = (id, firstAt, more = {}) => ({
   decision: 'allow',
   detail: { id, signal: 'canary', severity: 'alert', workload: API, firstAt, leaves: [], ...more },
 });
+const acknowledge = (misuse, id = 'f-1') =>
+  operate('method', 'Admin.AcknowledgeAnomalies', { ids: [id], misuse });
 const [FREEZE, UNFREEZE] = [freeze('workload', API), unfreeze('workload', API)];
 
 async function impactOf(logs, now, query = {}) {
@@ -100,6 +102,7 @@ function incident(random) {
   };
   const history = [...keys.map((key) => steal(key, 1)), alert('canary-1', at(0)), FREEZE];
   const frozenAt = at(history.length - 1);
+  history.push(acknowledge(true, 'canary-1'));
   const ending = ['still frozen', 'new credentials', 'new credentials', 'by hand'][Math.floor(random() * 4)];
   let working = [];
   if (ending === 'new credentials') {
@@ -128,7 +131,8 @@ function incident(random) {
 describe.each(Array.from({ length: 24 }, (_, round) => round))('random incident %i', (round) => {
   const random = randomFrom(SEED * 1000 + round);
   const { history, isLockedOut, isContained } = incident(random);
-  const places = history.map(() => Math.floor(random() * 2));
+  // A finding is acknowledged at the broker that raised it.
+  const places = history.map(({ detail }) => (detail?.id || detail?.ids ? 0 : Math.floor(random() * 2)));
 
   it('is contained in every report exactly if the oracle says so, and in none without a whole log', async () => {
     await using cluster = await spread(history, ['a', 'b'], (i) => places[i]);
@@ -153,7 +157,6 @@ describe('a workload that its owner got back', () => {
     use('new', 'sign', 2),
   ];
   const LATER = at(RECOVERED.length - 1);
-  const acknowledge = (misuse) => operate('method', 'Admin.AcknowledgeAnomalies', { ids: ['f-1'], misuse });
 
   it('is advised the two commands first, and then states what the verdict assumes', async () => {
     const { steps } = await impact([use('old')]);
@@ -202,6 +205,27 @@ describe('a workload that its owner got back', () => {
     expect(await impact([...RECOVERED, ...more])).toMatchObject({ verdict: 'contained', uses: 1 });
   });
 
+  it('is not contained while the cut-off admits a key from before it', async () => {
+    const history = [use('old'), FREEZE, cutOff(at(1), ['old']), UNFREEZE];
+    expect(await impact(history)).toMatchObject({
+      verdict: 'not-contained',
+      steps: expect.stringContaining(digest('old')),
+    });
+  });
+
+  it('has no verdict while an earlier alert can hide later requests', async () => {
+    const history = [alert('f-1', at(0)), ...RECOVERED];
+    expect(await impact(history)).toMatchObject({
+      verdict: 'unknown',
+      containment: expect.stringContaining('findings acknowledge f-1 --misuse'),
+      uses: 1,
+    });
+    const notice = history.with(0, alert('f-1', at(0), { severity: 'notice' }));
+    for (const clear of [[...history, acknowledge(true)], history.with(-1, denied('old')), notice]) {
+      expect((await impact(clear)).verdict).toBe('contained');
+    }
+  });
+
   it('is contained after an older gap only once that is accepted, and never over it', async () => {
     await using one = await spread(RECOVERED, ['a'], () => 0);
     const [{ log }] = one.logs;
@@ -220,7 +244,7 @@ describe('a workload that its owner got back', () => {
     expect((await impactOf(accepted, one.now)).verdict).toBe('unknown');
     const { containment } = await impactOf(accepted, one.now, { since: at(0) });
     expect(containment).toMatch(
-      /^Contained at the broker\. This assumes that no login or CA from the accepted gap/,
+      /^Contained at the broker\. This assumes that no stolen key .* is not frozen\), and that no login or CA from the accepted gap/,
     );
     expect(await gatherIncident(accepted, { reference: 'INC-1' }, one.now)).toMatchObject({ containment });
   });
@@ -267,6 +291,32 @@ it.each([
   expect((await impact([attestation, FREEZE, freezeKey('old'), cutOff(at(1)), UNFREEZE])).verdict).toBe(
     verdict,
   );
+});
+
+it('ignores a cut-off while a broker of 0.4.0 runs', async () => {
+  const attested = { evidence: [{ kind: 'oidc', digest: 'token', issuedAt: 0 }] };
+  const attestation = use('old', 'Attestation.Attest', undefined, { kind: 'attestation', attested });
+  await using one = await spread(
+    [attestation, FREEZE, freezeKey('old'), cutOff(at(1)), UNFREEZE],
+    ['a'],
+    () => 0,
+  );
+  const [{ log }] = one.logs;
+  const page = async (...query) => ({ ...(await log.page(...query)), start: { origin: '' } });
+  expect((await impactOf([{ origin: 'a', log: { ...log, page } }], one.now)).verdict).toBe('not-contained');
+});
+
+it("gives the workload's verdict in the periodic report if only the cited credential is frozen", async () => {
+  const history = [
+    use('old'),
+    use('other'),
+    alert('f-1', at(0), { leaves: [2] }),
+    freezeKey('old'),
+    freeze('credential', digest('certificate of old')),
+  ];
+  await using one = await spread(history, ['a'], () => 0);
+  const { headline } = await gatherPeriod(one.logs, ALL_TIME, one.now);
+  expect(headline.text).toContain(`${API}: Not contained: workload ${API} is not frozen`);
 });
 
 it('counts an unfrozen rule as contained only for a window that ends by its unfreeze, as the incident report does', async () => {
