@@ -41,6 +41,14 @@ export function describeDatabaseError(cause: unknown): string {
   return cause.message;
 }
 
+/** Copies a closed database without its free pages, into a new file that only its owner can read. */
+export function vacuumInto(path: string, target: string): void {
+  createIfMissing(target);
+  using db = new DatabaseSync(path);
+  db.exec('PRAGMA locking_mode = EXCLUSIVE; PRAGMA synchronous = OFF');
+  db.prepare('VACUUM INTO ?').run(target);
+}
+
 /** Opens a database in an unnamed temporary file, which disappears when the process exits. */
 export function openTemporaryDatabase(): DatabaseSync {
   return new DatabaseSync('');

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import { createReadStream, createWriteStream } from 'node:fs';
-import { rename, rm, writeFile } from 'node:fs/promises';
+import { rename, rm } from 'node:fs/promises';
 import { pipeline } from 'node:stream/promises';
 import { Worker } from 'node:worker_threads';
 import { createGunzip, createGzip } from 'node:zlib';
@@ -97,7 +97,6 @@ async function removeFreePages(file: string): Promise<void> {
   await using cleanup = new AsyncDisposableStack();
   cleanup.defer(() => removeStateCopy(target));
   await removeStateCopy(target);
-  await writeFile(target, '', { mode: 0o600, flag: 'wx' });
   const options = { name: 'snapshot-vacuum', env: {}, execArgv: [], workerData: { file, target } };
   const [code] = await once(new Worker(VACUUM_THREAD, options), 'exit');
   if (code !== 0) throw new StateError(`the thread that compacts the snapshot exited with code ${code}`);
