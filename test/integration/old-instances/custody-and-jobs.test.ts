@@ -59,9 +59,10 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
     expect(tokenOf(await status(admin), 'a').state).toBe('ready');
   });
 
-  it('accepts the failures in the posture baseline, and only lists those of a new key', async () => {
+  it('accepts the failures in the posture baseline, and fails a new key only for other kinds', async () => {
     await lastmile('keys create later/key --purpose sign --algorithm ES256 --token a --as operator');
-    const { out } = await attempt('audit posture --baseline posture.json --as auditor');
+    const { code, out, err } = await attempt('audit posture --baseline posture.json --as auditor');
+    expect(code, err).toBe(1);
     const { knownFailures, similarFailures, newFailures } = JSON.parse(out).changes;
     expect(knownFailures).toContainEqual(
       expect.objectContaining({ check: 'software-token', subject: 'job/data' }),
@@ -72,7 +73,9 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
     const undated = newFailures.filter(({ check }) => !DATED_CHECKS.includes(check));
     // From 0.4.0 on, a baseline records the settings, and `trustJobIssuer` has replaced the issuer's key.
     const drifted = SINCE_0_4_0.includes(commit) ? [ISSUER_KEYS] : [];
-    expect(new Set(undated.map(({ subject }) => subject))).toEqual(new Set(drifted));
+    expect(new Set(undated.map(({ subject }) => subject))).toEqual(new Set(['later/key', ...drifted]));
+    const known = knownFailures.map(({ check }) => check);
+    expect(undated.filter(({ check }) => known.includes(check))).toEqual([]);
   });
 
   it.each(['bound', 'list'] as const)(

@@ -19,7 +19,7 @@ it('lists every audit command under a heading', async () => {
       'Export and verify',
       ['bundle', 'verify', 'checkpoint', 'monitor', 'origins', 'verifier-key', 'attest-broker'],
     ],
-    ['Maintain the log', ['reindex', 'rotate-key', 'fsck', 'copy', 'restore', 'accept']],
+    ['Maintain the log', ['reindex', 'rotate-key', 'fsck', 'copy', 'restore', 'accept', 'accept-gap']],
     ['Help', ['help']],
   ]);
 });

@@ -40,6 +40,8 @@ const freezesOf = ({ store }: MemoryMember) => new FreezeRows(store).all();
 /** A broker that becomes the leader publishes a snapshot. */
 async function publish(): Promise<void> {
   const before = stored();
+  // `b` leads meanwhile, and its snapshot could arrive last.
+  b.line.putSnapshot = async () => undefined;
   await all.stop(a);
   a = await all.start('a', { store: a.store });
   await once(a, () => stored() !== before && stored().statement.origin === 'a');
@@ -159,7 +161,8 @@ describe("a removed member's snapshot", () => {
       at: HOUR_AGO,
     } as const;
     await portOf(MemberRows, a.store).change({ ...change, ...listed('d') });
-    await once(a, () => stored().statement.origin === 'a' && stored().version === a.cluster.version);
+    const { version } = a.cluster;
+    await once(a, () => stored().statement.origin === 'a' && stored().version >= version);
     await b.cluster.catchUp();
   }
 
