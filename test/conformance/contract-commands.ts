@@ -119,8 +119,9 @@ export async function currentCommandResults(): Promise<readonly string[]> {
     'keys create, if absent',
     'keys create mint/later --purpose sign --algorithm ES256 --if-absent --as operator',
   );
-  await editYaml(instance, (yaml) => yaml.set('clock', { maxDoubt: '1h' }), 'policy.yaml');
-  await lastmile(instance, ['policy', 'reload', '--as', 'operator']);
+  await editYaml(instance, (yaml) => yaml.set('clock', { maxDoubt: '1m' }), 'policy.yaml');
+  const reload = await lastmile(instance, ['policy', 'reload', '--as', 'operator']);
+  if (reload.code !== 0) throw new Error(`the weaker policy was not loaded: ${reload.err}`);
   await run('audit posture, new failure', 'audit posture --baseline posture.json --as auditor');
 
   await instance.end();

@@ -24,9 +24,12 @@ export const ALWAYS: BrokerCode = {
     ...under('broker/cli/shared/', 'output progress unused-options'),
     'broker/client/default-instance',
     ...under('broker/incident/', 'anomaly/ findings/ reconciliation/'),
-    ...under('broker/server/', 'metrics-listener new-broker old-broker preconditions serve serving standby'),
+    ...under(
+      'broker/server/',
+      'metrics-listener new-broker old-broker preconditions serve serving standby stop-excluded',
+    ),
     ...under('broker/server/', 'config/ policy/ process/ recovery/ reload/ status/ upgrade/ wiring/'),
-    ...under('broker/server/cluster/', 'replica-wiring version-skew'),
+    ...under('broker/server/cluster/', 'control-addresses replica-wiring version-skew'),
     'broker/server/policy/cluster/policy-compression',
     ...under(
       'hsm-adapters/',
