@@ -278,7 +278,7 @@ describe('the third year', () => {
     await site.stop();
     await site.run(`mv ${DATA} /var/lib/volume; mkdir -m 700 ${DATA}`);
     try {
-      await expect(site.start()).rejects.toThrow(/mount.*restore.*--discard-history/is);
+      await expect(site.start()).rejects.toThrow(/mount.*replace this member.*broker-lost/is);
       await expectAlerts('Down at west');
       await orders.work([east]);
     } finally {
