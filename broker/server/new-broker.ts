@@ -60,7 +60,7 @@ export async function takeOver(
   const serving = await beginServing(core, gateways, context);
   opened.move();
   peer.on('consumers', ({ looks }) => core.consumers.takeOver(looks));
-  peer.send('serving', {});
+  peer.send('serving', { answersPing: true });
   await waitAtMost(UNPUBLISH_MS, peer.expect('unpublished'));
   gateways.answer('control', core);
   return serving;

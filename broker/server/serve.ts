@@ -14,12 +14,14 @@ import { ownPrivileges, requirePrivileges, requireWritable } from './preconditio
 import { waitForStopSignal } from './process/signals.ts';
 import { closeSockets, openSockets, type Sockets } from './process/sockets.ts';
 import { activatedSockets, systemdNotifier } from './process/systemd.ts';
+import { watchRejectedFiles } from './reload/rejected-files.ts';
 import { type ProcessContext, type Serving, startServing, stopLimitOf, stopServing } from './serving.ts';
 import { stopExcluded } from './stop-excluded.ts';
 import { UpgradeControl } from './upgrade/control.ts';
 import { SupervisorLink } from './upgrade/link.ts';
 import { type FromSupervisor, START_VARIABLE, type Start } from './upgrade/messages.ts';
 import { BrokerSupervisor } from './upgrade/supervisor.ts';
+import { watchdogTimeoutMs } from './upgrade/watchdog.ts';
 import type { Core } from './wiring/core.ts';
 import { loadConfiguredCode, loadDevelopmentCode } from './wiring/optional-features.ts';
 
@@ -50,6 +52,7 @@ export async function startService(configPath: string, log: Log): Promise<Servic
     installed,
     program,
     notify: systemdNotifier(process.env, log),
+    watchdogMs: watchdogTimeoutMs(process.env),
     log,
   });
   const context = createProcessContext(config, { link: supervisor.link, sockets, installed, program, log });
@@ -115,9 +118,11 @@ async function run(first: Serving, context: ProcessContext): Promise<void> {
   for (let serving: Serving | undefined = first; serving !== undefined; ) {
     const { core } = serving;
     link.onHangUp = () => reloadFiles(core, log);
-    link.post({ type: 'settled', stopLimitMs: stopLimitOf(core.config) });
+    link.post({ type: 'settled', stopLimitMs: stopLimitOf(core.config), answersPing: true });
+    const watching = watchRejectedFiles(core, (files) => link.post({ type: 'rejected', files }));
     const excluded = core.state.membership?.member.excluded ?? link.stopped;
     const event = await Promise.race([link.stopped, excluded, control.asked]);
+    watching[Symbol.dispose]();
     // Ignore SIGHUP while stopping or handing over. The file watchers still detect changes.
     link.onHangUp = () => undefined;
     if (event === undefined) return stopServing(serving, context);

@@ -1,5 +1,5 @@
 /**
- * Builds the native add-ons: Lastmile's own shim.c and ecdsa.c, and pkcs11js if npm left none that loads. npm may skip
+ * Builds the native add-ons: Lastmile's own (`OWN_ADDONS`), and pkcs11js if npm left none that loads. npm may skip
  * install scripts, or link pkcs11js against a distribution's libnode, which crashes in another Node.
  *
  * Usage: node deploy/launcher/addon.cjs [DIRECTORY]   the project that has pkcs11js installed; default: this one
@@ -31,6 +31,7 @@ const SOURCES = ['src/dl.cpp', 'src/common.cpp', 'src/main.cpp'];
 const OWN_ADDONS = [
   { name: 'shim', directory: 'hsm-adapters/pkcs11/cryptoki', libraries: ['-ldl'] },
   { name: 'ecdsa', directory: 'broker/common/crypto', libraries: [] },
+  { name: 'notify', directory: 'broker/server/process', libraries: [] },
 ];
 
 /** @param {string} [tool] defaults to the C++ compiler */
@@ -83,7 +84,7 @@ function compile(node, addon, { compiler, cwd, args }) {
 }
 
 /**
- * Builds `native/shim.node` and `native/ecdsa.node`, unless they were built from the current source for this platform.
+ * Builds Lastmile's own add-ons in `native/`, unless they were built from the current source for this platform.
  *
  * @param {string} node
  * @param {string} root the directory that contains `hsm-adapters/`

@@ -1,7 +1,9 @@
 /** Implements systemd socket activation and status notification: sd_listen_fds(3) and sd_notify(3). */
 
-import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
+import { join } from 'node:path';
+import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
 import type { NamedDescriptor } from './sockets.ts';
 
 const SD_LISTEN_FDS_START = 3;
@@ -18,19 +20,41 @@ export function activatedSockets(env: NodeJS.ProcessEnv, pid: number): readonly 
   }));
 }
 
-/** Runs `systemd-notify`, because Node does not support Unix datagram sockets. */
-export function systemdNotifier(env: NodeJS.ProcessEnv, log: Log): (...assignments: string[]) => void {
+/** Sends the variables of sd_notify(3) in one datagram. */
+export type Notify = (variables: Readonly<Record<string, string>>) => void;
+
+interface NotifyAddon {
+  /** Never blocks. An abstract address starts with a zero byte. @throws Error with the system's message */
+  send(address: Buffer, message: Buffer): void;
+}
+
+const RETRY_MS = 1_000;
+
+/**
+ * Sends from this process, with the add-on built from notify.c. `systemd-notify` would cost a fork for each message,
+ * and before systemd 246 it can exit before systemd has found its unit, which loses the message.
+ */
+export function systemdNotifier(env: NodeJS.ProcessEnv, log: Log): Notify {
   const { NOTIFY_SOCKET } = env;
   delete env['NOTIFY_SOCKET'];
-  const warn = (why: string): void =>
-    log('warn', 'systemd-notify has failed: systemd may not know the state of the broker', { why });
-  return (...assignments) => {
-    if (NOTIFY_SOCKET === undefined) return;
-    startProcess('systemd-notify', assignments, {
-      env: { NOTIFY_SOCKET, PATH: '/usr/bin:/bin' },
-      stdio: ['ignore', 'ignore', 'inherit'],
-    })
-      .on('error', ({ message }) => warn(message))
-      .on('exit', (code, signal) => code === 0 || warn(signal ?? `exit code ${code}`));
+  if (NOTIFY_SOCKET === undefined) return () => undefined;
+  const address = Buffer.from(NOTIFY_SOCKET.replace(/^@/, '\0'));
+  const addon = { exports: {} as NotifyAddon };
+  process.dlopen(addon, join(treeRoot(), 'native/notify.node'));
+  let unsent = {};
+  let retry: NodeJS.Timeout | undefined;
+  const notify: Notify = (variables) => {
+    clearTimeout(retry);
+    unsent = { ...unsent, ...variables };
+    const lines = Object.entries(unsent).map((pair) => pair.join('=').replace(/\p{Cc}/gu, ' '));
+    try {
+      addon.exports.send(address, Buffer.from(lines.join('\n')));
+      unsent = {};
+      retry = undefined;
+    } catch (error) {
+      if (retry === undefined) log('warn', 'cannot notify systemd; retrying', { why: messageOf(error) });
+      retry = setTimeout(notify, RETRY_MS, {}).unref();
+    }
   };
+  return notify;
 }

@@ -94,6 +94,7 @@ export class SupervisorLink {
       this.isStopped = true;
       this.#stopped.resolve(undefined);
     } else if (message.type === 'hang-up') this.onHangUp();
+    else if (message.type === 'ping') this.post({ type: 'pong' });
     else this.peer.receive(message);
   }
 }

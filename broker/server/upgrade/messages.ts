@@ -74,7 +74,8 @@ export interface PeerMessages {
   readonly holding: object;
   /** Earlier versions omit `credentials`, in which case workloads attest again. */
   readonly released: { readonly logSize: number; readonly credentials?: CredentialHandover };
-  readonly serving: object;
+  /** Earlier versions omit `answersPing`, and ignore a `ping`. */
+  readonly serving: { readonly answersPing?: true };
   readonly unpublished: object;
   /** Records which key versions each client has fetched. Sent after `serving` because it can be large. */
   readonly consumers: { readonly looks: readonly HandedOverFetches[] };
@@ -95,7 +96,10 @@ export type ToSupervisor =
   /** Asks the peer to stop, and kills it after `graceMs`. */
   | { readonly type: 'end-peer'; readonly graceMs: number }
   /** The sender is now the only broker and is serving. It needs at most `stopLimitMs` to shut down gracefully. */
-  | { readonly type: 'settled'; readonly stopLimitMs: number }
+  | { readonly type: 'settled'; readonly stopLimitMs: number; readonly answersPing?: true }
+  | { readonly type: 'pong' }
+  /** Names the changed files that the sender has rejected since it settled. Empty once all are active. */
+  | { readonly type: 'rejected'; readonly files: string }
   /** A `hang_limit` changed. The supervisor ignores a decrease, as calls may still run under the old limit. */
   | { readonly type: 'stop-limit'; readonly stopLimitMs: number }
   | { readonly type: 'stop' };
@@ -104,6 +108,7 @@ export type FromSupervisor =
   | ForPeer
   | { readonly type: 'peer-gone'; readonly how: string }
   | { readonly type: 'stop' }
+  | { readonly type: 'ping' }
   | { readonly type: 'hang-up' };
 
 /** The environment variable that passes `Start`, as JSON, to a broker that the supervisor starts. */

@@ -20,7 +20,7 @@ it('the supervisor process waits for the longest shutdown timeout that the broke
   vi.useFakeTimers();
   const exit = vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
   onTestFinished(() => void vi.useRealTimers().restoreAllMocks());
-  const paths = { configPath: '', installed: '', program: '' };
+  const paths = { configPath: '', installed: '', program: '', watchdogMs: 0 };
   const keeper = new BrokerSupervisor({ ...paths, sockets: new Map(), notify: vi.fn(), log: vi.fn() });
   keeper.link.post({ type: 'settled', stopLimitMs: 40_000 });
   for (const stopLimitMs of [90_000, 50_000]) keeper.link.post({ type: 'stop-limit', stopLimitMs });

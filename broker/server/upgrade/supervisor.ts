@@ -1,16 +1,25 @@
 /**
  * Implements the supervisor. A terminal, systemd or container runtime tracks only the first process, so that one
  * outlives upgrades: it holds the sockets, starts later brokers, forwards signals, and exits after the last broker.
- * A broker kills itself if its supervisor dies. The supervisor is never upgraded, so it relays messages unread.
+ * A broker kills itself if its supervisor dies. The supervisor is never upgraded, so it relays messages unchanged.
  */
 
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
+import { commandName } from '../../common/command-hint.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { HEAP_ENVIRONMENT, missingHeapFlags } from '../process/heap-flags.ts';
 import { closeSockets, type Sockets } from '../process/sockets.ts';
+import type { Notify } from '../process/systemd.ts';
 import { SupervisorLink } from './link.ts';
-import { type FromSupervisor, START_VARIABLE, type Start, type ToSupervisor } from './messages.ts';
+import {
+  type FromSupervisor,
+  type PeerMessages,
+  START_VARIABLE,
+  type Start,
+  type ToSupervisor,
+} from './messages.ts';
+import { Watchdog } from './watchdog.ts';
 
 /** The first descriptor after the standard streams and the IPC channel. */
 const FIRST_SOCKET = 4;
@@ -28,14 +37,22 @@ interface SupervisorOptions {
   readonly installed: string;
   /** The real path of this process's program. */
   readonly program: string;
-  readonly notify: (...assignments: string[]) => void;
+  readonly notify: Notify;
+  /** 0 turns the watchdog off. */
+  readonly watchdogMs: number;
   readonly log: Log;
+}
+
+function statusText({ program }: Broker, rejectedFiles: string): string {
+  if (rejectedFiles === '') return `serving with ${program}`;
+  return `serving with ${program}; rejected, so the previous version stays active: ${rejectedFiles}; see ${commandName('status')}`;
 }
 
 export class BrokerSupervisor {
   readonly link: SupervisorLink;
   readonly #options: SupervisorOptions;
   readonly #first: Broker;
+  readonly #watchdog: Watchdog;
   /** Two during an upgrade, otherwise one. */
   readonly #brokers = new Set<Broker>();
   readonly #ended = Promise.withResolvers<string | undefined>();
@@ -46,6 +63,7 @@ export class BrokerSupervisor {
 
   constructor(options: SupervisorOptions) {
     this.#options = options;
+    this.#watchdog = new Watchdog(options.watchdogMs, options.notify);
     this.link = new SupervisorLink((message) => this.#receive(this.#first, message));
     this.#first = { program: options.program, send: (message) => this.link.receive(message) };
     this.#brokers.add(this.#first);
@@ -67,7 +85,9 @@ export class BrokerSupervisor {
   stop(): void {
     if (this.#isStopping) return;
     this.#isStopping = true;
-    this.#options.notify('STOPPING=1');
+    // A graceful stop can outlast the watchdog, and has its own limit.
+    this.#watchdog.disarm();
+    this.#options.notify({ STOPPING: '1' });
     setTimeout(() => {
       this.#options.log(
         'error',
@@ -89,6 +109,7 @@ export class BrokerSupervisor {
     switch (message.type) {
       case 'peer':
         other?.send(message);
+        if (message.name === 'serving') this.#onServing(from, message.body);
         return;
       case 'start-peer':
         // Try the new program first, because it may already have migrated the state's schema.
@@ -103,7 +124,14 @@ export class BrokerSupervisor {
       case 'settled':
         this.#fallbacks = [];
         this.#stopLimitMs = message.stopLimitMs;
-        if (!this.#isStopping) this.#options.notify('READY=1', `STATUS=serving with ${from.program}`);
+        if (!this.#isStopping) this.#options.notify({ READY: '1', STATUS: statusText(from, '') });
+        this.#onServing(from, message);
+        return;
+      case 'pong':
+        this.#watchdog.onAnswer(from);
+        return;
+      case 'rejected':
+        this.#options.notify({ STATUS: statusText(from, message.files) });
         return;
       case 'stop-limit':
         this.#stopLimitMs = Math.max(this.#stopLimitMs, message.stopLimitMs);
@@ -111,6 +139,12 @@ export class BrokerSupervisor {
       case 'stop':
         this.stop();
     }
+  }
+
+  #onServing(broker: Broker, { answersPing }: PeerMessages['serving']): void {
+    if (this.#isStopping) return;
+    if (answersPing === true) this.#watchdog.watch(broker);
+    else this.#watchdog.disarm();
   }
 
   #start(program: string): void {
@@ -158,6 +192,8 @@ export class BrokerSupervisor {
   #onBrokerExit(broker: Broker, failure: string | undefined): void {
     const { sockets, log } = this.#options;
     this.#brokers.delete(broker);
+    // Its successor may have to rebuild the audit index before it serves.
+    if (this.#watchdog.isWatching(broker)) this.#watchdog.disarm();
     if (failure !== undefined) log('error', 'a broker has exited', { program: broker.program, how: failure });
     for (const other of this.#brokers) other.send({ type: 'peer-gone', how: failure ?? 'exit code 0' });
     if (this.#brokers.size > 0) return;

@@ -159,6 +159,7 @@ export async function describeProgram(): Promise<Record<string, string>> {
     // Not part of `build`, which a cluster compares: each host may compile its own add-ons.
     shimAddon: digestIfPresent(join(root, 'native/shim.node')),
     ecdsaAddon: digestIfPresent(join(root, 'native/ecdsa.node')),
+    notifyAddon: digestIfPresent(join(root, 'native/notify.node')),
     node: process.version,
     nodeBinary: await fileDigest(process.execPath),
   };

@@ -29,6 +29,7 @@ beforeEach(() => {
     'deploy/launcher',
     'hsm-adapters/pkcs11/cryptoki/shim.c',
     'broker/common/crypto/ecdsa.c',
+    'broker/server/process/notify.c',
   ])
     cpSync(join(CLONE, path), at(`lastmile/${path}`), { recursive: true });
   cpSync(join(CLONE, 'node_modules/pkcs11js'), at('pkcs11js'), { recursive: true });

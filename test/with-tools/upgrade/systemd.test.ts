@@ -47,17 +47,20 @@ it('a socket-activated broker serves its first connection, reports readiness to 
     `--listen=127.0.0.1:${instance.controlPort}`,
     `--listen=127.0.0.1:${metricsPort}`,
     `--setenv=NOTIFY_SOCKET=${path}`,
+    '--setenv=WATCHDOG_USEC=0',
   );
   await using client = await workload(instance, 'payments', { maxAttempts: 1, deadlineMs: 90_000 });
   const sign = () => client.sign({ key: KEY, algorithm: 'ES256', message: Buffer.from('x') });
   await sign();
   expect(await systemd.next()).toBe(`READY=1 STATUS=serving with ${MAIN}`);
+  expect(await systemd.next()).toBe('WATCHDOG_USEC=0');
   expect(await upgrade(instance)).toMatchObject({ code: 0 });
-  expect(await systemd.next()).toMatch(/^READY=1/);
+  await systemd.until(/^READY=1/);
   await sign();
   expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);
   child.kill('SIGTERM');
-  expect([await systemd.next(), await ended]).toEqual(['STOPPING=1', [0, null]]);
+  await systemd.until(/^STOPPING=1$/);
+  expect(await ended).toEqual([0, null]);
 });
 
 it('refuses an inherited socket that does not match lastmile.yaml', async () => {
