@@ -4,7 +4,8 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { Guide } from '../../fakes/guide.ts';
 import { SvidIssuer, writeSvidFiles } from '../../fakes/svid-files.ts';
-import { type Engine, REPOSITORY } from './engine.ts';
+import type { Engine } from './engine.ts';
+import { REPOSITORY } from './isolated-host.ts';
 
 export const BROKER_ID = 'spiffe://example.org/lastmile/broker';
 export const WORKLOAD_ID = 'spiffe://example.org/ns/default/sa/first';

@@ -10,7 +10,8 @@ import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
 import { HEAP_FLAGS } from '../../../broker/server/process/heap-flags.ts';
 import type { Guide } from '../../fakes/guide.ts';
 import { BROKER_ID, configure, readmeOn, WORKLOAD_ID } from './deployment.ts';
-import { BASE, Engine, REPOSITORY } from './engine.ts';
+import { BASE, Engine } from './engine.ts';
+import { REPOSITORY } from './isolated-host.ts';
 
 const PATIENTLY = { timeout: 120_000, interval: 500 };
 const README = readFileSync(join(REPOSITORY, 'docs/guides/install-container.md'), 'utf8');
