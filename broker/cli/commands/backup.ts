@@ -1,8 +1,9 @@
 /** Implements `lastmile backup`, which creates and verifies backups of the state and the audit log. */
 
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { BackupReport } from '../../server/backup/reports.ts';
+import { positiveInteger } from '../input/arguments.ts';
 import { readVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
 import { jsonOption } from '../shared/common-options.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
@@ -20,6 +21,12 @@ const SIGNED = {
   'not checked': 'not checked: no --verifier-key was given',
 } as const;
 
+interface CreateFlags extends ConnectionFlags {
+  readonly config?: string;
+  readonly stopped?: boolean;
+  readonly keep?: number;
+}
+
 export function addBackup(program: Command, context: CliContext): void {
   const backup = program
     .command('backup')
@@ -36,33 +43,42 @@ export function addBackup(program: Command, context: CliContext): void {
     .argument('<directory>', 'directory to create; its parent must exist')
     .option('--config <file>', "configuration file; default: the instance's lastmile.yaml")
     .option('--stopped', 'back up a stopped broker, which cannot start until the backup ends')
+    .option(
+      '--keep <n>',
+      "create a dated backup inside the directory, then delete all but this log's newest n",
+      positiveInteger,
+    )
     .addHelpText('after', '\nExample:\n  lastmile backup create sunday.backup\n')
-    .action(
-      async (
-        directory: string,
-        flags: ConnectionFlags & { readonly config?: string; readonly stopped?: boolean },
-        asGiven: Command,
-      ) => {
-        if (flags.stopped === true)
-          rejectUnusedOptions(
-            asGiven,
-            ['as', 'target', 'control', 'brokerId', 'certificate', 'privateKey', 'trustBundle'],
-            '--stopped does not contact a broker',
-          );
-        const snapshot = async () => {
-          const { file, log } = await withControlClient(context, flags, (client) =>
-            client.admin('SnapshotState', {}),
-          );
-          return { file, leafIndex: log?.leafIndex ?? 0 };
-        };
-        const report = await tasks.createBackup({
-          configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
-          directory: resolve(context.cwd, directory),
-          snapshot: flags.stopped === true ? undefined : snapshot,
-        });
-        await write(context.stdout, flags.json === true ? json(report) : fields(rowsOf(directory, report)));
-      },
-    );
+    .action(async (directory: string, flags: CreateFlags, asGiven: Command) => {
+      if (flags.stopped === true)
+        rejectUnusedOptions(
+          asGiven,
+          ['as', 'target', 'control', 'brokerId', 'certificate', 'privateKey', 'trustBundle'],
+          '--stopped does not contact a broker',
+        );
+      if (flags.stopped === true) {
+        rejectUnusedOptions(asGiven, ['keep'], 'a series holds only backups of a running broker');
+      }
+      const snapshot = async () => {
+        const { file, log } = await withControlClient(context, flags, (client) =>
+          client.admin('SnapshotState', {}),
+        );
+        return { file, leafIndex: log?.leafIndex ?? 0 };
+      };
+      const options = {
+        configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
+        directory: resolve(context.cwd, directory),
+        snapshot: flags.stopped === true ? undefined : snapshot,
+      };
+      if (flags.keep !== undefined) {
+        const added = await tasks.addBackupToSeries({ ...options, keep: flags.keep });
+        const rows = rowsOf(join(directory, added.name), added);
+        const text = fields([...rows, ['deleted', added.deleted.join(', ')]]);
+        return await write(context.stdout, flags.json === true ? json(added) : text);
+      }
+      const report = await tasks.createBackup(options);
+      await write(context.stdout, flags.json === true ? json(report) : fields(rowsOf(directory, report)));
+    });
   withConnection(create, context, SNAPSHOT_SECONDS);
 
   backup

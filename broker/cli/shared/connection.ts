@@ -42,6 +42,7 @@ export interface ConnectionFlags {
 
 const OPERATOR = 'operator';
 const AUDITOR = 'auditor';
+const BACKUP = 'backup';
 /** Fewer retries than a service would make, because a person is waiting. */
 export const CLI_ATTEMPTS = 5;
 
@@ -259,6 +260,9 @@ function defaultProfile(instance: string, listener: 'target' | 'control'): strin
   if (listener === 'control') return OPERATOR;
   const workloads = profileNames(instance).filter((name) => name !== OPERATOR && name !== AUDITOR);
   if (workloads.length === 1) return workloads[0]!;
+  // Setting up the backup timer must not change what a command without --as does.
+  const [only, ...others] = workloads.filter((name) => name !== BACKUP);
+  if (only !== undefined && others.length === 0) return only;
   throw new CliError(EXIT.usage, 'no client profile selected: choose one with --as', {
     advice: workloads.length === 0 ? NO_INSTANCE : `profiles of this instance: ${workloads.join(', ')}`,
   });

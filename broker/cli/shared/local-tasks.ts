@@ -9,6 +9,7 @@ export const tasks = {
   profileFindings: lazy(async () => (await import('../../server/policy/profile-check.ts')).profileFindingsOf),
   acceptLog: lazy(async () => (await import('../../server/backup/accept-log.ts')).acceptLog),
   createBackup: lazy(async () => (await backups()).create),
+  addBackupToSeries: lazy(async () => (await backups()).addToSeries),
   verifyBackup: lazy(async () => (await backups()).verify),
   restore: lazy(async () => (await backups()).restore),
   discardHistory: lazy(async () => (await backups()).discardHistory),

@@ -5,10 +5,12 @@ import { createBackup } from './create.ts';
 import { discardHistory } from './discard-history.ts';
 import type { Backups } from './reports.ts';
 import { restore } from './restore.ts';
+import { addToSeries } from './series.ts';
 import { verifyBackup } from './verify.ts';
 
 export const BACKUPS: Backups = {
   create: (options) => withFileErrors(() => createBackup(options)),
+  addToSeries: (options) => withFileErrors(() => addToSeries(options)),
   verify: (directory, keys) => withFileErrors(async () => (await verifyBackup(directory, keys)).report),
   discardHistory: (options) => withFileErrors(() => discardHistory(options)),
   restore: (options) => withFileErrors(() => restore(options)),

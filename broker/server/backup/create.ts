@@ -40,11 +40,7 @@ export async function createBackup({
   snapshot,
 }: CreateOptions): Promise<BackupReport> {
   const config = loadConfig(configPath);
-  for (const own of [config.state, config.audit.directory])
-    if (directory.startsWith(own + sep))
-      throw new CliError(EXIT.usage, `${directory} is inside ${own}, and would be lost with it`, {
-        advice: 'name a directory on another disk',
-      });
+  requireOutsideData(config, directory);
   using unfinished = new UnfinishedFiles();
   await unfinished
     .create(directory, () => mkdir(directory, { mode: 0o700 }))
@@ -75,6 +71,14 @@ export async function createBackup({
       cause,
     });
   }
+}
+
+export function requireOutsideData(config: LastmileConfig, directory: string): void {
+  for (const own of [config.state, config.audit.directory])
+    if (directory.startsWith(own + sep))
+      throw new CliError(EXIT.usage, `${directory} is inside ${own}, and would be lost with it`, {
+        advice: 'name a directory on another disk',
+      });
 }
 
 async function copyServing(

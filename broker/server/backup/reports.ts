@@ -2,6 +2,7 @@
 
 export interface Backups {
   create(options: CreateOptions): Promise<BackupReport>;
+  addToSeries(options: SeriesOptions): Promise<SeriesReport>;
   /** @param verifierKeys C2SP vkeys; if undefined, signatures are not checked */
   verify(directory: string, verifierKeys: readonly string[] | undefined): Promise<BackupReport>;
   restore(options: RestoreOptions): Promise<RestoreReport>;
@@ -28,6 +29,18 @@ export interface CreateOptions {
   readonly directory: string;
   /** Calls Admin.SnapshotState. Undefined if the broker is stopped. */
   readonly snapshot: (() => Promise<{ readonly file: string; readonly leafIndex: number }>) | undefined;
+}
+
+/** `directory` holds the series of backups, and may exist. */
+export interface SeriesOptions extends CreateOptions {
+  /** The number of this log's backups that remain, including the new one. */
+  readonly keep: number;
+}
+
+export interface SeriesReport extends BackupReport {
+  /** The new backup's name in the directory. */
+  readonly name: string;
+  readonly deleted: readonly string[];
 }
 
 export interface BackupReport {

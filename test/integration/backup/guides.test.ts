@@ -68,7 +68,7 @@ const runbook = new Guide('docs/runbooks/machine-lost.md', {
   fill,
   instead: { 'systemctl start': start },
 });
-const page = new Guide('docs/guides/backup-restore.md', { cwd: work, fill });
+const page = new Guide('docs/guides/backup-restore.md', { cwd: work, fill }).without('Back up every night');
 
 const sign = (key: string) => client.sign({ key, algorithm: 'ES256', message });
 const settle = (seq: number) => client.signJwt({ key: 'settle/key', claims: { seq }, lifetimeSeconds: 60 });

@@ -80,7 +80,7 @@ it('a dry run writes nothing', async () => {
 });
 
 it.each([
-  ['--role nobody', 'administrators, operators, auditors, viewers'],
+  ['--role nobody', 'administrators, operators, auditors, backups, viewers'],
   ['--csr erin.csr', '--spiffe-id'],
   ['--role viewers --target nowhere', 'HOST:PORT'],
   ['--role viewers --target a.example:70000', 'HOST:PORT'],

@@ -19,7 +19,7 @@ import { clientAddresses, operatorSettings } from '../workload/connection-settin
 import type { ClientFlags } from '../workload/flags.ts';
 import { readableFreezes, refuseFrozenKey, suppliedKey } from '../workload/frozen-key.ts';
 import { type Instance, openInstance } from '../workload/instance.ts';
-import { existingAccess, planRoleGrant } from './role-grant.ts';
+import { BACKUPS_ROLE, existingAccess, planRoleGrant } from './role-grant.ts';
 
 const BOOTSTRAP_BUNDLE = 'svid/svid_bundle.pem';
 const NO_PERMISSIONS = 'It has no permissions until a rule or role matches it.';
@@ -99,7 +99,8 @@ function chooseIdentity(
 ): { spiffeId: string; roles: string[] } {
   const { trustDomain } = instance.config;
   const inFiles = profileIdentity(instance, name);
-  const spiffeId = flags.spiffeId ?? (inFiles || `spiffe://${trustDomain}/human/${name}`);
+  const kind = flags.role === BACKUPS_ROLE ? 'job' : 'human';
+  const spiffeId = flags.spiffeId ?? (inFiles || `spiffe://${trustDomain}/${kind}/${name}`);
   const id = spiffeIdOrUndefined(spiffeId);
   if (id?.trustDomain !== trustDomain || id.segments.length === 0)
     throw new CliError(

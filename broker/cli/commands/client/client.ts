@@ -24,11 +24,11 @@ export function addClientCommands(program: Command, context: CliContext): void {
     .argument('<name>', 'client profile name, for use with --as')
     .option(
       '--role <id>',
-      'role to grant: administrators, operators, auditors, or another role of the policy',
+      'role to grant: administrators, operators, auditors, backups, or another role of the policy',
     )
     .option(
       '--spiffe-id <spiffe-id>',
-      "SPIFFE ID in the instance's trust domain (default with --role: the path /human/NAME)",
+      "SPIFFE ID in the instance's trust domain (default with --role: the path /human/NAME, or /job/NAME for backups)",
     )
     .option('--csr <file>', "certify the holder's own key instead of generating one")
     .option('--dry-run', 'print the plan and change nothing')

@@ -27,6 +27,9 @@ interface Role {
   readonly allow: object;
 }
 
+/** The role of the backup timer. */
+export const BACKUPS_ROLE = 'backups';
+
 /** The methods of the roles that are created on first use. */
 const STANDARD_ROLES = new Map([
   ['operators', ['Admin.*', 'Audit.*']],
@@ -34,6 +37,7 @@ const STANDARD_ROLES = new Map([
     'auditors',
     ['Audit.*', 'Admin.GetKey', 'Admin.ListKeyVersions', 'Admin.ListRotations', 'Admin.ListTokens'],
   ],
+  [BACKUPS_ROLE, ['Admin.SnapshotState']],
 ]);
 
 /** Returns the roles that the ID already has, and whether anything names it without a wildcard. */
