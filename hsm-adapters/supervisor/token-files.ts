@@ -103,8 +103,8 @@ function withChownHint(
 /** SoftHSM's token directory has one subdirectory per token, which contains the object files. */
 const STORE_DEPTH = 2;
 const MAX_ENTRIES = 1000;
-const READ = 4;
-const WRITE = 2;
+export const READ = 4;
+export const WRITE = 2;
 const ENTER = 1;
 
 async function* obstaclesIn(store: Store, who: ChildUser, depth: number): AsyncGenerator<FileAccessProblem> {
@@ -167,7 +167,7 @@ function closed(path: string, { uid, mode }: Stats, who: ChildUser, verb: string
   return { path, is: 'closed', says };
 }
 
-function hasAccess({ uid, gid, groups }: ChildUser, stats: Stats, need: number): boolean {
+export function hasAccess({ uid, gid, groups }: ChildUser, stats: Stats, need: number): boolean {
   if (uid === 0) return true;
   const shift = stats.uid === uid ? 6 : stats.gid === gid || groups.includes(stats.gid) ? 3 : 0;
   return ((stats.mode >> shift) & need) === need;

@@ -9,13 +9,12 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest';
 import type { LastmileClient } from '../../broker/client/client.ts';
-import { Guide } from '../fakes/guide.ts';
 import { YubiHsm } from './devices/yubihsm.ts';
 import { eventually, type Site, spiffeId } from './harness/site.ts';
 import { softHsmToken, vendorToken } from './harness/tokens.ts';
 import { singleSignOn } from './production/login.ts';
 import { installGlobally } from './production/package.ts';
-import { createHost, DOMAIN, followTutorial, openTutorial, TUTORIAL } from './production/tutorial.ts';
+import { createHost, DOMAIN, followTutorial, openTutorial } from './production/tutorial.ts';
 
 const BROKER = '/etc/lastmile/svid/svid.pem';
 const BUNDLE = '/etc/lastmile/svid/svid_bundle.pem';
@@ -26,7 +25,7 @@ const SIGN = 'sign orders/jwt /etc/os-release --algorithm ES256';
 
 let bin: string;
 beforeAll(async () => {
-  bin = await installGlobally(new Guide(TUTORIAL, { cwd: '/' }).take('1.'));
+  bin = await installGlobally('npm install -g ./lastmile-*.tgz');
 });
 
 it("follows the tutorial on Yubico's module, after trying a wrong PIN once", async () => {

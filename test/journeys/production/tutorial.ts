@@ -1,4 +1,4 @@
-/** Follows "Go to production" on a host of its own. Only the token, the trust domain and the listeners differ from the page. */
+/** Follows "Go to production" on a host of its own. It has no systemd, and its own token, trust domain and listeners. */
 
 import { verify } from 'node:crypto';
 import { existsSync, mkdirSync } from 'node:fs';
@@ -29,9 +29,10 @@ export async function openTutorial(site: Site, { module, label, pin, environment
     '/opt/hsm/lib/libpkcs11.so': module,
     '--label payments': `--label ${label} ${variables.join(' ')}`,
     '--own-ca': `--own-ca --listen 127.0.0.1 --workloads-port ${port} --control-port ${port + 1}`,
+    ' --for systemd': '',
     '/media/offline': site.path('offline'),
   };
-  const instead = { 'lastmile serve': () => site.start() };
+  const instead = { 'install -D': () => undefined, 'systemctl enable': () => site.start() };
   return site.guide(TUTORIAL, { cwd: site.path('root'), fill, instead }).without('1.');
 }
 

@@ -136,9 +136,8 @@ describe.runIf(IS_ROOT)(
     });
 
     test('creates a backup in a directory that the broker cannot write', async () => {
-      await run('install -d /var/backups');
-      await guide.next('Writable directories', { '--instance': '--timeout 60 --instance' });
-      expect(readFileSync(inside('/var/backups/lastmile-sunday/manifest.json'), 'utf8')).toContain(
+      await run('install -d /var/backups; lastmile backup create /var/backups/sunday --timeout 60');
+      expect(readFileSync(inside('/var/backups/sunday/manifest.json'), 'utf8')).toContain(
         'lastmile-backup-v1',
       );
     });

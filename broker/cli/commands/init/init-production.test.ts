@@ -36,6 +36,8 @@ test.each([
   ['--for kubernetes --image hsm', 'needs --directory'],
   ['--for systemd --image hsm', '--image would have no effect'],
   ['--for systemd --hsm 192.0.2.1:1', '--hsm would have no effect'],
+  ['--device /dev/../etc', '--device needs usb or a path below /dev'],
+  ['--for container --image hsm --device usb', '--device would have no effect'],
   ['--metrics-port 9500', '--metrics-port would have no effect'],
   [`${KUBERNETES} --pin-file pin --data data`, '--pin-file, --data would have no effect'],
 ])('rejects the invalid options of `init --production %s` with a usage error', async (options, why) => {

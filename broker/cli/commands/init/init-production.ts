@@ -39,6 +39,7 @@ export interface ProductionFlags extends TokenAdvice, CaFlags {
   readonly pinFile?: string;
   readonly env: readonly string[];
   readonly group: readonly string[];
+  readonly device: readonly string[];
   readonly workloadsPort: number;
   readonly controlPort: number;
 }
@@ -87,8 +88,14 @@ const OPTIONS = [
     .argParser(collect)
     .default([], 'none'),
   new Option(
+    '--device <path>',
+    'device that the module opens under systemd: a path below /dev, or usb (repeatable)',
+  )
+    .argParser(collect)
+    .default([], 'none'),
+  new Option(
     '--pin-file <file>',
-    'file that will contain the user PIN (default: the systemd credential token-a, or secrets/token-a.pin in the instance directory for a container or a host without systemd)',
+    'file that will contain the user PIN (default: the systemd credential token-a, or secrets/token-a.pin in the instance directory for a container or a host without systemd 250)',
   ),
   new Option(
     '--broker-id <spiffe-id>',
@@ -104,6 +111,7 @@ const OPTIONS = [
   new Option('--data <dir>', 'directory for the state and the audit log').default('/var/lib/lastmile'),
 ] as const;
 
+const DEVICE = /^(usb|\/dev(\/\w[\w.+@-]*)+)$/;
 const CA_OPTIONS = ['caDir', 'caPassphraseFile'];
 /** Matches `[registry[:port]/]name[:tag][@digest]`, without shell metacharacters or a leading dash. */
 const IMAGE = /^[a-z0-9][\w.-]*(:\d+(?=\/))?(\/[a-z0-9][a-z0-9._-]*)*(:\w[\w.-]*)?(@sha256:[0-9a-f]{64})?$/;
@@ -158,6 +166,42 @@ function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions
   return { name, image, hsms: flags.hsm };
 }
 
+/** systemd-creds came with systemd 250. On a machine without systemd, `--for systemd` describes another machine. */
+function lacksSystemdCredentials(platform: ProductionFlags['for']): boolean {
+  const has = (program: string): boolean =>
+    ['/usr/bin', '/bin'].some((bin) => existsSync(join(bin, program)));
+  if (has('systemd-creds')) return false;
+  return platform === undefined || (platform === 'systemd' && has('systemctl'));
+}
+
+function devicesOf({ device, image }: ProductionFlags, asGiven: Command): readonly string[] {
+  if (image !== undefined) {
+    rejectUnusedOptions(asGiven, ['device'], 'only the systemd drop-in admits devices');
+  }
+  const odd = device.find((path) => !DEVICE.test(path));
+  if (odd === undefined) return device;
+  throw new CliError(EXIT.usage, `--device needs usb or a path below /dev, not ${JSON.stringify(odd)}`);
+}
+
+/** Adds the group of the module's default token store, and warns if the worker still cannot create keys there. */
+async function withTokenAccess(context: CliContext, options: ProductionOptions): Promise<ProductionOptions> {
+  const { defaultStoreGroups, unwritableTokenWarning } = await import('./module-access.ts');
+  const token = { ...options, directory: options.moduleDirectory };
+  const groups = [...(options.groups ?? []), ...defaultStoreGroups(token)];
+  const warning = unwritableTokenWarning({ ...token, groups });
+  if (warning !== undefined) context.warn?.(warning);
+  return { ...options, groups };
+}
+
+/** Warns if commands run in this directory would use a development instance instead of the new one. */
+function warnOfOtherInstance(context: CliContext, directory: string): void {
+  const other = resolve(context.cwd, developmentInstance(context.env));
+  if (other === directory || !existsSync(other)) return;
+  context.warn?.(
+    `commands run here use the instance ${other} by default: keep the printed --instance and --config options, or set LASTMILE_INSTANCE to ${directory}`,
+  );
+}
+
 export async function initProduction(
   context: CliContext,
   asGiven: Command,
@@ -182,8 +226,8 @@ export async function initProduction(
     );
   else rejectUnusedOptions(asGiven, CA_OPTIONS, 'only --own-ca creates a CA');
   const directory = at(given ?? PRODUCTION_INSTANCE);
-  const lacksCredentials = flags.for === undefined && !flags.ownCa && !existsSync('/usr/bin/systemd-creds');
-  const options: ProductionOptions = {
+  const lacksCredentials = !flags.ownCa && lacksSystemdCredentials(flags.for);
+  const asked: ProductionOptions = {
     platform: platformOf(flags, asGiven),
     directory,
     administrator,
@@ -205,23 +249,22 @@ export async function initProduction(
       maybeAt(flags.pinFile) ?? (lacksCredentials ? join(directory, 'secrets/token-a.pin') : undefined),
     environment: parseEnvOptions(flags.env),
     groups: flags.group,
+    devices: devicesOf(flags, asGiven),
     identity: flags.identity,
     sessions: flags.sessions,
     overrides: flags.overrides,
     logKey: flags.logKey,
     moduleDirectory: maybeAt(flags.moduleDirectory),
   };
+  const options = flags.image === undefined ? await withTokenAccess(context, asked) : asked;
   const steps = flags.ownCa
     ? await initOwnCa(context, flags, options, asGiven.getOptionValueSource('profile') === 'cli')
     : await initTasks.initProduction(options);
   await write(context.stdout, flags.json === true ? json({ directory, steps }) : steps);
-  if (lacksCredentials && flags.pinFile === undefined)
+  if (lacksCredentials && flags.pinFile === undefined) {
     context.warn?.(
-      `this machine has no systemd-creds, so the broker will read the PIN from ${options.pinFile}; for an encrypted credential, use --for systemd`,
+      `this machine has no systemd-creds, so the broker will read the PIN from ${options.pinFile}; an encrypted credential needs systemd 250 and --for systemd`,
     );
-  const other = at(developmentInstance(context.env));
-  if (other !== directory && existsSync(other))
-    context.warn?.(
-      `commands run here use the instance ${other} by default: keep the printed --instance and --config options, or set LASTMILE_INSTANCE to ${directory}`,
-    );
+  }
+  warnOfOtherInstance(context, directory);
 }

@@ -62,6 +62,7 @@ export interface ProductionOptions extends TokenAdvice {
   readonly pinFile: string | undefined;
   readonly environment: Readonly<Record<string, string>>;
   readonly groups?: readonly string[];
+  readonly devices?: readonly string[];
 }
 
 /** The credential name that deploy/systemd/lastmile.service loads. */
@@ -150,6 +151,7 @@ export function planProduction(
       pin: pinFile === undefined ? { credential: PIN_CREDENTIAL } : { file: pinFile },
       environment: { ...host?.environment, ...options.environment },
       groups: [...new Set([...(options.groups ?? []), ...hostGroups])],
+      devices: options.devices,
       directory: options.moduleDirectory,
       advised: { identity: options.identity, sessions: options.sessions, overrides: parseOverrides(options) },
     },

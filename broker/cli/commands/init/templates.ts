@@ -34,6 +34,8 @@ export interface ProductionSettings {
     readonly advised?: Readonly<Record<string, unknown>>;
     readonly environment: Readonly<Record<string, string>>;
     readonly groups?: readonly string[];
+    /** The values of `--device`. */
+    readonly devices?: readonly string[] | undefined;
   };
 }
 
