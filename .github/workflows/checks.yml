@@ -22,7 +22,7 @@ jobs:
     outputs:
       runs: ${{ steps.default.outputs.runs || '["--full"]' }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The check for dense code compares with an earlier release.
           fetch-depth: 0
@@ -55,7 +55,7 @@ jobs:
       # The outside test vectors are not in the repository.
       LASTMILE_TEST_VECTORS: optional
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # Compatibility tests build earlier releases.
           fetch-depth: 0
@@ -65,11 +65,11 @@ jobs:
           chown -R root: .
           apt-get update
           apt-get install -y --no-install-recommends python3-dev python3-venv
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         if: matrix.run == 'journeys' || matrix.run == '--full'
         with:
           init-shell: none
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         if: matrix.run == 'linters' || matrix.run == 'journeys' || matrix.run == '--full'
         with:
           go-version: "1.26"
@@ -92,7 +92,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       # The bundled libraries are devDependencies.

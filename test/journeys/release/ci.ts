@@ -174,9 +174,9 @@ export class Run implements AsyncDisposable {
       ...(job.permissions?.['id-token'] === 'write' && runner.env),
     };
     const actions: Record<string, (inputs: { name: string; path: string }) => string> = {
-      'actions/checkout@v4': () => CHECKOUT,
-      'actions/download-artifact@v4': (inputs) => download(inputs.name),
-      'actions/upload-artifact@v4': (inputs) => upload(inputs.name, inputs.path.split('\n')),
+      'actions/checkout@v7': () => CHECKOUT,
+      'actions/download-artifact@v8': (inputs) => download(inputs.name),
+      'actions/upload-artifact@v7': (inputs) => upload(inputs.name, inputs.path.split('\n')),
     };
     const steps: Step[] = [];
     for (const step of job.steps) {
