@@ -42,10 +42,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ matrix.run == '--full' && 360 || 60 }}
     # The suites need Debian's packages, and root with mounts and namespaces. An overlay cannot keep its files on
-    # the container's own overlay, so /tmp is a volume.
+    # the container's own overlay, so /tmp is a volume. The tests' Kubernetes node needs cgroup v2 controllers, which a
+    # private cgroup namespace cannot pass on.
     container:
       image: node:22-bookworm
-      options: --privileged --init --shm-size=1g
+      options: --privileged --cgroupns=host --init --shm-size=1g
       volumes:
         - /tmp
     defaults:
@@ -66,7 +67,6 @@ jobs:
           apt-get update
           apt-get install -y --no-install-recommends python3-dev python3-venv
       - uses: mamba-org/setup-micromamba@v3
-        if: matrix.run == 'journeys' || matrix.run == '--full'
         with:
           init-shell: none
       - uses: actions/setup-go@v7

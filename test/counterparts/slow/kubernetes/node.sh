@@ -32,7 +32,7 @@ await() {
 isolate_files() {
   local directory
   for directory in /etc /var/lib /var/log; do
-    mkdir -p -m 0755 "layers$directory"/{upper,work}
+    install -d -m 0755 "layers$directory"/{upper,work}
   done
   printf '127.0.0.1 localhost\n%s node\n' "$address" >layers/etc/upper/hosts
   touch layers/etc/upper/resolv.conf
@@ -174,9 +174,10 @@ syncFrequency: 10s
 volumePluginDir: $PWD/plugins
 END
   start kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --root-dir "$PWD/kubelet" --node-ip "$address"
-  # The size of the connection table is a setting of the whole machine.
+  # The size of the connection table is a setting of the whole machine. With --masquerade-all, Services work
+  # without the module br_netfilter.
   start kube-proxy --kubeconfig "$KUBECONFIG" --proxy-mode iptables --cluster-cidr 10.244.0.0/24 \
-    --conntrack-max-per-core 0 --oom-score-adj 0
+    --masquerade-all --conntrack-max-per-core 0 --oom-score-adj 0
   start node "$here/dns.ts" "$address"
 }
 
@@ -184,7 +185,7 @@ END
 volumes() {
   local number
   for number in {0..31}; do
-    mkdir -p -m 0777 "$place/volumes/local-$number"
+    mkdir -m 0777 "$place/volumes/local-$number"
     cat <<END
 ---
 apiVersion: v1
