@@ -22,14 +22,14 @@ else {
  * @param source a source tree with its node_modules
  * @param out an empty or missing directory; pkcs11js must be resolvable from it at run time
  * @param commit reported by `lastmile version`
- * @param compiler overrides `CXX`
+ * @param options `compiler` overrides `CXX`; `hasAgent` adds lastmile-agent and lastmile-gpg in `agent/`
  * @returns the directories of the bundled packages, relative to `source`
  */
 export async function buildTree(
   source: string,
   out: string,
   commit: string | undefined,
-  compiler?: string,
+  { compiler, hasAgent = false }: { readonly compiler?: string; readonly hasAgent?: boolean } = {},
 ): Promise<readonly string[]> {
   const read = (path: string): string => readFileSync(join(source, path), 'utf8');
   const { name, version, description, license, type, dependencies, files } = JSON.parse(read('package.json'));
@@ -42,7 +42,7 @@ export async function buildTree(
   // First, because it marks the directory as a build even if the rest fails.
   writeFileSync(join(out, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
 
-  const modules = await bundle(realpathSync(source), out);
+  const modules = await bundle(realpathSync(source), out, hasAgent);
   const packages = [
     ...new Set(modules.flatMap((id) => /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+/.exec(id) ?? [])),
   ];

@@ -25,7 +25,7 @@ const SINGLE_FILES = [
 ];
 
 /** @returns the paths of all bundled modules */
-export async function bundle(source: string, out: string): Promise<readonly string[]> {
+export async function bundle(source: string, out: string, hasAgent: boolean): Promise<readonly string[]> {
   const one = bundleProgram.bind(undefined, source, out);
   const modules = await Promise.all([
     one('broker/main', COMMAND_DIRECTORY, {}),
@@ -36,21 +36,23 @@ export async function bundle(source: string, out: string): Promise<readonly stri
       entryFileNames: '[name].cjs',
       codeSplitting: false,
     }),
+    // Outside broker/, so that the build digest, which a cluster compares, is the same with and without the agent.
+    hasAgent ? one(['broker/client/agent/main', 'broker/client/agent/gpg'], 'agent', {}) : [],
   ]);
   return modules.flat();
 }
 
-/** Bundles one entry point into `directory` under `out`, and returns the paths of its modules. */
+/** Bundles entry points into `directory` under `out`, and returns the paths of its modules. */
 export async function bundleProgram(
   source: string,
   out: string,
-  entry: string,
+  entry: string | readonly string[],
   directory: string,
   options: OutputOptions,
 ): Promise<string[]> {
   const { output } = await build({
     cwd: source,
-    input: `${entry}.ts`,
+    input: [entry].flat().map((path) => `${path}.ts`),
     platform: 'node',
     // pg loads the other two only on request, or in a Cloudflare worker.
     external: [NATIVE_PACKAGE, 'pg-native', 'pg-cloudflare'],

@@ -1,9 +1,8 @@
 /**
- * Builds a commit's package, SBOM and provenance reproducibly. The output depends only on the commit, Node and the
+ * Builds a commit's packages, SBOM and provenance reproducibly. The output depends only on the commit, Node and the
  * tools that the provenance names, and not on the directory, user, umask or clock.
  */
 
-import { spawnSync } from 'node:child_process';
 import {
   cpSync,
   existsSync,
@@ -14,29 +13,31 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NATIVE_PACKAGE } from '../../hsm-adapters/processes/role-code.ts';
 import { buildTree } from '../build/build.ts';
+import { type Format, PACKERS, pack } from './formats.ts';
 import { digestOf, STATEMENT_FILE, statementOf } from './provenance.ts';
 import { ReleaseError } from './release-error.ts';
-import { sbomOf } from './sbom.ts';
+import { clearToolSettings, requireTools, run, together } from './run.ts';
+import { addRuntime, fetchNode } from './runtime.ts';
+import { sbomOf, writeSbom } from './sbom.ts';
+import { COMPILER, installToolchain, toolchainDigests } from './toolchain.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const NATIVE = `node_modules/${NATIVE_PACKAGE}`;
+const CACHE = resolve(process.env['LASTMILE_CACHE'] ?? join(ROOT, 'node_modules/.cache/lastmile'));
 
-/**
- * Environment variables that would change the output of the compiler, linker, tar or gzip without appearing in the
- * provenance.
- */
-const TOOL_SETTINGS = /^(CC|CXX|LINK|(C|CXX|CPP|LD)FLAGS|GYP_\w+|TAR_OPTIONS|GZIP|POSIXLY_CORRECT)$/;
+const git = (...args: string[]): Promise<string> => run('git', args, { cwd: ROOT });
 
 /**
  * @param directory an absolute path, created atomically
+ * @param extras the packages to build beside the tarball
  * @returns the names of the release's files
  * @throws ReleaseError
  */
-export async function makeRelease(directory: string): Promise<readonly string[]> {
+export async function makeRelease(directory: string, extras: readonly Format[]): Promise<readonly string[]> {
   if (process.platform !== 'linux')
     throw new ReleaseError('BUILD_FAILED', 'the package can only be built on Linux');
   if (existsSync(directory))
@@ -44,80 +45,96 @@ export async function makeRelease(directory: string): Promise<readonly string[]>
       'DIRECTORY_TAKEN',
       `${directory} already exists: move it, or name another directory`,
     );
-  const { commit, seconds } = committedSource();
+  clearToolSettings();
+  requireTools({
+    git: 'install git',
+    micromamba: 'it fetches the compiler for glibc 2.28; see https://mamba.readthedocs.io',
+    ...(extras.includes('deb') && { 'dpkg-deb': 'install dpkg, or pass --no-deb' }),
+    ...(extras.includes('rpm') && { rpmbuild: 'install rpm (Debian) or rpm-build (RHEL), or pass --no-rpm' }),
+  });
+  const { commit, seconds } = await committedSource();
   const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string };
-  const top = `lastmile-${version}`;
   const platform = `linux-${process.arch}`;
-  const archive = `${top}-${platform}.tar.gz`;
-  const sbom = `${top}-${platform}.cdx.json`;
+  const formats: Format[] = ['tar.gz', ...extras];
 
   mkdirSync(dirname(directory), { recursive: true });
   const scratch = mkdtempSync(`${directory}.`);
   try {
-    const tree = join(scratch, top);
+    const source = join(scratch, 'source');
+    const tree = join(scratch, 'tree');
     const made = join(scratch, 'made');
     mkdirSync(made);
-    const source = join(scratch, 'source');
-    installSource(source);
-    const bundled = await buildTree(source, tree, commit, 'g++');
-    cpSync(join(source, NATIVE), join(tree, NATIVE), { recursive: true });
-    run('tar', [
-      ...['--create', '--format=gnu', '--sort=name', '--hard-dereference', `--mtime=@${seconds}`],
-      ...['--owner=0', '--group=0', '--numeric-owner', '--mode=a-st,u+rw,go=rX'],
-      // Not Node's zlib, whose output depends on the processor.
-      ...['--use-compress-program=gzip --no-name', '--file', join(made, archive), '-C', scratch, top],
+    const [toolchain, node] = await together([
+      installToolchain(CACHE),
+      fetchNode(ROOT, scratch),
+      installSource(source),
     ]);
+    process.env['PATH'] = `${join(toolchain, 'bin')}${delimiter}${process.env['PATH']}`;
+    await run(process.execPath, ['deploy/launcher/addon.cjs', source], {
+      cwd: source,
+      env: { CXX: COMPILER },
+    });
+    const included = [
+      ...(await buildTree(source, tree, commit, { compiler: COMPILER, hasAgent: true })),
+      NATIVE,
+    ];
+    cpSync(join(source, NATIVE), join(tree, NATIVE), { recursive: true });
+    const runtime = await addRuntime(source, tree, node, toolchain);
+    writeSbom(source, included, tree, runtime);
+    const packages = await pack({ tree, version, seconds, scratch, level: 6 }, formats, made);
+
     const write = (name: string, document: object): void =>
       writeFileSync(join(made, name), `${JSON.stringify(document, null, 2)}\n`);
-    write(sbom, sbomOf(source, [...bundled, NATIVE], { sha256: digestOf(join(made, archive)), seconds }));
-    write(
-      STATEMENT_FILE,
-      statementOf(made, [archive, sbom], {
-        commit,
-        platform,
-        inputs: { 'package-lock.json': join(ROOT, 'package-lock.json'), node: process.execPath },
-        tools: Object.fromEntries(
-          ['node', 'g++', 'ld', 'tar', 'gzip'].map((tool) => [
-            tool,
-            run(tool, ['--version']).split('\n')[0]!,
-          ]),
-        ),
-      }),
-    );
+    const sbom = `lastmile-${version}-${platform}.cdx.json`;
+    const archive = { sha256: digestOf(join(made, `lastmile-${version}-${platform}.tar.gz`)), seconds };
+    write(sbom, sbomOf(source, included, { archive, runtime }));
+    const inputs = {
+      'package-lock.json': digestOf(join(ROOT, 'package-lock.json')),
+      node: digestOf(process.execPath),
+      ...toolchainDigests(toolchain),
+    };
+    const tools = await versionsOf(['node', COMPILER, 'gzip', ...formats.map((format) => PACKERS[format])]);
+    write(STATEMENT_FILE, statementOf(made, [...packages, sbom], { commit, platform, inputs, tools }));
     renameSync(made, directory);
-    return [archive, sbom, STATEMENT_FILE];
+    return [...packages, sbom, STATEMENT_FILE];
   } finally {
     rmSync(scratch, { recursive: true });
   }
 }
 
+async function versionsOf(tools: readonly string[]): Promise<Record<string, string>> {
+  const versions: Record<string, string> = {};
+  for (const tool of tools) versions[tool] = (await run(tool, ['--version'])).replace(/\n.*/s, '');
+  return versions;
+}
+
 /** Requires a clean clone, because the provenance would attribute any other content to the commit. */
-function committedSource(): { readonly commit: string; readonly seconds: number } {
+async function committedSource(): Promise<{ readonly commit: string; readonly seconds: number }> {
   if (!existsSync(join(ROOT, '.git')))
     throw new ReleaseError(
       'SOURCE_UNUSABLE',
       `${ROOT} is not a git clone: a package is built from a commit, so use \`git clone\``,
     );
-  const changes = run('git', ['status', '--porcelain', '--untracked-files=normal']);
+  const changes = await git('status', '--porcelain', '--untracked-files=normal');
   // The build would also include files that git ignores.
-  const ignored = run('git', [
+  const others = await git(
     ...['ls-files', '--others', '--ignored', '--exclude-standard', '--directory', '--'],
     ...['broker', 'policy', 'hsm-adapters', 'deploy'],
-  ]).replaceAll(/^.*node_modules\/\n/gm, '');
+  );
+  const ignored = others.replaceAll(/^.*node_modules\/\n/gm, '');
   if (changes + ignored !== '')
     throw new ReleaseError(
       'SOURCE_UNUSABLE',
       `the clone differs from its commit; commit this, or use a fresh clone:\n${(changes + ignored).trimEnd()}`,
     );
-  const [commit = '', seconds] = run('git', ['log', '-1', '--no-show-signature', '--format=%H %ct']).split(
-    ' ',
-  );
+  const head = await git('log', '-1', '--no-show-signature', '--format=%H %ct');
+  const [commit = '', seconds] = head.split(' ');
   return { commit, seconds: Number(seconds) };
 }
 
 /** Copies the commit and installs its dependencies afresh, so that npm checks each against the lockfile's digest. */
-function installSource(place: string): void {
-  run('git', ['checkout-index', '--all', `--prefix=${place}/`]);
+async function installSource(place: string): Promise<void> {
+  await git('checkout-index', '--all', `--prefix=${place}/`);
   const options = [
     '--include=dev',
     '--omit=optional',
@@ -125,19 +142,5 @@ function installSource(place: string): void {
     '--no-bin-links',
     '--prefer-offline',
   ];
-  run('npm', ['ci', ...options], place);
-  run(process.execPath, ['deploy/launcher/addon.cjs', place]);
-}
-
-function run(command: string, args: readonly string[], cwd: string = ROOT): string {
-  const kept = Object.entries(process.env).filter(([name]) => !TOOL_SETTINGS.test(name));
-  const { status, stdout, stderr, error } = spawnSync(command, args, {
-    cwd,
-    env: { ...Object.fromEntries(kept), LC_ALL: 'C' },
-    encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'pipe'],
-  });
-  if (status === 0) return stdout;
-  const why = error?.message ?? `${stdout}${stderr}`.trimEnd();
-  throw new ReleaseError('BUILD_FAILED', `\`${[command, ...args].join(' ')}\` failed:\n${why}`, error);
+  await run('npm', ['ci', ...options], { cwd: place });
 }

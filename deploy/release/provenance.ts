@@ -36,7 +36,7 @@ const statementSchema = z.object({
 interface Build {
   readonly commit: string;
   readonly platform: string;
-  /** Paths of the input files, by their names in the statement. */
+  /** Each input's SHA-256, hex. */
   readonly inputs: Readonly<Record<string, string>>;
   /** Each tool's version line. */
   readonly tools: Readonly<Record<string, string>>;
@@ -57,10 +57,10 @@ export function digestOf(file: string): string {
  */
 export function statementOf(directory: string, names: readonly string[], build: Build): object {
   const { commit, platform, inputs, tools } = build;
-  const described = (name: string, file: string) => ({ name, digest: { sha256: digestOf(file) } });
+  const described = (name: string, sha256: string) => ({ name, digest: { sha256 } });
   return {
     _type: STATEMENT_TYPE,
-    subject: names.map((name) => described(name, join(directory, name))),
+    subject: names.map((name) => described(name, digestOf(join(directory, name)))),
     predicateType: PREDICATE_TYPE,
     predicate: {
       buildDefinition: {
@@ -69,7 +69,7 @@ export function statementOf(directory: string, names: readonly string[], build: 
         internalParameters: { tools },
         resolvedDependencies: [
           { name: 'source', digest: { gitCommit: commit } },
-          ...Object.entries(inputs).map(([name, file]) => described(name, file)),
+          ...Object.entries(inputs).map(([name, sha256]) => described(name, sha256)),
         ],
       },
       runDetails: { builder: { id: 'urn:lastmile:builder:clone' } },

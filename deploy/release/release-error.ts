@@ -5,6 +5,7 @@
 type ReleaseReason =
   | 'SOURCE_UNUSABLE'
   | 'DIRECTORY_TAKEN'
+  | 'TOOL_MISSING'
   | 'BUILD_FAILED'
   | 'KEY_UNUSABLE'
   | 'FILE_MISSING'

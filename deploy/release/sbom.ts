@@ -1,4 +1,4 @@
-/** Generates a package's CycloneDX 1.6 SBOM, which lists the npm packages whose code it contains. */
+/** Generates a package's CycloneDX 1.6 SBOM, which lists the npm packages and the runtime that it contains. */
 
 import { globSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -23,9 +23,28 @@ interface Sbom {
   readonly components: readonly object[];
 }
 
+export interface Component {
+  readonly [field: string]: unknown;
+  readonly 'bom-ref': string;
+}
+
+interface SbomOptions {
+  /** The package's hex digest, and its commit time in Unix seconds; unknown to an SBOM inside the package. */
+  readonly archive?: { readonly sha256: string; readonly seconds: number };
+  /** The package's own package.json. */
+  readonly manifestFile?: string;
+  /** What the package contains beside npm packages. */
+  readonly runtime?: readonly Component[];
+}
+
 /** Writes the SBOM that the package in `out` carries: the `included` packages of `tree`, and the copied .proto files. */
-export function writeSbom(tree: string, included: readonly string[], out: string): void {
-  const sbom = sbomOf(tree, included, undefined, join(out, 'package.json'));
+export function writeSbom(
+  tree: string,
+  included: readonly string[],
+  out: string,
+  runtime: readonly Component[] = [],
+): void {
+  const sbom = sbomOf(tree, included, { manifestFile: join(out, 'package.json'), runtime });
   const files = globSync('{,broker/}proto/third-party/**/*.proto', { cwd: out })
     .sort()
     .map((name) => ({
@@ -40,15 +59,12 @@ export function writeSbom(tree: string, included: readonly string[], out: string
 /**
  * @param tree the source that was built, with its lockfile and node_modules
  * @param included the directories of the packages that are bundled or copied into the build, relative to `tree`
- * @param archive the package's hex digest, and its commit time in Unix seconds; unknown to an SBOM inside the package
- * @param manifestFile the package's own package.json
  * @throws ReleaseError (`BUILD_FAILED`) if the lockfile has no SHA-512 for a package
  */
 export function sbomOf(
   tree: string,
   included: readonly string[],
-  archive?: { readonly sha256: string; readonly seconds: number },
-  manifestFile: string = join(tree, 'package.json'),
+  { archive, manifestFile = join(tree, 'package.json'), runtime = [] }: SbomOptions,
 ): Sbom {
   const read = <T>(...path: string[]): T => JSON.parse(readFileSync(join(tree, ...path), 'utf8')) as T;
   const { packages } = read<Lockfile>('package-lock.json');
@@ -56,6 +72,36 @@ export function sbomOf(
   const paths = included.toSorted();
   const own = JSON.parse(readFileSync(manifestFile, 'utf8')) as Manifest;
   const refOf = (path: string): string => path || own.name;
+  const runtimeRefs = runtime.map((component) => component['bom-ref']);
+  const libraries = paths.map((path) => {
+    const manifest = read<Manifest>(path, 'package.json');
+    const [, digest] = /(?:^| )sha512-(\S+)/.exec(packages[path]?.integrity ?? '') ?? [];
+    if (digest === undefined)
+      throw new ReleaseError('BUILD_FAILED', `package-lock.json has no SHA-512 of ${path}: reinstall it`);
+    return {
+      type: 'library',
+      'bom-ref': path,
+      ...described(manifest),
+      purl: `pkg:npm/${manifest.name.replace('@', '%40')}@${encodeURIComponent(manifest.version)}`,
+      // The digest of the package's npm tarball.
+      hashes: [{ alg: 'SHA-512', content: Buffer.from(digest, 'base64').toString('hex') }],
+    };
+  });
+  const dependencies = ['', ...paths].map((path) => {
+    const manifest = read<Manifest>(path, 'package.json');
+    const names = {
+      ...manifest.dependencies,
+      ...manifest.optionalDependencies,
+      ...manifest.peerDependencies,
+    };
+    return {
+      ref: refOf(path),
+      dependsOn:
+        path === ''
+          ? [...paths, ...runtimeRefs]
+          : Object.keys(names).flatMap((name) => resolved(name, path, paths)),
+    };
+  });
   return {
     $schema: 'http://cyclonedx.org/schema/bom-1.6.schema.json',
     bomFormat: 'CycloneDX',
@@ -72,32 +118,8 @@ export function sbomOf(
         hashes: archive && [{ alg: 'SHA-256', content: archive.sha256 }],
       },
     },
-    components: paths.map((path) => {
-      const manifest = read<Manifest>(path, 'package.json');
-      const [, digest] = /(?:^| )sha512-(\S+)/.exec(packages[path]?.integrity ?? '') ?? [];
-      if (digest === undefined)
-        throw new ReleaseError('BUILD_FAILED', `package-lock.json has no SHA-512 of ${path}: reinstall it`);
-      return {
-        type: 'library',
-        'bom-ref': path,
-        ...described(manifest),
-        purl: `pkg:npm/${manifest.name.replace('@', '%40')}@${encodeURIComponent(manifest.version)}`,
-        // The digest of the package's npm tarball.
-        hashes: [{ alg: 'SHA-512', content: Buffer.from(digest, 'base64').toString('hex') }],
-      };
-    }),
-    dependencies: ['', ...paths].map((path) => {
-      const manifest = read<Manifest>(path, 'package.json');
-      const names = {
-        ...manifest.dependencies,
-        ...manifest.optionalDependencies,
-        ...manifest.peerDependencies,
-      };
-      return {
-        ref: refOf(path),
-        dependsOn: path === '' ? paths : Object.keys(names).flatMap((name) => resolved(name, path, paths)),
-      };
-    }),
+    components: [...libraries, ...runtime],
+    dependencies: [...dependencies, ...runtimeRefs.map((ref) => ({ ref, dependsOn: [] }))],
   };
 }
 

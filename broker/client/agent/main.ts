@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /** The `lastmile-agent` command, which serves the protocols of existing software with one workload's keys. */
 
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
 import {
   AGENT_OPTIONS,
@@ -69,11 +69,9 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
   const command = ALL.find((known) => known.name === name);
   const own = args.includes('--') ? args.slice(0, args.indexOf('--')) : args;
   if (name === '--version') {
-    // The manifest is one folder higher in the package than in a clone.
-    const manifest = new URL(
-      import.meta.url.endsWith('.ts') ? '../package.json' : '../../package.json',
-      import.meta.url,
-    );
+    // The manifest is one folder up in a clone, two in the client package and three in a release.
+    const above = (folders: string): URL => new URL(`${folders}/package.json`, import.meta.url);
+    const manifest = ['..', '../..'].map(above).find(existsSync) ?? above('../../..');
     process.stdout.write(`${JSON.parse(readFileSync(manifest, 'utf8')).version}\n`);
     return 0;
   }

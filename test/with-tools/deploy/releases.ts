@@ -1,10 +1,22 @@
 /** Builds releases of the working tree, including uncommitted changes, with `npm run package` in separate clones. */
 
 import { execFileSync } from 'node:child_process';
-import { cpSync, existsSync, mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync } from 'node:fs';
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { type Format, pack } from '../../../deploy/release/formats.ts';
+import { CACHE } from '../../counterparts/support.ts';
 import { done } from './own-root.ts';
 
 export const REPOSITORY = fileURLToPath(new URL('../../../', import.meta.url));
@@ -34,18 +46,19 @@ export function cloneInto(directory: string): void {
   execFileSync('sh', ['-c', script], { cwd: directory, env: { PATH: process.env['PATH'], ...env } });
 }
 
-/** Returns the directory of a release that all tests in a run share. Do not modify it. */
+/** Returns the directory of a release that all tests in a run share. It has no .deb or .rpm. Do not modify it. */
 export async function sharedRelease(): Promise<string> {
   const cache = process.env['RUN_CACHE']!;
-  const shared = join(cache, 'release');
+  // To skip the build while you edit only a test, name a release that outlives the run.
+  const shared = process.env['LASTMILE_TEST_RELEASE'] ?? join(cache, 'release');
   if (existsSync(shared)) return shared;
   const clone = mkdtempSync(join(tmpdir(), 'lastmile-clone-'));
   try {
     cloneInto(clone);
     // Not through bootstrap.sh: after a change to the lockfile, its `npm ci` would empty the linked node_modules.
     await done(
-      ['sh', '-c', 'umask 022; node deploy/release/main.ts package'],
-      { ...process.env, INIT_CWD: clone },
+      ['sh', '-c', 'umask 022; node deploy/release/main.ts package --no-deb --no-rpm'],
+      { ...process.env, LASTMILE_CACHE: CACHE, INIT_CWD: clone },
       clone,
     );
     // Another test file may have built it in the meantime.
@@ -56,4 +69,39 @@ export async function sharedRelease(): Promise<string> {
     rmSync(clone, { recursive: true });
   }
   return shared;
+}
+
+/** Unpacks the shared release's tarball, so that `directory` has its `bin/`. */
+export async function unpackRelease(directory: string): Promise<void> {
+  mkdirSync(directory, { recursive: true });
+  const unpack = 'tar -xzf "$0"/*.tar.gz --strip-components=1';
+  await done(['sh', '-c', unpack, await sharedRelease()], process.env, directory);
+}
+
+/**
+ * Packs the shared release as a .deb or .rpm in `directory`, in seconds, and returns the file's path.
+ *
+ * @param changes `version` is what the package and `lastmile version` report; `edit` changes the tree before packing
+ */
+export async function repackage(
+  format: Format,
+  directory: string,
+  changes: { readonly version?: string; readonly edit?: (tree: string) => void } = {},
+): Promise<string> {
+  mkdirSync(directory, { recursive: true });
+  const scratch = mkdtempSync(join(directory, 'scratch-'));
+  try {
+    const tree = join(scratch, 'tree');
+    await unpackRelease(tree);
+    const manifest = JSON.parse(readFileSync(join(tree, 'package.json'), 'utf8')) as { version: string };
+    const { version = manifest.version, edit } = changes;
+    writeFileSync(join(tree, 'package.json'), `${JSON.stringify({ ...manifest, version }, null, 2)}\n`);
+    edit?.(tree);
+    // Level 0 does not compress.
+    const packing = { tree, version, seconds: 1_767_323_045, scratch, level: format === 'tar.gz' ? 1 : 0 };
+    const [name = ''] = await pack(packing, [format], directory);
+    return join(directory, name);
+  } finally {
+    rmSync(scratch, { recursive: true });
+  }
 }
