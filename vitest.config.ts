@@ -88,6 +88,7 @@ export const SLOW = {
     'test/with-tools/cluster/old-journals.test.ts',
     'test/with-tools/cluster/rolling-upgrade.test.ts',
     'test/with-tools/console/views.test.ts',
+    'test/with-tools/deploy/minimal-host.test.ts',
     'test/with-tools/deploy/release.test.ts',
     'test/with-tools/modules/doctor-tpm2.test.ts',
     'test/with-tools/modules/doctor.test.ts',

@@ -1,3 +1,4 @@
+# shellcheck shell=sh
 # The functions of the .deb's and the .rpm's scripts. They need only a POSIX shell and coreutils.
 #
 # A package manager deletes the old version's files at once, but a running broker still loads code from its build and
@@ -129,7 +130,11 @@ install_build() {
   next='to set up a broker, follow /opt/lastmile/docs/tutorials/go-to-production.md.'
   if [ -e "$link" ]; then next="a running broker keeps its build. To switch it without downtime, run: lastmile upgrade"; fi
   if ! is_same "$build" "$link"; then
-    if [ -e "$link" ]; then point "$previous" "$(readlink "$link")"; fi
+    if [ -e "$link" ]; then
+      # Resolved, because after a rollback the link may lead through the previous one.
+      target=$(readlink -f "$link")
+      point "$previous" "${target#"$(readlink -f "$opt")"/}"
+    fi
     point "$link" "${build##*/}"
     sync "$opt"
   fi

@@ -22,7 +22,7 @@ case ${_lastmile_self##*/} in
   lastmile-gpg) set -- "$_lastmile_root/agent/gpg.js" "$@" ;;
   *)
     # Cached code is not covered by the recorded software digest.
-    unset NODE_COMPILE_CACHE
+    if [ "${1:-}" = serve ]; then unset NODE_COMPILE_CACHE; fi
     set -- "$_lastmile_root/broker/main.js" "$@"
     ;;
 esac

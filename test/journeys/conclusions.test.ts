@@ -1,13 +1,11 @@
 /** A security team relies on the approvers' diff, the posture check and the impact report of a policy with 300 rules. */
 
 import { randomBytes } from 'node:crypto';
-import { realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parse, stringify } from 'yaml';
 import type { LastmileClient } from '../../broker/client/client.ts';
-import { installedCommands } from './harness/packages.ts';
+import { installedSdk } from './harness/packages.ts';
 import { eventually, Site, spiffeId } from './harness/site.ts';
 import { softHsmToken } from './harness/tokens.ts';
 import { connectOptions } from './rotation/direct.ts';
@@ -122,7 +120,7 @@ it('posture fails once an anomaly signal is turned off, and passes after the rol
 });
 
 it("`audit impact` lists the records that a thief's wrong guesses locked, and claims no disclosure", async () => {
-  const sdk = createRequire(realpathSync(join(await installedCommands(), 'lastmile-agent')));
+  const sdk = createRequire(await installedSdk());
   await using client: LastmileClient = await sdk('lastmile-client').connect(
     connectOptions(site, 'accounts', 'target'),
   );

@@ -3,9 +3,7 @@
  * SDK's retries are off. For a smaller estate, set LASTMILE_ESTATE_VERSIONS=100.
  */
 
-import { realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../broker/client/client.ts';
 import { type ControlClient, connectControl } from '../../broker/client/control-client.ts';
@@ -14,7 +12,7 @@ import { ALWAYS } from '../fakes/faulty-cryptoki.ts';
 import { FlatCryptoki } from '../fakes/flat-cryptoki.ts';
 import type { Filling } from '../fakes/guide.ts';
 import { type EstateKey, SteadyUse } from './estate/steady-use.ts';
-import { installedCommands } from './harness/packages.ts';
+import { installedSdk } from './harness/packages.ts';
 import { eventually, Site } from './harness/site.ts';
 import { connectOptions } from './rotation/direct.ts';
 
@@ -115,7 +113,7 @@ beforeAll(async () => {
   await createKeys([...IDLE_KEYS, ...USED_KEYS]);
   for (const device of [a, b]) device.delay(ROUND_TRIP_MS);
 
-  const installed = createRequire(realpathSync(join(await installedCommands(), 'lastmile-agent')));
+  const installed = createRequire(await installedSdk());
   const options = { ...connectOptions(site, 'shop', 'target'), maxAttempts: 1 };
   client = opened.use(await installed('lastmile-client').connect(options));
   use = opened.adopt(new SteadyUse(client, USED_KEYS), (running) => running.stop());

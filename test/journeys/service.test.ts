@@ -6,13 +6,12 @@
 
 import { X509Certificate } from 'node:crypto';
 import { readFileSync, symlinkSync } from 'node:fs';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createLocalJWKSet, jwtVerify } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { NetworkPath } from '../fakes/network-path.ts';
 import { createCluster } from './harness/cluster.ts';
-import { installedCommands } from './harness/packages.ts';
+import { installedSdk } from './harness/packages.ts';
 import { eventually, type Site, spiffeId } from './harness/site.ts';
 import { startBalancer } from './service/balancer.ts';
 
@@ -138,7 +137,7 @@ beforeAll(async () => {
     await operator.run(`${activate} --at-once --reason 'a new service'`);
   }
 
-  symlinkSync(join(await installedCommands(), '../client/node_modules'), home.path('node_modules'));
+  symlinkSync(await installedSdk(), home.path('node_modules'));
   home.write('shop.mjs', readFileSync(new URL('service/shop.mjs', import.meta.url)));
   shop = await startShop();
   customers = visits.map((_, customer) => keepVisiting(customer));

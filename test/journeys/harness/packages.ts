@@ -1,27 +1,33 @@
-/** Builds the broker's release archive and the client's npm package from the working tree, and installs both. */
+/** Builds the release and the client's npm package from the working tree, and installs each when it is first needed. */
 
-import { existsSync, mkdirSync, symlinkSync } from 'node:fs';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { done } from '../../with-tools/deploy/own-root.ts';
-import { REPOSITORY, sharedRelease } from '../../with-tools/deploy/releases.ts';
+import { REPOSITORY, unpackRelease } from '../../with-tools/deploy/releases.ts';
 
-/** Returns the directory with the packages' commands. The first caller of a run installs them, and the others wait. */
+const INSTALLERS = { release: unpackRelease, client: installClient };
+
+/** Returns the directory with the release's commands. */
 export async function installedCommands(): Promise<string> {
-  // To skip the build while you edit only a journey, name a directory that outlives the run.
-  const prefix = process.env['LASTMILE_JOURNEY_PREFIX'] ?? join(process.env['RUN_CACHE']!, 'installed');
-  mkdirSync(prefix, { recursive: true });
-  await done(['flock', prefix, process.execPath, import.meta.filename, prefix], process.env);
-  return join(prefix, 'bin');
+  return join(await installed('release'), 'bin');
 }
 
-async function installBroker(directory: string): Promise<void> {
+/** Returns a node_modules directory that has `lastmile-client`. */
+export async function installedSdk(): Promise<string> {
+  return join(await installed('client'), 'node_modules');
+}
+
+/** The first caller of a run installs the package, and the others wait. */
+async function installed(name: keyof typeof INSTALLERS): Promise<string> {
+  // To skip the build while you edit only a journey, name a directory that outlives the run.
+  const prefix = process.env['LASTMILE_JOURNEY_PREFIX'] ?? join(process.env['RUN_CACHE']!, 'installed');
+  const directory = join(prefix, name);
   mkdirSync(directory, { recursive: true });
-  const unpack = 'tar -xzf "$0"/*.tar.gz --strip-components=1';
-  await done(['sh', '-c', unpack, await sharedRelease()], process.env, directory);
+  await done(['flock', directory, process.execPath, import.meta.filename, name, directory], process.env);
+  return directory;
 }
 
 async function installClient(directory: string): Promise<void> {
-  mkdirSync(directory, { recursive: true });
   await done([process.execPath, 'deploy/pack-client.ts', directory], process.env, REPOSITORY);
   const install =
     'npm install --prefer-offline --ignore-scripts --prefix . --no-audit ./lastmile-client-*.tgz';
@@ -29,12 +35,9 @@ async function installClient(directory: string): Promise<void> {
 }
 
 if (import.meta.main) {
-  const at = (path: string): string => join(process.argv[2]!, path);
-  if (!existsSync(at('bin'))) {
-    await Promise.all([installBroker(at('broker')), installClient(at('client'))]);
-    mkdirSync(at('bin'));
-    symlinkSync(at('broker/broker/main.js'), at('bin/lastmile'));
-    for (const name of ['lastmile-agent', 'lastmile-gpg'])
-      symlinkSync(at(`client/node_modules/.bin/${name}`), at(`bin/${name}`));
+  const [name, directory] = process.argv.slice(2) as [keyof typeof INSTALLERS, string];
+  if (!existsSync(`${directory}.complete`)) {
+    await INSTALLERS[name](directory);
+    writeFileSync(`${directory}.complete`, '');
   }
 }

@@ -1,8 +1,6 @@
 /** The high-value journey's three brokers, and the events that they go through. */
 
-import { realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join } from 'node:path';
 import { expect } from 'vitest';
 import { parse, stringify } from 'yaml';
 import type { LastmileClient } from '../../../broker/client/client.ts';
@@ -10,7 +8,7 @@ import { type ControlClient, connectControl } from '../../../broker/client/contr
 import type { Reader } from '../../fakes/guide.ts';
 import { Postgres } from '../../fakes/postgres.ts';
 import { createCluster } from '../harness/cluster.ts';
-import { installedCommands } from '../harness/packages.ts';
+import { installedSdk } from '../harness/packages.ts';
 import { eventually, type Site } from '../harness/site.ts';
 import { connectOptions } from '../rotation/direct.ts';
 import type { Deployment, Feature } from './feature.ts';
@@ -83,9 +81,7 @@ export class Cluster implements Deployment {
   async configure() {
     this.#postgres = this.opened.use(await Postgres.start());
     this.sites = await createCluster(this.opened, ORIGINS, this.#postgres);
-    this.#sdk = createRequire(realpathSync(join(await installedCommands(), 'lastmile-agent')))(
-      'lastmile-client',
-    );
+    this.#sdk = createRequire(await installedSdk())('lastmile-client');
     this.opened.defer(() => this.closeClients());
     this.home = this.sites[0]!;
     this.operator = operate(this.home);

@@ -1,14 +1,13 @@
 /** The consumers that need no agent: the SDK, the CLI and a JWKS verifier. */
 
-import { realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { join, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import { createRemoteJWKSet, customFetch, EmbeddedJWK, jwtVerify } from 'jose';
 import { expect } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import { freePort } from '../../fakes/free-port.ts';
 import { typeIn } from '../../fakes/terminal.ts';
-import { installedCommands } from '../harness/packages.ts';
+import { installedSdk } from '../harness/packages.ts';
 import type { Site } from '../harness/site.ts';
 import { AdoptedKey } from './adopted.ts';
 import { Consumer, ENCRYPTION, SIGNING } from './consumer.ts';
@@ -34,7 +33,7 @@ abstract class SdkUser extends Consumer {
   protected client!: LastmileClient;
 
   async start() {
-    const installed = createRequire(realpathSync(join(await installedCommands(), 'lastmile-agent')));
+    const installed = createRequire(await installedSdk());
     this.client = await installed('lastmile-client').connect(connectOptions(this.site, this.name, 'target'));
   }
 

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { installedCommands } from '../harness/packages.ts';
+import { installedSdk } from '../harness/packages.ts';
 import { eventually, type Site } from '../harness/site.ts';
 
 const PAUSE_MS = 200;
@@ -33,7 +33,7 @@ export class Traffic {
 
   /** Adds a client that starts at this broker. A client picks a random target and stays with it. */
   async addClientAt(origin: string): Promise<void> {
-    const sdk = join(await installedCommands(), '../client/node_modules/lastmile-client/client/client.js');
+    const sdk = join(await installedSdk(), 'lastmile-client/client/client.js');
     const { connect } = await import(sdk);
     const options = { instance: this.#site.path('.lastmile'), profile: 'orders', deadlineMs: 100_000 };
     await eventually(async () => {

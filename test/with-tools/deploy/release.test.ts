@@ -1,23 +1,16 @@
-// Follows docs/guides/verify-a-release.md in a clone. systemd.test.ts covers its installation section.
+// Follows docs/guides/verify-a-release.md in a clone. minimal-host.test.ts installs the result.
 
 import { execFileSync } from 'node:child_process';
-import {
-  appendFileSync,
-  cpSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { appendFileSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { digestOf } from '../../../deploy/release/provenance.ts';
+import { CACHE } from '../../counterparts/support.ts';
 import { Guide } from '../../fakes/guide.ts';
 import { startInstance } from '../../fakes/instance.ts';
 import { violations } from './json-schema.ts';
-import { cloneInto, sharedRelease } from './releases.ts';
+import { cloneInto } from './releases.ts';
 
 interface Sbom {
   readonly metadata: { readonly component: { readonly hashes: readonly { readonly content: string }[] } };
@@ -36,23 +29,38 @@ const tar = (...args: string[]): string =>
     maxBuffer: 1 << 26,
     env: { ...process.env, TZ: 'UTC' },
   });
+/** Not through bootstrap.sh, whose `npm ci` could empty the linked node_modules. */
+const PACKAGE = 'node deploy/release/main.ts package';
 let guide: Guide;
 
 beforeAll(async () => {
   cloneInto(clone);
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => name !== 'INIT_CWD'));
-  guide = new Guide('docs/guides/verify-a-release.md', { cwd: clone, env: env as Record<string, string> });
-  // The reference build ran in another directory, with umask 022 and none of these variables.
+  guide = new Guide('docs/guides/verify-a-release.md', {
+    cwd: clone,
+    env: { ...(env as Record<string, string>), LASTMILE_CACHE: CACHE },
+  });
+  // The second build runs in another directory, with umask 022 and none of these variables.
   const otherwise = 'umask 077; TZ=Asia/Kathmandu CXXFLAGS=-g TAR_OPTIONS=--exclude=LICENSE';
-  await guide.next('Build', { 'npm run': `${otherwise} npm run` });
-  cpSync(await sharedRelease(), join(clone, '../again'), { recursive: true });
-}, 600_000);
+  await guide.next('Build', { 'npm run package': `${otherwise} ${PACKAGE}` });
+}, 900_000);
 afterAll(() => rmSync(parent, { recursive: true }));
 
 describe('the package', () => {
   test('is reproducible, with its SBOM, across directories, times and umasks', async () => {
+    const other = join(parent, 'another clone');
+    cloneInto(other);
     await guide.next('Reproduce the build', {
-      'npm run package -- ../again': 'diff --recursive release ../again',
+      'npm run package -- ../again': `(cd '${other}' && umask 022 && ${PACKAGE} ${clone}/../again)`,
+    });
+  }, 900_000);
+
+  test('names every missing tool', async () => {
+    expect(
+      await guide.run(`PATH=/none '${process.execPath}' deploy/release/main.ts package ../more`),
+    ).toEqual({
+      code: 1,
+      printed: expect.stringMatching(/^TOOL_MISSING.*micromamba: .*--no-deb.*--no-rpm/s),
     });
   });
 
@@ -120,7 +128,9 @@ describe('the SBOM', () => {
         .map(({ name, version }) => `${name} ${version}`)
         .sort(),
     );
-    expect(components.map(({ name }) => name)).toContain('pkcs11js');
+    expect(components.map(({ name }) => name)).toEqual(
+      expect.arrayContaining(['pkcs11js', 'node', 'libatomic']),
+    );
     expect(components.filter(({ licenses }) => licenses === undefined)).toEqual([]);
   });
 
@@ -137,6 +147,10 @@ describe('the SBOM', () => {
 });
 
 describe('the provenance', () => {
+  const WITHOUT_NPM = {
+    'npm run package:sign --': 'node deploy/release/main.ts sign',
+    'npm run package:verify --': 'node deploy/release/main.ts verify',
+  };
   const VERIFY = 'node deploy/release/main.ts verify --public-key ../release-key.pub';
 
   test('verifies when Lastmile has signed it', async () => {
@@ -150,9 +164,10 @@ describe('the provenance', () => {
   });
 
   test('verifies when a key in a file has signed it', async () => {
-    await guide.next('Sign');
-    expect(await guide.next('Verify')).toContain(digestOf(fileOf('.tar.gz')));
-    guide.take('Install');
+    await guide.next('Sign', WITHOUT_NPM);
+    const printed = await guide.next('Verify', WITHOUT_NPM);
+    for (const ending of ['.tar.gz', '.deb', '.rpm', '.cdx.json'])
+      expect(printed).toContain(digestOf(fileOf(ending)));
     expect(guide.left()).toEqual([]);
   });
 
