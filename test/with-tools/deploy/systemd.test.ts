@@ -72,7 +72,7 @@ describe.runIf(IS_ROOT)(
       await machine.boot();
       cpSync(release, inside('/root/release'), { recursive: true });
       const reader = { cwd: '/', instead: { '': run } };
-      await new Guide('docs/guides/verify-a-release.md', reader).follow('Install');
+      await new Guide('docs/guides/install.md', reader).follow('Install the tarball');
       guide = new Guide('docs/guides/install-systemd.md', reader);
       issuer = await SvidIssuer.create();
       put(inside('/root/PIN-FILE'), 'the-pin-of-a\n');
