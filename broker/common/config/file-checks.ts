@@ -40,6 +40,7 @@ interface PathRequirements {
 const REQUIREMENTS: Readonly<Record<ConfiguredPathKind, PathRequirements>> = {
   configuration: { isAlways: true },
   policy: { isNeeded: true, isMarked: true, isAlways: true },
+  origin: { isNeeded: true, isAlways: true },
   'trust-bundle': { isNeeded: true, isMarked: true, isAlways: true },
   certificate: { isNeeded: true, isMarked: true, isAlways: true },
   'private-key': { isSecret: true, isNeeded: true, isMarked: true, isAlways: true },

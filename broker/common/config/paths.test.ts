@@ -135,6 +135,7 @@ describe('string settings in lastmile.yaml', () => {
       policy: 'policy',
       state: 'state-directory',
       'audit.directory': 'log-directory',
+      'audit.origin_file': 'origin',
       'audit.retention.archive': 'log-directory',
       'audit.witnesses.policy': 'witness-policy',
       'audit.witnesses.ca': 'roots',

@@ -14,6 +14,8 @@ export type ConfiguredPathKind =
   /** lastmile.yaml itself. */
   | 'configuration'
   | 'policy'
+  /** The name of the audit log. */
+  | 'origin'
   | 'witness-policy'
   | 'trust-bundle'
   /** The PEM certificate chain of the broker or of the approval pages. */

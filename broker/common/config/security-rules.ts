@@ -251,6 +251,7 @@ const RULES = {
   data_id: REMOVING_WEAKENS,
   'audit.directory': ANY,
   'audit.origin': ANY,
+  'audit.origin_file': irrelevant('`audit.origin` has its content'),
   'audit.key': ANY,
   'audit.checkpoint_interval': HIGHER_WEAKENS,
   'audit.create_key': irrelevant('it has no effect after the first start'),

@@ -145,6 +145,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   data_id: LIVE,
   'audit.directory': LOG,
   'audit.origin': LOG,
+  'audit.origin_file': LOG,
   'audit.key': LOG,
   'audit.checkpoint_interval': LIVE,
   'audit.create_key': LIVE,

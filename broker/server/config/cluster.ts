@@ -154,24 +154,39 @@ export interface ClusterConfig {
   readonly acceptsLoss: boolean;
 }
 
+type DatabaseDocument = z.output<typeof database>;
+
 interface Document {
   readonly profile: 'development' | 'production';
-  readonly audit: { readonly origin: string };
+  readonly audit: { readonly origin?: string | undefined };
   readonly cluster?: z.output<typeof clusterSchema>;
 }
 
 export function checkCluster({ cluster, audit }: Document, findings: Findings): void {
   if (cluster === undefined) return;
-  const { members, database } = cluster;
-  if (!members.some(({ origin }) => origin === audit.origin))
+  checkMembers(cluster.members, audit, findings);
+  checkDatabase(cluster.database, findings);
+}
+
+/** `audit.origin` is undefined if its file has not been read. */
+function checkMembers(
+  members: readonly z.output<typeof member>[],
+  audit: Document['audit'],
+  findings: Findings,
+): void {
+  if (audit.origin !== undefined && !members.some(({ origin }) => origin === audit.origin)) {
     findings.add(
       ['cluster', 'members'],
       `does not list this broker, whose \`audit.origin\` is ${audit.origin}`,
     );
+  }
   for (const [i, one] of members.entries())
     for (const key of ['origin', 'public_key'] as const)
       if (members.findIndex((other) => other[key] === one[key]) < i)
         findings.add(['cluster', 'members', i, key], 'is listed twice: each broker has its own');
+}
+
+function checkDatabase(database: DatabaseDocument, findings: Findings): void {
   const refuse = (why: string, ...at: readonly (string | number)[]) =>
     findings.add(['cluster', 'database', ...at], why);
   const { password, tls, certificate } = database;
@@ -186,7 +201,14 @@ export function checkCluster({ cluster, audit }: Document, findings: Findings): 
     refuse('`verify-ca` needs `ca`: without it, any publicly trusted certificate would pass', 'tls');
   if (tls === 'verify-ca' && database.server_name !== undefined)
     refuse('is not checked with `tls: verify-ca`: use `tls: verify`', 'server_name');
-  for (const [i, text] of database.hosts.entries()) {
+  checkHosts(database, refuse);
+}
+
+function checkHosts(
+  { hosts, tls }: DatabaseDocument,
+  refuse: (why: string, ...at: readonly (string | number)[]) => void,
+): void {
+  for (const [i, text] of hosts.entries()) {
     const { host, port } = hostOf(text);
     if (port > 65_535 || (text.startsWith('[') && isIP(host) !== 6))
       refuse('is not a valid address and port', 'hosts', i);

@@ -13,10 +13,10 @@ import { commandName } from '../../common/command-hint.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { checkConfiguredPaths } from '../../common/config/file-checks.ts';
 import { type ConfiguredPath, configuredPathsOf } from '../../common/config/paths.ts';
-import type { ListenAddress } from '../../common/config/values.ts';
+import { type ListenAddress, logOrigin } from '../../common/config/values.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import type { LogLevel } from '../../common/telemetry/log.ts';
-import { readBytesSync } from '../../common/text/read-file.ts';
+import { readBytesSync, readTextSync } from '../../common/text/read-file.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { AnomalyDetectionConfig } from '../../incident/findings/config.ts';
 import { type ReconciliationConfig, toReconciliation } from '../../incident/reconciliation/config.ts';
@@ -83,7 +83,9 @@ export interface LastmileConfig {
   readonly dataId?: string | undefined;
   readonly audit: {
     readonly directory: string;
+    /** Empty if it is in `originFile` and `parseConfig` was not given it. */
     readonly origin: string;
+    readonly originFile?: string | undefined;
     readonly key: string;
     readonly checkpointIntervalMs: number;
     readonly createKey?: 'Ed25519' | 'ES256' | undefined;
@@ -149,7 +151,7 @@ export const MAX_CONFIG_BYTES: number = 1024 * 1024;
  * A missing PIN file affects only its token, whose worker reports it. @throws ConfigError
  */
 export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
-  const { config, source, document } = parse(bytes, resolve(path), path);
+  const { config, source, document } = parse(bytes, resolve(path), path, readOrigin);
   const findings = new Issues(source);
   checkConfiguredPaths(config.places, config, findings);
   findings.throwIfAny();
@@ -196,15 +198,51 @@ function remedyFor(cause: unknown): string {
   return `; put it there (in a container, mount its directory), or create one with ${commandName('init')} (add --production for a production instance)`;
 }
 
-/** Like `loadConfig`, but reads no files. `shown` is the file name for messages. @throws ConfigError */
-export function parseConfig(bytes: Uint8Array, options: { file: string; shown?: string }): LastmileConfig {
-  return parse(bytes, resolve(options.file), options.shown ?? options.file).config;
+/**
+ * Like `loadConfig`, but reads no files. `shown` is the file name for messages, and `origin` stands in for the content
+ * of `audit.origin_file`. @throws ConfigError
+ */
+export function parseConfig(
+  bytes: Uint8Array,
+  options: { file: string; shown?: string; origin?: string },
+): LastmileConfig {
+  return parse(bytes, resolve(options.file), options.shown ?? options.file, () => options.origin).config;
+}
+
+function readOrigin(file: string): string {
+  const origin = readTextSync(file).trim();
+  if (logOrigin().safeParse(origin).success) return origin;
+  throw new Error(`${file} must contain only the origin: 1 to 255 characters without spaces and plus signs`);
+}
+
+/** Returns the content of `audit.origin_file`, or undefined if it is not known. */
+type OriginReader = (file: string) => string | undefined;
+
+/** Fills in `audit.origin`, so that checks, reloads and posture reports treat both forms alike. */
+function withOrigin(
+  document: ConfigDocument,
+  directory: string,
+  originIn: OriginReader,
+  findings: Findings,
+): ConfigDocument {
+  const { audit } = document;
+  if ((audit.origin === undefined) === (audit.origin_file === undefined)) {
+    findings.add(['audit'], 'needs exactly one of `origin` and `origin_file`');
+  }
+  if (audit.origin_file === undefined || audit.origin !== undefined) return document;
+  try {
+    return { ...document, audit: { ...audit, origin: originIn(resolve(directory, audit.origin_file)) } };
+  } catch (error) {
+    findings.add(['audit', 'origin_file'], messageOf(error));
+    return document;
+  }
 }
 
 function parse(
   bytes: Uint8Array,
   file: string,
   shown: string,
+  originIn: OriginReader = () => undefined,
 ): { config: LastmileConfig; source: YamlSource; document: ConfigDocument } {
   const parsed = parseYamlSource(bytes, { file: shown, maxBytes: MAX_CONFIG_BYTES });
   if (!parsed.ok) throw new ConfigError(parsed.issues);
@@ -212,12 +250,13 @@ function parse(
   const read = readSource(source, configSchema);
   if (!read.ok) throw new ConfigError(read.issues.map(explainFixedField));
   const findings = new Issues(source);
-  checkDocument(read.value, findings);
+  const document = withOrigin(read.value, dirname(file), originIn, findings);
+  checkDocument(document, findings);
   findings.throwIfAny();
   return {
-    config: toConfig(read.value, source.value, file, createHash('sha256').update(bytes).digest('hex')),
+    config: toConfig(document, source.value, file, createHash('sha256').update(bytes).digest('hex')),
     source,
-    document: read.value,
+    document,
   };
 }
 
@@ -241,7 +280,7 @@ class Issues implements Findings {
 function toConfig(document: ConfigDocument, written: unknown, file: string, sha256: string): LastmileConfig {
   const directory = dirname(file);
   const at = (path: string): string => resolve(directory, path);
-  const { broker, listen, audit, isolation, limits, telemetry } = document;
+  const { broker, listen, isolation, limits, telemetry } = document;
   return {
     file,
     directory,
@@ -279,20 +318,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     policy: at(document.policy),
     state: at(document.state),
     dataId: document.data_id,
-    audit: {
-      directory: at(audit.directory),
-      origin: audit.origin,
-      key: audit.key,
-      checkpointIntervalMs: audit.checkpoint_interval,
-      createKey: audit.create_key,
-      headsIntervalMs: audit.heads_interval,
-      hasPublicTiles: audit.public_tiles,
-      compression: audit.compression,
-      retention: audit.retention && { keepMs: audit.retention.keep, archive: at(audit.retention.archive) },
-      refusalWindowMs: audit.refusal_window,
-      refusalQuotaBytesPerHour: audit.refusal_quota,
-      sinks: audit.sinks.map((sink) => toSink(sink, at)),
-    },
+    audit: toAudit(document, at),
     tokens: document.tokens.map((token) => ({
       name: token.name,
       module: token.module,
@@ -338,6 +364,24 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       { kind: 'configuration', key: '', yaml: [], path: file },
       ...configuredPathsOf(configSchema, document, directory),
     ],
+  };
+}
+
+function toAudit({ audit }: ConfigDocument, at: (path: string) => string): LastmileConfig['audit'] {
+  return {
+    directory: at(audit.directory),
+    origin: audit.origin ?? '',
+    originFile: audit.origin_file && at(audit.origin_file),
+    key: audit.key,
+    checkpointIntervalMs: audit.checkpoint_interval,
+    createKey: audit.create_key,
+    headsIntervalMs: audit.heads_interval,
+    hasPublicTiles: audit.public_tiles,
+    compression: audit.compression,
+    retention: audit.retention && { keepMs: audit.retention.keep, archive: at(audit.retention.archive) },
+    refusalWindowMs: audit.refusal_window,
+    refusalQuotaBytesPerHour: audit.refusal_quota,
+    sinks: audit.sinks.map((sink) => toSink(sink, at)),
   };
 }
 

@@ -288,9 +288,16 @@ export const configSchema = z.strictObject({
   audit: z
     .strictObject({
       directory: path('log-directory').describe('The directory for the audit log.'),
-      origin: logOrigin().describe(
-        'A unique name for this audit log, such as `example.org/lastmile/1`. It is the first line of every checkpoint.',
-      ),
+      origin: logOrigin()
+        .optional()
+        .describe(
+          'A unique name for this audit log, such as `example.org/lastmile/1`. It is the first line of every checkpoint. Set either this or `origin_file`.',
+        ),
+      origin_file: path('origin')
+        .optional()
+        .describe(
+          'A file that contains the origin, so that the brokers of a cluster can share lastmile.yaml. Such a member refuses to start if it has lost its data.',
+        ),
       key: z
         .string()
         .regex(/^lastmile\/[A-Za-z0-9._-]{1,64}$/, 'must be a key under `lastmile/`, such as lastmile/log')
@@ -302,7 +309,7 @@ export const configSchema = z.strictObject({
         .enum(['Ed25519', 'ES256'])
         .optional()
         .describe(
-          'Create `audit.key` with this algorithm at the first start. It has no effect after a restore, in a cluster, or once the broker has had a log key.',
+          'Create `audit.key` with this algorithm at the first start. In a cluster, the first member creates it. It has no effect after a restore, or once the broker has had a log key.',
         ),
       checkpoint_interval: duration({ min: '100ms', max: '1h' })
         .prefault('1s')

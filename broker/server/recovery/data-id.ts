@@ -16,7 +16,14 @@ export const NEW_STATE_MARKER = 'new-state';
 export const REPLACE_MEMBER = 'replace this member with a new broker: see docs/runbooks/broker-lost.md';
 
 export type DataSettings = Pick<LastmileConfig, 'state' | 'dataId'> &
-  Partial<Pick<LastmileConfig, 'cluster'>>;
+  Partial<Pick<LastmileConfig, 'cluster'>> & {
+    readonly audit?: Pick<LastmileConfig['audit'], 'originFile'>;
+  };
+
+/** Members that share lastmile.yaml need no `data_id`, because the cluster knows which origins have had data. */
+export function isPinnedByCluster({ cluster, audit }: Pick<DataSettings, 'cluster' | 'audit'>): boolean {
+  return cluster !== undefined && audit?.originFile !== undefined;
+}
 
 export function readDataId(state: string): string | undefined {
   const file = join(state, DATA_ID_FILE);
@@ -55,9 +62,11 @@ export function mayBeJoining({ state, cluster }: Pick<LastmileConfig, 'state' | 
 }
 
 export function dataIdAdvice(
-  { profile, dataId }: Pick<LastmileConfig, 'profile' | 'dataId'>,
+  config: Pick<LastmileConfig, 'profile' | 'dataId'> & Pick<DataSettings, 'cluster' | 'audit'>,
   id: string | undefined,
 ): readonly string[] {
+  const { profile, dataId } = config;
+  if (isPinnedByCluster(config)) return [];
   if (profile !== 'production' || dataId !== undefined || id === undefined) return [];
   return [`the broker would start even without its data volume: add \`data_id: "${id}"\` to lastmile.yaml`];
 }

@@ -123,7 +123,9 @@ export class ConfigReloader {
       content === undefined ? await readContent(file, MAX_CONFIG_BYTES) : { bytes: content, problem: '' };
     if (bytes === undefined) throw new Failure('REQUEST_INVALID', problem);
     try {
-      return await this.#compare(parseConfig(bytes, { file, shown: name }));
+      return await this.#compare(
+        parseConfig(bytes, { file, shown: name, origin: this.#current.audit.origin }),
+      );
     } catch (cause) {
       if (!(cause instanceof ConfigError)) throw cause;
       throw new Failure('REQUEST_INVALID', reasonOf(cause), { cause });

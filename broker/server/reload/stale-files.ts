@@ -28,6 +28,8 @@ const READ_ONCE_BY: Readonly<Record<ConfiguredPathKind, 'worker' | undefined>> =
   'sigstore-root': undefined,
   'webhook-secret': undefined,
   'webhook-credential': undefined,
+  // A log keeps its origin, so a reload rejects another.
+  origin: undefined,
   // A running worker stays logged in, and its next login reads the PIN again.
   pin: undefined,
   'sealed-pin': undefined,

@@ -84,7 +84,10 @@ export class FirstLogKey {
 
   async #refusal(key: string): Promise<string | undefined> {
     const { configuration, catalog, keys, audit, administration, policy } = this.#options;
-    if (configuration.current.cluster !== undefined) return 'the brokers of a cluster share one log key';
+    const founder = configuration.current.cluster?.members[0]?.origin ?? audit.origin;
+    if (founder !== audit.origin) {
+      return `the brokers of a cluster share one log key, which ${founder} creates`;
+    }
     if ((await catalog.nextNumber(key)) > 1) return 'the audit log shows that this broker had one';
     for (const operation of [RESTORE_ENTRY.operation, 'state.restore'])
       if ((await audit.reader.query({ operation, limit: 1 })).length > 0) return 'this broker was restored';

@@ -16,6 +16,7 @@ import {
   type DataSettings,
   dataIdMismatch,
   hasState,
+  isPinnedByCluster,
   NEW_STATE_MARKER,
   REPLACE_MEMBER,
 } from '../recovery/data-id.ts';
@@ -107,6 +108,11 @@ export async function checkArrival(config: DataSettings, audit: Sequencer, arriv
   if (arrival !== 'joins') requirePinnedData(config);
   const marker = join(config.state, NEW_STATE_MARKER);
   if (arrival === 'founds') return;
+  if (arrival === 'returns' && isPinnedByCluster(config)) {
+    throw new StateError(
+      `the broker's data is missing: the cluster already knows ${audit.origin}, but ${config.state} is new. Mount the data volume, or ${REPLACE_MEMBER}`,
+    );
+  }
   const before = await readHistory(audit);
   if (before !== undefined) await appendHistory(audit, { ...before, onlyLog: true });
   else if (arrival === 'returns' && existsSync(marker)) {

@@ -52,6 +52,21 @@ it('lets a pinned broker without data join under a new origin, but not found a c
   expect(await readHistory(unpinned.audit)).toMatchObject({ history: 'missing', onlyLog: true });
 });
 
+it('lets a member that shares lastmile.yaml found and join, but not return without its data', async () => {
+  await using cluster = new MemoryCluster(['a', 'b']);
+  const shared = { cluster: {} as never, audit: { originFile: '/run/member/origin' } };
+  const start = async (name: string) => {
+    const { state, audit } = await emptyBroker();
+    return cluster.start(name, {
+      onArrival: (arrival) => checkArrival({ state, ...shared }, audit, arrival),
+    });
+  };
+  await start('a');
+  await cluster.stop(await start('b'));
+  await expect(start('b')).rejects.toThrow('data is missing: the cluster already knows');
+  expect(dataIdAdvice({ profile: 'production', ...shared }, 'own')).toEqual([]);
+});
+
 it.each([
   ['own', 0],
   [undefined, 0],

@@ -21,7 +21,7 @@ const IRRELEVANT = keys(`
   ek_certificate_file endorsement_password_file jwks_token_file headers_file secret..* password.* database.user
   pin.(file|credential|command) next_pin.* gateways public_port create_key compression queue_size sessions hang_limit
   (sinks.0|database|otlp).timeout max_deadline max_connections max_connection_age max_stream.* traces.* log_level
-  added_at`);
+  added_at origin_file`);
 /** Lower means a smaller number, false, a shorter list, loopback, or an earlier value of an enum. */
 const SAFE_TO_LOWER = keys(`
   administrators workloads control address listen.metrics credential_lifetime self_signed jwt_svid extra_.*
