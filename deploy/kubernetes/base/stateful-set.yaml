@@ -5,8 +5,8 @@ metadata:
   labels:
     app.kubernetes.io/name: lastmile
 spec:
-  # Raise this only in the `cluster` overlay. Without a database, each replica would have its own keys, freezes, limits
-  # and audit log, all under the same origin.
+  # Only a cluster's overlay raises this. Without a database, each replica would have its own keys, freezes, limits and
+  # audit log, all under the same origin.
   replicas: 1
   serviceName: lastmile-pods
   # With OrderedReady, an update cannot replace a pod that never becomes ready, even if the update would fix it.
@@ -41,8 +41,14 @@ spec:
             - sh
             - -euc
             - |
+              # With fsGroup, the kubelet opens every file to the group and sets the setgid bit of every directory.
+              # Undo that, the root last, so that an interrupted run is repeated.
+              if [ -g /var/lib/lastmile ]; then
+                find /var/lib/lastmile -mindepth 1 -maxdepth 1 ! -type l -exec chmod -R g=o,g-s {} +
+              fi
               # Some provisioners create world-writable volumes.
               chmod 0711 /var/lib/lastmile
+              chmod g-s /var/lib/lastmile
               # Secret files belong to root, but a module runs as its worker's user, so give each worker a private
               # copy.
               user=64010
@@ -56,7 +62,7 @@ spec:
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL], add: [CHOWN, DAC_OVERRIDE] }
+            capabilities: { drop: [ALL], add: [CHOWN, DAC_OVERRIDE, FOWNER] }
           resources:
             requests: { cpu: 10m, memory: 32Mi }
             limits: { memory: 64Mi }
@@ -71,6 +77,10 @@ spec:
           ports:
             - { name: workloads, containerPort: 7443 }
             - { name: metrics, containerPort: 9464 }
+          # Keeps accepting connections until every node has removed the pod from the Service.
+          lifecycle:
+            preStop:
+              exec: { command: [sleep, "10"] }
           # Probes use `listen.metrics`. The kubelet has no client certificate, so a gRPC probe would fail mTLS.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
@@ -79,11 +89,14 @@ spec:
             # Waits only for the listener, which opens early in startup and keeps responding while a large audit log
             # loads.
             failureThreshold: 300
+            terminationGracePeriodSeconds: 25
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 10
             timeoutSeconds: 5
-            failureThreshold: 6
+            failureThreshold: 4
+            # A hung broker ignores SIGTERM, so do not wait for the pod's grace period.
+            terminationGracePeriodSeconds: 25
           readinessProbe:
             httpGet: { path: /readyz, port: metrics }
             periodSeconds: 5
@@ -95,7 +108,7 @@ spec:
             capabilities: { drop: [ALL], add: [CHOWN, DAC_OVERRIDE, KILL, SETGID, SETUID] }
           # Sized for one token. Each additional token or gateway adds a process of about 100 MiB.
           resources:
-            requests: { cpu: "1", memory: 1Gi }
+            requests: { cpu: 500m, memory: 1Gi }
             limits: { memory: 2Gi }
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
