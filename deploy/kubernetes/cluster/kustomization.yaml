@@ -1,4 +1,5 @@
-# Three brokers that share one PostgreSQL database: see docs/guides/install-kubernetes.md.
+# Three brokers, each with its own configuration file. `lastmile init --for kubernetes --replicas 3` writes an overlay that
+# needs no editing: see docs/guides/install-kubernetes.md.
 # Create these Secrets separately: lastmile-pins, lastmile-hsm-client, lastmile-cluster-keys and lastmile-database.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization

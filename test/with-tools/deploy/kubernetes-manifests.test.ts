@@ -69,7 +69,7 @@ describe.each([
 });
 
 test('the production overlay matches the output of the guide’s command', async () => {
-  await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).next('Production');
+  await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).next('Use another CA');
   expect(built('lastmile-production')).toEqual(built(join(SHIPPED, 'production')));
 });
 

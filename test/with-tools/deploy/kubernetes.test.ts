@@ -16,7 +16,6 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { Guide } from '../../fakes/guide.ts';
 import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { FakeWorkloadApi } from '../../fakes/workload-api.ts';
@@ -112,6 +111,22 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     expect(await pod.stop()).toBe(0);
   });
 
+  test('starts again after fsGroup has opened its volume to a group, and restores every mode', async () => {
+    const data = pod.volume('data');
+    const modes = `find ${data} -path ${data}/state/* -prune -o -printf '%m %p\\n' | sort`;
+    const before = (await done(['sh', '-fc', modes])).split('\n');
+    await done([
+      'sh',
+      '-ec',
+      `chgrp -R 2000 ${data}; chmod -R g+rw ${data}; find ${data} -type d -exec chmod g+xs {} +`,
+    ]);
+    await pod.start();
+    expect(await pod.stop()).toBe(0);
+    const kept = before.filter((line) => existsSync(line.replace(/^\d+ /, '')));
+    expect(kept.join('\n')).toContain('/tokens/');
+    expect((await done(['sh', '-fc', modes])).split('\n')).toEqual(expect.arrayContaining(kept));
+  });
+
   test('signs in production after the steps that init prints', async () => {
     // The previous pod's token stands in for the HSM.
     for (const name of ['state', 'audit']) rmSync(join(pod.volume('data'), name), { recursive: true });
@@ -172,7 +187,7 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     expect(existsSync(join(pod.volume('data'), 'audit/checkpoint'))).toBe(true);
   });
 
-  test('runs as a three-broker cluster on one PostgreSQL, following the guide', async () => {
+  test('runs as a three-broker cluster on one PostgreSQL, with one configuration file', async () => {
     await using opened = new AsyncDisposableStack();
     const { primary } = opened.use(await Postgres.start());
     const [ca, serverKey] = [join(primary.data, 'server.crt'), join(primary.data, 'server.key')];
@@ -195,24 +210,13 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     cpSync(ca, join(parent, 'database-ca.pem'));
     put(join(parent, 'database.password'), PASSWORD);
 
-    const guide = new Guide('docs/guides/install-kubernetes.md', { cwd: parent });
-    const keys = [...(await guide.next('Three brokers')).matchAll(/public_key: "(.*)"/g)].map(
-      ([, key]) => key,
+    put(join(parent, 'client/softhsm2.conf'), 'directories.tokendir = /var/lib/lastmile/tokens\n');
+    await run(
+      `lastmile init --production --for kubernetes --directory cluster --administrator spiffe://example.org/human/alice --image lastmile-hsm:1 \
+        --module /usr/lib/softhsm/libsofthsm2.so --profile softhsm2 --label payments --env SOFTHSM2_CONF=/run/hsm/a/softhsm2.conf \
+        --pin-file PIN-FILE --hsm-client client --replicas 3 --database 127.0.0.1 --database-password-file database.password --database-ca database-ca.pem`,
     );
-    const manifests = guide
-      .take('Three brokers', { 'PATH/TO': SHIPPED })
-      .split('\n')
-      .map((line) => line.split(' ').slice(1))
-      .flatMap((args) =>
-        args[0] === 'apply'
-          ? built(args[2]!)
-          : kubectl(parent, [...args, '--dry-run=client', '--output=yaml']),
-      );
-    const text = JSON.stringify([...manifests, ...development.filter(({ kind }) => kind === 'Secret')])
-      .replaceAll(/KEY_(\d)/g, (_, n) => keys[n]!)
-      .replaceAll('db1.example.org, db2.example.org', '127.0.0.1')
-      .replaceAll('/opt/hsm/lib/libpkcs11.so', '/usr/lib/softhsm/libsofthsm2.so')
-      .replaceAll('HSM_CONF: /run/hsm/a/client.conf', 'SOFTHSM2_CONF: /run/hsm/a/softhsm2.conf');
+    const manifests = built(join(parent, 'cluster'));
 
     // Each pod has its own network: its loopback port 5432 is relayed to the database through a unix socket.
     const socket = join(parent, 'database.sock');
@@ -238,7 +242,7 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     await register('spiffe://example.org/ns/lastmile/sa/lastmile');
     const pods = [0, 1, 2].map((n) => opened.use(new Pod(node, `lastmile-${n}`)));
     for (const each of pods) {
-      each.apply(JSON.parse(text));
+      each.apply(manifests);
       await done(['cp', '-a', tokens, each.volume('data')]);
       await done(['chown', '-R', '64010:64010', join(each.volume('data'), 'tokens')]);
       await each.hasNetwork();
@@ -251,6 +255,9 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     for (const each of pods) await each.start();
     for (const each of pods)
       await expect.poll(() => each.probe('readinessProbe'), { timeout: 30_000 }).toBe(200);
+    const extra = opened.use(new Pod(node, 'lastmile-3'));
+    extra.apply(manifests);
+    await expect(extra.start()).rejects.toThrow('lastmile-3 is not a member');
     expect(await primary.query('SELECT origin FROM lastmile.heartbeat ORDER BY origin')).toEqual(
       [0, 1, 2].map((n) => ({ origin: `example.org/lastmile/${n}` })),
     );

@@ -35,8 +35,8 @@ interface Container {
   readonly startupProbe?: Probe;
   readonly livenessProbe?: Probe;
   readonly readinessProbe?: Probe;
-  readonly securityContext: { readonly capabilities: { readonly add: readonly string[] } };
-  readonly volumeMounts: readonly {
+  readonly securityContext: { readonly capabilities: { readonly add?: readonly string[] } };
+  readonly volumeMounts?: readonly {
     readonly name: string;
     readonly mountPath: string;
     /** Must name a file. */
@@ -208,7 +208,7 @@ export class Pod implements AsyncDisposable {
     args = [],
     env = [],
     securityContext,
-    volumeMounts,
+    volumeMounts = [],
   }: Container): Parameters<typeof start> {
     const variables = Object.fromEntries(env.map(({ name, value = this.#name }) => [name, value]));
     // Kubernetes reads `$$` as `$`, and `$(NAME)` as a variable of `env`.
@@ -225,7 +225,9 @@ export class Pod implements AsyncDisposable {
           : '';
       return `mount --bind ${readOnly === true ? '-o ro' : ''} '${join(this.volume(name), expand(subPathExpr))}' '${at}'${socket}`;
     });
-    const capabilities = securityContext.capabilities.add.map((name) => `,+${name.toLowerCase()}`).join('');
+    const capabilities = (securityContext.capabilities.add ?? [])
+      .map((name) => `,+${name.toLowerCase()}`)
+      .join('');
     const script = `${MOUNT_ROOT}
 mount --bind -o ro '${this.#node.build}' "$root/opt/lastmile"
 ${mounts.join('\n')}

@@ -12,6 +12,7 @@ import { tasks } from '../../shared/local-tasks.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { addFinalLog } from './final-log.ts';
+import { addFound } from './found.ts';
 import { addAddMember, addRemoveMember, memberEntry } from './members.ts';
 import { addSwitchOver } from './switch-over.ts';
 
@@ -26,6 +27,7 @@ export function addCluster(program: Command, context: CliContext): void {
     .command('cluster')
     .description('Manage a cluster of brokers that share a database. See docs/guides/cluster.md.');
   addKey(cluster, context);
+  addFound(cluster, context);
   addAddMember(cluster, context);
   addRemoveMember(cluster, context);
   addSwitchOver(cluster, context);

@@ -1,21 +1,25 @@
 /** Defines `lastmile cluster add` and `lastmile cluster remove`. */
 
+import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
 import type { ClusterMember__Output } from '../../../proto/gen/lastmile/v1/ClusterMember.ts';
 import type { RemovedClusterMember__Output } from '../../../proto/gen/lastmile/v1/RemovedClusterMember.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
+import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 
 interface RemoveFlags extends ConnectionFlags {
   readonly reason: string;
 }
 
 interface AddFlags extends RemoveFlags {
-  readonly origin: string;
-  readonly publicKey: string;
+  readonly origin?: string;
+  readonly publicKey?: string;
+  readonly pod?: string;
   readonly replaces?: string;
 }
 
@@ -37,28 +41,58 @@ export function addAddMember(cluster: Command, context: CliContext): void {
     .description(
       "Add a broker to the cluster, and print the lines for its lastmile.yaml. They hold no secret, and no other broker's file changes. Under `governance`, repeat the command once it is approved. For administrators.",
     )
-    .requiredOption('--origin <origin>', "the new broker's audit.origin")
-    .requiredOption('--public-key <key>', 'the public key that `cluster key` printed on its host')
+    .option('--origin <origin>', "the new broker's audit.origin")
+    .option('--public-key <key>', 'the public key that `cluster key` printed on its host')
+    .option(
+      '--pod <name>',
+      'instead of those two, create an origin and a key for this pod, and edit the Kubernetes overlay in --instance',
+    )
     .option('--replaces <origin>', 'also remove this member, as `cluster remove` does')
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile cluster add --origin example.org/lastmile/4 --public-key KEY --replaces example.org/lastmile/3 --reason INC-81\n',
     )
-    .action(async (flags: AddFlags) => {
-      const { origin, publicKey, replaces, reason } = flags;
-      const change = { added: origin, removes: replaces !== undefined };
-      const response = await withControlClient(confirming(context, change), flags, (client) =>
-        client.admin('AddClusterMember', { origin, publicKey, replaces: replaces ?? '', reason }),
-      );
-      const { members, addedAt, removed, log } = response;
-      const removal = removed ? { removed: removalJson(removed) } : {};
+    .action(async (flags: AddFlags, asGiven: Command) => {
+      const { origin, publicKey, pod } = flags;
+      if (pod !== undefined) {
+        rejectUnusedOptions(asGiven, ['origin', 'publicKey'], '--pod creates them');
+        return await addPodMember(context, flags, pod);
+      }
+      if (origin === undefined || publicKey === undefined) {
+        throw new CliError(EXIT.usage, '--origin and --public-key are required, or --pod on Kubernetes');
+      }
+      const response = await addMember(context, flags, origin, publicKey);
       await write(
         context.stdout,
-        flags.json === true ? json({ members, addedAt, ...removal, log }) : addedText(origin, response),
+        flags.json === true ? json(addedJson(response)) : addedText(origin, response),
       );
     });
   withConnection(command, context);
+}
+
+function addMember(
+  context: CliContext,
+  flags: AddFlags,
+  origin: string,
+  publicKey: string,
+): Promise<AddClusterMemberResponse__Output> {
+  const { replaces, reason } = flags;
+  const change = { added: origin, removes: replaces !== undefined };
+  return withControlClient(confirming(context, change), flags, (client) =>
+    client.admin('AddClusterMember', { origin, publicKey, replaces: replaces ?? '', reason }),
+  );
+}
+
+async function addPodMember(context: CliContext, flags: AddFlags, pod: string): Promise<void> {
+  const { addPod } = await import('./pods.ts');
+  const { origin, response, next } = await addPod(
+    resolve(context.cwd, flags.instance),
+    { pod, replaces: flags.replaces },
+    (origin, publicKey) => addMember(context, flags, origin, publicKey),
+  );
+  const text = fields([...addedFields(origin, response), ['to start it', next]]);
+  await write(context.stdout, flags.json === true ? json({ ...addedJson(response), origin, next }) : text);
 }
 
 export function addRemoveMember(cluster: Command, context: CliContext): void {
@@ -80,8 +114,12 @@ export function addRemoveMember(cluster: Command, context: CliContext): void {
         (client) => client.admin('RemoveClusterMember', { origin, reason: flags.reason }),
       );
       if (!removed) throw new Error('the response to RemoveClusterMember has no member');
-      const text = fields([...removalFields(removed), ['log entry', log?.leafIndex]]);
-      await write(context.stdout, flags.json === true ? json({ ...removalJson(removed), log }) : text);
+      const { removePod } = await import('./pods.ts');
+      const next = await removePod(resolve(context.cwd, flags.instance), origin);
+      const overlay = next.length === 0 ? [] : [['in Kubernetes', next] as const];
+      const text = fields([...removalFields(removed), ['log entry', log?.leafIndex], ...overlay]);
+      const result = { ...removalJson(removed), log, ...(next.length > 0 && { next }) };
+      await write(context.stdout, flags.json === true ? json(result) : text);
     });
   withConnection(command, context);
 }
@@ -104,16 +142,21 @@ export function confirming(
   };
 }
 
-/** The text is YAML, with everything else as comments. */
-function addedText(
+function addedJson({ members, addedAt, removed, log }: AddClusterMemberResponse__Output): object {
+  return { members, addedAt, ...(removed && { removed: removalJson(removed) }), log };
+}
+
+function addedFields(
   origin: string,
-  { members, addedAt, removed, log }: AddClusterMemberResponse__Output,
-): string {
-  const report = fields([
-    ['added', origin],
-    ...(removed ? removalFields(removed) : []),
-    ['log entry', log?.leafIndex],
-  ]);
+  { removed, log }: AddClusterMemberResponse__Output,
+): Parameters<typeof fields>[0] {
+  return [['added', origin], ...(removed ? removalFields(removed) : []), ['log entry', log?.leafIndex]];
+}
+
+/** The text is YAML, with everything else as comments. */
+function addedText(origin: string, response: AddClusterMemberResponse__Output): string {
+  const { members, addedAt } = response;
+  const report = fields(addedFields(origin, response));
   return [
     report.replace(/^(?=.)/gm, '# '),
     '# Put these lines under `cluster` in the lastmile.yaml of the new broker, and start it with an empty state.\n',

@@ -1,7 +1,6 @@
 /** Implements `lastmile init --production --own-ca`: tests the token, then writes the certificates and configuration. */
 
 import { existsSync } from 'node:fs';
-import { copyFile, mkdir, open, rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
@@ -12,8 +11,6 @@ import {
   missingFilesOf,
 } from '../../../common/config/file-checks.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { syncDirectory } from '../../../common/fs/replace-file.ts';
-import { UnfinishedFiles } from '../../../common/fs/unfinished-files.ts';
 import { type LastmileConfig, loadConfig } from '../../../server/config/config.ts';
 import { BROKER_DNS_NAME } from '../../../server/dev/demo-identities.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -25,6 +22,7 @@ import { type CaFlags, caFiles, openCa } from '../ca/own-ca.ts';
 import { readPassphrase } from '../ca/passphrase.ts';
 import { DEFAULT_SESSIONS, HANG_LIMIT_MS, requireWorkingToken } from '../doctor/doctor.ts';
 import { doctorTasks } from '../doctor/tasks.ts';
+import { copyPin } from './copy-pin.ts';
 import {
   type ProductionOptions,
   type ProductionPlan,
@@ -43,11 +41,6 @@ export async function initWithOwnCa(
   isProfileGiven: boolean,
 ): Promise<string> {
   const { directory, pinFile } = given;
-  if (given.platform?.name === 'kubernetes')
-    throw new CliError(
-      EXIT.usage,
-      '--own-ca cannot be used with --for kubernetes: the pod uses the Workload API',
-    );
   if (pinFile === undefined) throw new CliError(EXIT.usage, '--own-ca needs --pin-file to test the token');
   if (given.workloadsPort === 0 || given.controlPort === 0)
     throw new CliError(EXIT.usage, '--own-ca needs fixed ports for the client profiles, not 0');
@@ -88,25 +81,6 @@ export async function initWithOwnCa(
 Wrote the configuration, the policy and the certificates of the broker and the administrator in ${directory}.
 ${pinCopy === undefined ? '' : `Copied the PIN to ${pinCopy}. The broker does not need ${pinFile}.\n`}
 ${nextSteps(context, flags, plan)}`;
-}
-
-/** Keeps the PIN out of this process's memory. Recognises an interrupted run's copy by its size and time. */
-async function copyPin(from: string, to: string): Promise<void> {
-  const { size, mtime } = await stat(from);
-  if (existsSync(to)) {
-    const old = await stat(to);
-    if (old.size !== size || old.mtime.getTime() !== mtime.getTime()) throw nameTaken(to);
-    return;
-  }
-  await mkdir(dirname(to), { recursive: true, mode: 0o700 });
-  using unfinished = new UnfinishedFiles();
-  await unfinished.create(`${to}.new`, () => copyFile(from, `${to}.new`));
-  await using copy = await open(`${to}.new`);
-  await copy.chmod(0o600);
-  await copy.utimes(mtime, mtime);
-  await copy.sync();
-  await rename(`${to}.new`, to);
-  await syncDirectory(dirname(to));
 }
 
 /** The settings that a repeated run must agree with. */

@@ -39,7 +39,8 @@ test.each([
   ['--device /dev/../etc', '--device needs usb or a path below /dev'],
   ['--for container --image hsm --device usb', '--device would have no effect'],
   ['--metrics-port 9500', '--metrics-port would have no effect'],
-  [`${KUBERNETES} --pin-file pin --data data`, '--pin-file, --data would have no effect'],
+  [`${KUBERNETES} --certificate c --data data`, '--certificate, --data would have no effect'],
+  ['--for systemd --replicas 3', '--replicas would have no effect'],
 ])('rejects the invalid options of `init --production %s` with a usage error', async (options, why) => {
   expect(await terminal.run(`${INIT} ${options}`.split(' '))).toMatchObject({
     code: 2,

@@ -12,12 +12,14 @@ import { json, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { type CaFlags, withCaOptions } from '../ca/own-ca.ts';
 import { parseEnvOptions } from '../doctor/doctor.ts';
+import { OVERLAY_OPTIONS, type OverlayFlags } from './kubernetes-flags.ts';
 import type { ProductionOptions, TokenAdvice } from './production-configuration.ts';
 import { initTasks } from './tasks.ts';
 
 const initOwnCa = lazy(async () => (await import('./init-own-ca.ts')).initWithOwnCa);
+const initOverlay = lazy(async () => (await import('./init-overlay.ts')).initOverlay);
 
-export interface ProductionFlags extends TokenAdvice, CaFlags {
+export interface ProductionFlags extends TokenAdvice, CaFlags, OverlayFlags {
   readonly ownCa?: boolean;
   readonly production?: boolean;
   readonly json?: boolean;
@@ -47,7 +49,7 @@ export interface ProductionFlags extends TokenAdvice, CaFlags {
 const OPTIONS = [
   new Option(
     '--own-ca',
-    "test the token, create a bootstrap CA, and issue the broker's and the administrator's certificates; requires --pin-file",
+    "test the token, create a bootstrap CA, and issue the broker's and the administrator's certificates; requires --pin-file, except for kubernetes, where it tests no token",
   ),
   new Option(
     '--for <platform>',
@@ -60,6 +62,7 @@ const OPTIONS = [
   new Option('--hsm <ip:port>', 'HSM address that the pod may connect to (kubernetes only; repeatable)')
     .argParser(collect)
     .default([], 'none'),
+  ...OVERLAY_OPTIONS,
   new Option('--metrics-port <n>', 'loopback port for metrics and health checks (systemd and container only)')
     .argParser(port)
     .default(9464),
@@ -112,6 +115,7 @@ const OPTIONS = [
 ] as const;
 
 const DEVICE = /^(usb|\/dev(\/\w[\w.+@-]*)+)$/;
+const OVERLAY_NAMES = OVERLAY_OPTIONS.map((option) => option.attributeName());
 const CA_OPTIONS = ['caDir', 'caPassphraseFile'];
 /** Matches `[registry[:port]/]name[:tag][@digest]`, without shell metacharacters or a leading dash. */
 const IMAGE = /^[a-z0-9][\w.-]*(:\d+(?=\/))?(\/[a-z0-9][a-z0-9._-]*)*(:\w[\w.-]*)?(@sha256:[0-9a-f]{64})?$/;
@@ -135,8 +139,10 @@ export function refuseProductionOptions(asGiven: Command): void {
 
 function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions['platform'] {
   const { for: name, image, metricsPort } = flags;
-  if (name !== 'kubernetes')
+  if (name !== 'kubernetes') {
     rejectUnusedOptions(asGiven, ['hsm'], 'only --for kubernetes writes a network policy');
+    rejectUnusedOptions(asGiven, OVERLAY_NAMES, 'only --for kubernetes writes an overlay');
+  }
   if (name === undefined || name === 'systemd') {
     rejectUnusedOptions(asGiven, ['image'], 'only --for container and --for kubernetes run an image');
     if (name === undefined) rejectUnusedOptions(asGiven, ['metricsPort'], 'it requires --for');
@@ -151,7 +157,6 @@ function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions
   rejectUnusedOptions(
     asGiven,
     [
-      'pinFile',
       'moduleDirectory',
       'certificate',
       'privateKey',
@@ -161,7 +166,7 @@ function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions
       'controlPort',
       'metricsPort',
     ],
-    'the pod has fixed paths and ports, and gets its X.509-SVID from the Workload API',
+    'the pod has fixed paths and ports, and gets its X.509-SVID from SPIRE, --own-ca or --certificate-secret',
   );
   return { name, image, hsms: flags.hsm };
 }
@@ -257,9 +262,7 @@ export async function initProduction(
     moduleDirectory: maybeAt(flags.moduleDirectory),
   };
   const options = flags.image === undefined ? await withTokenAccess(context, asked) : asked;
-  const steps = flags.ownCa
-    ? await initOwnCa(context, flags, options, asGiven.getOptionValueSource('profile') === 'cli')
-    : await initTasks.initProduction(options);
+  const steps = await writeInstance(context, asGiven, options);
   await write(context.stdout, flags.json === true ? json({ directory, steps }) : steps);
   if (lacksCredentials && flags.pinFile === undefined) {
     context.warn?.(
@@ -267,4 +270,15 @@ export async function initProduction(
     );
   }
   warnOfOtherInstance(context, directory);
+}
+
+/** Returns the remaining steps. */
+function writeInstance(context: CliContext, asGiven: Command, options: ProductionOptions): Promise<string> {
+  const flags = asGiven.opts<ProductionFlags>();
+  const isGiven = (name: string): boolean => asGiven.getOptionValueSource(name) === 'cli';
+  if (flags.for === 'kubernetes' && ['ownCa', 'pinFile', ...OVERLAY_NAMES].some(isGiven)) {
+    return initOverlay(context, flags, options);
+  }
+  if (flags.ownCa) return initOwnCa(context, flags, options, isGiven('profile'));
+  return initTasks.initProduction(options);
 }

@@ -11,12 +11,20 @@ export const POD = {
   namespace: 'lastmile',
   statefulSet: 'lastmile',
   serviceAccount: 'lastmile',
+  dnsName: 'lastmile.lastmile.svc',
   workloadApi: 'unix:///run/spiffe/spire-agent.sock',
+  identityFiles: {
+    certificate: '/run/tls/tls.crt',
+    key: '/run/tls/tls.key',
+    trustBundle: 'trust-bundle.pem',
+  },
   pinFile: '/run/pins/token-a',
   tokenDirectory: '/run/hsm/a',
 } as const;
 
-interface Overlay {
+export const KUBECTL = `kubectl --namespace ${POD.namespace}`;
+
+interface OverlayOptions {
   /** The path of deploy/kubernetes/base in this build. */
   readonly base: string;
   readonly image: string;
@@ -25,9 +33,11 @@ interface Overlay {
   readonly directories: ModuleDirectories;
 }
 
-export function kubernetesPlatform(directory: string, { base, image, hsms, directories }: Overlay): Platform {
+export function kubernetesPlatform(
+  directory: string,
+  { base, image, hsms, directories }: OverlayOptions,
+): Platform {
   requireSafePaths([directory]);
-  const kubectl = `kubectl --namespace ${POD.namespace}`;
   const apply = `kubectl apply --kustomize ${directory}`;
   const copied = readdirSync(base).map(
     (name) => [`base/${name}`, readFileSync(join(base, name), 'utf8')] as const,
@@ -37,18 +47,19 @@ export function kubernetesPlatform(directory: string, { base, image, hsms, direc
       ...Object.fromEntries(copied),
       'kustomization.yaml': kustomization(image, directories.length > 0),
       ...(directories.length === 0 ? {} : { 'hsm-volumes.yaml': volumesPatch(directories) }),
-      'hsm-egress.yaml': egressPolicy(hsms),
+      'hsm-egress.yaml': `# Allows egress to the HSMs, in addition to DNS. Add any sinks, witnesses, webhooks, collectors and issuers from lastmile.yaml.
+${egressPolicy('lastmile-hsm', hsms)}`,
     },
     placePin: [
       `kubectl create namespace ${POD.namespace}`,
-      `${kubectl} create secret generic lastmile-pins --from-file=token-a=PIN-FILE`,
+      `${KUBECTL} create secret generic lastmile-pins --from-file=token-a=PIN-FILE`,
     ],
     start: [
       `Add the module's client files, if any (they appear in ${POD.tokenDirectory}), start the broker, and forward its ports:`,
-      `${kubectl} create secret generic lastmile-hsm-client --from-file=HSM-CLIENT-DIRECTORY`,
+      `${KUBECTL} create secret generic lastmile-hsm-client --from-file=HSM-CLIENT-DIRECTORY`,
       apply,
-      `${kubectl} rollout status statefulset/${POD.statefulSet}`,
-      `${kubectl} port-forward ${POD.statefulSet}-0 7443 7444 &`,
+      `${KUBECTL} rollout status statefulset/${POD.statefulSet}`,
+      `${KUBECTL} port-forward ${POD.statefulSet}-0 7443 7444 &`,
     ],
     afterEdit: [apply],
     guide: 'docs/guides/install-kubernetes.md',
@@ -59,7 +70,7 @@ function kustomization(image: string, hasVolumes: boolean): string {
   const [, name, tag, digest] = /^(.+?)(?::([\w.-]+))?(?:@(.+))?$/.exec(image) ?? [];
   const version =
     digest === undefined ? `newTag: ${JSON.stringify(tag ?? 'latest')}` : `digest: ${JSON.stringify(digest)}`;
-  return `# Production overlay: see docs/guides/install-kubernetes.md. Create the Secrets lastmile-pins and lastmile-hsm-client separately.
+  return `# Production overlay: see docs/guides/install-kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ${POD.namespace}
@@ -114,17 +125,20 @@ spec:
 ${mounts.map(({ name, path, subPath }) => `            - { name: ${name}, mountPath: ${path}, subPath: ${subPath} }\n`).join('')}`;
 }
 
-function egressPolicy(hsms: Overlay['hsms']): string {
-  const rules = hsms.map(
-    ({ host, port }) => `
-    - to: [{ ipBlock: { cidr: "${host}/${isIPv6(host) ? 128 : 32}" } }]
-      ports: [{ protocol: TCP, port: ${port} }]`,
-  );
-  return `# Allows egress to the HSMs, in addition to DNS. Add any sinks, witnesses, webhooks, collectors and issuers from lastmile.yaml.
-apiVersion: networking.k8s.io/v1
+/** A peer without a host allows its port at every address. */
+export function egressPolicy(
+  name: string,
+  peers: readonly { readonly host: string | undefined; readonly port: number }[],
+): string {
+  const rules = peers.map(({ host, port }) => {
+    const ports = `ports: [{ protocol: TCP, port: ${port} }]`;
+    if (host === undefined) return `\n    - ${ports}`;
+    return `\n    - to: [{ ipBlock: { cidr: "${host}/${isIPv6(host) ? 128 : 32}" } }]\n      ${ports}`;
+  });
+  return `apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
-  name: lastmile-hsm
+  name: ${name}
 spec:
   podSelector:
     matchLabels:

@@ -102,7 +102,7 @@ export interface ProductionPlan {
 /** Validates the options, and writes nothing. */
 export function planProduction(
   options: ProductionOptions,
-  more: Pick<ProductionSettings, 'dnsName' | 'createKey'> = {},
+  more: Partial<Pick<ProductionSettings, 'dnsName' | 'createKey' | 'isCertificateInSecret'>> = {},
 ): ProductionPlan {
   const { directory, administrator, pinFile, label, serial } = options;
   const [, trustDomain] = /^spiffe:\/\/([^/]+)\/./.exec(administrator) ?? [];
@@ -206,7 +206,7 @@ function adaptToPlatform(
     case 'kubernetes': {
       const texts = {
         ...plain,
-        workloadApi: POD.workloadApi,
+        ...(plain.isCertificateInSecret ? POD.identityFiles : { workloadApi: POD.workloadApi }),
         // `kubectl port-forward` connects to the pod's loopback interface.
         listen: { ...CONTAINER_ADDRESSES, control: plain.control },
         token: { ...plain.token, pin: { file: POD.pinFile }, directory: POD.tokenDirectory },

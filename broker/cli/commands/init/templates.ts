@@ -15,6 +15,8 @@ export interface ProductionSettings {
   readonly trustBundle: string;
   /** The Workload API address. If set, the broker does not read `certificate`, `key` or `trustBundle`. */
   readonly workloadApi?: string;
+  /** True for a pod that does not use the Workload API. */
+  readonly isCertificateInSecret?: boolean;
   /** `workloads` and `control` are the listeners' addresses (ip:port) on the host. */
   readonly workloads: string;
   readonly control: string;

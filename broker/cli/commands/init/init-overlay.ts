@@ -1,0 +1,238 @@
+/** Completes the overlay of `lastmile init --for kubernetes` with its certificates, Secrets, issuer and database. */
+
+import { existsSync, readdirSync, statSync } from 'node:fs';
+import { join, relative, resolve } from 'node:path';
+import { lastmile, lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { readTextFile } from '../../input/files.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { printable } from '../../shared/output.ts';
+import { missingFiles, writeFiles } from '../../shared/write-files.ts';
+import { identityFiles } from '../ca/identity-files.ts';
+import { requireOutside } from '../ca/location.ts';
+import { caFiles, openCa, parsed } from '../ca/own-ca.ts';
+import type { ProductionFlags } from './init-production.ts';
+import { KUBECTL, POD } from './kubernetes.ts';
+import { DEFAULT_ISSUER } from './kubernetes-flags.ts';
+import { CONFIG, Overlay } from './overlay.ts';
+import { foundCluster, limitToOnePod, readCertificates, requireFile } from './overlay-cluster.ts';
+import { type ProductionOptions, type ProductionPlan, planProduction } from './production-configuration.ts';
+import { administratorFiles, indented, newKeyCommand } from './production-files.ts';
+
+const TRUST_BUNDLE = POD.identityFiles.trustBundle;
+const JWKS = 'kubernetes.jwks';
+const OBJECT_NAME = /^[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?$/;
+
+/** Returns the remaining steps. A repeated run completes an interrupted one, and overwrites nothing. */
+export async function initOverlay(
+  context: CliContext,
+  flags: ProductionFlags,
+  options: ProductionOptions,
+): Promise<string> {
+  const { directory, pinFile } = options;
+  const secret = certificateSecretOf(flags);
+  const plan = planProduction(options, {
+    createKey: planProduction(options).logKey === 'Ed25519' ? 'Ed25519' : 'ES256',
+    ...(flags.ownCa && { dnsName: POD.dnsName }),
+    isCertificateInSecret: secret !== undefined,
+  });
+  const overlay = new Overlay(directory);
+  for (const [file, text] of plan.files) overlay.set(relative(directory, file), text);
+  overlay.set(CONFIG, plan.yaml);
+  if (secret !== undefined) overlay.addPatch('certificate.yaml', certificatePatch(secret));
+  if (secret !== undefined && options.trustBundle !== undefined) {
+    overlay.addToConfigMap(
+      TRUST_BUNDLE,
+      await readCertificates(context, '--trust-bundle', options.trustBundle),
+    );
+  }
+  if (pinFile !== undefined) {
+    overlay.copy('secrets/pins/token-a', requireFile('--pin-file', pinFile));
+    // Without the PIN, the user creates the namespace for its Secret.
+    overlay.addResource('namespace.yaml', NAMESPACE);
+  }
+  if (flags.hsmClient !== undefined) addHsmClient(overlay, resolve(context.cwd, flags.hsmClient));
+  await trustServiceAccounts(context, overlay, flags);
+  if (wantsCluster(flags)) await foundCluster(context, overlay, flags);
+  else limitToOnePod(overlay);
+  overlay.config();
+  requireSameConfig(overlay);
+  if (flags.ownCa) await issueCertificates(context, flags, overlay, plan);
+  overlay.listSecrets();
+
+  const files = missingFiles(overlay.changes());
+  await overlay.copySecrets();
+  await writeFiles(files);
+  return printable(nextSteps(context, flags, plan), '\n');
+}
+
+/** Returns undefined if the pod uses the Workload API. */
+function certificateSecretOf({ ownCa, certificateSecret, trustBundle }: ProductionFlags): string | undefined {
+  if (certificateSecret === undefined) return ownCa ? 'lastmile-tls' : undefined;
+  if (ownCa) throw new CliError(EXIT.usage, 'give only one of --own-ca and --certificate-secret');
+  if (!OBJECT_NAME.test(certificateSecret)) {
+    throw new CliError(EXIT.usage, `${JSON.stringify(certificateSecret)} is not the name of a Secret`);
+  }
+  if (trustBundle === undefined) {
+    throw new CliError(
+      EXIT.usage,
+      "--certificate-secret needs --trust-bundle, with the issuer's root certificates",
+    );
+  }
+  return certificateSecret;
+}
+
+function wantsCluster({
+  replicas = 1,
+  database,
+  databasePasswordFile,
+  databaseCa,
+}: ProductionFlags): boolean {
+  return replicas > 1 || database.length > 0 || (databasePasswordFile ?? databaseCa) !== undefined;
+}
+
+function requireSameConfig(overlay: Overlay): void {
+  const file = join(overlay.directory, CONFIG);
+  if (!existsSync(file) || new Overlay(overlay.directory).read(CONFIG) === overlay.read(CONFIG)) return;
+  throw new CliError(EXIT.usage, `${file} already exists with other content, so nothing was written`, {
+    advice: `choose another directory, or add brokers to this one with ${lastmile`cluster found`} or ${lastmile`cluster add`}`,
+  });
+}
+
+function addHsmClient(overlay: Overlay, directory: string): void {
+  if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true) {
+    throw new CliError(EXIT.usage, `--hsm-client: ${directory} is not a directory`);
+  }
+  for (const name of readdirSync(directory)) {
+    if (!/^[\w-][\w.-]*$/.test(name)) {
+      throw new CliError(
+        EXIT.usage,
+        `--hsm-client: cannot put ${JSON.stringify(name)} in a Secret: use letters, digits and _ - . with no leading dot`,
+      );
+    }
+    overlay.copy(`secrets/hsm-client/${name}`, requireFile('--hsm-client', join(directory, name)));
+  }
+}
+
+/** Adds the issuer that `workload add --kubernetes` would, so that the first workload needs no rollout. */
+async function trustServiceAccounts(
+  context: CliContext,
+  overlay: Overlay,
+  { jwksFile, issuer }: ProductionFlags,
+): Promise<void> {
+  if (jwksFile === undefined && issuer !== undefined) {
+    throw new CliError(EXIT.usage, '--issuer needs --jwks-file');
+  }
+  if (jwksFile === undefined) return;
+  const text = await readTextFile(context, jwksFile, 512 * 1024);
+  parsed(`${jwksFile} is not a set of public keys: save \`kubectl get --raw /openid/v1/jwks\``, () => {
+    const { keys } = JSON.parse(text) as { keys: readonly object[] };
+    if (keys.length === 0 || keys.some((key) => 'd' in key || 'k' in key)) throw new Error('no public keys');
+  });
+  overlay.addToConfigMap(JWKS, text);
+  const attestation = {
+    audience: `https://lastmile.${overlay.config().trustDomain}`,
+    self_signed: true,
+    issuers: [{ name: 'kubernetes', type: 'kubernetes', issuer: issuer ?? DEFAULT_ISSUER, jwks_file: JWKS }],
+  };
+  overlay.edit(CONFIG, (document) => document.set('attestation', document.createNode(attestation)));
+}
+
+async function issueCertificates(
+  context: CliContext,
+  flags: ProductionFlags,
+  overlay: Overlay,
+  { texts }: ProductionPlan,
+): Promise<void> {
+  const { directory } = overlay;
+  const { keyFile, passphraseFile = keyFile } = caFiles(context, flags);
+  const copied = flags.hsmClient === undefined ? [] : [resolve(context.cwd, flags.hsmClient)];
+  requireOutside([keyFile, passphraseFile], [directory, ...copied]);
+  const ca = await openCa(context, flags, texts.trustDomain);
+  overlay.addToConfigMap(TRUST_BUNDLE, ca.certificate);
+  const broker = {
+    certificate: join(directory, 'secrets/tls/tls.crt'),
+    key: join(directory, 'secrets/tls/tls.key'),
+  };
+  const files = [
+    ...(await identityFiles(ca, broker, texts.brokerId, [POD.dnsName])),
+    ...(await identityFiles(ca, administratorFiles(directory), texts.administrator)),
+  ];
+  for (const [file, text] of files) overlay.set(relative(directory, file), text);
+}
+
+function nextSteps(context: CliContext, flags: ProductionFlags, plan: ProductionPlan): string {
+  const { config, logKey, platform } = plan;
+  const { directory } = config;
+  const issuer = flags.jwksFile === undefined ? ' --issuer URL --jwks-file FILE' : '';
+  const activation = wantsCluster(flags) ? ' --at-once' : '';
+  const steps = [
+    ...(flags.pinFile === undefined ? [["Install the token's user PIN:", ...platform.placePin]] : []),
+    ...identitySteps(flags, plan),
+    [
+      'Start the deployment, and forward the ports of its first pod:',
+      `kubectl apply --kustomize ${directory}`,
+      `${KUBECTL} rollout status statefulset/${POD.statefulSet}`,
+      `${KUBECTL} port-forward ${POD.statefulSet}-0 7443 7444 &`,
+    ],
+    [
+      'Add a workload by its service account:',
+      `${lastmileLine`workload add billing --key billing/jwt --allow sign --kubernetes billing/api --instance ${directory}`}${issuer}${activation}`,
+    ],
+    [
+      "Store the audit log's verifier key where the cluster cannot modify it:",
+      ...(logKey === 'none' ? [newKeyCommand('lastmile/log', logKey, directory)] : []),
+      lastmileLine`audit verifier-key --out log.vkey --instance ${directory}`,
+    ],
+  ];
+  const ca = flags.ownCa
+    ? `The CA's key is ${shellWord(caFiles(context, flags).keyFile)}: keep it out of the cluster. Certificates last 90 days.\n`
+    : '';
+  return `Wrote the overlay in ${directory}. The token was not tested: if a pod does not become ready, read its log.
+
+${steps.map((lines, i) => `${i + 1}. ${indented(lines)}\n\n`).join('')}${ca}Protect secrets/ and client/, and do not commit them. For more information, see ${platform.guide}
+`;
+}
+
+function identitySteps(
+  { ownCa, certificateSecret }: ProductionFlags,
+  { config, texts }: ProductionPlan,
+): readonly (readonly string[])[] {
+  if (ownCa) return [];
+  const { certificate, key } = administratorFiles(config.directory);
+  const broker =
+    certificateSecret === undefined
+      ? [`Register the pod with SPIRE as ${texts.brokerId}, and save the trust bundle:`, texts.trustBundle]
+      : [
+          `Have your CA keep a certificate for ${texts.brokerId} and ${POD.dnsName} in the Secret ${POD.namespace}/${certificateSecret}.`,
+        ];
+  return [broker, [`Save the X.509-SVID of the administrator (${texts.administrator}):`, certificate, key]];
+}
+
+function certificatePatch(secret: string): string {
+  return `# The broker reads its X.509-SVID from a Secret, and reloads it when the Secret changes.
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: ${POD.statefulSet}
+spec:
+  template:
+    spec:
+      containers:
+        - name: lastmile
+          volumeMounts:
+            - { mountPath: /run/spiffe, $patch: delete }
+            - { name: tls, mountPath: /run/tls, readOnly: true }
+      volumes:
+        - { name: spiffe-workload-api, $patch: delete }
+        - name: tls
+          secret: { secretName: ${JSON.stringify(secret)}, defaultMode: 256 } # 0400
+`;
+}
+
+const NAMESPACE = `# Deleting the namespace, as \`kubectl delete --kustomize\` does, deletes the claims with the state and the audit logs.
+apiVersion: v1
+kind: Namespace
+metadata:
+  name: ${POD.namespace}
+`;
