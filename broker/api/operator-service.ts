@@ -3,6 +3,7 @@
 import type { AnomalyMonitor } from '../incident/findings/monitor.ts';
 import type { Reconciler } from '../incident/reconciliation/reconciler.ts';
 import type { BudgetSurvey } from '../keyuse/enforcement/rate-limits/budget-survey.ts';
+import type { BrokerFiles } from '../proto/gen/lastmile/v1/BrokerFiles.ts';
 import type { ResponseOf } from '../proto/message-types.ts';
 import {
   type BrokerAttestation,
@@ -76,6 +77,7 @@ export interface OperatorServices
   /** Absent on a standalone broker. */
   readonly clusterPolicy?: ClusterPolicyControl | undefined;
   readonly configuration: () => OperatorConfiguration;
+  readonly brokerFiles?: () => Promise<BrokerFiles>;
   readonly clock: OperatorClock;
   readonly budgets?: BudgetSurvey;
   readonly snapshots?: StateSnapshots | undefined;

@@ -2,6 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
+import { isDenied } from './profile/profile-file.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -12,7 +13,7 @@ export const developmentInstance = (env: Environment): string => env['LASTMILE_I
 
 export function defaultInstance(env: Environment, cwd: string): string {
   const isChosen = env['LASTMILE_INSTANCE'] !== undefined || existsSync(join(cwd, '.lastmile'));
-  return !isChosen && existsSync(join(PRODUCTION_INSTANCE, 'lastmile.yaml'))
-    ? PRODUCTION_INSTANCE
-    : developmentInstance(env);
+  if (isChosen) return developmentInstance(env);
+  const file = join(PRODUCTION_INSTANCE, 'lastmile.yaml');
+  return existsSync(file) || isDenied(file) ? PRODUCTION_INSTANCE : developmentInstance(env);
 }

@@ -20,6 +20,7 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/commands/init/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
   'broker/cli/commands/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
+  'broker/cli/site/overlay.ts': /^--(namespace|kustomize|server-side|field-manager)$/,
   'broker/cli/commands/workload/jwt-identity.ts': /^--raw$/,
   'broker/cli/commands/init/systemd.ts': /^--now$/,
   // apksigner and rpmkeys.

@@ -7,6 +7,7 @@ import { type GainsByReader, NO_GAINS, type PolicyGains, UNKNOWN_GAINS } from '.
 import type { PolicyCheck } from '../../../policy/load/check.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { ActivatePolicyRequest__Output } from '../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
+import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import type { PolicyStage__Output } from '../../proto/gen/lastmile/v1/PolicyStage.ts';
 import type { Encodable, ResponseOf } from '../../proto/message-types.ts';
 import type { KeyUse } from '../workload/key-use.ts';
@@ -108,10 +109,12 @@ export function servePolicies(
     keyUse,
     clock,
     clusterPolicy,
+    brokerFiles,
   }: {
     readonly keyUse: Pick<KeyUse, 'dryRun'>;
     readonly clock: OperatorClock;
     readonly clusterPolicy?: ClusterPolicyControl | undefined;
+    readonly brokerFiles?: () => Promise<BrokerFiles>;
   },
 ): void {
   serve('Admin', 'ExplainPolicy', async (request) => {
@@ -148,7 +151,8 @@ export function servePolicies(
     const content = await (clusterPolicy ?? policies()).read(wanted);
     if (content === undefined)
       throw new Failure('REQUEST_INVALID', 'no policy with this hash was ever active or proposed here');
-    return { policyHash: wanted, content, inForce: wanted === active };
+    const files = await brokerFiles?.();
+    return { policyHash: wanted, content, inForce: wanted === active, ...(files && { files }) };
   });
 
   serve('Admin', 'ListPolicies', async ({ limit }) => ({

@@ -6,7 +6,7 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import { withdrawOnCancel } from '../../client/cancellation.ts';
 import type { LastmileClient } from '../../client/client.ts';
 import type { ControlClient } from '../../client/control-client.ts';
-import { profileNames, readProfileFile } from '../../client/profile/profile-file.ts';
+import { profileNames, readProfileFile, requireAccess } from '../../client/profile/profile-file.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import type { ConnectOptions } from '../../client/transport/transport.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -258,6 +258,7 @@ const NO_INSTANCE = `create an instance with ${lastmile`init`}, select one with 
 /** Picks a profile only if there is exactly one, to avoid acting as the wrong workload. */
 function defaultProfile(instance: string, listener: 'target' | 'control'): string {
   if (listener === 'control') return OPERATOR;
+  asUsageError(() => requireAccess(resolve(instance, 'client')));
   const workloads = profileNames(instance).filter((name) => name !== OPERATOR && name !== AUDITOR);
   if (workloads.length === 1) return workloads[0]!;
   // Setting up the backup timer must not change what a command without --as does.

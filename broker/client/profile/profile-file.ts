@@ -1,6 +1,6 @@
 /** Finds and parses a client profile, `client/NAME.json`, for the SDK, the CLI and the agent. */
 
-import { readdirSync } from 'node:fs';
+import { accessSync, constants, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { InputFileError } from '../../common/text/decode.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
@@ -34,6 +34,7 @@ export function readProfileFile(instance: string, name: string, noInstance?: str
     text = readTextSync(file);
   } catch (cause) {
     if (cause instanceof InputFileError) throw new ProfileError(cause.message, { cause });
+    requireAccess(file);
     const names = profileNames(instance);
     throw new ProfileError(`cannot read the profile ${file}: ${(cause as NodeJS.ErrnoException).code}`, {
       advice: names.length > 0 ? `profiles of this instance: ${names.join(', ')}` : noInstance,
@@ -41,6 +42,15 @@ export function readProfileFile(instance: string, name: string, noInstance?: str
     });
   }
   return { file, json: profileObject(parsed(text, file), file) };
+}
+
+/** @throws ProfileError if this user may not read `path` */
+export function requireAccess(path: string): void {
+  if (!isDenied(path)) return;
+  throw new ProfileError(`cannot read ${path}: permission denied (EACCES)`, {
+    advice:
+      "run the command with sudo or as the instance's owner, or select an instance of your own with --instance or LASTMILE_INSTANCE",
+  });
 }
 
 function parsed(text: string, file: string): unknown {
@@ -66,5 +76,15 @@ export function profileNames(instance: string): string[] {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === undefined) throw error;
     return [];
+  }
+}
+
+/** True if this user may not read `path`, or may not find out whether it exists. */
+export function isDenied(path: string): boolean {
+  try {
+    accessSync(path, constants.R_OK);
+    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EACCES';
   }
 }

@@ -29,6 +29,7 @@ import type { AttestBrokerResponse as _lastmile_v1_AttestBrokerResponse, AttestB
 import type { AuditClient as _lastmile_v1_AuditClient, AuditDefinition as _lastmile_v1_AuditDefinition } from './lastmile/v1/Audit.ts';
 import type { BindKeyVersionRequest as _lastmile_v1_BindKeyVersionRequest, BindKeyVersionRequest__Output as _lastmile_v1_BindKeyVersionRequest__Output } from './lastmile/v1/BindKeyVersionRequest.ts';
 import type { BindKeyVersionResponse as _lastmile_v1_BindKeyVersionResponse, BindKeyVersionResponse__Output as _lastmile_v1_BindKeyVersionResponse__Output } from './lastmile/v1/BindKeyVersionResponse.ts';
+import type { BrokerFiles as _lastmile_v1_BrokerFiles, BrokerFiles__Output as _lastmile_v1_BrokerFiles__Output } from './lastmile/v1/BrokerFiles.ts';
 import type { BrokerStatus as _lastmile_v1_BrokerStatus, BrokerStatus__Output as _lastmile_v1_BrokerStatus__Output } from './lastmile/v1/BrokerStatus.ts';
 import type { BudgetCounter as _lastmile_v1_BudgetCounter, BudgetCounter__Output as _lastmile_v1_BudgetCounter__Output } from './lastmile/v1/BudgetCounter.ts';
 import type { CancelRotationPlanRequest as _lastmile_v1_CancelRotationPlanRequest, CancelRotationPlanRequest__Output as _lastmile_v1_CancelRotationPlanRequest__Output } from './lastmile/v1/CancelRotationPlanRequest.ts';
@@ -316,6 +317,7 @@ export interface ProtoGrpcType {
       Audit: SubtypeConstructor<typeof grpc.Client, _lastmile_v1_AuditClient> & { service: _lastmile_v1_AuditDefinition }
       BindKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_BindKeyVersionRequest, _lastmile_v1_BindKeyVersionRequest__Output>
       BindKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_BindKeyVersionResponse, _lastmile_v1_BindKeyVersionResponse__Output>
+      BrokerFiles: MessageTypeDefinition<_lastmile_v1_BrokerFiles, _lastmile_v1_BrokerFiles__Output>
       BrokerStatus: MessageTypeDefinition<_lastmile_v1_BrokerStatus, _lastmile_v1_BrokerStatus__Output>
       BudgetCounter: MessageTypeDefinition<_lastmile_v1_BudgetCounter, _lastmile_v1_BudgetCounter__Output>
       CancelRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_CancelRotationPlanRequest, _lastmile_v1_CancelRotationPlanRequest__Output>

@@ -117,6 +117,8 @@ export class PolicyHolder {
   #clusterHash: string | undefined;
   /** Hash of the previous policy. A file that still contains it may be overwritten with the cluster's policy. */
   #superseded: string | undefined;
+  /** In a cluster, the file's hash at startup, or when it last had the active policy. */
+  #uneditedHash: string | undefined;
   #refusal = '';
   /** Why the last activated policy could not be written to the file, or empty. */
   #writeError = '';
@@ -273,11 +275,24 @@ export class PolicyHolder {
 
   async #applyFile(bytes: Uint8Array, hash: string): Promise<PolicySet> {
     if (this.#clusterHash !== undefined) {
-      if (hash !== this.#clusterHash && hash !== this.#policy.hash) throw new Error(CLUSTER_FILE_MESSAGE);
+      const isCurrent = hash === this.#clusterHash || hash === this.#policy.hash;
+      if (isCurrent || this.#uneditedHash === undefined) this.#uneditedHash = hash;
+      if (!isCurrent && !(await this.#isLeftBehind(hash))) throw new Error(CLUSTER_FILE_MESSAGE);
       return this.#policy;
     }
     if (quorumForPolicyChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
     return this.#replaceBy(bytes, hash, '', async () => undefined);
+  }
+
+  /** True if the file has an earlier policy only because the broker cannot update it, as with a ConfigMap. */
+  async #isLeftBehind(hash: string): Promise<boolean> {
+    const { file, history } = this.#options;
+    if (hash !== this.#uneditedHash) return false;
+    if ((await history.read(hash)) === undefined) return false;
+    return requireWritable(file).then(
+      () => false,
+      () => true,
+    );
   }
 
   /** What activating the current policy voided. It is kept because the file watcher usually precedes `policy reload`. */

@@ -3,7 +3,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { fileStamp } from '../../common/fs/file-stamp.ts';
+import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
+import type { LastmileConfig } from '../config/config.ts';
 import { governedSettings } from '../config/governed-settings.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
 import type { PolicyHolder } from '../policy/policy-holder.ts';
@@ -103,4 +106,17 @@ export async function reloadAll(parts: Parts, by: string) {
       ...pagesAndEgress.egressReloader.warnings(),
     ],
   });
+}
+
+export async function describeFiles(config: LastmileConfig): Promise<BrokerFiles> {
+  return {
+    config: config.file,
+    policy: config.policy,
+    configStamp: (await fileStamp(config.file)) ?? '',
+    configSha256: config.sha256,
+    isCluster: config.cluster !== undefined,
+    trustDomains: config.trustDomains.map(({ name }) => name),
+    administrators: [...config.administrators],
+    dnsName: config.broker.dnsName ?? '',
+  };
 }

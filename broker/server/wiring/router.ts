@@ -18,7 +18,7 @@ import { activeSettings } from '../reload/trust-files.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import type { ConnectionControl } from './gateways.ts';
 import type { BrokerComponents } from './parts.ts';
-import { reloadAll } from './reload.ts';
+import { describeFiles, reloadAll } from './reload.ts';
 import type { StatusReport } from './status-report.ts';
 
 /** @param connections controls the connections of the gateways that this router serves */
@@ -113,6 +113,7 @@ export function createRouter(
         policies: () => policy,
         storedPolicy: storedPolicies(policy, parts.clusterPolicy ?? policy),
         clusterPolicy: parts.clusterPolicy,
+        brokerFiles: () => describeFiles(parts.configuration.current),
         configuration: () => ({
           reload: (by) => reloadAll(parts, by),
           diff: async (content, name) =>

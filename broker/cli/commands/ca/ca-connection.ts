@@ -9,10 +9,10 @@ import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { UnfinishedFiles } from '../../../common/fs/unfinished-files.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
-import { type LastmileConfig, MAX_CONFIG_BYTES, parseConfig } from '../../../server/config/config.ts';
-import { readFileBytes } from '../../input/files.ts';
+import type { LastmileConfig } from '../../../server/config/config.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { askSite, readSite, type Site } from '../../site/site.ts';
 import { readCertificate, spiffeIdIn } from './identity-files.ts';
 import { type CaFlags, caFiles, type OwnCa, openCa } from './own-ca.ts';
 
@@ -20,9 +20,23 @@ type Use<T> = (client: ControlClient) => Promise<T>;
 
 const QUARTER_HOUR_IN_DAYS = 1 / 96;
 
-export async function readConfig(context: CliContext, flags: ConnectionFlags): Promise<LastmileConfig> {
-  const file = resolve(context.cwd, flags.instance, 'lastmile.yaml');
-  return parseConfig(await readFileBytes(context, file, MAX_CONFIG_BYTES), { file });
+/** Asks the broker if it can. These commands must also work when the broker is stopped or a certificate has expired. */
+export async function findSite(context: CliContext, flags: ConnectionFlags): Promise<Site> {
+  const hasConfig = existsSync(resolve(context.cwd, flags.instance, 'lastmile.yaml'));
+  try {
+    if (hasIdentity(context, flags)) {
+      return await withControlClient(context, flags, (client) => askSite(context, flags.instance, client));
+    }
+  } catch (error) {
+    if (!hasConfig || !(error instanceof LastmileError)) throw error;
+  }
+  const site = await readSite(context, flags.instance);
+  if (site.overlay === undefined && !existsSync(site.config.state)) {
+    context.warn?.(
+      `${site.config.state} does not exist: if the broker runs on another host, it will not see the files that change here`,
+    );
+  }
+  return site;
 }
 
 export function selectsIdentity(context: CliContext, flags: ConnectionFlags): boolean {
@@ -42,7 +56,7 @@ export async function withAdministrator<T>(
 ): Promise<T> {
   if (hasIdentity(context, flags)) return withControlClient(context, flags, use);
   if (!existsSync(caFiles(context, flags).keyFile)) return withControlClient(context, flags, use);
-  const config = await readConfig(context, flags);
+  const { config } = await readSite(context, flags.instance);
   return withCaClient(context, flags, { config, ca: await openCa(context, flags) }, use);
 }
 

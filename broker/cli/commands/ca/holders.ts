@@ -24,7 +24,7 @@ export interface Holder {
 
 export interface Inventory {
   readonly holders: readonly Holder[];
-  /** The trust bundle files of the client profiles. */
+  /** The trust bundle files of the client profiles, and of an overlay's pods. */
   readonly bundles: ReadonlySet<string>;
   /** The control addresses that the profiles list for a cluster. */
   readonly controls: ReadonlySet<string>;
@@ -62,6 +62,7 @@ export function readInventory(context: CliContext, { directory, broker }: Lastmi
       context.warn?.(`skipping ${file}: ${messageOf(error)}`);
     }
   }
+  for (const file of globSync('workloads/*/bundle.pem', { cwd: directory })) bundles.add(at(file));
   return { holders: [...holders.values()], bundles, controls, external };
 }
 

@@ -15,7 +15,10 @@ import { readInput, readTextInput, writeOutput } from '../../input/files.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, table, write } from '../../shared/output.ts';
-import { hasIdentity, readConfig, selectsIdentity, withCaClient } from './ca-connection.ts';
+import { applyCommand } from '../../site/overlay.ts';
+import { stepsText } from '../../site/remaining-steps.ts';
+import type { Site } from '../../site/site.ts';
+import { findSite, hasIdentity, selectsIdentity, withCaClient } from './ca-connection.ts';
 import {
   awaitEarliestStart,
   type Eligibility,
@@ -109,7 +112,9 @@ export async function renewInstance(
   names: readonly string[],
   flags: RenewFlags,
 ): Promise<void> {
-  const config = await readConfig(context, flags);
+  const site = await findSite(context, flags);
+  const { config } = site;
+  noteBrokersCertificate(context, site, names);
   const inventory = readInventory(context, config);
   const holders = select(inventory.holders, names, flags);
   const ca = (flags.export ?? flags.import) === undefined ? await openCa(context, flags) : undefined;
@@ -134,7 +139,7 @@ export async function renewInstance(
   const eligibility = answer instanceof LastmileError ? undefined : answer;
   const exported: Buffer[] = [];
   let renew = exporter(config, exported);
-  if (flags.import !== undefined) renew = await importer(context, flags.import, config);
+  if (flags.import !== undefined) renew = await importer(context, flags.import, config, inventory.bundles);
   if (ca) renew = await issuer(context, flags, config, ca, inventory.holders, eligibility);
 
   const changesKey = flags.newKey === true || flags.csr !== undefined;
@@ -167,6 +172,7 @@ export async function renewInstance(
       `not renewed, because this host has no certificate for them: ${abridged(elsewhere)}; renew them on the host that has their profiles, or use \`ca issue\``,
     );
   const done = flags.export === undefined ? `renewed${changesKey ? ' with a new key' : ''}` : 'exported';
+  const steps = deploymentSteps(site, certificates);
   const rows = certificates.map(({ file, expires, skipped }) => [
     file,
     expires.slice(0, 10),
@@ -175,8 +181,8 @@ export async function renewInstance(
   await write(
     flags.export === '-' ? context.stderr : context.stdout,
     flags.json
-      ? json({ certificates, unreachable: elsewhere })
-      : table(['CERTIFICATE', 'EXPIRES', 'RESULT'], rows),
+      ? json({ certificates, unreachable: elsewhere, nextSteps: [...steps] })
+      : table(['CERTIFICATE', 'EXPIRES', 'RESULT'], rows) + stepsText(steps),
   );
   if (answer instanceof LastmileError && certificates.some(({ skipped }) => skipped === UNCHECKED))
     throw new CliError(
@@ -190,6 +196,33 @@ export async function renewInstance(
     throw new CliError(EXIT.failed, 'no certificate was renewed');
   if (names.length > 0 && certificates.some(({ skipped }) => skipped))
     throw new CliError(EXIT.failed, 'some of the named certificates were not renewed');
+}
+
+/** @throws CliError if the user named the broker, but its certificate is not renewed from here */
+function noteBrokersCertificate(context: CliContext, site: Site, names: readonly string[]): void {
+  const advice = brokerRenewalAdvice(site);
+  if (advice === undefined) return;
+  const problem = "the broker's certificate cannot be renewed from this directory";
+  if (names.includes('broker')) throw new CliError(EXIT.usage, problem, { advice });
+  if (names.length === 0) context.warn?.(`${problem}: ${advice}`);
+}
+
+function brokerRenewalAdvice({ config, overlay, remote }: Site): string | undefined {
+  if (remote) {
+    return `on its host run ${lastmile`ca renew --export due.pem`}, here ${lastmile`ca sign due.pem --out renewed.pem`}, and there ${lastmile`ca renew --import renewed.pem`}`;
+  }
+  if (overlay && config.broker.certificate === undefined) {
+    return 'the pod gets it from SPIRE or from a Secret that the overlay does not generate, so its issuer renews it';
+  }
+  return undefined;
+}
+
+function deploymentSteps(
+  { config, overlay }: Site,
+  certificates: readonly { readonly file: string; readonly renewed: boolean }[],
+): Set<string> {
+  const isRenewed = certificates.some(({ file, renewed }) => renewed && file === config.broker.certificate);
+  return new Set(overlay && isRenewed ? [applyCommand(overlay)] : []);
 }
 
 function bootstrapRoots({ trustBundle }: LastmileConfig): X509Certificate[] {
@@ -223,7 +256,7 @@ async function askBroker<T>(
   try {
     return await withControlClient(context, flags, ask);
   } catch (error) {
-    if (selectsIdentity(context, flags)) throw error;
+    if (selectsIdentity(context, flags) || config.broker.certificate === undefined) throw error;
     if (!(error instanceof LastmileError && /^SVID_|FROZEN$/.test(error.reason))) throw error;
     return withCaClient(context, flags, { config, ca }, ask);
   }
@@ -290,9 +323,15 @@ function exporter(config: LastmileConfig, exported: Buffer[]): Renewer {
   };
 }
 
-async function importer(context: CliContext, file: string, config: LastmileConfig): Promise<Renewer> {
+async function importer(
+  context: CliContext,
+  file: string,
+  config: LastmileConfig,
+  clientBundles: ReadonlySet<string>,
+): Promise<Renewer> {
   const offered = await readCertificates(context, file);
-  const roots = config.trustBundle === undefined ? [] : await readCertificates(context, config.trustBundle);
+  const bundles = config.trustBundle === undefined ? [...clientBundles] : [config.trustBundle];
+  const roots = (await Promise.all(bundles.map((bundle) => readCertificates(context, bundle)))).flat();
   return async (holder) => {
     const { old } = holder;
     const dnsName = missingDnsName(config, holder);

@@ -11,7 +11,7 @@ import { dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
@@ -21,7 +21,10 @@ import { type ConnectionFlags, withControlClient } from '../../shared/connection
 import type { CliContext } from '../../shared/context.ts';
 import { type Attempt, askMembers, identify, isNoResponse } from '../../shared/members.ts';
 import { json, printable, table, write } from '../../shared/output.ts';
-import { controlAddress, hasIdentity, readConfig, withCaClient } from './ca-connection.ts';
+import { applyCommand, applyPodFilesCommand, type Overlay } from '../../site/overlay.ts';
+import { stepsText } from '../../site/remaining-steps.ts';
+import type { Site } from '../../site/site.ts';
+import { controlAddress, findSite, hasIdentity, withCaClient } from './ca-connection.ts';
 import { readEligibility, refusalOf } from './eligibility.ts';
 import {
   type Holder,
@@ -66,6 +69,8 @@ interface Plan {
   readonly oldRoots: readonly X509Certificate[];
   /** True if an earlier run added the new root to `bundle`. */
   readonly isTrusted: boolean;
+  /** If set, the broker sees each step only after `kubectl apply`. */
+  readonly overlay?: Overlay | undefined;
 }
 
 /** The broker checks its files every ten seconds. */
@@ -81,7 +86,9 @@ const issuerAmong = (roots: readonly X509Certificate[], { old }: Holder) =>
 
 export async function replaceCa(context: CliContext, caDir: string, flags: ReplaceFlags): Promise<void> {
   if (caDir === '') throw new CliError(EXIT.usage, "the new CA's directory must not be empty text");
-  const config = await readConfig(context, flags);
+  const site = await findSite(context, flags);
+  requireBrokersFiles(site);
+  const { config } = site;
   const { keyFile, passphraseFile = keyFile } = caFiles(context, { ...flags, caDir });
   if (existsSync(dirname(keyFile)) && !statSync(dirname(keyFile)).isDirectory())
     throw new CliError(EXIT.usage, `${caDir} is not a directory`);
@@ -90,7 +97,7 @@ export async function replaceCa(context: CliContext, caDir: string, flags: Repla
     [keyFile, passphraseFile],
     [config.directory, config.state, config.audit.directory, ...modules],
   );
-  const plan = await readPlan(context, flags, config, keyFile);
+  const plan = { ...(await readPlan(context, flags, config, keyFile)), overlay: site.overlay };
   const survey = await preview(plan);
   const elsewhere = survey ? unreachable(survey, plan.oldRoots) : [];
   const until = lastStep(plan, elsewhere);
@@ -132,13 +139,55 @@ export async function replaceCa(context: CliContext, caDir: string, flags: Repla
   await report(until, nextSteps(plan, caDir, until));
 }
 
+function requireBrokersFiles({ config, overlay, remote }: Site): void {
+  if (remote) {
+    throw new CliError(
+      EXIT.usage,
+      "the broker's certificate and trust bundle are on another host, so nothing was changed",
+      {
+        advice:
+          'run this command on that host; then copy the trust bundle and your new certificate from there',
+      },
+    );
+  }
+  if (overlay && (config.broker.certificate === undefined || config.trustBundle === undefined)) {
+    throw new CliError(EXIT.usage, "the pod's certificate is not from this overlay's bootstrap CA", {
+      advice: 'replace the CA where the certificate is issued: in SPIRE, or in the issuer of the Secret',
+    });
+  }
+}
+
 const EFFECTS: Record<Step, string> = {
   trust: 'trust the new CA beside the old one, and move no certificate yet',
   move: 'move these certificates to the new CA, and keep trusting the old one',
   retire: 'move these certificates to the new CA, and stop trusting the old one',
 };
 
-function nextSteps({ bundle, config }: Plan, caDir: string, done: Step): string {
+function overlaySteps(
+  { inventory, bundle, flags }: Plan,
+  overlay: Overlay,
+  caDir: string,
+  done: Step,
+): string {
+  const steps = new Set([applyCommand(overlay)]);
+  if (done !== 'move') {
+    const pods = [...inventory.bundles].filter((file) =>
+      file.startsWith(join(overlay.directory, 'workloads/')),
+    );
+    for (const file of pods) steps.add(applyPodFilesCommand(dirname(file)));
+    steps.add(`copy ${bundle} to every other client that has its own copy`);
+  }
+  if (done === 'retire') return `${stepsText(steps)}From now on, give ${caDir} as --ca-dir.`;
+  steps.add('wait two minutes, until every pod has the files');
+  const { instance } = flags;
+  if (done === 'trust') steps.add(lastmileLine`ca replace ${caDir} --until move --instance ${instance}`);
+  else steps.add(lastmileLine`ca replace ${caDir} --until retire --instance ${instance}`);
+  return stepsText(steps).trimEnd();
+}
+
+function nextSteps(plan: Plan, caDir: string, done: Step): string {
+  const { bundle, config, overlay } = plan;
+  if (overlay) return overlaySteps(plan, overlay, caDir, done);
   const members = config.cluster ? 'Repeat this command on every member of the cluster.\n' : '';
   if (done === 'trust')
     return `The trust bundle has both CAs.\n${members}Copy ${bundle} to every client that has its own copy.\nThen run ${lastmile`ca replace ${caDir} --until move`}.`;
@@ -191,12 +240,28 @@ async function readPlan(
 /** Other machines need the new root before any certificate moves, so the first run stops for them. */
 function lastStep(plan: Plan, elsewhere: readonly string[]): Step {
   const { flags, isTrusted, oldRoots, broker } = plan;
+  if (plan.overlay) return overlayStep(plan);
   if (isSelfContained(plan, elsewhere)) return flags.until ?? 'retire';
   if (flags.until === undefined) return issuerAmong(oldRoots, broker) ? 'trust' : 'move';
   if (flags.until === 'trust' || isTrusted || flags.force) return flags.until;
   throw new CliError(EXIT.failed, 'clients on other machines cannot have the new root yet', {
     advice: 'start with --until trust; to lock them out until they have new files, add --force',
   });
+}
+
+/** Each step waits for the broker to see the previous one, so a run can take only one. */
+function overlayStep({ flags: { until }, isTrusted, oldRoots, broker }: Plan): Step {
+  const hasMoved = issuerAmong(oldRoots, broker) === undefined;
+  if (until === undefined) return hasMoved ? 'move' : 'trust';
+  const isReady = { trust: true, move: isTrusted, retire: hasMoved }[until];
+  if (isReady) return until;
+  throw new CliError(
+    EXIT.failed,
+    'an overlay needs `kubectl apply` after each step, so nothing was changed',
+    {
+      advice: `continue with --until ${isTrusted ? 'move' : 'trust'}`,
+    },
+  );
 }
 
 function isSelfContained({ config, inventory }: Plan, elsewhere: readonly string[]): boolean {
@@ -306,6 +371,7 @@ async function retire(plan: Plan, ca: OwnCa): Promise<void> {
   const unlessOld = (pem: string): string => (includes(oldRoots, new X509Certificate(pem)) ? '' : pem);
   for (const file of bundles.keys())
     await replaceFile(file, readTextSync(file).replace(CERTIFICATE, unlessOld));
+  if (plan.overlay) return;
   const remaining = new Set((await readCertificates(context, bundle)).map(String)).size;
   await poll(
     plan,
@@ -331,12 +397,13 @@ function ask<T>(
 async function awaitBrokers(plan: Plan, ca: OwnCa, what: string, roots?: string): Promise<void> {
   const { context, flags, config, inventory } = plan;
   const listed = flags.force ? [] : [...inventory.controls];
-  if (config.cluster && listed.length === 0) {
+  if (config.cluster && listed.length === 0 && plan.overlay === undefined) {
     context.warn?.(
       `did not check that the other members ${what}: that needs \`controls\` in a client profile, and no --force`,
     );
   }
   let place = flags.control ? `at ${flags.control}` : 'on this host';
+  if (plan.overlay) place = 'in the pod';
   const problem = () => `the broker ${place} does not ${what}`;
   await poll(plan, problem, () => withCaClient(context, flags, { config, ca, roots }, async () => true));
   if (listed.length === 0) return;
@@ -367,7 +434,11 @@ function isRefusal<T>(attempt: Attempt<T>): attempt is Attempt<T> & PromiseRejec
 }
 
 /** Polls instead of calling ReloadConfiguration, which needs a credential that the broker already accepts. */
-async function poll({ flags }: Plan, problem: () => string, isDone: () => Promise<boolean>): Promise<void> {
+async function poll(
+  { flags, overlay }: Plan,
+  problem: () => string,
+  isDone: () => Promise<boolean>,
+): Promise<void> {
   const deadline = performance.now() + BROKER_RELOAD_MS + flags.timeout;
   let detail = '';
   while (performance.now() < deadline) {
@@ -380,7 +451,8 @@ async function poll({ flags }: Plan, problem: () => string, isDone: () => Promis
     await delay(500);
   }
   throw new CliError(EXIT.failed, problem() + detail, {
-    advice:
-      'check that it is running, and that its host has completed the previous step; then repeat this command',
+    advice: overlay
+      ? `run \`${applyCommand(overlay)}\`, wait two minutes for the kubelet, and repeat this command`
+      : 'check that it is running, and that its host has completed the previous step; then repeat this command',
   });
 }

@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import { profileNames } from '../../../client/profile/profile-file.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { addClientTo, withinInstance } from '../../../server/dev/client-files.ts';
@@ -10,11 +11,20 @@ import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
 import { writeFiles } from '../../shared/write-files.ts';
+import { readOverlay } from '../../site/overlay.ts';
+import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
+import { readSite } from '../../site/site.ts';
 import { withAdministrator } from '../ca/ca-connection.ts';
 import { isIdentityFrozen } from '../ca/eligibility.ts';
 import { clientIdentityFiles } from '../ca/identity-files.ts';
 import { proposalText } from '../policy/policy-versions.ts';
-import { fileStep, findProfile, planClientFiles, profileIdentity } from '../workload/client-files.ts';
+import {
+  fileStep,
+  findProfile,
+  operatorProfile,
+  planClientFiles,
+  profileIdentity,
+} from '../workload/client-files.ts';
 import { clientAddresses, operatorSettings } from '../workload/connection-settings.ts';
 import type { ClientFlags } from '../workload/flags.ts';
 import { readableFreezes, refuseFrozenKey, suppliedKey } from '../workload/frozen-key.ts';
@@ -29,13 +39,17 @@ export async function addClient(context: CliContext, name: string, flags: Client
   const { role, spiffeId, csr, dryRun } = flags;
   if (role === undefined && spiffeId === undefined)
     throw new CliError(EXIT.usage, 'give --role for a person, or --spiffe-id for an identity without a role');
-  if (spiffeId !== undefined && (role ?? csr ?? target ?? dryRun) === undefined)
+  const isPlain = (role ?? csr ?? target ?? dryRun) === undefined;
+  if (spiffeId !== undefined && isPlain && !isWorkstation(resolve(context.cwd, flags.instance))) {
     return await addLocalClient(context, name, spiffeId, flags);
+  }
   checkName(name);
   target?.split(',').forEach(checkAddress);
-  await withAdministrator(context, control, async (client) =>
-    addPlannedClient(context, await openInstance(context, flags.instance, client), name, flags),
-  );
+  await withAdministrator(context, control, async (client) => {
+    const instance = await openInstance(context, flags.instance, client);
+    await addPlannedClient(context, instance, name, flags);
+    requireDelivered(instance, instance.steps);
+  });
 }
 
 async function addPlannedClient(
@@ -47,7 +61,7 @@ async function addPlannedClient(
   const { role, dryRun = false } = flags;
   const { spiffeId, roles } = chooseIdentity(instance, name, flags);
   const grant = role === undefined ? undefined : await planRoleGrant(instance, role, spiffeId);
-  const addresses = clientAddresses(context, instance.config, flags);
+  const addresses = clientAddresses(context, instance, operatorProfile(context, instance, flags), flags);
   const files = await planClientFiles(context, instance, name, spiffeId, flags, undefined, addresses);
   const { profile, certificate } = files;
   const otherRoles = roles.filter((one) => one !== role);
@@ -73,7 +87,8 @@ async function addPlannedClient(
   await files.create();
   const proposal = await grant?.apply?.();
   const { key, trustBundle } = findProfile(instance, name) ?? {};
-  if (flags.json) return write(context.stdout, json({ ...result, key, trustBundle, proposal }));
+  const nextSteps = [...instance.steps];
+  if (flags.json) return write(context.stdout, json({ ...result, key, trustBundle, proposal, nextSteps }));
 
   const { directory } = instance.config;
   const toCopy = [profile, certificate, key, trustBundle]
@@ -88,7 +103,10 @@ async function addPlannedClient(
   lines.push(`To check it there: ${lastmileLine`whoami --as ${name} --instance DIRECTORY`}`);
   if (role === undefined && roles.length === 0) lines.push(NO_PERMISSIONS);
   if (manualStep) lines.push(`${name} is not an administrator yet: ${manualStep}.`);
-  await write(context.stdout, `\n${lines.join('\n')}\n${proposal ? `\n${proposalText(proposal)}` : ''}`);
+  await write(
+    context.stdout,
+    `\n${lines.join('\n')}\n${proposal ? `\n${proposalText(proposal)}` : ''}${stepsText(instance.steps)}`,
+  );
 }
 
 /** Returns the client's SPIFFE ID, and the roles that it already has. */
@@ -126,6 +144,13 @@ function chooseIdentity(
   return { spiffeId, roles };
 }
 
+/** True if the directory is an overlay, or has client profiles but nothing of a broker. */
+function isWorkstation(directory: string): boolean {
+  if (readOverlay(directory) !== undefined) return true;
+  if (existsSync(join(directory, 'lastmile.yaml'))) return false;
+  return profileNames(directory).length > 0;
+}
+
 /** Writes only a certificate and a profile for this host. Needs no broker. */
 async function addLocalClient(
   context: CliContext,
@@ -157,7 +182,7 @@ async function addBootstrapClient(
   { directory, name, spiffeId }: Record<'directory' | 'name' | 'spiffeId', string>,
 ): Promise<Record<'certificate' | 'key' | 'profile', string>> {
   checkName(name);
-  const settings = operatorSettings(directory);
+  const settings = operatorSettings(await readSite(context, directory));
   if (spiffeId === settings.brokerId) throw new CliError(EXIT.usage, 'the SPIFFE ID belongs to the broker');
   const at = (file: string): string => join(directory, 'client', file);
   const paths = { certificate: at(`${name}.pem`), key: at(`${name}_key.pem`) };

@@ -10,7 +10,14 @@ import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/
 import { parseConfig } from '../../../server/config/config.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';
 import { draftConfig } from '../workload/config-draft.ts';
-import { applyConfig, type Instance, planPolicy } from '../workload/instance.ts';
+import {
+  changeConfig,
+  configHeading,
+  type Instance,
+  isConfigManual,
+  planPolicy,
+  policyStep,
+} from '../workload/instance.ts';
 
 interface RoleGrant {
   readonly plan: readonly string[];
@@ -58,7 +65,12 @@ export async function planRoleGrant(instance: Instance, id: string, spiffeId: st
   if (id === ADMINISTRATORS_ROLE) return await planAdministrator(instance, spiffeId);
   const roles = (instance.platform.roles ?? []) as Role[];
   const old = roles.find((role) => role.id === id);
-  if (old?.members.includes(spiffeId)) return { plan: [`keep in ${id}`] };
+  const reason = `add ${spiffeId} to the role ${id}`;
+  if (old?.members.includes(spiffeId)) {
+    if (instance.policy === instance.activePolicy) return { plan: [`keep in ${id}`] };
+    const pending = await planPolicy(instance, (text) => text);
+    return { plan: [`keep in ${id}`], gains: pending.gains, apply: () => pending.apply(reason) };
+  }
   const methods = STANDARD_ROLES.get(id);
   if (old === undefined && methods === undefined) {
     const known = new Set([ADMINISTRATORS_ROLE, ...STANDARD_ROLES.keys(), ...roles.map((role) => role.id)]);
@@ -72,37 +84,34 @@ export async function planRoleGrant(instance: Instance, id: string, spiffeId: st
       ? setYamlValue(text, ['roles', roles.indexOf(old), 'members', old.members.length], spiffeId)
       : setYamlValue(text, ['roles', roles.length], role),
   );
-  const step = instance.mustPropose ? 'propose' : `write to ${instance.config.policy}`;
   return {
-    plan: [step, ...formatYaml([role]).trimEnd().split('\n')],
+    plan: [policyStep(instance), ...formatYaml([role]).trimEnd().split('\n')],
     gains: change.gains,
-    apply: () => change.apply(`add ${spiffeId} to the role ${id}`),
+    apply: () => change.apply(reason),
   };
 }
 
 async function planAdministrator(instance: Instance, spiffeId: string): Promise<RoleGrant> {
-  const { config } = instance;
+  const { config, remote } = instance;
   const { file, trustDomain } = config;
-  const draft = await draftConfig(instance);
-  const current = parseConfig(draft.active, { file }).administrators;
-  if (current.includes(spiffeId)) return { plan: [`keep in ${ADMINISTRATORS_ROLE}`] };
+  const draft = remote ? undefined : await draftConfig(instance);
+  const current = draft ? parseConfig(draft.active, { file }).administrators : config.administrators;
+  const apply = async (): Promise<undefined> => {
+    if (draft) await changeConfig(instance, { ...draft, content: draft.finish(), inputs: [] });
+  };
+  if (current.includes(spiffeId)) {
+    return { plan: [`keep in ${ADMINISTRATORS_ROLE}`], ...(instance.overlay && { apply }) };
+  }
 
-  draft.set(['administrators', current.length], spiffeId);
-  const content = draft.finish();
-  const { administrators } = parseConfig(content, { file });
+  draft?.set(['administrators', current.length], spiffeId);
+  if (draft) parseConfig(draft.finish(), { file });
+  const administrators = [...current, spiffeId];
   // A broker does not start if a rule lets one of its administrators use keys.
   loadedPolicy(instance.policy, { file: config.policy, administrators, trustDomain, isInForce: true });
-  const setting = formatYaml({ administrators }).trimEnd();
-  if (instance.mustPropose) {
-    const where = config.cluster ? "each broker's lastmile.yaml in turn" : file;
-    const activate = instance.platform.governance ? 'restart the broker' : `run ${lastmile`config reload`}`;
-    return {
-      plan: [`you must set in ${file}`, setting],
-      manualStep: `add ${spiffeId} to \`administrators\` in ${where}, and ${activate}`,
-    };
-  }
-  return {
-    plan: [`set in ${file}`, setting],
-    apply: () => applyConfig(instance, draft.active, content).then(() => undefined),
-  };
+  const plan = [configHeading(instance), formatYaml({ administrators }).trimEnd()];
+  if (!isConfigManual(instance)) return { plan, apply };
+  const own = remote ? `${remote.config} on the broker's host` : file;
+  const where = instance.isCluster ? "each broker's lastmile.yaml in turn" : own;
+  const activate = instance.platform.governance ? 'restart the broker' : `run ${lastmile`config reload`}`;
+  return { plan, manualStep: `add ${spiffeId} to \`administrators\` in ${where}, and ${activate}` };
 }

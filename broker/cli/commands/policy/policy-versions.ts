@@ -107,7 +107,7 @@ function addPropose(policy: Command, context: CliContext): void {
     .command('propose')
     .argument(
       '[file]',
-      "policy file of at most 2 MiB (default: the current content of the broker's policy file)",
+      "policy file of at most 2 MiB (default: the broker's policy file, or that of a Kubernetes overlay)",
     )
     .description(
       'Propose a new policy, to be activated later by its hash. If the active policy has `governance`, this requests approval. In a cluster it also distributes the policy to all brokers, with or without `governance`. For operators.',
@@ -119,8 +119,7 @@ function addPropose(policy: Command, context: CliContext): void {
       '\nExample:\n  lastmile policy propose policy.yaml --reason "CHG-7: settlements need two people"\n',
     )
     .action(async (file: string | undefined, flags: ProposeFlags) => {
-      const content =
-        file === undefined ? Buffer.alloc(0) : await readFileBytes(context, file, MAX_PROPOSAL_BYTES);
+      const content = await proposedContent(context, flags, file);
       if (file !== undefined && content.length === 0) throw new CliError(EXIT.usage, `\`${file}\` is empty`);
       const atOnce = flags.atOnce === true;
       const proposed = await withControlClient(context, flags, (client) =>
@@ -144,6 +143,17 @@ function addPropose(policy: Command, context: CliContext): void {
       await write(context.stdout, proposalText(proposed, atOnce));
     });
   withConnection(command, context);
+}
+
+/** Empty content selects the broker's own file, which lags behind an overlay's. */
+async function proposedContent(
+  context: CliContext,
+  flags: ConnectionFlags,
+  file: string | undefined,
+): Promise<Buffer> {
+  if (file !== undefined) return readFileBytes(context, file, MAX_PROPOSAL_BYTES);
+  const { overlayPolicy } = await import('./overlay-policy.ts');
+  return (await overlayPolicy(context, flags))?.content ?? Buffer.alloc(0);
 }
 
 export function proposalText(proposed: Proposal, atOnce = false): string {
@@ -185,12 +195,17 @@ function addActivate(policy: Command, context: CliContext): void {
     )
     .action(async (flags: ActivateFlags) => {
       const request = { policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) };
+      const { overlayPolicy, recordActivation, restoreInOverlay } = await import('./overlay-policy.ts');
+      const overlay = await overlayPolicy(context, flags);
+      if (overlay?.isFileAuthoritative) return restoreInOverlay(context, flags, overlay);
       // Starting a rollout does not activate the policy, so do not report cluster confirmations for it.
       const callContext = request.stages ? { ...context, onConfirmation: () => undefined } : context;
       const { policyHash, stage, gains, log } = await withControlClient(callContext, flags, (client) =>
         client.admin('ActivatePolicy', request),
       );
-      if (stage) return followStage(context, flags, stage, flags.detach !== true, gains ?? undefined);
+      if (stage) await followStage(context, flags, stage, flags.detach !== true, gains ?? undefined);
+      if (overlay) await recordActivation(context, flags, overlay);
+      if (stage) return;
       const text = fields([['policy', policyHash], ['log entry', log?.leafIndex], gainsFieldIfAny(gains)]);
       await write(
         context.stdout,

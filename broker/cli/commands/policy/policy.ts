@@ -284,6 +284,8 @@ function addReload(policy: Command, context: CliContext): void {
       const { policyHash, warning, gains, log } = await withControlClient(context, flags, (client) =>
         client.admin('ReloadPolicy', {}),
       );
+      const { checkReloaded } = await import('./overlay-policy.ts');
+      await checkReloaded(context, flags, policyHash);
       const text = fields([
         ['policy', policyHash],
         ['log entry', log?.leafIndex],

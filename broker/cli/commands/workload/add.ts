@@ -14,18 +14,22 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
+import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
 import { createKeyIfAbsent } from '../keys/create-if-absent.ts';
-import { proposalText } from '../policy/policy-versions.ts';
-import { fileStep, findProfile, planClientFiles, profileIdentity } from './client-files.ts';
+import { recordInOverlay } from '../policy/overlay-policy.ts';
+import { type Proposal, proposalText } from '../policy/policy-versions.ts';
+import { fileStep, findProfile, planWorkloadFiles, profileIdentity } from './client-files.ts';
 import type { AddFlags } from './flags.ts';
 import {
-  activationStep,
-  applyConfig,
   type CallerTerms,
+  changeConfig,
+  configHeading,
   type Instance,
   openInstance,
   type PolicyChange,
   planPolicy,
+  policyStep,
+  requireProposable,
   rulePrefix,
 } from './instance.ts';
 import { planJwtIdentity } from './jwt-identity.ts';
@@ -45,6 +49,7 @@ export async function addWorkload(
   const purpose = checkedPurpose(flags);
   const instance = await openInstance(context, flags.instance, client);
   const { config, rules, mustPropose } = instance;
+  requireActivatable(instance, flags);
   const jwt = await planJwtIdentity(context, instance, name, flags);
   const id = ruleId(name, key);
   const old = rules.find((one) => one.id === id);
@@ -101,28 +106,18 @@ export async function addWorkload(
     );
   const newKey = await planKey(client, flags, purpose, change, added);
   refuseTypedOnlyKey(change, spiffeId, flags);
-  const files = await planClientFiles(
-    context,
-    instance,
-    name,
-    spiffeId,
-    flags,
-    jwt?.profile ?? (flags.spiffeId ? { workloadApi: true } : undefined),
-  );
+  const files = await planWorkloadFiles(context, instance, name, spiffeId, flags, jwt);
   const { profile, certificate } = files;
   const configChanges = jwt?.changes ?? [];
 
-  const ruleStep = added.length === 0 ? 'keep' : mustPropose ? 'propose' : `write to ${config.policy}`;
+  const ruleStep = added.length === 0 ? 'keep' : policyStep(instance);
   const plan = fields([
     ['identity', spiffeId],
     ['JWT audience', jwt?.audience],
     ['certificate', fileStep(certificate)],
     ['profile', fileStep(profile)],
     ['key', newKey ? `create ${key} (${purpose}, ${newKey.algorithms[0]})` : `keep ${key}`],
-    [
-      'configuration',
-      configChanges[0] && [`${mustPropose ? 'you must set' : 'set'} in ${config.file}`, ...configChanges],
-    ],
+    ['configuration', configChanges[0] && [configHeading(instance), ...configChanges]],
     ['rule', [ruleStep, ...formatYaml([rule]).trimEnd().split('\n')]],
     gainsField(change.gains),
   ]);
@@ -147,21 +142,42 @@ export async function addWorkload(
 
   await files.create();
   if (newKey) await createKeyIfAbsent(client, newKey);
-  if (jwt && configChanges.length > 0 && mustPropose) {
-    const manual = `set these in ${config.file}, and ${activationStep(instance)}: ${configChanges.join('; ')}`;
-    // The broker rejects a proposal that names an issuer that it does not have.
-    if ((await client.admin('CheckPolicy', { content: change.content })).issues.length > 0)
-      throw new CliError(EXIT.failed, 'the rule cannot be proposed until the broker has its issuer', {
-        advice: `${manual}\nThen repeat this command.`,
-      });
-    context.warn?.(`before ${name} can connect, ${manual}`);
-  } else if (jwt && configChanges.length > 0) await applyConfig(instance, jwt.active, jwt.content);
-  const proposal = await change.apply(`allow the workload ${name} to use ${key}`);
-  const next = `Done. To check it, run this as the workload: ${lastmileLine`keys mine --as ${name} --instance ${flags.instance}`}\n`;
+  if (jwt) await changeConfig(instance, jwt);
+  await requireProposable(
+    instance,
+    change.content,
+    'the rule cannot be proposed until the broker has its issuer',
+  );
+  const reason = `allow the workload ${name} to use ${key}`;
+  const proposal = await activateIfAsked(context, instance, flags, await change.apply(reason), reason);
+  const steps = new Set([...instance.steps, ...(files.steps ?? [])]);
+  const done = `Done. To check it, run this as the workload: ${lastmileLine`keys mine --as ${name} --instance ${flags.instance}`}\n`;
+  const text = `${proposal ? proposalText(proposal) : ''}${stepsText(steps)}` || done;
   await write(
     context.stdout,
-    flags.json ? json({ ...result, proposal }) : `\n${proposal ? proposalText(proposal) : next}`,
+    flags.json ? json({ ...result, proposal, nextSteps: [...steps] }) : `\n${text}`,
   );
+  if (!mustPropose) requireDelivered(instance, instance.steps);
+}
+
+function requireActivatable({ isCluster, platform }: Instance, { atOnce }: AddFlags): void {
+  if (!atOnce || !isCluster || platform.governance === undefined) return;
+  throw new CliError(EXIT.usage, 'the policy has `governance`, so the rule needs approval: omit --at-once');
+}
+
+/** Returns the proposal if it still has to be activated. */
+async function activateIfAsked(
+  context: CliContext,
+  { client, config, isCluster, overlay }: Instance,
+  { atOnce }: AddFlags,
+  proposal: Proposal | undefined,
+  reason: string,
+): Promise<Proposal | undefined> {
+  if (proposal === undefined || !atOnce || !isCluster) return proposal;
+  const { policyHash } = proposal;
+  await client.admin('ActivatePolicy', { policyHash, reason, atOnce });
+  if (overlay) await recordInOverlay(context, client, config.policy, policyHash);
+  return undefined;
 }
 
 function checkedPurpose({ key, allow, algorithm }: AddFlags): KeyPurpose {

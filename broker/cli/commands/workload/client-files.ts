@@ -15,13 +15,16 @@ import { type Files, writeFiles } from '../../shared/write-files.ts';
 import { clientIdentityFiles, readCertificate, spiffeIdIn } from '../ca/identity-files.ts';
 import { parsed } from '../ca/own-ca.ts';
 import { type Addresses, configuredSettings, isLocal } from './connection-settings.ts';
-import type { FileFlags } from './flags.ts';
+import type { AddFlags, FileFlags } from './flags.ts';
 import { refuseFrozenKey, type SuppliedKey, suppliedKey } from './frozen-key.ts';
 import type { Instance } from './instance.ts';
+import { podFiles, podSteps, serviceAddress } from './pod-files.ts';
 
 interface ClientFiles {
   readonly profile: string;
   readonly certificate: string | undefined;
+  /** What the user must do with the files. */
+  readonly steps?: readonly string[];
   create(): Promise<unknown>;
 }
 
@@ -46,6 +49,52 @@ export function profileIdentity(instance: Instance, name: string): string | unde
   return spiffeIdIn(readCertificate(file));
 }
 
+/** Returns the profile with which the command connected, whose addresses a new profile repeats. */
+export function operatorProfile(context: CliContext, instance: Instance, flags: FileFlags): Profile {
+  const name = flags.as ?? context.env.LASTMILE_AS ?? 'operator';
+  const profile = findProfile(instance, name);
+  const file = 'the command line';
+  if (instance.remote === undefined) return profile ?? { file, ...configuredSettings(instance.config) };
+  // With all connection options given, the directory's profile may be for another broker.
+  const given = [flags.control, flags.brokerId, flags.certificate, flags.privateKey, flags.trustBundle];
+  const isUnused = flags.as === undefined && given.every((option) => option !== undefined);
+  return profile === undefined || isUnused ? { file, control: flags.control } : profile;
+}
+
+/** A pod of the overlay's own cluster gets manifests, and any other workload a profile in `client/`. */
+export async function planWorkloadFiles(
+  context: CliContext,
+  instance: Instance,
+  name: string,
+  spiffeId: string,
+  flags: AddFlags,
+  jwt: { readonly profile: object; readonly audience: string } | undefined,
+): Promise<ClientFiles> {
+  const { overlay, config } = instance;
+  if (overlay === undefined || jwt === undefined || flags.kubernetes === undefined) {
+    const external = jwt?.profile ?? (flags.spiffeId ? { workloadApi: true } : undefined);
+    return planClientFiles(context, instance, name, spiffeId, flags, external);
+  }
+  const operator = operatorProfile(context, instance, flags);
+  const target = flags.target ?? serviceAddress(overlay);
+  const brokerId = flags.brokerId ?? requireProfileField(operator, 'brokerId');
+  const forPod = podFiles(overlay, {
+    name,
+    serviceAccount: flags.kubernetes,
+    audience: jwt.audience,
+    profile: { target, brokerId, brokerDnsName: config.broker.dnsName, spiffeId, ...jwt.profile },
+    trustBundle: resolve(context.cwd, flags.trustBundle ?? requireProfileField(operator, 'trustBundle')),
+  });
+  if (config.workloadApi) {
+    context.warn?.(
+      `SPIRE rotates its roots: keep bundle.pem in workloads/${name} current, or use --spiffe-id`,
+    );
+  }
+  const files = await planClientFiles(context, instance, name, spiffeId, { ...flags, target }, jwt.profile);
+  const create = (): Promise<void> => files.create().then(() => writeFiles(forPod));
+  return { ...files, steps: podSteps(overlay, name), create };
+}
+
 /**
  * @param external the profile's identity fields, if the workload needs no certificate
  * @param addresses the addresses of both listeners, for `client add`
@@ -62,10 +111,7 @@ export async function planClientFiles(
   const { directory } = instance.config;
   const profile = clientFile(instance, `${name}.json`);
   const existing = findProfile(instance, name);
-  const operator = findProfile(instance, flags.as ?? context.env.LASTMILE_AS ?? 'operator') ?? {
-    file: 'the command line',
-    ...configuredSettings(instance.config),
-  };
+  const operator = operatorProfile(context, instance, flags);
   const brokerId = flags.brokerId ?? requireProfileField(operator, 'brokerId');
   if (spiffeId === brokerId) throw new CliError(EXIT.usage, `${spiffeId} is the broker's own identity`);
   const certificate = existing?.certificate ?? clientFile(instance, `${name}.pem`);
@@ -78,7 +124,8 @@ export async function planClientFiles(
   const needsCertificate = (existing ? existing.certificate : !external) && !existsSync(certificate);
   const supplied = needsCertificate ? await suppliedKey(key, csr) : undefined;
   if (supplied) await refuseFrozenKey(context, () => instance.client.admin('ListFreezes', {}), supplied);
-  const usesDevelopmentCa = addresses && !flags.caDir && existsSync(join(directory, 'pki/ca.key'));
+  const usesDevelopmentCa =
+    addresses && !flags.caDir && !instance.remote && existsSync(join(directory, 'pki/ca.key'));
   const issue = (): Promise<Files> =>
     usesDevelopmentCa
       ? developmentFiles(directory, { certificate, key }, spiffeId, supplied)

@@ -8,7 +8,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readBytesSync } from '../../../common/text/read-file.ts';
 import { type Instance, previousConfigFile } from './instance.ts';
 
-export interface ConfigDraft {
+interface ConfigDraft {
   /** The content of lastmile.yaml without the changes. */
   readonly active: Buffer;
   /** One line for each call of `set`. */
@@ -19,7 +19,18 @@ export interface ConfigDraft {
 }
 
 /** @throws CliError if the file has edits that a reload would activate along with the draft */
-export async function draftConfig({ client, config: { file }, configBytes }: Instance): Promise<ConfigDraft> {
+export async function draftConfig(instance: Instance): Promise<ConfigDraft> {
+  const { client, config, configBytes, overlay, remote } = instance;
+  const { file } = config;
+  if (configBytes === undefined) {
+    throw new CliError(
+      EXIT.failed,
+      `this change depends on the broker's settings, and ${file} is not a current copy of them`,
+      {
+        advice: `run the command on the broker's host; or copy ${remote?.config} from there into a directory with your client profile, and select that with --instance`,
+      },
+    );
+  }
   const isActive = async (content: Buffer): Promise<boolean> =>
     (await client.admin('DiffConfiguration', { file, content })).changes.length === 0;
   const notActive = new CliError(
@@ -30,9 +41,10 @@ export async function draftConfig({ client, config: { file }, configBytes }: Ins
     },
   );
   const previous = previousConfigFile(file);
-  const isResumed = existsSync(previous) && !(await isActive(configBytes));
+  // No command activates the edits in an overlay, so they may stay.
+  const isResumed = !overlay && existsSync(previous) && !(await isActive(configBytes));
   const active = isResumed ? readBytesSync(previous) : configBytes;
-  if (!(await isActive(active))) throw notActive;
+  if (!overlay && !(await isActive(active))) throw notActive;
   let text = Buffer.from(splitPolicy(active).platform).toString();
   const changes: string[] = [];
   return {

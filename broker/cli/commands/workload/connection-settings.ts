@@ -3,10 +3,12 @@
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { formatAddress, isLoopback } from '../../../common/config/values.ts';
-import { readBytesSync, readTextSync } from '../../../common/text/read-file.ts';
-import { type LastmileConfig, parseConfig } from '../../../server/config/config.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { readTextSync } from '../../../common/text/read-file.ts';
+import type { LastmileConfig } from '../../../server/config/config.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { Profile } from '../../shared/profile.ts';
+import { isContainer, type Site } from '../../site/site.ts';
 import { readCertificate, spiffeIdIn } from '../ca/identity-files.ts';
 import { parsed } from '../ca/own-ca.ts';
 import { dialAddress } from '../init/production-files.ts';
@@ -30,25 +32,35 @@ export function configuredSettings({ listen, broker, trustBundle }: LastmileConf
 }
 
 /** Returns the administrator's profile as written, or else the configured settings. */
-export function operatorSettings(directory: string): Settings {
+export function operatorSettings({ config }: Site): Settings {
+  const { directory } = config;
   const profile = join(directory, 'client/operator.json');
   if (existsSync(profile)) return parsed(`cannot read ${profile}`, () => JSON.parse(readTextSync(profile)));
-  const file = join(directory, 'lastmile.yaml');
-  const bytes = parsed(`cannot read ${file}`, () => readBytesSync(file));
-  return configuredSettings(parseConfig(bytes, { file }));
+  return configuredSettings(config);
 }
 
 /** `--target` names the control listener for a role's member, and otherwise the workload listener. */
-export function clientAddresses(context: CliContext, config: LastmileConfig, flags: ClientFlags): Addresses {
-  const local = operatorSettings(config.directory);
+export function clientAddresses(
+  context: CliContext,
+  site: Site,
+  local: Addresses,
+  flags: ClientFlags,
+): Addresses {
+  const { config } = site;
   if (flags.target === undefined) {
     const { target, control, controls } = local;
     return { target, control, controls };
   }
   const { workloads, control } = config.listen;
-  // If lastmile.yaml says port 0, only the client profiles record the actual port.
-  const workloadsPort = workloads.port || portOf(local.target);
-  const controlPort = control.port || portOf(local.control);
+  // If lastmile.yaml says port 0, or a container publishes another port, only the client profiles record the actual one.
+  const workloadsPort = (!isContainer(site) && workloads.port) || portOf(local.target);
+  const controlPort = (!isContainer(site) && control.port) || portOf(local.control);
+  if (!(workloadsPort && controlPort)) {
+    throw new CliError(
+      EXIT.usage,
+      'cannot find the ports of both listeners: select a profile with `target` and `control` with --as',
+    );
+  }
   const given = flags.target.split(',');
   const atPort = (port: number): string[] => given.map((address) => address.replace(/\d+$/, String(port)));
   // The address that `workload add` takes works for a person too.

@@ -15,6 +15,7 @@ export interface AddFlags extends RemoveFlags, CaFlags, Partial<Record<Identity 
   readonly key: string;
   readonly allow: readonly string[];
   readonly algorithm?: Algorithm;
+  readonly atOnce?: boolean;
 }
 
 /** The options that decide a client's files. */

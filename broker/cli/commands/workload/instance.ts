@@ -1,7 +1,8 @@
 /** Reads the instance that the `workload` and `client` commands change, and plans, applies or proposes their policy. */
 
+import { existsSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
-import { join, resolve } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { diffPolicyTexts, type PolicyDiff } from '../../../../policy/diff/diff.ts';
 import { gainsOf, NO_GAINS, type PolicyGains, UNKNOWN_GAINS } from '../../../../policy/diff/gains.ts';
 import type { LoadedPolicy } from '../../../../policy/load/load.ts';
@@ -11,15 +12,19 @@ import { isIdOf } from '../../../../policy/tenant.ts';
 import { joinPolicy, splitPolicy } from '../../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import type { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import type { ProposePolicyResponse__Output } from '../../../proto/gen/lastmile/v1/ProposePolicyResponse.ts';
-import { type LastmileConfig, MAX_CONFIG_BYTES, parseConfig } from '../../../server/config/config.ts';
+import type { LastmileConfig } from '../../../server/config/config.ts';
 import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
-import { readFileBytes } from '../../input/files.ts';
 import { requireValid } from '../../input/policy-file.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { writeFiles } from '../../shared/write-files.ts';
+import type { BrokerInput } from '../../site/broker-inputs.ts';
+import { addToConfigMap, applyCommand, restartCommand } from '../../site/overlay.ts';
+import { blockedBy } from '../../site/remaining-steps.ts';
+import { isStoredPolicy, locateSite, mustPropose, platformDocument, type Site } from '../../site/site.ts';
 import { proposeInCluster } from './proposal.ts';
 import { planRawSigning, type RawSigningPlan } from './raw-signing.ts';
 
@@ -38,13 +43,16 @@ type Rule = CallerTerms & {
   readonly operations: readonly string[];
 };
 
-export interface Instance {
+export interface Instance extends Site {
   readonly client: ControlClient;
-  readonly config: LastmileConfig;
-  readonly configBytes: Buffer;
-  /** The active policy, which may differ from the file. */
+  readonly activePolicy: Buffer;
+  /** The policy to edit: the active one, or a draft of it that still has to reach the broker. */
   readonly policy: Buffer;
-  /** The platform's part of the active policy, as written. */
+  /** The file to which an edited policy is written. */
+  readonly policyFile: string;
+  /** Collects what the user must do before the broker sees the changes. The command must print these. */
+  readonly steps: Set<string>;
+  /** The platform's part of `policy`, as written. */
   readonly platform: PolicyDocument;
   readonly rules: readonly Rule[];
   /** True under `governance` and in a cluster, where editing the file does not change the policy. */
@@ -74,28 +82,72 @@ export async function openInstance(
   directory: string,
   client: ControlClient,
 ): Promise<Instance> {
-  const file = join(resolve(context.cwd, directory), 'lastmile.yaml');
-  const configBytes = await readFileBytes(context, file, MAX_CONFIG_BYTES);
-  const config = parseConfig(configBytes, { file });
-  const { content: policy } = await client.admin('GetPolicy', {});
+  const { content: activePolicy, files } = await client.admin('GetPolicy', {});
+  const site = await locateSite(context, directory, files);
+  const isProposed = mustPropose(site, platformDocument(activePolicy));
+  const policyFile = site.remote ? draftFile(site, activePolicy) : site.config.policy;
+  const policy = isProposed ? activePolicy : await policyToEdit(client, site, policyFile, activePolicy);
+  if (!policy.equals(activePolicy)) {
+    context.warn?.(
+      `${policyFile} has changes that the broker has not loaded yet: they stay, and count as gains`,
+    );
+  }
   const platform = platformDocument(policy);
-  const mustPropose = (platform.governance ?? config.cluster) !== undefined;
+  const rules = (platform.rules ?? []) as Rule[];
   return {
+    ...site,
     client,
-    config,
-    configBytes,
+    activePolicy,
     policy,
+    policyFile,
+    steps: new Set(),
     platform,
-    rules: (platform.rules ?? []) as Rule[],
-    mustPropose,
+    rules,
+    mustPropose: isProposed,
   };
 }
 
-/** Empties the tenants' files instead of dropping them, because a policy that lacks one is invalid. */
-function platformDocument(policy: Buffer): PolicyDocument {
-  const { platform, files } = splitPolicy(policy);
-  const empty = files.map(({ tenant }) => ({ tenant, bytes: new Uint8Array() }));
-  return readPolicyText(joinPolicy({ platform, files: empty }), { isInForce: true }).document;
+/** The name has the active policy's hash, so that a draft is never continued after another change. */
+function draftFile({ config }: Site, active: Buffer): string {
+  return join(config.directory, `policy.after-${policyHash(active).slice('sha256:'.length, 19)}.yaml`);
+}
+
+/** Several commands may edit a policy before it reaches the broker, and each must keep the others' edits. */
+async function policyToEdit(
+  client: ControlClient,
+  site: Site,
+  file: string,
+  active: Buffer,
+): Promise<Buffer> {
+  if (site.overlay === undefined && site.remote === undefined) return active;
+  if (site.remote && !existsSync(file)) return active;
+  const draft = await readPolicyFile(file);
+  if (draft.equals(active)) return active;
+  if (!(await isStoredPolicy(client, draft))) return draft;
+  const deploy = site.overlay
+    ? `run \`${applyCommand(site.overlay)}\`, and wait until the broker has loaded it`
+    : `copy it to ${site.config.policy} on the broker's host`;
+  throw new CliError(
+    EXIT.failed,
+    `${file} has an earlier policy than the active one, so nothing was changed`,
+    {
+      advice: `to return to that policy, ${deploy}; to keep the active one, run ${lastmile`policy show --out ${file}`}`,
+    },
+  );
+}
+
+async function writeDraft(instance: Instance, content: Buffer): Promise<undefined> {
+  const { config, overlay, policy, activePolicy, policyFile, steps } = instance;
+  if (!content.equals(policy)) {
+    if (overlay) await replaceUnchanged(policyFile, policy, content);
+    else if (existsSync(policyFile)) await replaceUnchanged(policyFile, policy, content);
+    else await writeFiles([[policyFile, content.toString()]]);
+  }
+  if (content.equals(activePolicy)) return;
+  if (overlay) return void steps.add(applyCommand(overlay));
+  steps.add(`check that ${lastmile`status`} still shows the policy ${policyHash(activePolicy)}`);
+  steps.add(`copy ${policyFile} to ${config.policy} on the broker's host`);
+  steps.add(lastmileLine`policy reload`);
 }
 
 /**
@@ -103,9 +155,9 @@ function platformDocument(policy: Buffer): PolicyDocument {
  * would turn raw signing on. Changes nothing until `apply`.
  */
 export async function planPolicy(instance: Instance, edit: (text: string) => string): Promise<PolicyChange> {
-  const { client, config, policy } = instance;
-  const edited = draftPolicy(config, policy, edit);
-  if (edited.content === policy) {
+  const { client, config, activePolicy: policy } = instance;
+  const edited = draftPolicy(config, instance.policy, edit);
+  if (edited.content.equals(policy)) {
     const apply = await planActivation(instance, policy);
     const unchanged = { diff: undefined, gains: NO_GAINS, denyRules: [], rawSigningKeys: [] };
     return { ...unchanged, content: policy, loaded: edited.text.loaded, apply };
@@ -142,17 +194,16 @@ function withRules(config: LastmileConfig, draft: Draft, added: readonly object[
   );
 }
 
-async function planActivation(
-  { client, config, policy, platform, mustPropose }: Instance,
-  content: Buffer,
-): Promise<PolicyChange['apply']> {
-  if (mustPropose) {
+async function planActivation(instance: Instance, content: Buffer): Promise<PolicyChange['apply']> {
+  const { client, config, activePolicy: policy, platform } = instance;
+  if (instance.mustPropose) {
     return async (reason) => {
       if (content === policy) return undefined;
-      if (config.cluster === undefined) return client.admin('ProposePolicy', { content, reason });
+      if (!instance.isCluster) return client.admin('ProposePolicy', { content, reason });
       return proposeInCluster(client, { content, reason }, platform.governance !== undefined);
     };
   }
+  if (instance.overlay || instance.remote) return () => writeDraft(instance, content);
   const { policy: file } = config;
   const current = await readPolicyFile(file);
   // An interrupted run may have written the file already.
@@ -172,23 +223,96 @@ async function planActivation(
 }
 
 /** Says how to activate a manual change to who can authenticate. Only `governance` rules out a reload. */
-export function activationStep({ config, platform }: Pick<Instance, 'config' | 'platform'>): string {
+export function activationStep({ isCluster, platform }: Pick<Instance, 'isCluster' | 'platform'>): string {
   if (platform.governance === undefined) {
-    return `run ${lastmile`config reload`}${config.cluster ? ' on each broker' : ''}`;
+    return `run ${lastmile`config reload`}${isCluster ? ' on each broker' : ''}`;
   }
-  return `restart ${config.cluster ? 'each broker in turn' : 'the broker'} (\`systemctl restart lastmile\`)`;
+  return `restart ${isCluster ? 'each broker in turn' : 'the broker'} (\`systemctl restart lastmile\`)`;
+}
+
+/** True if the user, not the command, must edit lastmile.yaml. */
+export function isConfigManual(instance: Instance): boolean {
+  if (instance.overlay) return false;
+  return instance.mustPropose || instance.remote !== undefined;
+}
+
+/** Introduces a change to the policy in a plan. */
+export function policyStep(instance: Instance): string {
+  return instance.mustPropose ? 'propose' : `write to ${instance.policyFile}`;
+}
+
+/** Introduces changes to lastmile.yaml in a plan. */
+export function configHeading(instance: Instance): string {
+  const { remote, config } = instance;
+  if (remote) return `you must set in ${remote.config} on the broker's host`;
+  return `${isConfigManual(instance) ? 'you must set' : 'set'} in ${config.file}`;
+}
+
+export interface ConfigChange {
+  /** The content of lastmile.yaml without the changes, and with them. */
+  readonly active: Buffer;
+  readonly content: Buffer;
+  readonly changes: readonly string[];
+  /** The files that the changed settings name. */
+  readonly inputs: readonly BrokerInput[];
+}
+
+/** Changes lastmile.yaml as far as this machine can, and adds the rest to `steps`. */
+export async function changeConfig(instance: Instance, change: ConfigChange): Promise<void> {
+  const { overlay, remote, config, steps } = instance;
+  const copies = change.inputs.filter(({ text }) => text !== undefined);
+  for (const { file, text = '' } of copies) await replaceFile(file, text, { mode: 0o644 });
+  if (overlay) return changeOverlay(instance, change, copies);
+  for (const { file } of remote ? copies : []) {
+    steps.add(`copy ${file} to ${join(dirname(remote?.config ?? ''), basename(file))} on the broker's host`);
+  }
+  if (change.changes.length === 0) return;
+  if (!isConfigManual(instance)) return applyConfig(instance, change.active, change.content);
+  const file = remote ? `${remote.config} on the broker's host` : config.file;
+  steps.add(`set these in ${file}, and ${activationStep(instance)}: ${change.changes.join('; ')}`);
+  if (remote) steps.add(`copy the changed lastmile.yaml to ${config.file} on this machine`);
+}
+
+/** Writes lastmile.yaml last, so that an interrupted run leaves an overlay that works. */
+async function changeOverlay(
+  { client, config, overlay, platform, steps }: Instance,
+  { active, content }: ConfigChange,
+  copies: readonly BrokerInput[],
+): Promise<void> {
+  if (overlay === undefined) return;
+  await addToConfigMap(
+    overlay.directory,
+    copies.map(({ file }) => basename(file)),
+  );
+  if (!content.equals(active)) await replaceUnchanged(config.file, active, content);
+  const { changes } = await client.admin('DiffConfiguration', { file: config.file, content });
+  if (changes.length + copies.length > 0) steps.add(applyCommand(overlay));
+  if (changes.length > 0 && platform.governance !== undefined) {
+    steps.add(restartCommand(overlay));
+  }
+}
+
+/** The broker rejects a proposal that names an issuer that it does not have. @throws CliError */
+export async function requireProposable(instance: Instance, content: Buffer, problem: string): Promise<void> {
+  if (!instance.mustPropose || instance.steps.size === 0) return;
+  if ((await instance.client.admin('CheckPolicy', { content })).issues.length === 0) return;
+  throw configNotActive(instance, problem);
+}
+
+export function configNotActive({ overlay, steps }: Instance, problem: string): CliError {
+  return blockedBy(problem, [...steps, ...(overlay ? ['wait up to two minutes for the kubelet'] : [])]);
 }
 
 /** Holds the active configuration until the reload, so that a repeated run can recognise its own edit. */
 export const previousConfigFile = (file: string): string => `${file}.before-workload-add`;
 
-export async function applyConfig(
+async function applyConfig(
   { client, config: { file }, configBytes }: Instance,
   active: Buffer,
   content: Buffer,
 ): Promise<void> {
   await replaceFile(previousConfigFile(file), active);
-  await replaceUnchanged(file, configBytes, content);
+  await replaceUnchanged(file, configBytes ?? active, content);
   await client.admin('ReloadConfiguration', {}).catch(restoring(file, content, active));
   await rm(previousConfigFile(file), { force: true });
 }

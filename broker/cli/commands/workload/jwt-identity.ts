@@ -1,17 +1,22 @@
 /** Plans a Kubernetes, GitHub or GitLab identity: its issuer in lastmile.yaml, its rule terms and its evidence. */
 
-import { resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { basename } from 'node:path';
+import { z } from 'zod';
 import { type Pattern, parseSpiffeIdPattern } from '../../../../policy/rule/pattern.ts';
 import type { YamlPath } from '../../../../policy/source/edit.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { readTextSync } from '../../../common/text/read-file.ts';
 import { fillTemplate } from '../../../identity/oidc/id-template.ts';
 import { PRESETS } from '../../../identity/oidc/issuer.ts';
 import { loadConfig, parseConfig } from '../../../server/config/config.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { member } from '../../shared/suggested-rule.ts';
+import { type BrokerInput, brokerInput } from '../../site/broker-inputs.ts';
+import { parsed } from '../ca/own-ca.ts';
 import { draftConfig } from './config-draft.ts';
 import type { AddFlags } from './flags.ts';
-import type { CallerTerms, Instance } from './instance.ts';
+import type { CallerTerms, ConfigChange, Instance } from './instance.ts';
 
 /** `claims` identify the owner and the workload. */
 const PLATFORMS = {
@@ -24,15 +29,14 @@ const PLATFORMS = {
 } as const;
 type Platform = keyof typeof PLATFORMS;
 
-interface JwtIdentity {
+const jwkSetSchema = z.object({
+  keys: z.array(z.object({ kty: z.string(), d: z.never().optional(), k: z.never().optional() })).min(1),
+});
+
+interface JwtIdentity extends ConfigChange {
   readonly terms: CallerTerms;
   readonly profile: object;
   readonly audience: string;
-  /** The settings that lastmile.yaml lacks, and its content with them. */
-  readonly changes: readonly string[];
-  readonly content: Buffer;
-  /** The content of lastmile.yaml without the changes. */
-  readonly active: Buffer;
   /** The IDs that can authenticate only after the changes. */
   readonly admitted: readonly Pattern[];
 }
@@ -65,30 +69,31 @@ export async function planJwtIdentity(
           'give the `iss` claim; for Kubernetes, see `kubectl get --raw /.well-known/openid-configuration`',
       },
     );
-  const jwksFile = flags.jwksFile && resolve(context.cwd, flags.jwksFile);
-  if (known && jwksFile && jwksFile !== known.jwks.file)
-    throw new CliError(EXIT.usage, `the issuer ${known.name} gets its keys elsewhere: omit --jwks-file`);
+  const index = known ? attestation.issuers.indexOf(known) : attestation.issuers.length;
+  const newName = attestation.issuers.some((one) => one.name === type) ? `${type}-${index + 1}` : type;
+  const inputs = await planJwks(context, instance, flags.jwksFile, known, newName);
+  const [jwks] = inputs;
 
   const set = (path: YamlPath, value: unknown): void => draft.set(['attestation', ...path], value);
   if (attestation.audience === '') set(['audience'], `https://lastmile.${config.trustDomain}`);
   if (!attestation.selfSigned) set(['self_signed'], true);
-  const index = known ? attestation.issuers.indexOf(known) : attestation.issuers.length;
   const [owner] = PLATFORMS[type].claims;
-  if (known === undefined)
+  if (known === undefined) {
     set(['issuers', index], {
-      name: attestation.issuers.some((one) => one.name === type) ? `${type}-${index + 1}` : type,
+      name: newName,
       type,
       ...(flags.issuer && { issuer: flags.issuer }),
-      ...(jwksFile && { jwks_file: jwksFile }),
+      ...(jwks && { jwks_file: jwks.setting }),
       ...(type !== 'kubernetes' && { require: { [owner]: [claims.get(owner)] } }),
     });
+  }
   const widened = Object.entries(known?.require ?? {}).filter(
     ([claim, allowed]) => claims.has(claim) && !allowed.includes(claims.get(claim)!),
   );
   for (const [claim, allowed] of widened)
     set(['issuers', index, 'require', claim, allowed.length], claims.get(claim));
   const content = draft.finish();
-  const edited = jwksFile ? loadConfig(file, content) : parseConfig(content, { file });
+  const edited = jwks && jwks.text === undefined ? loadConfig(file, content) : parseConfig(content, { file });
   const { audience, ...issuer } = edited.attestation.issuers[index]!;
 
   const spiffeId = fillTemplate(issuer.spiffeId, (claim) => {
@@ -125,7 +130,30 @@ export async function planJwtIdentity(
   const profile = isBound
     ? { evidence: { ...source, audience }, proof: 'always' }
     : { evidence: source, key: `${name}.key` };
-  return { terms, profile, audience, changes, content, active, admitted };
+  return { terms, profile, audience, changes, content, active, admitted, inputs };
+}
+
+/** For a known issuer, the option may only repeat its keys. */
+async function planJwks(
+  context: CliContext,
+  instance: Instance,
+  given: string | undefined,
+  known: { readonly name: string; readonly jwks: { readonly file?: string | undefined } } | undefined,
+  newName: string,
+): Promise<BrokerInput[]> {
+  if (!given) return [];
+  const input = await brokerInput(context, instance, given, basename(known?.jwks.file ?? `${newName}.jwks`));
+  if (known && input.file !== known.jwks.file) {
+    throw new CliError(EXIT.usage, `the issuer ${known.name} gets its keys elsewhere: omit --jwks-file`);
+  }
+  if (input.text === undefined) return [input];
+  const { data } = jwkSetSchema.safeParse(parsed(`${given} is not JSON`, () => JSON.parse(input.text ?? '')));
+  if (data === undefined) throw new CliError(EXIT.usage, `${given} is not a JWK Set of public keys`);
+  if (!existsSync(input.file) || readTextSync(input.file) === input.text) return [input];
+  // The other workloads of the issuer depend on these keys.
+  throw new CliError(EXIT.failed, `${input.file} has other keys than ${given}, so nothing was changed`, {
+    advice: 'omit --jwks-file; or, if the issuer has new keys, replace that file first',
+  });
 }
 
 function claimsOf(type: Platform, flags: AddFlags): ReadonlyMap<string, string> {

@@ -8,7 +8,8 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { gainsField } from '../../shared/policy-gains.ts';
-import { proposalText } from '../policy/policy-versions.ts';
+import { requireDelivered, stepsText } from '../../site/remaining-steps.ts';
+import { type Proposal, proposalText } from '../policy/policy-versions.ts';
 import { profileIdentity } from './client-files.ts';
 import type { RemoveFlags } from './flags.ts';
 import { openInstance, planPolicy, rulePrefix } from './instance.ts';
@@ -35,12 +36,14 @@ export async function removeWorkload(
     .map(({ id }) => id);
   const { dryRun = false } = flags;
   const proposal = dryRun ? undefined : await change.apply(`remove the workload ${name}`);
+  const { steps } = instance;
+  const isPending = proposal !== undefined || steps.size > 0;
   const rules = own.map(({ id }) => id);
   const { gains, denyRules, rawSigningKeys } = change;
   const denial = ['stays off, by', ...formatYaml(denyRules).trimEnd().split('\n')];
   const text = fields([
     ['identity', spiffeId],
-    [dryRun || proposal ? 'rules to remove' : 'removed rules', rules.join(', ') || 'none'],
+    [dryRun || isPending ? 'rules to remove' : 'removed rules', rules.join(', ') || 'none'],
     ['raw signing', denyRules.length > 0 ? denial : undefined],
     ['not denied', rawSigningKeys.map((key) => `sign with ${key}, which already allows raw signing`)],
     gainsField(gains),
@@ -49,11 +52,32 @@ export async function removeWorkload(
   await write(
     context.stdout,
     flags.json
-      ? json({ name, spiffeId, rules, remainingRules, denyRules, rawSigningKeys, gains, dryRun, proposal })
-      : `${text}${proposal ? `\n${proposalText(proposal)}` : ''}`,
+      ? json({
+          name,
+          spiffeId,
+          rules,
+          remainingRules,
+          denyRules,
+          rawSigningKeys,
+          gains,
+          dryRun,
+          proposal,
+          nextSteps: [...steps],
+        })
+      : text + pendingText(proposal, steps),
   );
   const freeze = `to block it now, run ${lastmile`freeze workload ${spiffeId} --reason removed`}`;
   if (remainingRules.length > 0)
     context.warn?.(`other rules still grant ${name} access: ${remainingRules.join(', ')}; ${freeze}`);
-  if (proposal) context.warn?.(`${name} keeps its access until the proposal is activated; ${freeze}`);
+  if (isPending) context.warn?.(`${name} keeps its access until ${pendingEvent(proposal)}; ${freeze}`);
+  requireDelivered(instance, steps);
+}
+
+function pendingEvent(proposal: Proposal | undefined): string {
+  return proposal ? 'the proposal is activated' : 'the broker has the new policy';
+}
+
+function pendingText(proposal: Proposal | undefined, steps: ReadonlySet<string>): string {
+  const text = proposal ? proposalText(proposal) : stepsText(steps);
+  return text && `\n${text}`;
 }

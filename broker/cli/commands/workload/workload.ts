@@ -92,6 +92,10 @@ export function addWorkloadCommands(program: Command, context: CliContext): void
     )
     .option('--issuer <url>', 'the `iss` claim of the Kubernetes cluster or self-hosted CI service')
     .option('--jwks-file <file>', "a new issuer's JWK Set, if the broker should not fetch it")
+    .option(
+      '--at-once',
+      'in a cluster without `governance`, also activate the rule, without a staged rollout',
+    )
     .addHelpText('after', '\nExample:\n  lastmile workload add orders --key orders/jwt --allow sign\n')
     .action(async (name: string, flags: AddFlags, asGiven: Command) => {
       if ((flags.github ?? flags.gitlab) === undefined) {

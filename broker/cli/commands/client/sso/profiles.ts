@@ -9,8 +9,7 @@ import { readTextFile } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { json } from '../../../shared/output.ts';
 import { requireProfileField, validateClientProfile } from '../../../shared/profile.ts';
-import { findProfile } from '../../workload/client-files.ts';
-import { configuredSettings } from '../../workload/connection-settings.ts';
+import { findProfile, operatorProfile } from '../../workload/client-files.ts';
 import type { Instance } from '../../workload/instance.ts';
 import { PEOPLE_KEY, PERSON_PROFILE, type SsoFlags } from './flags.ts';
 
@@ -68,10 +67,7 @@ export async function planLoginProfile(
 }
 
 function connectionFields(context: CliContext, instance: Instance, flags: SsoFlags): object {
-  const operator = findProfile(instance, flags.as ?? context.env.LASTMILE_AS ?? 'operator') ?? {
-    file: 'the command line',
-    ...configuredSettings(instance.config),
-  };
+  const operator = operatorProfile(context, instance, flags);
   const bundle =
     flags.trustBundle ?? requireProfileField(operator, 'trustBundle', 'give it with --trust-bundle');
   return {

@@ -1,5 +1,6 @@
 /** Implements `lastmile client sso`. Each step is idempotent, and the policy that grants access comes last. */
 
+import { basename } from 'node:path';
 import { formatYaml } from '../../../../../policy/source/edit.ts';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { lastmileLine } from '../../../../common/command-hint.ts';
@@ -9,10 +10,18 @@ import type { CliContext } from '../../../shared/context.ts';
 import { fields, json, write } from '../../../shared/output.ts';
 import { gainsField } from '../../../shared/policy-gains.ts';
 import { writeFiles } from '../../../shared/write-files.ts';
+import { requireDelivered, stepsText } from '../../../site/remaining-steps.ts';
 import { proposalText } from '../../policy/policy-versions.ts';
 import { fileStep } from '../../workload/client-files.ts';
 import { isLocal } from '../../workload/connection-settings.ts';
-import { activationStep, applyConfig, type Instance, openInstance } from '../../workload/instance.ts';
+import {
+  activationStep,
+  changeConfig,
+  configHeading,
+  configNotActive,
+  type Instance,
+  openInstance,
+} from '../../workload/instance.ts';
 import { PEOPLE_KEY, type SsoFlags } from './flags.ts';
 import { planGrants } from './grants.ts';
 import { planPeopleCa } from './people-ca.ts';
@@ -22,7 +31,7 @@ import { planTrust, type Trust } from './trust.ts';
 export async function setUpSso(context: CliContext, client: ControlClient, flags: SsoFlags): Promise<void> {
   const { dryRun = false } = flags;
   const instance = await openInstance(context, flags.instance, client);
-  const { config, mustPropose } = instance;
+  const { mustPropose, steps } = instance;
   const trust = await planTrust(context, instance, flags);
   const ca = await planPeopleCa(client, trust.caFile);
   const preview = await planGrants(instance, trust, flags, ca.preview);
@@ -37,10 +46,10 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
       issuer: `(the content of ${trust.caFile})`,
     }));
   const policyStep = [
-    mustPropose ? 'propose' : `add to ${config.policy}`,
+    mustPropose ? 'propose' : `add to ${instance.policyFile}`,
     ...formatYaml(policyChanges).trimEnd().split('\n'),
   ];
-  const configStep = [`${mustPropose ? 'you must set' : 'set'} in ${config.file}`, ...trust.changes];
+  const configStep = [configHeading(instance), ...trust.changes];
   const plan = fields([
     [
       'groups',
@@ -76,24 +85,33 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
     if (step === 'update') await replaceFile(file, content);
   }
   const grants = ca.isNewKey ? await planGrants(instance, trust, flags, caPem) : preview;
-  await applyTrust(instance, trust);
+  await applyTrust(instance, trust, caPem);
   const proposal = await grants.apply('set up single sign-on');
   const next = profiles.map(
     ({ name, trustBundle }) =>
       `Each person needs client/${name}.json and ${trustBundle}, and then runs: ${lastmileLine`login --as ${name}`}\n`,
   );
-  const text = `\n${proposal ? proposalText(proposal) : 'Done.\n'}${next.join('')}`;
-  await write(context.stdout, flags.json ? json({ ...result, proposal }) : text);
+  const text = `\n${proposal ? proposalText(proposal) : stepsText(steps) || 'Done.\n'}${next.join('')}`;
+  await write(context.stdout, flags.json ? json({ ...result, proposal, nextSteps: [...steps] }) : text);
+  requireDelivered(instance, steps);
 }
 
-async function applyTrust(instance: Instance, { changes, active, content, caFile }: Trust): Promise<void> {
+async function applyTrust(instance: Instance, trust: Trust, caPem: string): Promise<void> {
+  const { changes, caFile } = trust;
+  const problem = 'the policy cannot be proposed until the broker has the new settings';
+  if (instance.overlay || instance.remote) {
+    const inputs = [...trust.inputs, { setting: basename(caFile), file: caFile, text: caPem }];
+    await changeConfig(instance, { ...trust, inputs: changes.length > 0 ? inputs : [] });
+    if (instance.mustPropose && instance.steps.size > 0) throw configNotActive(instance, problem);
+    return;
+  }
   if (changes.length === 0) return;
-  if (!instance.mustPropose) return applyConfig(instance, active, content);
+  if (!instance.mustPropose) return changeConfig(instance, trust);
   const { cluster, file } = instance.config;
   const steps = cluster
     ? `copy ${caFile} to every broker, set these in each ${file}`
     : `set these in ${file}`;
-  throw new CliError(EXIT.failed, 'the policy cannot be proposed until the broker has the new settings', {
+  throw new CliError(EXIT.failed, problem, {
     advice: `${steps}, and ${activationStep(instance)}:\n${changes.join('\n')}\nThen repeat this command.`,
   });
 }

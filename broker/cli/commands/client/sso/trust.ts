@@ -1,19 +1,19 @@
 /** Plans the settings in lastmile.yaml that trust the OpenID provider and the people CA. */
 
-import { resolve } from 'node:path';
+import { basename, resolve } from 'node:path';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { templatesOverlap } from '../../../../identity/oidc/id-template.ts';
 import type { Issuer } from '../../../../identity/oidc/issuer.ts';
 import { parseConfig } from '../../../../server/config/config.ts';
 import { withinInstance } from '../../../../server/dev/client-files.ts';
 import type { CliContext } from '../../../shared/context.ts';
+import { brokerInput } from '../../../site/broker-inputs.ts';
 import { readCertificate } from '../../ca/identity-files.ts';
-import { type ConfigDraft, draftConfig } from '../../workload/config-draft.ts';
-import type { Instance } from '../../workload/instance.ts';
+import { draftConfig } from '../../workload/config-draft.ts';
+import type { ConfigChange, Instance } from '../../workload/instance.ts';
 import type { SsoFlags } from './flags.ts';
 
-export interface Trust extends Pick<ConfigDraft, 'active' | 'changes'> {
-  readonly content: Buffer;
+export interface Trust extends ConfigChange {
   readonly issuerName: string;
   /** The pattern of the IDs that request login certificates. */
   readonly loginIds: string;
@@ -37,8 +37,8 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
       `the issuer ${rival.name} (${rival.issuer}) already names ${template}, so two people could share an ID`,
       { advice: `correct --issuer; or, to change providers, edit that issuer in ${file} first` },
     );
-  const jwksCa = flags.issuerCa && resolve(context.cwd, flags.issuerCa);
-  if (jwksCa) readCertificate(jwksCa);
+  const inputs = await issuerCaInputs(context, instance, flags);
+  const jwksCa = inputs[0]?.file;
 
   const people = peopleCa ?? { file: 'people-ca.pem', prefix: `spiffe://${trustDomain}/sso` };
   if (peopleCa === undefined) draft.set(['people_ca'], people);
@@ -86,11 +86,22 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
     active: draft.active,
     changes: draft.changes,
     content,
+    inputs,
     issuerName,
     loginIds: template.replace('{sub}', '*'),
     prefix: people.prefix,
-    caFile: resolve(directory, people.file),
+    caFile: resolve(directory, instance.overlay || instance.remote ? basename(people.file) : people.file),
   };
+}
+
+async function issuerCaInputs(
+  context: CliContext,
+  instance: Instance,
+  { issuerCa }: SsoFlags,
+): Promise<Trust['inputs']> {
+  if (!issuerCa) return [];
+  readCertificate(resolve(context.cwd, issuerCa));
+  return [await brokerInput(context, instance, issuerCa, 'sso-issuer-ca.pem')];
 }
 
 function mismatch(known: Issuer, template: string, { clientId, groupsClaim }: SsoFlags): string | undefined {

@@ -1,0 +1,118 @@
+/** Keeps an overlay's policy.yaml and the broker's policy from undoing each other. */
+
+import { resolve } from 'node:path';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { replaceFile } from '../../../common/fs/replace-file.ts';
+import { policyHash, readPolicyFile } from '../../../server/policy/history.ts';
+import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { json, printable, write } from '../../shared/output.ts';
+import { applyCommand, readOverlay } from '../../site/overlay.ts';
+import { stepsText } from '../../site/remaining-steps.ts';
+import { askSite, isStoredPolicy, mustPropose, platformDocument } from '../../site/site.ts';
+
+interface OverlayPolicy {
+  readonly file: string;
+  readonly content: Buffer;
+  readonly apply: string;
+  /** False in a cluster and under `governance`. */
+  readonly isFileAuthoritative: boolean;
+}
+
+/** Makes no request unless the instance is an overlay. */
+export async function overlayPolicy(
+  context: CliContext,
+  flags: ConnectionFlags,
+): Promise<OverlayPolicy | undefined> {
+  if (readOverlay(resolve(context.cwd, flags.instance)) === undefined) return undefined;
+  return withControlClient(context, flags, async (client) => {
+    const site = await askSite(context, flags.instance, client);
+    if (site.overlay === undefined) return undefined;
+    const { content: active } = await client.admin('GetPolicy', {});
+    const file = site.config.policy;
+    const isFileAuthoritative = !mustPropose(site, platformDocument(active));
+    return {
+      file,
+      content: await readPolicyFile(file),
+      apply: applyCommand(site.overlay),
+      isFileAuthoritative,
+    };
+  });
+}
+
+type ActivateFlags = ConnectionFlags & { readonly hash: string; readonly detach?: boolean };
+
+/** The pod cannot write its policy file, so a rollback goes through the overlay. */
+export async function restoreInOverlay(
+  context: CliContext,
+  flags: ActivateFlags,
+  overlay: OverlayPolicy,
+): Promise<void> {
+  const { file } = overlay;
+  await withControlClient(context, flags, async (client) => {
+    const { content } = await client.admin('GetPolicy', { policyHash: flags.hash });
+    if (!(await isStoredPolicy(client, overlay.content))) {
+      throw new CliError(EXIT.failed, `${file} has edits that were never active, so nothing was changed`, {
+        advice: `move them elsewhere, or discard them with ${lastmile`policy show --out ${file}`}`,
+      });
+    }
+    await replaceFile(file, content);
+  });
+  const nextSteps = [overlay.apply];
+  const text = `Wrote the policy to ${printable(file)}.\n${stepsText(new Set(nextSteps))}`;
+  await write(context.stdout, flags.json ? json({ policyHash: flags.hash, nextSteps }) : text);
+}
+
+export async function recordActivation(
+  context: CliContext,
+  flags: ActivateFlags,
+  { file }: OverlayPolicy,
+): Promise<void> {
+  const update = lastmile`policy show --out ${file}`;
+  if (flags.detach) return context.warn?.(`when the rollout completes, run ${update}`);
+  await withControlClient(context, flags, (client) => recordInOverlay(context, client, file, flags.hash));
+}
+
+/** After an activation by hash, updates the file unless it has other edits. */
+export async function recordInOverlay(
+  context: CliContext,
+  client: ControlClient,
+  file: string,
+  hash: string,
+): Promise<void> {
+  const current = await readPolicyFile(file);
+  if (policyHash(current) === hash) return;
+  if (!(await isStoredPolicy(client, current))) {
+    return context.warn?.(
+      `${file} has other edits, so it lacks this change: proposing it would undo the change`,
+    );
+  }
+  const { content } = await client.admin('GetPolicy', { policyHash: hash });
+  await replaceFile(file, content, { expected: current });
+}
+
+/** Warns if the instance has a policy file that the broker does not read. @throws CliError if it is an overlay's */
+export async function checkReloaded(
+  context: CliContext,
+  flags: ConnectionFlags,
+  activeHash: string,
+): Promise<void> {
+  const overlay = await overlayPolicy(context, flags);
+  if (overlay === undefined) {
+    const file = resolve(context.cwd, flags.instance, 'policy.yaml');
+    const content = await readPolicyFile(file).catch(() => undefined);
+    if (content && policyHash(content) !== activeHash) {
+      context.warn?.(`the broker reloaded its own policy file, which differs from ${file}`);
+    }
+    return;
+  }
+  if (policyHash(overlay.content) === activeHash) return;
+  const { file } = overlay;
+  throw new CliError(EXIT.failed, `the broker's policy is not the one in ${file}`, {
+    advice: overlay.isFileAuthoritative
+      ? `run \`${overlay.apply}\`; the broker loads the file within two minutes, without a reload`
+      : `submit it with ${lastmile`policy propose ${file} --reason '…'`}`,
+  });
+}

@@ -1,0 +1,149 @@
+/** Finds out whether the instance directory holds the broker's own files, deploys them, or is only a client of it. */
+
+import { existsSync } from 'node:fs';
+import { join, resolve } from 'node:path';
+import { type PolicyDocument, readPolicyText } from '../../../policy/load/policy-text.ts';
+import { joinPolicy, splitPolicy } from '../../../policy/tenants/parts.ts';
+import type { ControlClient } from '../../client/control-client.ts';
+import { LastmileError } from '../../client/transport/errors.ts';
+import { fileStamp } from '../../common/fs/file-stamp.ts';
+import type { BrokerFiles__Output } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
+import {
+  ConfigError,
+  type LastmileConfig,
+  MAX_CONFIG_BYTES,
+  parseConfig,
+} from '../../server/config/config.ts';
+import { policyHash } from '../../server/policy/history.ts';
+import { readFileBytes } from '../input/files.ts';
+import type { CliContext } from '../shared/context.ts';
+import { type Overlay, readOverlay, sourceOf } from './overlay.ts';
+
+/** If neither `overlay` nor `remote` is set, the broker reads the instance's files. */
+export interface Site {
+  /** Its certificate, key and trust bundle are files on this machine, or undefined. So is its policy, unless `remote` is set. */
+  readonly config: LastmileConfig;
+  /** The broker's lastmile.yaml. Undefined if this machine has no current copy; `config` then has only what the broker reports. */
+  readonly configBytes: Buffer | undefined;
+  readonly isCluster: boolean;
+  /** Set if changes reach the broker through `kubectl apply`. */
+  readonly overlay?: Overlay | undefined;
+  /** Set if no file on this machine reaches the broker. Has the paths on the broker's host. */
+  readonly remote?: BrokerFiles__Output | undefined;
+}
+
+const configFile = ({ cwd }: CliContext, instance: string): string => resolve(cwd, instance, 'lastmile.yaml');
+
+/** Judges by the directory alone, so it cannot tell a copy from the broker's own files. */
+export async function readSite(context: CliContext, instance: string): Promise<Site> {
+  const file = configFile(context, instance);
+  const configBytes = await readFileBytes(context, file, MAX_CONFIG_BYTES);
+  const config = parseConfig(configBytes, { file });
+  const isCluster = config.cluster !== undefined;
+  const overlay = readOverlay(config.directory);
+  if (overlay === undefined) return { config, configBytes, isCluster };
+  const { broker, trustBundle, policy } = config;
+  const sources = {
+    // An overlay has no development CA.
+    profile: 'production' as const,
+    broker: {
+      ...broker,
+      certificate: sourceOf(overlay, broker.certificate),
+      key: sourceOf(overlay, broker.key),
+    },
+    trustBundle: sourceOf(overlay, trustBundle),
+    policy: sourceOf(overlay, policy) ?? join(config.directory, 'policy.yaml'),
+  };
+  return { config: { ...config, ...sources }, configBytes, isCluster, overlay };
+}
+
+/** @param files from GetPolicy. Brokers before 0.5.0 report none, and are assumed to read the instance's files. */
+export async function locateSite(
+  context: CliContext,
+  instance: string,
+  files: BrokerFiles__Output | null | undefined,
+): Promise<Site> {
+  if (!files) return readSite(context, instance);
+  const file = configFile(context, instance);
+  if (!existsSync(file)) return reportedSite(file, files);
+  const site = await readSite(context, instance).catch(async (error: unknown) => {
+    // An unrelated file need not be valid.
+    if (error instanceof ConfigError && (await fileStamp(file)) !== files.configStamp) return undefined;
+    throw error;
+  });
+  if (site === undefined || site.config.trustDomain !== files.trustDomains[0]) {
+    return reportedSite(file, files);
+  }
+  if (site.overlay) return { ...site, isCluster: files.isCluster };
+  if (await isOnBrokersHost(site.config, files)) return site;
+  if (site.config.sha256 !== files.configSha256) return reportedSite(file, files);
+  return { ...site, config: withoutHostFiles(site.config, files), remote: files };
+}
+
+export async function askSite(context: CliContext, instance: string, client: ControlClient): Promise<Site> {
+  return locateSite(context, instance, (await client.admin('GetPolicy', {})).files);
+}
+
+async function isOnBrokersHost(config: LastmileConfig, files: BrokerFiles__Output): Promise<boolean> {
+  if ((await fileStamp(config.file)) === files.configStamp) return true;
+  // A member's profile may lead to another member.
+  return files.isCluster && config.cluster !== undefined && existsSync(config.state);
+}
+
+function withoutHostFiles(config: LastmileConfig, files: BrokerFiles__Output): LastmileConfig {
+  return {
+    ...config,
+    profile: 'production',
+    policy: files.policy,
+    trustBundle: undefined,
+    broker: { certificate: undefined, key: undefined, dnsName: files.dnsName || undefined },
+  };
+}
+
+function reportedSite(file: string, files: BrokerFiles__Output): Site {
+  const [trustDomain, ...others] = files.trustDomains;
+  // The schema requires the other settings, which no command reads from a remote site.
+  const document = {
+    version: 1,
+    profile: 'development',
+    trust_domain: trustDomain,
+    trust_domains: others.map((name) => ({ name, bundle_file: name })),
+    administrators: files.administrators,
+    listen: { workloads: '0.0.0.0:0', control: '0.0.0.0:0' },
+    trust_bundle: 'bundle',
+    broker: { certificate: 'certificate', key: 'key' },
+    policy: 'policy',
+    state: 'state',
+    audit: { directory: 'audit', origin: 'unknown' },
+    tokens: [{ name: 'a', module: '/module', label: 'a', pin: { file: 'pin' } }],
+  };
+  const config = withoutHostFiles(parseConfig(Buffer.from(JSON.stringify(document)), { file }), files);
+  return { config, configBytes: undefined, isCluster: files.isCluster, remote: files };
+}
+
+/** True if the broker has stored this policy, so a file with it holds no work that could be lost. */
+export async function isStoredPolicy(client: ControlClient, content: Uint8Array): Promise<boolean> {
+  try {
+    await client.admin('GetPolicy', { policyHash: policyHash(content) });
+    return true;
+  } catch (error) {
+    if (error instanceof LastmileError && error.reason === 'REQUEST_INVALID') return false;
+    throw error;
+  }
+}
+
+/** True for the directory of `init --for container`. The broker reads it, but sees no other path of this machine. */
+export function isContainer({ config }: Site): boolean {
+  return existsSync(join(config.directory, 'run-container.sh'));
+}
+
+export function mustPropose({ isCluster }: Site, active: PolicyDocument): boolean {
+  return isCluster || active.governance !== undefined;
+}
+
+/** Empties the tenants' files instead of dropping them, because a policy that lacks one is invalid. */
+export function platformDocument(policy: Buffer): PolicyDocument {
+  const { platform, files } = splitPolicy(policy);
+  const empty = files.map(({ tenant }) => ({ tenant, bytes: new Uint8Array() }));
+  return readPolicyText(joinPolicy({ platform, files: empty }), { isInForce: true }).document;
+}
