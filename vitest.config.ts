@@ -96,6 +96,7 @@ export const SLOW = {
     'test/with-tools/tokens/network-token.test.ts',
     'test/with-tools/tpm-guide.test.ts',
     'test/with-tools/upgrade/bad-input.test.ts',
+    'test/with-tools/upgrade/supervision.test.ts',
   ],
 };
 

@@ -377,6 +377,7 @@ describe('help', async () => {
            a broker in the cluster has not confirmed a restrictive change,
            or re-encrypt skipped a symbolic link
         6  serve: the broker was removed from its cluster
+       78  serve: the add-ons are missing and cannot be built
 
       "
     `);

@@ -3,6 +3,7 @@
 import { Command, CommanderError } from 'commander';
 import { OPERATIONS } from '../../policy/operations.ts';
 import { EXIT } from '../common/errors/cli-error.ts';
+import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { TOP_LEVEL_COMMANDS } from './command-list.ts';
 import { Confirmations } from './shared/confirmations.ts';
@@ -23,6 +24,7 @@ Exit codes:
      a broker in the cluster has not confirmed a restrictive change,
      or re-encrypt skipped a symbolic link
   6  serve: the broker was removed from its cluster
+ 78  serve: the add-ons are missing and cannot be built
 `;
 
 /** Loads only `verb`, if given, and lists the other commands by name. Usage errors may quote `argv`. */
@@ -102,8 +104,12 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
   const confirmations = new Confirmations();
   const isJson = argv.includes('--json');
   const warnings = new Set<string>();
+  const prioritised = (level: 'warn' | 'error', text: string): string =>
+    context.isJournal === true ? withPriority(level, text) : text;
   const warn = (warning: string): void => {
-    if (!isJson && !warnings.has(warning)) context.stderr.write(`warning: ${printable(warning)}\n`);
+    if (!isJson && !warnings.has(warning)) {
+      context.stderr.write(prioritised('warn', `warning: ${printable(warning)}\n`));
+    }
     warnings.add(warning);
   };
   // Report on standard error, so that standard output has the same format with and without a cluster.
@@ -115,7 +121,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     };
     if (Object.keys(report).length === 0) return;
     const text = isJson ? json(report) : confirmations.text() + escapeQuotedLines(failure?.text ?? '', argv);
-    await write(context.stderr, text);
+    await write(context.stderr, failure === undefined ? text : prioritised('error', text));
   };
   const progress = new ProgressLine(context);
   try {

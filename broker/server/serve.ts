@@ -14,7 +14,6 @@ import { ownPrivileges, requirePrivileges, requireWritable } from './preconditio
 import { waitForStopSignal } from './process/signals.ts';
 import { closeSockets, openSockets, type Sockets } from './process/sockets.ts';
 import { activatedSockets, systemdNotifier } from './process/systemd.ts';
-import { watchRejectedFiles } from './reload/rejected-files.ts';
 import { type ProcessContext, type Serving, startServing, stopLimitOf, stopServing } from './serving.ts';
 import { stopExcluded } from './stop-excluded.ts';
 import { UpgradeControl } from './upgrade/control.ts';
@@ -24,6 +23,7 @@ import { BrokerSupervisor } from './upgrade/supervisor.ts';
 import { watchdogTimeoutMs } from './upgrade/watchdog.ts';
 import type { Core } from './wiring/core.ts';
 import { loadConfiguredCode, loadDevelopmentCode } from './wiring/optional-features.ts';
+import { watchRejectedFiles } from './wiring/rejected-files.ts';
 
 /** The first process's handle on the service, which successive brokers provide on the same sockets across upgrades. */
 export interface Service {

@@ -34,6 +34,8 @@ const OWN_ADDONS = [
   { name: 'notify', directory: 'broker/server/process', libraries: [] },
 ];
 
+class NotWritableError extends Error {}
+
 /** @param {string} [tool] defaults to the C++ compiler */
 const isInstalled = (tool = COMPILER) => spawnSync('sh', ['-c', 'command -v $1', 'sh', tool]).status === 0;
 
@@ -67,7 +69,7 @@ function compile(node, addon, { compiler, cwd, args }) {
     mkdirSync(dirname(addon), { recursive: true });
     accessSync(dirname(addon), constants.W_OK);
   } catch {
-    throw new Error(
+    throw new NotWritableError(
       `cannot build the PKCS#11 add-on: ${dirname(addon)} is not writable. Run once: sudo ${node} ${__filename}`,
     );
   }
@@ -83,6 +85,27 @@ function compile(node, addon, { compiler, cwd, args }) {
   }
 }
 
+/** @param {string} source */
+function buildId(source) {
+  const digest = createHash('sha256').update(readFileSync(source)).digest('hex');
+  return `${process.platform}-${process.arch}-${digest}`;
+}
+
+/** @param {string} addon @param {string} id */
+const hasBuildId = (addon, id) => existsSync(addon) && readFileSync(addon).includes(id);
+
+/**
+ * A check that starts no process, for every start of a broker.
+ *
+ * @param {string} root the directory that contains `hsm-adapters/`
+ */
+function areAddonsBuilt(root) {
+  if (!existsSync(join(pkcs11jsIn(root), 'build/Release/pkcs11.node'))) return false;
+  return OWN_ADDONS.every(({ name, directory }) =>
+    hasBuildId(join(root, `native/${name}.node`), buildId(join(root, directory, `${name}.c`))),
+  );
+}
+
 /**
  * Builds Lastmile's own add-ons in `native/`, unless they were built from the current source for this platform.
  *
@@ -94,9 +117,8 @@ function ensureShim(node, root, compiler = COMPILER) {
   for (const { name, directory, libraries } of OWN_ADDONS) {
     const cwd = join(__dirname, '../..', directory);
     const addon = join(root, `native/${name}.node`);
-    const digest = createHash('sha256').update(readFileSync(join(cwd, `${name}.c`)));
-    const id = `${process.platform}-${process.arch}-${digest.digest('hex')}`;
-    if (existsSync(addon) && readFileSync(addon).includes(id)) continue;
+    const id = buildId(join(cwd, `${name}.c`));
+    if (hasBuildId(addon, id)) continue;
     const includes = `-I${join(pkcs11jsIn(__dirname), 'includes')}`;
     const args = [
       ...SHARED_FLAGS,
@@ -141,7 +163,7 @@ function ensureAddon(node, project = __dirname) {
   ensureShim(node, root ?? top);
 }
 
-module.exports = { ensureAddon, ensureShim, isInstalled };
+module.exports = { NotWritableError, areAddonsBuilt, pkcs11jsIn, ensureAddon, ensureShim, isInstalled };
 
 if (require.main === module) {
   try {

@@ -4,6 +4,7 @@ import type { ChildProcess } from 'node:child_process';
 import type { Duplex, Readable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import type { ChildUser } from './child-side.ts';
+import { fipsSettings } from './fips.ts';
 import { FrameChannel, type FrameError } from './frame-channel.ts';
 import { forwardLines } from './log-lines.ts';
 import { startProcess } from './start-process.ts';
@@ -215,13 +216,14 @@ export class SupervisedChild {
     const wires = [this.#spec.wireDescriptor5, this.#spec.wireDescriptor6];
     while (wires.length > 0 && wires.at(-1) === undefined) wires.pop();
     const argument = JSON.stringify(user === undefined ? { role, name } : { role, name, user });
-    const command = [process.execPath, ...flags, fileURLToPath(entry), argument];
+    const fips = fipsSettings();
+    const command = [process.execPath, ...fips.flags, ...flags, fileURLToPath(entry), argument];
     let child: ChildProcess;
     try {
       this.#spec.beforeStart?.();
       child = startProcess('/bin/sh', ['-c', WITHOUT_CORE_FILES, ...command], {
         cwd,
-        env,
+        env: { ...fips.env, ...env },
         stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe', ...wires.map(() => 'pipe' as const), ...sockets],
         // Use a separate process group, so that Ctrl-C reaches only the broker, which then stops its children in order.
         detached: true,

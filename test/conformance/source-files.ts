@@ -17,10 +17,16 @@ const STATEMENT = /^(?:import|export)\b(?:[^;'"`]*?\bfrom)?\s*['"]([^'"\n]+)['"]
 const CALL = /(?<![.\w$])(?:import|require)\s*\(\s*(['"])([^'"\n]+)\1\s*\)/g;
 const COMPUTED = /(?<![.\w$])(?:import|require)\s*\((?!\s*['"])/;
 
+/** The only computed import: the entry point loads a copy of itself that has add-ons (broker/server/process/addons.ts). */
+const OWN_COPY = { from: 'broker/main.ts', call: 'import(copy.href)' };
+
 /** Returns a file's imports. @throws Error for a computed import target, which no rule could check */
 export function arrowsOf(from: string, source: string): readonly Arrow[] {
   const code = withoutComments(source);
-  if (COMPUTED.test(code)) throw new Error(`${from} imports something computed: name it in a string literal`);
+  const checked = from === OWN_COPY.from ? code.replace(OWN_COPY.call, '') : code;
+  if (COMPUTED.test(checked)) {
+    throw new Error(`${from} imports something computed: name it in a string literal`);
+  }
   return targetsOf(from, code).map((to) => ({ from, to }));
 }
 

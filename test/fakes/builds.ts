@@ -56,10 +56,15 @@ await import(${JSON.stringify(MAIN)});
 
   install(name: string, prelude = ''): string {
     this.make(name, prelude);
+    this.link(name);
+    return this.programOf(name);
+  }
+
+  /** Switches the link, as installing a package does. */
+  link(name: string): void {
     const link = join(this.directory, 'lastmile');
     rmSync(link, { force: true });
     symlinkSync(`lastmile-${name}`, link);
-    return this.programOf(name);
   }
 
   /** Stops the instance's broker, and restarts it with the installed build. */

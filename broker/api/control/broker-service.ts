@@ -17,6 +17,8 @@ export interface BrokerControl {
   drain(afterMs: number): void;
   /** Returns a GetUpgradeResponse (admin.proto). */
   describe(): ResponseOf<'Admin', 'GetUpgrade'>;
+  /** Returns why the service needs a restart, or an empty string. */
+  restartReason?(): string;
   warnings(): readonly string[];
 }
 

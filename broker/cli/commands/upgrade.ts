@@ -65,6 +65,7 @@ async function replace(context: CliContext, client: ControlClient, flags: Flags)
     ['log entry', log?.leafIndex],
     ['rollback', now.previous === '' ? '' : lastmile`upgrade --back --reason '…'`],
     ['cannot roll back', now.noWayBack],
+    ['restart needed', now.restartReason],
     ['next', isBack ? `point ${now.installed} at this build again, because a restart runs its target` : ''],
   ]);
   await write(context.stdout, flags.json === true ? json({ ...now, log }) : text);

@@ -9,6 +9,8 @@ export interface CliContext {
   readonly stdin: Readable & { readonly isTTY?: boolean };
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly cwd: string;
+  /** True if `stderr` is systemd's journal. */
+  readonly isJournal?: boolean;
   /** Set by `runCli`. Receives the list of cluster brokers that have applied a change. */
   readonly onConfirmation?: (confirmation: Confirmation__Output) => void;
   /** Set by `runCli`. Prints a warning on standard error, once; with `--json`, under `warnings` when the command ends. */

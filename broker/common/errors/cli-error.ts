@@ -15,6 +15,8 @@ export const EXIT = {
   incomplete: 5,
   /** `serve` does not start, because the broker was removed from its cluster. */
   removed: 6,
+  /** `serve` does not start, because its add-ons are missing and cannot be built. This is `EX_CONFIG`. */
+  notBuilt: 78,
 } as const;
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 

@@ -1,6 +1,7 @@
 /** The operational log, which is the broker's diagnostic output. */
 
 import { pino } from 'pino';
+import { isStderrJournal, withPriority } from './journal.ts';
 
 export type LogLevel = 'info' | 'warn' | 'error';
 /** `message` must be constant. Put variable data in `fields`. */
@@ -8,6 +9,9 @@ export type Log = (level: LogLevel, message: string, fields?: Record<string, str
 
 /** Writes JSON lines to standard error, and redacts fields whose names suggest a secret. This log is not evidence. */
 export function createLog(): Log {
+  const stderr = pino.destination({ fd: 2, sync: true });
+  let writing: LogLevel = 'info';
+  const journal = { write: (line: string) => stderr.write(withPriority(writing, line)) };
   const logger = pino(
     {
       base: null,
@@ -18,9 +22,12 @@ export function createLog(): Log {
         censor: '[cut]',
       },
     },
-    pino.destination({ fd: 2, sync: true }),
+    isStderrJournal(process.env) ? journal : stderr,
   );
-  return (level, message, fields) => logger[level](fields ?? {}, message);
+  return (level, message, fields) => {
+    writing = level;
+    logger[level](fields ?? {}, message);
+  };
 }
 
 const LEVELS: readonly LogLevel[] = ['info', 'warn', 'error'];

@@ -160,6 +160,7 @@ import type { LowerMinDecryptVersionRequest as _lastmile_v1_LowerMinDecryptVersi
 import type { LowerMinDecryptVersionResponse as _lastmile_v1_LowerMinDecryptVersionResponse, LowerMinDecryptVersionResponse__Output as _lastmile_v1_LowerMinDecryptVersionResponse__Output } from './lastmile/v1/LowerMinDecryptVersionResponse.ts';
 import type { MemberAddress as _lastmile_v1_MemberAddress, MemberAddress__Output as _lastmile_v1_MemberAddress__Output } from './lastmile/v1/MemberAddress.ts';
 import type { MissingVersion as _lastmile_v1_MissingVersion, MissingVersion__Output as _lastmile_v1_MissingVersion__Output } from './lastmile/v1/MissingVersion.ts';
+import type { NodeStatus as _lastmile_v1_NodeStatus, NodeStatus__Output as _lastmile_v1_NodeStatus__Output } from './lastmile/v1/NodeStatus.ts';
 import type { Outstanding as _lastmile_v1_Outstanding, Outstanding__Output as _lastmile_v1_Outstanding__Output } from './lastmile/v1/Outstanding.ts';
 import type { Owned as _lastmile_v1_Owned, Owned__Output as _lastmile_v1_Owned__Output } from './lastmile/v1/Owned.ts';
 import type { PauseRotationPlanRequest as _lastmile_v1_PauseRotationPlanRequest, PauseRotationPlanRequest__Output as _lastmile_v1_PauseRotationPlanRequest__Output } from './lastmile/v1/PauseRotationPlanRequest.ts';
@@ -448,6 +449,7 @@ export interface ProtoGrpcType {
       LowerMinDecryptVersionResponse: MessageTypeDefinition<_lastmile_v1_LowerMinDecryptVersionResponse, _lastmile_v1_LowerMinDecryptVersionResponse__Output>
       MemberAddress: MessageTypeDefinition<_lastmile_v1_MemberAddress, _lastmile_v1_MemberAddress__Output>
       MissingVersion: MessageTypeDefinition<_lastmile_v1_MissingVersion, _lastmile_v1_MissingVersion__Output>
+      NodeStatus: MessageTypeDefinition<_lastmile_v1_NodeStatus, _lastmile_v1_NodeStatus__Output>
       Outstanding: MessageTypeDefinition<_lastmile_v1_Outstanding, _lastmile_v1_Outstanding__Output>
       Owned: MessageTypeDefinition<_lastmile_v1_Owned, _lastmile_v1_Owned__Output>
       PauseRotationPlanRequest: MessageTypeDefinition<_lastmile_v1_PauseRotationPlanRequest, _lastmile_v1_PauseRotationPlanRequest__Output>

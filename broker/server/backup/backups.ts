@@ -1,6 +1,7 @@
 /** Exposes backup and restore to the CLI. */
 
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { isDiskFull } from '../../common/errors/disk-full.ts';
 import { createBackup } from './create.ts';
 import { discardHistory } from './discard-history.ts';
 import type { Backups } from './reports.ts';
@@ -23,8 +24,9 @@ async function withFileErrors<T>(work: () => Promise<T>): Promise<T> {
   } catch (cause) {
     if (!(cause instanceof Error && ('syscall' in cause || cause.name === 'StorageError'))) throw cause;
     throw new CliError(EXIT.failed, cause.message, {
-      advice:
-        "check the path, its owner and the free space, then run the same command again as the broker's user",
+      advice: isDiskFull(cause)
+        ? 'free some space, then run the same command again'
+        : "check the path and its owner, then run the same command again as the broker's user",
       cause,
     });
   }

@@ -7,8 +7,10 @@ import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { isDiskFull } from '../../common/errors/disk-full.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { putApplicationId } from '../../common/fs/database-identity.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { removeStateCopy, STATE_IDS, StateStore } from '../../state/sqlite/database.ts';
 import { RequestRows } from '../../state/tables/request-rows.ts';
 
@@ -58,11 +60,10 @@ export function stateSnapshots(directory: string, store: StateStore, audit: Sequ
         return { file, sha256: await sha256OfFile(path) };
       } catch (cause) {
         await removeStateCopy(path);
-        throw new Failure(
-          'CONFLICT',
-          `the state cannot be copied in ${directory}, which needs space for a second copy: ${String(cause)}`,
-          { cause },
-        );
+        const why = isDiskFull(cause)
+          ? 'its disk has no space for a second copy: free some'
+          : messageOf(cause);
+        throw new Failure('CONFLICT', `the state cannot be copied in ${directory}: ${why}`, { cause });
       } finally {
         isTaking = false;
       }

@@ -10,9 +10,10 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
+import { nodeRestartReason } from './installed-node.ts';
 import { isLogCompressed } from './log-format.ts';
 import type { Offer, Upgrade } from './messages.ts';
-import { checkProgram } from './program.ts';
+import { checkProgram, holdProgram } from './program.ts';
 
 interface ControlOptions {
   /** The program path that the first process was started with, without resolving symbolic links. */
@@ -46,6 +47,7 @@ export class UpgradeControl implements BrokerControl {
 
   constructor(options: ControlOptions) {
     this.#options = options;
+    holdProgram(options.program);
   }
 
   get isDraining(): boolean {
@@ -96,6 +98,8 @@ export class UpgradeControl implements BrokerControl {
     this.#last = { upgrade, state: 'running', problem: '' };
     this.#previous = noWayBack === '' ? upgrade.previous : '';
     this.#noWayBack = noWayBack;
+    // Also if `--back` is impossible, because a manual rollback needs that build too.
+    holdProgram(upgrade.previous);
     this.#previousReadsSeats = upgrade.readsSeats === true;
     this.#previousReadsSwitchedOver = upgrade.readsSwitchedOver === true;
     this.#previousEnforcesCutOffs = upgrade.enforcesCutOffs === true;
@@ -145,13 +149,22 @@ export class UpgradeControl implements BrokerControl {
       previous: noWayBack === '' ? this.#previous : '',
       noWayBack,
       rollbackWarnings: noWayBack === '' ? this.#rollbackWarnings() : [],
+      restartReason: this.restartReason(),
       id: upgrade?.id,
       state,
       problem,
     });
   }
 
+  restartReason(): string {
+    return nodeRestartReason(this.#options.installed);
+  }
+
   warnings(): readonly string[] {
+    return [...this.#programWarnings(), this.restartReason()].filter((warning) => warning !== '');
+  }
+
+  #programWarnings(): readonly string[] {
     const { installed, program } = this.#options;
     const next = existsSync(installed) ? realpathSync(installed) : 'nothing';
     if (next === program) return [];

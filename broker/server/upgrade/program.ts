@@ -3,7 +3,7 @@
  * An upgrade uses the current target of the service's startup path, which the next restart would run anyway.
  */
 
-import { existsSync } from 'node:fs';
+import { existsSync, openSync } from 'node:fs';
 import { lstat, readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { findUnsafeAncestor, findWritableByOthers } from '../../common/config/file-checks.ts';
@@ -19,6 +19,11 @@ export async function checkProgram(path: string, isProduction: boolean): Promise
     : undefined;
   if (finding !== undefined) throw new Error(finding);
   return program;
+}
+
+/** Keeps a descriptor open until this process exits, because the packages' scripts remove only builds that no process has open. */
+export function holdProgram(program: string): void {
+  if (existsSync(program)) openSync(program, 'r');
 }
 
 async function findChangeableBelow(path: string, seen: Set<string>): Promise<string | undefined> {

@@ -1,5 +1,6 @@
 /** Builds the broker's report for `status` and the startup banner. */
 
+import { getFips } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Custody } from '../../../hsm-adapters/adapter.ts';
 import { formatSourceIssue } from '../../../policy/source/source-issue.ts';
@@ -172,6 +173,11 @@ export class StatusReport {
       warnings: [...ofDisks, ...this.warnings(), ...ofFiles, ...ofPolicy, ...ofBudgets],
       ...this.cluster?.status(),
       version: VERSION,
+      node: {
+        version: process.versions.node,
+        fips: getFips() === 1,
+        needsRestart: Boolean(this.#parts.control?.restartReason?.()),
+      },
       origin: audit.origin,
       policyHash: policy.current.hash,
       policyLoadedAt: policy.loadedAt,

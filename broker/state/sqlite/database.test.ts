@@ -125,3 +125,26 @@ describe('state store', () => {
     second.close();
   });
 });
+
+it('a copy succeeds although a write transaction is open when it starts', async () => {
+  const store = new StateStore(join(directory, 'state.db'));
+  store.sql('CREATE TABLE trial (n PRIMARY KEY)').run();
+  const pause = new Int32Array(new SharedArrayBuffer(4));
+  // Nearly all of the time passes inside a transaction.
+  let writer = setImmediate(function write() {
+    store.transaction(() => {
+      store.sql('REPLACE INTO trial VALUES (1)').run();
+      for (let n = 0; n < 2_000; n++) store.sql('REPLACE INTO trial VALUES (2)').run();
+      Atomics.wait(pause, 0, 0, 1);
+    });
+    writer = setImmediate(write);
+  });
+  try {
+    for (let copies = 0; copies < 10; copies++) await store.copyTo(join(directory, 'copy.db'));
+  } finally {
+    clearImmediate(writer);
+    store.close();
+  }
+  using copy = new DatabaseSync(join(directory, 'copy.db'));
+  expect(copy.prepare('SELECT n FROM trial').all()).toHaveLength(2);
+});

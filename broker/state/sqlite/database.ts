@@ -44,6 +44,11 @@ const OWN: DatabaseIdentity = {
 /** The `PRAGMA application_id` of a live state, and of one in a backup (`LMbk`), which no broker opens. */
 export const STATE_IDS = { live: OWN.applicationId, backup: 0x4c4d626b } as const;
 
+const SQLITE_OK = 0;
+const SQLITE_BUSY = 5;
+/** Transactions are synchronous, so each attempt starts between two of them, and few meet the next. */
+const MAX_COPY_ATTEMPTS = 10_000;
+
 export type RowsClass<T extends object = object> = new (store: StateStore) => T;
 
 /** Executes port calls in a cluster. */
@@ -163,7 +168,14 @@ export class StateStore {
   async copyTo(file: string): Promise<void> {
     await removeStateCopy(file);
     await writeFile(file, '', { mode: 0o600, flag: 'wx' });
-    await backup(this.#db, file);
+    for (let attempt = 1; ; attempt++) {
+      try {
+        await backup(this.#db, file);
+        return;
+      } catch (error) {
+        if (!hasMetTransaction(error) || attempt === MAX_COPY_ATTEMPTS) throw error;
+      }
+    }
   }
 
   /** Moves all changes into the main file and empties the write-ahead log, so that neither holds a deleted row. */
@@ -186,6 +198,15 @@ export class StateStore {
     this.#statements.clear();
     if (this.#db.isOpen) this.#db.close();
   }
+}
+
+/**
+ * A backup step, which runs on another thread, is refused while this connection is in a write transaction. Node repeats
+ * every such step except the first, which has copied nothing yet. It reports that one as SQLITE_BUSY or as SQLITE_OK.
+ */
+function hasMetTransaction(error: unknown): boolean {
+  const { errcode } = error as { readonly errcode?: number };
+  return errcode === SQLITE_OK || errcode === SQLITE_BUSY;
 }
 
 export async function removeStateCopy(file: string): Promise<void> {

@@ -57,6 +57,9 @@ function spki(jwk: Record<string, string>): Uint8Array {
 
 /** Throws if the bytes are not a point on the curve. */
 export function ecSpki(curve: Curve, pointAttribute: Buffer): Uint8Array {
+  if (curve === 'secp256k1' && crypto.getFips() === 1) {
+    throw new RangeError('secp256k1 is unavailable while Node runs in FIPS mode');
+  }
   const bytes = COORDINATE_BYTES[curve];
   const point = unwrappedPoint(pointAttribute, 1 + 2 * bytes);
   if (point === undefined || point[0] !== 4)

@@ -15,6 +15,7 @@ const under = (prefix: string, names: string): string[] =>
 export const ALWAYS: BrokerCode = {
   own: [
     'broker/main',
+    'deploy/launcher/',
     ...under('broker/api/', 'operator-service control/ wire/ workload/'),
     ...under('broker/api/egress/', 'notification protocol parent/'),
     ...under('broker/api/gateway/', 'protocol refusal parent/'),

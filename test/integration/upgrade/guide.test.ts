@@ -51,6 +51,8 @@ beforeAll(async () => {
     },
     env: { LASTMILE_INSTANCE: instance.directory },
     instead: {
+      'dpkg -i lastmile-0.5.0-linux-x64.deb': () => builds.link('0.5.0'),
+      'dpkg -i lastmile-0.1.0-linux-x64.deb': () => builds.link('0.1.0'),
       'systemctl stop lastmile': () => instance.end(),
       'systemctl start lastmile': async () => {
         instance = await instance.serveAgain();

@@ -48,6 +48,7 @@ function statusText(status: GetStatusResponse__Output): string {
       ['state', status.state],
       ['not serving', status.notServing],
       ['version', status.version],
+      ['node', nodeText(status.node)],
       ['policy', status.policyHash],
       ['policy loaded', status.policyLoadedAt],
       // One policy error per line.
@@ -101,6 +102,11 @@ function statusText(status: GetStatusResponse__Output): string {
     freezeTable(status.freezes),
   ];
   return sections.filter((section) => section !== '').join('\n');
+}
+
+function nodeText(node: GetStatusResponse__Output['node']): string {
+  if (!node) return '';
+  return `${node.version}, FIPS mode ${node.fips ? 'on' : 'off'}${node.needsRestart ? ', restart needed' : ''}`;
 }
 
 function sinkTable(sinks: GetStatusResponse__Output['sinks']): string {

@@ -9,6 +9,7 @@ import type { PublicationStatus as _lastmile_v1_PublicationStatus, PublicationSt
 import type { TrustDomainStatus as _lastmile_v1_TrustDomainStatus, TrustDomainStatus__Output as _lastmile_v1_TrustDomainStatus__Output } from '../../lastmile/v1/TrustDomainStatus.ts';
 import type { SinkStatus as _lastmile_v1_SinkStatus, SinkStatus__Output as _lastmile_v1_SinkStatus__Output } from '../../lastmile/v1/SinkStatus.ts';
 import type { BrokerStatus as _lastmile_v1_BrokerStatus, BrokerStatus__Output as _lastmile_v1_BrokerStatus__Output } from '../../lastmile/v1/BrokerStatus.ts';
+import type { NodeStatus as _lastmile_v1_NodeStatus, NodeStatus__Output as _lastmile_v1_NodeStatus__Output } from '../../lastmile/v1/NodeStatus.ts';
 import type { Long } from '@grpc/proto-loader';
 
 export interface GetStatusResponse {
@@ -39,6 +40,7 @@ export interface GetStatusResponse {
   'brokers'?: (_lastmile_v1_BrokerStatus)[];
   'durability'?: (string);
   'canSwitchOver'?: (boolean);
+  'node'?: (_lastmile_v1_NodeStatus | null);
 }
 
 export interface GetStatusResponse__Output {
@@ -69,4 +71,5 @@ export interface GetStatusResponse__Output {
   'brokers': (_lastmile_v1_BrokerStatus__Output)[];
   'durability': (string);
   'canSwitchOver': (boolean);
+  'node': (_lastmile_v1_NodeStatus__Output | null);
 }

@@ -12,6 +12,7 @@ export interface GetUpgradeResponse {
   'problem'?: (string);
   'noWayBack'?: (string);
   'rollbackWarnings'?: (string)[];
+  'restartReason'?: (string);
 }
 
 export interface GetUpgradeResponse__Output {
@@ -25,4 +26,5 @@ export interface GetUpgradeResponse__Output {
   'problem': (string);
   'noWayBack': (string);
   'rollbackWarnings': (string)[];
+  'restartReason': (string);
 }

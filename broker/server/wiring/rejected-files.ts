@@ -1,6 +1,6 @@
 /** Reports which changed files the broker has rejected, for `systemctl status`. */
 
-import type { Core } from '../wiring/core.ts';
+import type { Core } from './core.ts';
 
 const POLL_MS = 500;
 

@@ -1,0 +1,35 @@
+/** Detects that a restart would run another Node. A live upgrade keeps the supervisor's. */
+
+import { closeSync, existsSync, fstatSync, openSync, readSync } from 'node:fs';
+import { join } from 'node:path';
+
+/** Covers the ELF headers and the build ID, which is a digest of the whole program. */
+const HEAD_BYTES = 4096;
+
+/**
+ * Returns why the service needs a restart, or an empty string.
+ * @param installed the `broker/main.js` that a restart runs
+ * @param running stays readable after its file is replaced or deleted
+ */
+export function nodeRestartReason(installed: string, running = '/proc/self/exe'): string {
+  const bundled = join(installed, '../../runtime/bin/node');
+  // npm and system packages replace Node in place.
+  const next = existsSync(bundled) ? bundled : process.execPath;
+  const own = fingerprint(running);
+  const other = fingerprint(next);
+  if (own === undefined || other === undefined || own === other) return '';
+  return `Node ${process.version} is running, but ${next} is another Node, which an upgrade does not apply: restart the service`;
+}
+
+function fingerprint(path: string): string | undefined {
+  try {
+    using opened = new DisposableStack();
+    const descriptor = opened.adopt(openSync(path, 'r'), closeSync);
+    const head = Buffer.alloc(HEAD_BYTES);
+    readSync(descriptor, head);
+    return `${fstatSync(descriptor).size} ${head.toString('base64')}`;
+  } catch {
+    // There is no /proc, or an installation is under way. `status` must work anyway.
+    return undefined;
+  }
+}
