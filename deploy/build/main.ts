@@ -19,7 +19,9 @@ if (
   process.exit(1);
 }
 rmSync(out, { recursive: true, force: true });
-await buildTree(ROOT, out, sourceCommit() ?? (process.env['LASTMILE_COMMIT'] || undefined));
+const commit = sourceCommit() ?? (process.env['LASTMILE_COMMIT'] || undefined);
+// For the `agent` image. With npm, the agent comes in lastmile-client.
+await buildTree(ROOT, out, commit, { hasAgent: process.argv.includes('--with-agent') });
 
 // The types of `lastmile/client`.
 const compiler = [join(ROOT, 'node_modules/typescript/bin/tsc'), '-p', join(ROOT, 'tsconfig.client.json')];

@@ -48,6 +48,7 @@ test('the default image is the broker, without SoftHSM or the test server', () =
 
 test.each([
   ['test', 'USER 10001:10001'],
+  ['agent', 'USER 10001:10001'],
   ['prometheus', 'USER prometheus'],
 ])('the %s image runs without root', (name, user) => {
   expect(stages.find((stage) => stage.startsWith(`${name}\n`)).match(/^USER .*/gm)).toEqual([user]);

@@ -5,8 +5,10 @@
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { appendFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { machine } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest';
+import { parse } from 'yaml';
 import { HEAP_FLAGS } from '../../../broker/server/process/heap-flags.ts';
 import type { Guide } from '../../fakes/guide.ts';
 import { BROKER_ID, configure, readmeOn, WORKLOAD_ID } from './deployment.ts';
@@ -198,6 +200,38 @@ describe('the production container', () => {
       async () => expect(await engine.sh(scrape)).toMatch(/^lastmile_\w+\{.*Sign.*\} 1$/m),
       PATIENTLY,
     );
+  });
+
+  test('signs through the agent image, which runs the sidecar example without root', async () => {
+    await readme.follow('The agent');
+    const manifest = readFileSync(
+      join(REPOSITORY, 'deploy/kubernetes/agent-sidecar/deployment.yaml'),
+      'utf8',
+    );
+    const [sidecar] = parse(manifest).spec.template.spec.initContainers;
+    const host = await engine.sh(`docker inspect --format '{{.NetworkSettings.Gateway}}' lastmile`);
+    const files = join(engine.directory, 'sidecar');
+    const identity = { certificate: 'svid.pem', private_key: 'svid.key', trust_bundle: 'bundle.pem' };
+    await engine.sh(`cp -r ${engine.directory}/workload ${files}`);
+    writeFileSync(join(files, 'command.sh'), sidecar.command.at(-1));
+    writeFileSync(
+      join(files, 'agent.yaml'),
+      JSON.stringify({ target: `${host}:7443`, broker_id: BROKER_ID, ...identity }),
+    );
+    await engine.sh(`chown -R 10001 ${files} && cd ${files} && install -d -o 10001 run certificates
+      docker run --detach --name agent --read-only --cap-drop ALL --volume "$PWD:/etc/web:ro" --volume "$PWD/run:/run/web" \
+        --volume "$PWD/certificates:/etc/certificates:ro" --entrypoint sh lastmile:agent -e /etc/web/command.sh`);
+    const probe = `docker logs agent && docker exec agent ${sidecar.startupProbe.exec.command.join(' ')}`;
+    await vi.waitFor(() => engine.sh(probe), PATIENTLY);
+    expect((await processesOf('agent')).map(({ uid }) => uid)).toEqual([10_001]);
+
+    const client = `/usr/lib/${machine()}-linux-gnu/pkcs11/p11-kit-client.so`;
+    await engine.sh(`cd ${files} && head -c 32 /dev/zero >run/digest
+      P11_KIT_SERVER_ADDRESS="unix:path=$PWD/run/pkcs11.sock" pkcs11-tool --module ${client} \
+        --sign --mechanism ECDSA --input-file run/digest --output-file run/signature`);
+    expect(readFileSync(join(files, 'run/signature'))).toHaveLength(64);
+    await engine.sh('docker stop agent');
+    expect(await stateOf('agent')).toMatchObject({ ExitCode: 0 });
   });
 
   test('passes its Docker health check, which fails with a hint about `listen.metrics` if pointed at the wrong address', async () => {
