@@ -109,7 +109,7 @@ function reportedSite(file: string, files: BrokerFiles__Output): Site {
     trust_domain: trustDomain,
     trust_domains: others.map((name) => ({ name, bundle_file: name })),
     administrators: files.administrators,
-    listen: { workloads: '0.0.0.0:0', control: '0.0.0.0:0' },
+    listen: { workloads: '127.0.0.1:0', control: '127.0.0.1:0' },
     trust_bundle: 'bundle',
     broker: { certificate: 'certificate', key: 'key' },
     policy: 'policy',

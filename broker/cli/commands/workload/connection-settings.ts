@@ -67,10 +67,12 @@ export function clientAddresses(
   const isControl = flags.role !== undefined && !flags.target.endsWith(`:${workloadsPort}`);
   const targets = isControl ? atPort(workloadsPort) : given;
   const controls = isControl ? given : atPort(controlPort);
-  if (flags.role !== undefined && isLoopback(control.host) && !isLocal(flags.target))
+  const isControlLocal = site.configBytes !== undefined && isLoopback(control.host);
+  if (flags.role !== undefined && isControlLocal && !isLocal(flags.target)) {
     context.warn?.(
       `the control listener is on ${formatAddress(control)}: forward ${controls[0]} to it, or change \`listen.control\` in ${config.file}`,
     );
+  }
   return { target: targets.join(','), control: controls[0], ...(controls.length > 1 && { controls }) };
 }
 

@@ -1,5 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
-import { describe, expect, it } from 'vitest';
+import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Person } from '../../../../test/fakes/approval-fixture.ts';
 import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
 import {
@@ -16,6 +16,7 @@ import { portOf } from '../../../state/sqlite/port.ts';
 import { type ActivationApproval, ActivationRows } from '../../../state/tables/activation-rows.ts';
 import { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../../state/tables/policy-rows.ts';
+import * as history from '../history.ts';
 import { compressPolicy } from './policy-compression.ts';
 
 const [NONE, ONE, TWO] = [signing([]), signing(['k']), signing(['k', 'l'])];
@@ -106,6 +107,21 @@ describe('the policy of a cluster', () => {
     await expect(a.activate(withSetting({ retire: { after: '30d', destroy: true } }))).rejects.toThrow(
       'needs a staged rollout',
     );
+  });
+
+  it('does not report a read-only file that the cluster has left behind, unless it is edited', async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a] = all.brokers;
+    await all.start([a]);
+    const spies = (['requireWritable', 'writePolicyFile'] as const).map((name) =>
+      vi.spyOn(history, name).mockRejectedValue(new Error('EROFS')),
+    );
+    onTestFinished(() => spies.forEach((spy) => void spy.mockRestore()));
+    await a.activate(NONE);
+    await expect(a.policy.holder.reload()).resolves.toMatchObject({ hash: hashOf(NONE) });
+    expect(readFileSync(a.file, 'utf8')).toBe(ONE);
+    writeFileSync(a.file, TWO);
+    await expect(a.policy.holder.reload()).rejects.toThrow("differs from the cluster's policy");
   });
 
   it("uses the founding broker's policy, and ignores local files at startup and reload", async () => {
