@@ -64,7 +64,11 @@ function serviceAccountToken(audience: string): string {
     sub: 'system:serviceaccount:billing:api',
     iat: now,
     exp: now + 600,
-    'kubernetes.io': { namespace: 'billing', serviceaccount: { name: 'api', uid: '1' } },
+    'kubernetes.io': {
+      namespace: 'billing',
+      serviceaccount: { name: 'api', uid: '1' },
+      pod: { name: 'api-0', uid: '2' },
+    },
   };
   const parts = [{ alg: 'ES256', kid: 'one' }, claims];
   const signed = parts.map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.');
