@@ -2,6 +2,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
+import { setTimeout as pause } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { EncryptionRows } from '../tables/encryption-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
@@ -129,22 +130,14 @@ describe('state store', () => {
 it('a copy succeeds although a write transaction is open when it starts', async () => {
   const store = new StateStore(join(directory, 'state.db'));
   store.sql('CREATE TABLE trial (n PRIMARY KEY)').run();
-  const pause = new Int32Array(new SharedArrayBuffer(4));
-  // Nearly all of the time passes inside a transaction.
-  let writer = setImmediate(function write() {
-    store.transaction(() => {
-      store.sql('REPLACE INTO trial VALUES (1)').run();
-      for (let n = 0; n < 2_000; n++) store.sql('REPLACE INTO trial VALUES (2)').run();
-      Atomics.wait(pause, 0, 0, 1);
-    });
-    writer = setImmediate(write);
-  });
-  try {
-    for (let copies = 0; copies < 10; copies++) await store.copyTo(join(directory, 'copy.db'));
-  } finally {
-    clearImmediate(writer);
-    store.close();
-  }
+  store.sql('BEGIN IMMEDIATE').run();
+  store.sql('INSERT INTO trial VALUES (1), (2)').run();
+  const commitLater = async () => {
+    for (let turn = 0; turn < 50; turn++) await pause(1);
+    store.sql('COMMIT').run();
+  };
+  await Promise.all([store.copyTo(join(directory, 'copy.db')), commitLater()]);
+  store.close();
   using copy = new DatabaseSync(join(directory, 'copy.db'));
   expect(copy.prepare('SELECT n FROM trial').all()).toHaveLength(2);
 });
