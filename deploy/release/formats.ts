@@ -162,6 +162,9 @@ async function writeRpm(one: Package, file: string): Promise<void> {
   await normalise(join(top, 'root'), one.seconds);
   const section = (name: string, command: string): string =>
     `%${name}\n${script(command).replaceAll('%', '%%')}`;
+  // rpm's own wildcards fail if the build directory's path has a space.
+  const namesIn = (directory: string): string[] =>
+    readdirSync(join(top, 'root', directory)).map((name) => `${directory}/${name}`);
   const spec = `Name: lastmile
 Version: ${one.upstream}
 Release: ${one.revision}
@@ -182,9 +185,8 @@ ${section('post', `install_build ${one.name}`)}
 ${section('postun', 'if [ "$1" -eq 0 ]; then remove_builds; fi')}
 %files
 %defattr(-,root,root,-)
-/usr/bin/*
 /usr/lib/lastmile
-/usr/lib/systemd/system/*
+${[...namesIn('/usr/bin'), ...namesIn('/usr/lib/systemd/system')].join('\n')}
 `;
   writeFileSync(join(top, 'lastmile.spec'), spec);
   const macros = {
