@@ -1,7 +1,8 @@
 /** Finds and parses a client profile, `client/NAME.json`, for the SDK, the CLI and the agent. */
 
-import { accessSync, constants, readdirSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { isDenied } from '../../common/fs/is-denied.ts';
 import { InputFileError } from '../../common/text/decode.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
 
@@ -76,15 +77,5 @@ export function profileNames(instance: string): string[] {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === undefined) throw error;
     return [];
-  }
-}
-
-/** True if this user may not read `path`, or may not find out whether it exists. */
-export function isDenied(path: string): boolean {
-  try {
-    accessSync(path, constants.R_OK);
-    return false;
-  } catch (error) {
-    return (error as NodeJS.ErrnoException).code === 'EACCES';
   }
 }
