@@ -50,13 +50,12 @@ export function addBackup(program: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile backup create sunday.backup\n')
     .action(async (directory: string, flags: CreateFlags, asGiven: Command) => {
-      if (flags.stopped === true)
+      if (flags.stopped === true) {
         rejectUnusedOptions(
           asGiven,
           ['as', 'target', 'control', 'brokerId', 'certificate', 'privateKey', 'trustBundle'],
           '--stopped does not contact a broker',
         );
-      if (flags.stopped === true) {
         rejectUnusedOptions(asGiven, ['keep'], 'a series holds only backups of a running broker');
       }
       const snapshot = async () => {

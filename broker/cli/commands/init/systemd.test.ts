@@ -113,7 +113,7 @@ test("the backup service follows the installation, and cannot read the instance'
     expect.arrayContaining([
       expect.stringMatching(/^ExecStart=\S+node \/srv\/git\/broker\/main.ts backup create .* --as backup$/),
       'ReadWritePaths=-/srv/data/state',
-      'TemporaryFileSystem=/etc/keys/client:ro',
+      'TemporaryFileSystem=/etc/keys/client:ro /run/lastmile-pins:ro',
       'InaccessiblePaths=-/run/svid/key.pem -/etc/keys/credentials/token-a',
     ]),
   );

@@ -130,12 +130,14 @@ function backupSettings(
     settings.push(
       `Environment=LASTMILE_INSTANCE=${directory}`,
       'TemporaryFileSystem=',
-      `TemporaryFileSystem=${directory}/client:ro`,
+      `TemporaryFileSystem=${directory}/client:ro /run/lastmile-pins:ro`,
       `BindReadOnlyPaths=${own.join(' ')}`,
     );
   }
   const isHiddenByUnit = /^\/etc\/lastmile\/(secrets\/|credentials\/|svid\/svid_key\.pem$)/;
-  const secrets = [key, pinSource].filter((path) => !isHiddenByUnit.test(path));
+  const secrets = [key, pinSource].filter(
+    (path) => directory !== PRODUCTION_INSTANCE || !isHiddenByUnit.test(path),
+  );
   if (secrets.length > 0) settings.push(`InaccessiblePaths=${secrets.map(optional).join(' ')}`);
   return settings;
 }
