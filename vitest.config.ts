@@ -76,6 +76,7 @@ export const SLOW = {
     'test/journeys/high-value.test.ts',
     'test/journeys/later-releases.test.ts',
     'test/journeys/migration.test.ts',
+    'test/journeys/offline-host.test.ts',
     'test/journeys/quiet-year.test.ts',
     'test/journeys/release.test.ts',
     'test/journeys/rotation.test.ts',

@@ -29,10 +29,15 @@ const UNITS = {
 const JOURNAL = ['systemd-journald.service', 'systemd-journald.socket', 'systemd-journald-dev-log.socket'];
 
 /** `$group` is a control group below this process's own, in the unified hierarchy. */
-const OWN_GROUP = `
+export const OWN_GROUP = `
 mount -t cgroup2 cgroup2 "$root/sys"
 group="$root/sys$(sed -n 's/^0:://p' /proc/self/cgroup)/$name"
 `;
+
+export async function removeGroup(env: NodeJS.ProcessEnv): Promise<void> {
+  const script = `${OWN_GROUP}\n[ ! -e "$group" ] || find "$group" -type d -delete`;
+  await done(['unshare', '--mount', 'sh', '-euc', script], env);
+}
 
 const BOOT = `
 umount "$root/sys"
@@ -90,16 +95,7 @@ export class BootedSystemd implements AsyncDisposable {
       if (this.#pid !== '' && this.#unshare.child.exitCode === null)
         process.kill(Number(this.#pid), 'SIGKILL');
       await this.#unshare.ended;
-      await done(
-        [
-          'unshare',
-          '--mount',
-          'sh',
-          '-euc',
-          `${OWN_GROUP}\n[ ! -e "$group" ] || find "$group" -type d -delete`,
-        ],
-        this.#env,
-      );
+      await removeGroup(this.#env);
     }
     rmSync(this.root, { recursive: true });
   }
