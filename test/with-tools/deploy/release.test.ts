@@ -48,7 +48,7 @@ afterAll(() => rmSync(parent, { recursive: true }));
 
 describe('the package', () => {
   test('is reproducible, with its SBOM, across directories, times and umasks', async () => {
-    const other = join(parent, 'another clone');
+    const other = join(parent, 'another');
     cloneInto(other);
     await guide.next('Reproduce the build', {
       'npm run package -- ../again': `(cd '${other}' && umask 022 && ${PACKAGE} ${clone}/../again)`,
