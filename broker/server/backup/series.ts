@@ -1,5 +1,6 @@
 /** Implements `backup create --keep`, which adds a backup to a directory of backups and then deletes the oldest. */
 
+import { statSync } from 'node:fs';
 import { mkdir, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -32,7 +33,7 @@ export async function addToSeries({ keep, ...options }: SeriesOptions): Promise<
   using _lock = lockSeries(directory);
   await rm(unfinished, { recursive: true, force: true });
   const earlier = await membersOf(directory, config.audit.origin);
-  await requireSpace(directory, config, earlier[0]?.bytes ?? 0);
+  await requireSpace(directory, config, earlier[0]?.bytes ?? (await dataBytes(config)));
 
   const report = await createBackup({ ...options, directory: unfinished });
   const name = report.createdAt.replaceAll(/[-:]/g, '');
@@ -80,17 +81,26 @@ async function membersOf(directory: string, origin: string): Promise<readonly Me
   return members.sort((a, b) => b.snapshotEntry - a.snapshotEntry);
 }
 
+/** Estimates the size of the first backup. The broker may delete a file meanwhile. */
+async function dataBytes({ state, audit }: LastmileConfig): Promise<number> {
+  const logFiles = await readdir(audit.directory, { recursive: true });
+  const files = [join(state, 'state.db'), ...logFiles.map((name) => join(audit.directory, name))];
+  let bytes = 0;
+  for (const file of files) bytes += statSync(file, { throwIfNoEntry: false })?.size ?? 0;
+  return bytes;
+}
+
 /** A full disk stops the broker, so on the broker's own disk a backup must leave as much space as it takes. */
-async function requireSpace(directory: string, config: LastmileConfig, lastBytes: number): Promise<void> {
+async function requireSpace(directory: string, config: LastmileConfig, neededBytes: number): Promise<void> {
   const { dev } = await stat(directory);
   const own = await Promise.all([config.state, config.audit.directory].map((path) => stat(path)));
   if (!own.some((stats) => stats.dev === dev)) return;
   const { bavail, bsize } = await statfs(directory);
   const freeBytes = bavail * bsize;
-  if (freeBytes >= 2 * lastBytes) return;
+  if (freeBytes >= 2 * neededBytes) return;
   throw new CliError(
     EXIT.failed,
-    `another backup could fill the broker's disk: the last took ${lastBytes} bytes, and ${freeBytes} are free`,
+    `a backup could fill the broker's disk: it needs about ${neededBytes} bytes, and ${freeBytes} are free`,
     { advice: `move ${directory} to another disk, or delete old backups and lower --keep` },
   );
 }

@@ -1,9 +1,19 @@
 /** Tests `backup create --keep` with the identity of the backup timer. The tests run in order. */
 
-import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statfsSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { lockPrivateFile } from '../../../broker/common/fs/private-database.ts';
+import { loadConfig } from '../../../broker/server/config/config.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
@@ -62,6 +72,16 @@ it("spares other logs' backups, those ahead of the log, and other files, whateve
   imitate(name, '29990101T000000.000Z', { snapshotEntry: 0 });
   imitate(name, 'sunday', {});
   expect((await backUp(1)).deleted).toEqual([name, '29990101T000000.000Z']);
+});
+
+it("refuses a first backup that could fill the broker's disk", async () => {
+  const sparse = join(loadConfig(join(instance.directory, 'lastmile.yaml')).audit.directory, 'large');
+  const { bavail, bsize } = statfsSync(instance.directory);
+  writeFileSync(sparse, '');
+  truncateSync(sparse, bavail * bsize);
+  const { err } = await run('backup create first --keep 1 --as backup');
+  rmSync(sparse);
+  expect(err).toContain("could fill the broker's disk");
 });
 
 it("refuses a backup that could fill the broker's disk", async () => {
