@@ -96,6 +96,17 @@ prune() {
   done
 }
 
+# Reads a drop-in of the unit.
+runs_another_program() {
+  while read -r line; do
+    case $line in
+      ExecStart=/opt/lastmile/*) ;;
+      ExecStart=?*) return 0 ;;
+    esac
+  done
+  return 1
+}
+
 # Prints a line for each leftover of another kind of installation that takes precedence over the package.
 report_overrides() {
   for path in /usr/local/bin/lastmile /usr/local/bin/lastmile-agent /usr/local/bin/lastmile-gpg; do
@@ -106,6 +117,11 @@ report_overrides() {
   if [ -f "$root/etc/systemd/system/lastmile.service" ]; then
     say "/etc/systemd/system/lastmile.service hides the package's unit: see /opt/lastmile/docs/guides/upgrade.md."
   fi
+  for path in "$root"/etc/systemd/system/lastmile.service.d/*.conf; do
+    if [ -f "$path" ] && runs_another_program <"$path"; then
+      say "${path#"$root"} runs another Node or build than the package's: see /opt/lastmile/docs/guides/upgrade.md."
+    fi
+  done
 }
 
 # Usage: install_build VERSION-BUILDID

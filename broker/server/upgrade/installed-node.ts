@@ -5,6 +5,7 @@ import { join } from 'node:path';
 
 /** Covers the ELF headers and the build ID, which is a digest of the whole program. */
 const HEAD_BYTES = 4096;
+const BUNDLED_NODE = '/runtime/bin/node';
 
 /**
  * Returns why the service needs a restart, or an empty string.
@@ -12,13 +13,17 @@ const HEAD_BYTES = 4096;
  * @param running stays readable after its file is replaced or deleted
  */
 export function nodeRestartReason(installed: string, running = '/proc/self/exe'): string {
-  const bundled = join(installed, '../../runtime/bin/node');
+  const bundled = join(installed, '../..', BUNDLED_NODE);
   // npm and system packages replace Node in place.
   const next = existsSync(bundled) ? bundled : process.execPath;
   const own = fingerprint(running);
   const other = fingerprint(next);
   if (own === undefined || other === undefined || own === other) return '';
-  return `Node ${process.version} is running, but ${next} is another Node, which an upgrade does not apply: restart the service`;
+  const problem = `Node ${process.version} is running, but ${next} is another Node, which an upgrade does not apply`;
+  if (next === process.execPath || process.execPath.endsWith(BUNDLED_NODE)) {
+    return `${problem}: restart the service`;
+  }
+  return `${problem}: make the unit and its drop-ins run that Node instead of ${process.execPath}, and restart the service`;
 }
 
 function fingerprint(path: string): string | undefined {

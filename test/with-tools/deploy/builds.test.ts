@@ -124,8 +124,12 @@ describe.skipIf(!IS_ROOT)('the package (needs root)', () => {
       'etc/systemd/system/lastmile.service',
     ])
       put(join(root, file), '');
+    put(
+      join(root, 'etc/systemd/system/lastmile.service.d/instance.conf'),
+      'ExecStart=/usr/bin/node main.js\n',
+    );
     expect(await sh('ln -s lastmile-0.4.0 opt/lastmile; put 1')).toMatch(
-      /bin\/lastmile hides.*lastmile.service hides/s,
+      /bin\/lastmile hides.*lastmile.service hides.*instance.conf runs another Node/s,
     );
     expect(target('lastmile.previous')).toBe('lastmile-0.4.0');
     await sh('put 2 3; manage --purge lastmile');

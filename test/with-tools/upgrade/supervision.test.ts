@@ -114,7 +114,9 @@ LoadCredentialEncrypted=
     });
     await run(`echo >>${node}`);
     expect(await lastmile('status')).toMatch(/^node: .*FIPS mode off, restart needed$/m);
-    expect(await lastmile('upgrade --reason test')).toMatch(/^restart needed: .*another Node/m);
+    expect(await lastmile('upgrade --reason test')).toMatch(
+      /^restart needed: .*another Node.* instead of \/usr\/local\/bin\/node/m,
+    );
   });
 
   test('a stopped broker is replaced, although its supervisor runs', async () => {
