@@ -3,6 +3,7 @@
 import {
   Document,
   isCollection,
+  isMap,
   isPair,
   isScalar,
   type Node,
@@ -52,6 +53,22 @@ export function setYamlValue(text: string, path: YamlPath, value: unknown): stri
     const newline = text.includes('\r\n') ? '\r\n' : '\n';
     return splice(text, at, at, `${text[at - 1] === '\n' ? '' : '\n'}${lines}`.replaceAll('\n', newline));
   });
+}
+
+/**
+ * Replaces or adds any value, and with `newKey` renames its key. Keeps the comments, but may reformat the text.
+ * @throws YamlEditError
+ */
+export function replaceYamlValue(text: string, path: YamlPath, value: unknown, newKey?: string): string {
+  const document: Document = parseDocument(text);
+  const [error] = document.errors;
+  if (error) throw new YamlEditError(`cannot edit ${path.join('.')}: ${error.message}`);
+  document.setIn(path, document.createNode(value));
+  const parent = document.getIn(path.slice(0, -1));
+  const keys = isMap(parent) ? parent.items.map(({ key }) => key).filter(isScalar) : [];
+  const key = keys.find((one) => one.value === path.at(-1));
+  if (key !== undefined && newKey !== undefined) key.value = newKey;
+  return document.toString({ lineWidth: 0 });
 }
 
 /** Removes an item of a top-level list. A block list cannot be empty, so its last item takes the key along. @throws YamlEditError */

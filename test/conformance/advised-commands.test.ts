@@ -20,6 +20,9 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/cli/commands/init/container.ts':
     /^--(detach|restart|stop-timeout|read-only|tmpfs|mount|ulimit|security-opt|cap-(add|drop)|volume|publish|device)$/,
   'broker/cli/commands/init/kubernetes.ts': /^--(namespace|kustomize|from-file)$/,
+  'broker/cli/commands/init/init-overlay.ts': /^--(kustomize|raw)$/,
+  'broker/cli/commands/init/kubernetes-flags.ts': /^--raw$/,
+  'broker/cli/commands/cluster/pods.ts': /^--kustomize$/,
   'broker/cli/site/overlay.ts': /^--(namespace|kustomize|server-side|field-manager)$/,
   'broker/cli/commands/workload/jwt-identity.ts': /^--raw$/,
   'broker/cli/commands/init/systemd.ts': /^--now$/,

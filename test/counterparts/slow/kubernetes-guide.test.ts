@@ -42,7 +42,8 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
   const forwards = new Map<string, string>();
 
   const sh = (commands: string): Promise<string> => node.sh(`cd ${home}\n${commands}`);
-  const lastmile = (words: string): Promise<string> => sh(`lastmile ${words} --instance overlay --timeout 120`);
+  const lastmile = (words: string): Promise<string> =>
+    sh(`lastmile ${words} --instance overlay --timeout 120`);
   const rollout = (): Promise<string> => sh(`${KUBECTL} rollout status statefulset/lastmile`);
   const expectServing = (count: number) =>
     expect.poll(() => lastmile('status --all'), EVENTUALLY).toContain(`${count} of ${count} brokers`);
@@ -121,7 +122,9 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
   }, 1_800_000);
   afterAll(() => node?.[Symbol.asyncDispose]());
 
-  test('three brokers serve a pod by its service account after 8 commands', { timeout: 900_000 }, async () => {
+  test('three brokers serve a pod by its service account after 8 commands', {
+    timeout: 900_000,
+  }, async () => {
     await startFromNothing('three');
     const commands = new Guide(GUIDE, { cwd: home }).take('Start three brokers');
     expect(commands.replaceAll('\\\n', '').split('\n')).toHaveLength(8);
@@ -158,10 +161,12 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
         `${KUBECTL} exec lastmile-1 -- sh -c 'grep -rl "PRIVATE KEY" /run /etc/lastmile; cat /run/member/key'`,
       );
       const own = readFileSync(join(home, 'overlay/secrets/members/lastmile-1.key'), 'utf8').trim();
-      expect(found.split('\n').filter((line) => /^\/(run|etc)\//.test(line)).sort()).toEqual([
-        '/run/member/key',
-        expect.stringMatching(/^\/run\/tls\/.*tls\.key$/),
-      ]);
+      expect(
+        found
+          .split('\n')
+          .filter((line) => /^\/(run|etc)\//.test(line))
+          .sort(),
+      ).toEqual(['/run/member/key', expect.stringMatching(/^\/run\/tls\/.*tls\.key$/)]);
       expect(found).toContain(own);
     });
 
@@ -210,10 +215,12 @@ counterpart('the Kubernetes guide on a real node', [MICROMAMBA, GCC], () => {
       // The broker is the only child of the container's init process.
       await sh(`${KUBECTL} exec lastmile-1 -- sh -c 'kill -STOP $(cat /proc/1/task/1/children)'`);
       const hungAt = Date.now();
-      await expect.poll(() => brokerStatus('lastmile-1'), EVENTUALLY).toMatchObject({
-        restartCount: restartCount + 1,
-        ready: true,
-      });
+      await expect
+        .poll(() => brokerStatus('lastmile-1'), EVENTUALLY)
+        .toMatchObject({
+          restartCount: restartCount + 1,
+          ready: true,
+        });
       const { lastState } = await brokerStatus('lastmile-1');
       expect(Date.parse(lastState.terminated.finishedAt) - hungAt).toBeLessThan(120_000);
       await expectServing(3);

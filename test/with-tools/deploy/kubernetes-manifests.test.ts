@@ -1,10 +1,11 @@
 // Builds deploy/kubernetes with kustomize, and checks the manifests without running them.
 
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { Guide } from '../../fakes/guide.ts';
+import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { violations } from './json-schema.ts';
 import { edited, kubectl, SHIPPED } from './kustomize.ts';
 import type { Manifest } from './pod.ts';
@@ -71,6 +72,28 @@ describe.each([
 test('the production overlay matches the output of the guide’s command', async () => {
   await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).next('Use another CA');
   expect(built('lastmile-production')).toEqual(built(join(SHIPPED, 'production')));
+});
+
+test('a cluster with a certificate Secret passes the API schemas, needs no SPIRE and hides the other members’ keys', async () => {
+  writeFileSync(join(parent, 'roots.pem'), (await SvidIssuer.create()).certificate);
+  writeFileSync(join(parent, 'password'), 'secret');
+  const { printed } = await new Guide('docs/guides/install-kubernetes.md', { cwd: parent }).run(
+    `lastmile init --production --for kubernetes --directory three --administrator spiffe://example.org/human/alice --module /hsm.so --label a \
+      --image hsm:1 --certificate-secret broker-svid --trust-bundle roots.pem --database db.example.org --database-password-file password`,
+  );
+  expect(printed).toContain('in the Secret lastmile/broker-svid');
+  const manifests = built('three');
+  const set = manifests.find(({ kind }) => kind === 'StatefulSet');
+  const checked = manifests.filter(({ kind }) => kind !== 'Secret');
+  expect(violations('kubernetes.json', checked)).toEqual([]);
+  const { containers, volumes = [] } = set?.spec?.template?.spec ?? {};
+  const mounted = containers?.[0].volumeMounts?.map(({ name }) => volumes.find((one) => one.name === name));
+  expect(mounted?.flatMap((volume) => volume?.secret?.secretName ?? []).sort()).toEqual([
+    'broker-svid',
+    'lastmile-database',
+    'lastmile-pins',
+  ]);
+  expect(volumes.filter(({ csi }) => csi !== undefined)).toEqual([]);
 });
 
 test('the cluster manifests give three brokers the same settings but for the log name, separate nodes, and one eviction at a time', () => {

@@ -7,9 +7,9 @@ import { lastmile, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AddClusterMemberResponse__Output } from '../../../proto/gen/lastmile/v1/AddClusterMemberResponse.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { readOverlay } from '../../site/overlay.ts';
 import { KUBECTL, POD } from '../init/kubernetes.ts';
 import type { DatabaseFlags } from '../init/kubernetes-flags.ts';
-import { isOverlay, Overlay } from '../init/overlay.ts';
 import {
   foundCluster,
   keyFile,
@@ -20,6 +20,7 @@ import {
   setMembers,
   setReplicas,
 } from '../init/overlay-cluster.ts';
+import { OverlayEditor } from '../init/overlay-editor.ts';
 
 const ORDINALS = Array.from({ length: 32 }, (_, ordinal) => ordinal);
 const ROLLOUT = `${KUBECTL} rollout status statefulset/${POD.statefulSet}`;
@@ -32,12 +33,12 @@ export async function foundInOverlay(
   directory: string,
   flags: DatabaseFlags,
 ): Promise<readonly string[]> {
-  if (!isOverlay(directory)) {
+  if (readOverlay(directory) === undefined) {
     throw new CliError(EXIT.usage, `${directory} is not a Kubernetes overlay`, {
       advice: 'give its directory with --instance; on a host, follow docs/guides/cluster.md',
     });
   }
-  const overlay = new Overlay(directory);
+  const overlay = new OverlayEditor(directory);
   if (overlay.config().cluster !== undefined) {
     throw new CliError(EXIT.usage, `${directory} already describes a cluster`, {
       advice: `add a broker with ${lastmile`cluster add --pod POD --reason '…'`}`,
@@ -50,7 +51,7 @@ export async function foundInOverlay(
 }
 
 /** Returns the origin of each pod that has one, by ordinal. */
-function originsOf(overlay: Overlay): ReadonlyMap<number, string> {
+function originsOf(overlay: OverlayEditor): ReadonlyMap<number, string> {
   const present = ORDINALS.filter((ordinal) => overlay.has(originFile(podName(ordinal))));
   return new Map(present.map((ordinal) => [ordinal, overlay.read(originFile(podName(ordinal))).trim()]));
 }
@@ -64,10 +65,10 @@ export async function addPod(
   { pod, replaces }: { readonly pod: string; readonly replaces: string | undefined },
   add: (origin: string, publicKey: string) => Promise<AddClusterMemberResponse__Output>,
 ): Promise<{ origin: string; response: AddClusterMemberResponse__Output; next: readonly string[] }> {
-  const overlay = new Overlay(directory);
+  const overlay = new OverlayEditor(directory);
   const origins = originsOf(overlay);
   const ordinal = ordinalToAdd(directory, pod, origins);
-  const pending = new Overlay(directory);
+  const pending = new OverlayEditor(directory);
   const pendingKey = `secrets/pending/${pod}.key`;
   const pendingOrigin = `secrets/pending/${pod}.origin`;
   const isInterrupted =
@@ -91,7 +92,7 @@ export async function addPod(
   overlay.listSecrets();
   await overlay.save();
   for (const name of [pendingOrigin, pendingKey]) await rm(join(directory, name));
-  const emptyVolume = `${KUBECTL} delete persistentvolumeclaim/data-${pod} pod/${pod}`;
+  const emptyVolume = `${KUBECTL} delete persistentvolumeclaim/data-${pod} pod/${pod}  # first copy the audit log, if the claim still has it`;
   return { origin, response, next: [apply(directory), ...(replaces ? [emptyVolume] : []), ROLLOUT] };
 }
 
@@ -122,8 +123,8 @@ function requireReplaced(pod: string, current: string | undefined, replaces: str
 
 /** Drops a removed member from the overlay. Returns the next steps, or none if it is no pod's member. */
 export async function removePod(directory: string, origin: string): Promise<readonly string[]> {
-  if (!isOverlay(directory)) return [];
-  const overlay = new Overlay(directory);
+  if (readOverlay(directory) === undefined) return [];
+  const overlay = new OverlayEditor(directory);
   const origins = originsOf(overlay);
   const [ordinal] = [...origins].find(([, one]) => one === origin) ?? [];
   if (ordinal === undefined) return [];

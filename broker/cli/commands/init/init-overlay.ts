@@ -2,7 +2,7 @@
 
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, relative, resolve } from 'node:path';
-import { lastmile, lastmileLine, shellWord } from '../../../common/command-hint.ts';
+import { commandName, lastmileLine, shellWord } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -14,8 +14,8 @@ import { caFiles, openCa, parsed } from '../ca/own-ca.ts';
 import type { ProductionFlags } from './init-production.ts';
 import { KUBECTL, POD } from './kubernetes.ts';
 import { DEFAULT_ISSUER } from './kubernetes-flags.ts';
-import { CONFIG, Overlay } from './overlay.ts';
 import { foundCluster, limitToOnePod, readCertificates, requireFile } from './overlay-cluster.ts';
+import { CONFIG, OverlayEditor } from './overlay-editor.ts';
 import { type ProductionOptions, type ProductionPlan, planProduction } from './production-configuration.ts';
 import { administratorFiles, indented, newKeyCommand } from './production-files.ts';
 
@@ -36,7 +36,7 @@ export async function initOverlay(
     ...(flags.ownCa && { dnsName: POD.dnsName }),
     isCertificateInSecret: secret !== undefined,
   });
-  const overlay = new Overlay(directory);
+  const overlay = new OverlayEditor(directory);
   for (const [file, text] of plan.files) overlay.set(relative(directory, file), text);
   overlay.set(CONFIG, plan.yaml);
   if (secret !== undefined) overlay.addPatch('certificate.yaml', certificatePatch(secret));
@@ -91,15 +91,15 @@ function wantsCluster({
   return replicas > 1 || database.length > 0 || (databasePasswordFile ?? databaseCa) !== undefined;
 }
 
-function requireSameConfig(overlay: Overlay): void {
+function requireSameConfig(overlay: OverlayEditor): void {
   const file = join(overlay.directory, CONFIG);
-  if (!existsSync(file) || new Overlay(overlay.directory).read(CONFIG) === overlay.read(CONFIG)) return;
+  if (!existsSync(file) || new OverlayEditor(overlay.directory).read(CONFIG) === overlay.read(CONFIG)) return;
   throw new CliError(EXIT.usage, `${file} already exists with other content, so nothing was written`, {
-    advice: `choose another directory, or add brokers to this one with ${lastmile`cluster found`} or ${lastmile`cluster add`}`,
+    advice: `choose another directory, or add brokers to this one with ${commandName('cluster found')} or ${commandName('cluster add')}`,
   });
 }
 
-function addHsmClient(overlay: Overlay, directory: string): void {
+function addHsmClient(overlay: OverlayEditor, directory: string): void {
   if (statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true) {
     throw new CliError(EXIT.usage, `--hsm-client: ${directory} is not a directory`);
   }
@@ -117,7 +117,7 @@ function addHsmClient(overlay: Overlay, directory: string): void {
 /** Adds the issuer that `workload add --kubernetes` would, so that the first workload needs no rollout. */
 async function trustServiceAccounts(
   context: CliContext,
-  overlay: Overlay,
+  overlay: OverlayEditor,
   { jwksFile, issuer }: ProductionFlags,
 ): Promise<void> {
   if (jwksFile === undefined && issuer !== undefined) {
@@ -135,13 +135,13 @@ async function trustServiceAccounts(
     self_signed: true,
     issuers: [{ name: 'kubernetes', type: 'kubernetes', issuer: issuer ?? DEFAULT_ISSUER, jwks_file: JWKS }],
   };
-  overlay.edit(CONFIG, (document) => document.set('attestation', document.createNode(attestation)));
+  overlay.edit(CONFIG, ['attestation'], attestation);
 }
 
 async function issueCertificates(
   context: CliContext,
   flags: ProductionFlags,
-  overlay: Overlay,
+  overlay: OverlayEditor,
   { texts }: ProductionPlan,
 ): Promise<void> {
   const { directory } = overlay;

@@ -26,7 +26,7 @@ export function databaseOptions(): readonly Option[] {
     ),
     new Option(
       '--database <host[:port]>',
-      'PostgreSQL server with the database and role `lastmile` (repeat it for each standby)',
+      'PostgreSQL server with the database and role "lastmile" (repeat it for each standby)',
     )
       .argParser(collect)
       .default([], 'none'),

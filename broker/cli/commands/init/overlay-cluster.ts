@@ -7,7 +7,6 @@ import { createPrivateKey, generateKeyPairSync } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { resolve } from 'node:path';
-import { type Document, isMap, isScalar } from 'yaml';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
@@ -16,7 +15,7 @@ import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { egressPolicy, POD } from './kubernetes.ts';
 import type { DatabaseFlags } from './kubernetes-flags.ts';
-import { CONFIG, type Overlay } from './overlay.ts';
+import { CONFIG, type OverlayEditor } from './overlay-editor.ts';
 
 interface Member {
   readonly origin: string;
@@ -30,7 +29,7 @@ export const podName = (ordinal: number): string => `${POD.statefulSet}-${ordina
 export const originFile = (pod: string): string => `secrets/members/${pod}.origin`;
 export const keyFile = (pod: string): string => `secrets/members/${pod}.key`;
 /** The local port to which an operator forwards a pod's control listener. */
-export const controlPort = (ordinal: number): number => 7444 + 10 * ordinal;
+const controlPort = (ordinal: number): number => 7444 + 10 * ordinal;
 
 export const newMemberKey = (): string =>
   generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
@@ -56,7 +55,7 @@ export async function readCertificates(context: CliContext, option: string, file
 }
 
 /** Keeps a second pod from running as a separate broker under the first one's origin. */
-export function limitToOnePod(overlay: Overlay): void {
+export function limitToOnePod(overlay: OverlayEditor): void {
   const found = lastmileLine`cluster found`;
   const script = `if [ "$POD" != ${podName(0)} ]; then
   echo "$POD cannot run: this overlay has one broker and no database. Scale back to 1, then run '${found}'." >&2
@@ -68,7 +67,7 @@ fi`;
 /** Turns the overlay of one broker into that of a cluster, which the first pod founds from its state. */
 export async function foundCluster(
   context: CliContext,
-  overlay: Overlay,
+  overlay: OverlayEditor,
   { replicas = 3, database: hosts, databasePasswordFile, databaseCa }: DatabaseFlags,
 ): Promise<void> {
   if (hosts.length === 0 || databasePasswordFile === undefined) {
@@ -93,16 +92,13 @@ export async function foundCluster(
     overlay.set(originFile(pod), `${origin}\n`);
     return { origin, publicKey: publicKeyIn(key) };
   });
-  overlay.edit(CONFIG, (document) => {
-    useOriginFile(document);
-    const database = {
-      hosts,
-      ...(databaseCa !== undefined && { ca: 'database-ca.pem' }),
-      password: { file: '/run/database/password' },
-    };
-    const cluster = { name: 'production', key: '/run/member/key', members: [], database };
-    document.set('cluster', document.createNode(cluster));
-  });
+  overlay.edit(CONFIG, ['audit', 'origin'], '/run/member/origin', 'origin_file');
+  const database = {
+    hosts,
+    ...(databaseCa !== undefined && { ca: 'database-ca.pem' }),
+    password: { file: '/run/database/password' },
+  };
+  overlay.edit(CONFIG, ['cluster'], { name: 'production', key: '/run/member/key', members: [], database });
   setMembers(overlay, members);
   const servers = overlay.config().cluster?.database.hosts ?? [];
   const addresses = servers.map(({ host, port }) => ({ host: isIP(host) === 0 ? undefined : host, port }));
@@ -124,32 +120,15 @@ function nthOrigin(founder: string, ordinal: number): string {
   return stem === undefined ? `${founder}/${ordinal + 1}` : `${stem}${Number(number) + ordinal}`;
 }
 
-function useOriginFile(document: Document): void {
-  const audit = document.get('audit');
-  const pair = isMap(audit)
-    ? audit.items.find(({ key }) => isScalar(key) && key.value === 'origin')
-    : undefined;
-  if (pair === undefined) {
-    throw new CliError(EXIT.usage, `${CONFIG} has no plain \`audit.origin\` to replace`);
-  }
-  pair.key = Object.assign(document.createNode('origin_file'), {
-    commentBefore:
-      " The log's permanent name. Each pod gets its own, and its cluster key, from secrets/members.",
-  });
-  pair.value = document.createNode('/run/member/origin');
-}
-
-export function setMembers(overlay: Overlay, members: readonly Member[], addedAt?: number): void {
-  overlay.edit(CONFIG, (document) => {
-    const entries = members.map(({ origin, publicKey }) => ({ origin, public_key: publicKey }));
-    document.setIn(['cluster', 'members'], document.createNode(entries));
-    if (addedAt !== undefined) document.setIn(['cluster', 'added_at'], addedAt);
-  });
+export function setMembers(overlay: OverlayEditor, members: readonly Member[], addedAt?: number): void {
+  const entries = members.map(({ origin, publicKey }) => ({ origin, public_key: publicKey }));
+  overlay.edit(CONFIG, ['cluster', 'members'], entries);
+  if (addedAt !== undefined) overlay.edit(CONFIG, ['cluster', 'added_at'], addedAt);
 }
 
 /** Also lists each pod's forwarded port in the operator's profile, unless the user has listed other addresses. */
-export function setReplicas(overlay: Overlay, replicas: number): void {
-  overlay.edit(PATCH, (document) => document.setIn(['spec', 'replicas'], replicas));
+export function setReplicas(overlay: OverlayEditor, replicas: number): void {
+  overlay.edit(PATCH, ['spec', 'replicas'], replicas);
   if (!overlay.has(OPERATOR)) return;
   const profile = JSON.parse(overlay.read(OPERATOR)) as { controls?: readonly string[] };
   const forwarded = (ordinal: number): string => `127.0.0.1:${controlPort(ordinal)}`;
@@ -159,7 +138,7 @@ export function setReplicas(overlay: Overlay, replicas: number): void {
 }
 
 function clusterPatch(replicas: number): string {
-  const add = `${lastmileLine`cluster add`} --pod $POD --reason TEXT --instance OVERLAY`;
+  const add = lastmileLine`cluster add --pod POD --reason TEXT --instance OVERLAY`.replace('POD', '$POD');
   const script = `if [ ! -e "/run/members/$POD.key" ]; then
   echo "$POD is not a member, and scaling adds none. Scale back, or run '${add}' and apply the overlay." >&2
   exit 1
@@ -198,7 +177,7 @@ install -m 0400 "/run/members/$POD.key" /run/member/key`;
 }
 
 function statefulSetPatch(replicas: number, script: string, mounts: readonly string[]): string {
-  return `# Scaling adds or removes no broker. \`lastmile cluster\` does, and sets \`replicas\`.
+  return `# Scaling adds or removes no broker. The commands that change the members also set \`replicas\`.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:

@@ -3,12 +3,12 @@
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { type Document, isSeq, parseDocument } from 'yaml';
-import type { YamlPath } from '../../../../policy/source/edit.ts';
+import { replaceYamlValue, type YamlPath } from '../../../../policy/source/edit.ts';
+import { parseYamlSource } from '../../../../policy/source/source.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
-import { parseConfig } from '../../../server/config/config.ts';
+import { ConfigError, parseConfig } from '../../../server/config/config.ts';
 import { copyPin } from './copy-pin.ts';
 import { POD } from './kubernetes.ts';
 
@@ -17,10 +17,8 @@ const KUSTOMIZATION = 'kustomization.yaml';
 /** Each directory `secrets/NAME` becomes the Secret `lastmile-NAME`. */
 const SECRETS = ['database', 'hsm-client', 'members', 'pins', 'tls'];
 
-export const isOverlay = (directory: string): boolean => existsSync(join(directory, KUSTOMIZATION));
-
 /** Collects changes in memory, so that an invalid one writes nothing. Names are relative to the directory. */
-export class Overlay {
+export class OverlayEditor {
   readonly directory: string;
   readonly #texts = new Map<string, string>();
   readonly #copies = new Map<string, string>();
@@ -47,12 +45,8 @@ export class Overlay {
   }
 
   /** Keeps the file's comments. */
-  edit(name: string, change: (document: Document) => void): void {
-    const document = parseDocument(this.read(name));
-    const [error] = document.errors;
-    if (error) throw new CliError(EXIT.usage, `cannot edit ${join(this.directory, name)}: ${error.message}`);
-    change(document);
-    this.set(name, document.toString({ lineWidth: 0 }));
+  edit(name: string, path: YamlPath, value: unknown, newKey?: string): void {
+    this.set(name, replaceYamlValue(this.read(name), path, value, newKey));
   }
 
   /** @throws ConfigError */
@@ -73,14 +67,12 @@ export class Overlay {
   /** The file appears beside lastmile.yaml in the pod. */
   addToConfigMap(name: string, text: string): void {
     this.set(name, text);
-    const { configMapGenerator: maps = [] } = parseDocument(this.read(KUSTOMIZATION)).toJS() as {
-      configMapGenerator?: readonly { name?: string }[];
-    };
+    const maps = (this.#kustomizationAt(['configMapGenerator']) ?? []) as readonly { name?: string }[];
     const index = maps.findIndex((one) => one.name === 'lastmile');
     if (index < 0) {
       throw new CliError(
         EXIT.usage,
-        `${join(this.directory, KUSTOMIZATION)} does not generate the ConfigMap lastmile`,
+        `${join(this.directory, KUSTOMIZATION)} does not generate the broker's ConfigMap`,
       );
     }
     this.#list(['configMapGenerator', index, 'files'], name);
@@ -96,7 +88,7 @@ export class Overlay {
     if (generators.length === 0) return;
     this.set(
       `secrets/${KUSTOMIZATION}`,
-      `# Generates a Secret from each directory. \`lastmile cluster\` rewrites this file from their contents.
+      `# Generates a Secret from each directory. Commands that change the members rewrite this file from their contents.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ${POD.namespace}
@@ -141,10 +133,17 @@ ${generators.join('')}generatorOptions:
   }
 
   #list(path: YamlPath, item: string): void {
-    this.edit(KUSTOMIZATION, (document) => {
-      const list = document.getIn(path);
-      if (!isSeq(list)) document.setIn(path, document.createNode([item]));
-      else if (!list.toJSON().includes(item)) list.add(item);
-    });
+    const list = (this.#kustomizationAt(path) ?? []) as readonly string[];
+    if (!list.includes(item)) this.edit(KUSTOMIZATION, path, [...list, item]);
+  }
+
+  #kustomizationAt(path: YamlPath): unknown {
+    const file = join(this.directory, KUSTOMIZATION);
+    const parsed = parseYamlSource(Buffer.from(this.read(KUSTOMIZATION)), { file, maxBytes: 1 << 20 });
+    if (!parsed.ok) throw new ConfigError(parsed.issues);
+    return path.reduce<unknown>(
+      (value, key) => (value as Record<string | number, unknown> | undefined)?.[key],
+      parsed.source.value,
+    );
   }
 }
