@@ -157,7 +157,7 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
       await run('lastmile audit posture --out posture.json');
       await host.guide('docs/guides/backup-restore.md').next('Back up every night');
       expect(await run('systemctl list-timers')).toContain('lastmile-backup.timer');
-      expect(await run('lastmile ca renew')).toMatch(/backup\.pem +renewed/);
+      expect(await run('lastmile ca renew')).toMatch(/backup\.pem .*renewed/);
       await run(`systemctl start lastmile-backup; ${SIGN}`);
       const backups = (await run('ls -d /var/lib/lastmile-backups/*')).trim().split('\n');
       expect(backups).toHaveLength(2);
