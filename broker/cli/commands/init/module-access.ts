@@ -14,7 +14,7 @@ import type { ProductionSettings } from './templates.ts';
 
 type Token = Pick<ProductionSettings['token'], 'module' | 'profile' | 'directory' | 'environment' | 'groups'>;
 
-export interface ModuleAccess {
+interface ModuleAccess {
   /** The paths that the module's variables and configuration files name. */
   readonly named: readonly string[];
   readonly writable: readonly string[];
