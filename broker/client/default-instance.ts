@@ -2,7 +2,7 @@
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { isDenied } from '../common/fs/is-denied.ts';
+import { isDenied } from '../common/text/read-file.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
 

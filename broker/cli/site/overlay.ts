@@ -36,8 +36,12 @@ const kustomizationOf = (directory: string): string => join(directory, 'kustomiz
 /** Returns undefined unless a kustomization in `directory` deploys its lastmile.yaml. */
 export function readOverlay(directory: string): Overlay | undefined {
   const file = kustomizationOf(directory);
-  if (!existsSync(file)) return undefined;
-  const parsed = parseYamlSource(Buffer.from(readTextSync(file)), { file, maxBytes: 1 << 20 });
+  return existsSync(file) ? parseOverlay(directory, readTextSync(file)) : undefined;
+}
+
+function parseOverlay(directory: string, kustomization: string): Overlay | undefined {
+  const file = kustomizationOf(directory);
+  const parsed = parseYamlSource(Buffer.from(kustomization), { file, maxBytes: 1 << 20 });
   const { data } = kustomizationSchema.safeParse(parsed.ok ? parsed.source.value : undefined);
   if (data === undefined) {
     throw new CliError(EXIT.usage, `cannot read ${file} as a kustomization`, {
@@ -69,15 +73,22 @@ export function sourceOf({ directory, files }: Overlay, path: string | undefined
   return entry && resolve(directory, entry.at(-1) ?? '');
 }
 
-/** Adds files of the overlay's directory to the ConfigMap, unless it has them. */
+/** Returns the text of `kustomization` with a file of `directory` in the broker's ConfigMap. */
+export function withConfigMapFile(directory: string, kustomization: string, name: string): string {
+  const overlay = parseOverlay(directory, kustomization);
+  if (overlay === undefined) {
+    throw new CliError(EXIT.usage, `${kustomizationOf(directory)} generates no ConfigMap with lastmile.yaml`);
+  }
+  if (overlay.files.includes(name)) return kustomization;
+  const at = ['configMapGenerator', overlay.generator, 'files', overlay.files.length];
+  return setYamlValue(kustomization, at, name);
+}
+
 export async function addToConfigMap(directory: string, names: readonly string[]): Promise<void> {
   const file = kustomizationOf(directory);
-  for (const name of names) {
-    const overlay = readOverlay(directory);
-    if (overlay === undefined || overlay.files.includes(name)) continue;
-    const at = ['configMapGenerator', overlay.generator, 'files', overlay.files.length];
-    await replaceFile(file, setYamlValue(readTextSync(file), at, name));
-  }
+  const old = readTextSync(file);
+  const text = names.reduce((edited, name) => withConfigMapFile(directory, edited, name), old);
+  if (text !== old) await replaceFile(file, text);
 }
 
 /** A field manager of its own leaves the other labels of an existing namespace alone. */

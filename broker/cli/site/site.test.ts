@@ -1,14 +1,14 @@
-import { accessSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { afterAll, beforeEach, expect, it, vi } from 'vitest';
+import fs, { globSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { defaultInstance } from '../../client/default-instance.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
-
-vi.mock('node:fs', async (original) => {
-  const fs = await original<typeof import('node:fs')>();
-  return { ...fs, accessSync: vi.fn(fs.accessSync) };
-});
+import type { BrokerFiles__Output } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
+import { findSite } from '../commands/ca/ca-connection.ts';
+import type { CliContext } from '../shared/context.ts';
+import { locateSite } from './site.ts';
 
 const cli = await CommandLine.start();
 afterAll(() => cli.stop());
@@ -32,8 +32,19 @@ function makeOverlay(): void {
   writeFileSync(at('kustomization.yaml'), 'configMapGenerator: [{ files: [lastmile.yaml, policy.yaml] }]\n');
 }
 
+/** File modes would not stop root. */
+function denyAccess(): void {
+  const access = vi.spyOn(fs, 'accessSync').mockImplementation(() => {
+    throw Object.assign(new Error('denied'), { code: 'EACCES' });
+  });
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    access.mockRestore();
+    syncBuiltinESMExports();
+  });
+}
+
 beforeEach(() => {
-  vi.mocked(accessSync).mockReset();
   for (const file of globSync(at('{kustomization,policy.after-*}.yaml'))) rmSync(file);
   writeFileSync(
     at('lastmile.yaml'),
@@ -55,6 +66,63 @@ it("edits the policy file only if the broker's stamp shows that it reads this di
   cli.answers('ReloadPolicy', {});
   await run('workload remove app');
   expect(readFileSync(at('policy.yaml'), 'utf8')).not.toContain('workload.app');
+});
+
+const context = { cwd: cli.path(''), env: {} } as CliContext;
+
+/** The broker reads `stamped`, but knows it by another path, as in a container. */
+async function locate(stamped: string, files: Partial<BrokerFiles__Output> = {}, instance = '.lastmile') {
+  return locateSite(context, instance, {
+    config: '/host/lastmile.yaml',
+    policy: '/host/policy.yaml',
+    configStamp: (await fileStamp(at(stamped))) ?? '',
+    configSha256: 'of the active file',
+    isCluster: false,
+    trustDomains: ['example.org'],
+    administrators: [ALICE],
+    dnsName: '',
+    ...files,
+  });
+}
+
+it("recognises the broker's own file through a link, with inactive edits and beside a kustomization", async () => {
+  makeOverlay();
+  symlinkSync('.lastmile', cli.path('link'));
+  const site = await locate('lastmile.yaml', { trustDomains: ['before-the-edit.example'] }, 'link');
+  expect(site.remote).toBeUndefined();
+  expect(site.overlay).toBeUndefined();
+});
+
+it("reports the errors of the broker's own file, but not those of an unrelated one", async () => {
+  writeFileSync(at('lastmile.yaml'), 'nonsense: 1\n');
+  await expect(locate('lastmile.yaml')).rejects.toThrow('lastmile.yaml');
+  expect((await locate('absent')).remote).toBeDefined();
+});
+
+it('recognises a broker on this machine that reads the same policy through another configuration file', async () => {
+  writeFileSync(at('other.yaml'), '');
+  const files = { config: at('other.yaml'), policy: at('policy.yaml') };
+  expect((await locate('other.yaml', files)).remote).toBeUndefined();
+  expect((await locate('absent', files)).remote).toBeDefined();
+  expect((await locate('other.yaml', { config: files.config })).remote).toBeDefined();
+});
+
+it('does not take the overlay of another trust domain for that of the broker', async () => {
+  makeOverlay();
+  expect((await locate('absent')).overlay).toBeDefined();
+  const other = { trustDomains: ['other.example'], administrators: ['spiffe://other.example/alice'] };
+  expect((await locate('absent', other)).overlay).toBeUndefined();
+});
+
+it('does not take a directory that the user may not read for a workstation', async () => {
+  denyAccess();
+  await expect(locate('absent', {}, 'locked')).rejects.toThrow('cannot read');
+});
+
+it('lets the CA commands use the directory if the profile is unusable', async () => {
+  writeFileSync(at('client/broken.json'), '{');
+  const site = await findSite(context, { instance: '.lastmile', as: 'broken', timeout: 5000 });
+  expect(site.config.file).toBe(at('lastmile.yaml'));
 });
 
 it("does not issue a remote administrator's ID by default", async () => {
@@ -107,9 +175,7 @@ it('in a cluster, --at-once activates the rule and records it in the overlay', a
 });
 
 it('says that permission is denied, instead of advising `init`', async () => {
-  vi.mocked(accessSync).mockImplementation(() => {
-    throw Object.assign(new Error('denied'), { code: 'EACCES' });
-  });
+  denyAccess();
   expect(defaultInstance({}, cli.path('elsewhere'))).toBe('/etc/lastmile');
   for (const line of ['status', 'keys mine']) {
     const { err } = await run(`${line} --instance locked`);

@@ -7,6 +7,7 @@ import { joinPolicy, splitPolicy } from '../../../policy/tenants/parts.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
+import { isDenied } from '../../common/text/read-file.ts';
 import type { BrokerFiles__Output } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import {
   ConfigError,
@@ -34,14 +35,18 @@ export interface Site {
 
 const configFile = ({ cwd }: CliContext, instance: string): string => resolve(cwd, instance, 'lastmile.yaml');
 
-/** Judges by the directory alone, so it cannot tell a copy from the broker's own files. */
-export async function readSite(context: CliContext, instance: string): Promise<Site> {
-  const file = configFile(context, instance);
+async function readOwnSite(context: CliContext, file: string): Promise<Site> {
   const configBytes = await readFileBytes(context, file, MAX_CONFIG_BYTES);
   const config = parseConfig(configBytes, { file });
-  const isCluster = config.cluster !== undefined;
+  return { config, configBytes, isCluster: config.cluster !== undefined };
+}
+
+/** Judges by the directory alone, so it cannot tell a copy from the broker's own files. */
+export async function readSite(context: CliContext, instance: string): Promise<Site> {
+  const site = await readOwnSite(context, configFile(context, instance));
+  const { config } = site;
   const overlay = readOverlay(config.directory);
-  if (overlay === undefined) return { config, configBytes, isCluster };
+  if (overlay === undefined) return site;
   const { broker, trustBundle, policy } = config;
   const sources = {
     // An overlay has no development CA.
@@ -54,7 +59,7 @@ export async function readSite(context: CliContext, instance: string): Promise<S
     trustBundle: sourceOf(overlay, trustBundle),
     policy: sourceOf(overlay, policy) ?? join(config.directory, 'policy.yaml'),
   };
-  return { config: { ...config, ...sources }, configBytes, isCluster, overlay };
+  return { ...site, config: { ...config, ...sources }, overlay };
 }
 
 /** @param files from GetPolicy. Brokers before 0.5.0 report none, and are assumed to read the instance's files. */
@@ -65,10 +70,13 @@ export async function locateSite(
 ): Promise<Site> {
   if (!files) return readSite(context, instance);
   const file = configFile(context, instance);
-  if (!existsSync(file)) return reportedSite(file, files);
-  const site = await readSite(context, instance).catch(async (error: unknown) => {
+  const isMissing = !existsSync(file) && !isDenied(file);
+  if (isMissing) return reportedSite(file, files);
+  // The broker takes the stamp at each request, so it also matches a file with edits that are not active.
+  if ((await fileStamp(file)) === files.configStamp) return readOwnSite(context, file);
+  const site = await readSite(context, instance).catch((error: unknown) => {
     // An unrelated file need not be valid.
-    if (error instanceof ConfigError && (await fileStamp(file)) !== files.configStamp) return undefined;
+    if (error instanceof ConfigError) return undefined;
     throw error;
   });
   if (site === undefined || site.config.trustDomain !== files.trustDomains[0]) {
@@ -85,7 +93,9 @@ export async function askSite(context: CliContext, instance: string, client: Con
 }
 
 async function isOnBrokersHost(config: LastmileConfig, files: BrokerFiles__Output): Promise<boolean> {
-  if ((await fileStamp(config.file)) === files.configStamp) return true;
+  // The broker may have been started with another configuration file that names the same policy.
+  const sharesPolicy = config.policy === files.policy;
+  if (sharesPolicy && (await fileStamp(files.config)) === files.configStamp) return true;
   // A member's profile may lead to another member.
   return files.isCluster && config.cluster !== undefined && existsSync(config.state);
 }

@@ -2,9 +2,8 @@
 
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { isDenied } from '../../common/fs/is-denied.ts';
 import { InputFileError } from '../../common/text/decode.ts';
-import { readTextSync } from '../../common/text/read-file.ts';
+import { isDenied, readTextSync } from '../../common/text/read-file.ts';
 
 /** A client profile is missing or invalid. The message names the file and the field. */
 export class ProfileError extends Error {

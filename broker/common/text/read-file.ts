@@ -1,6 +1,6 @@
 /** Reads users' files, with a size limit that is checked before and while reading. */
 
-import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
+import { accessSync, closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { decodeText, InputFileError } from './decode.ts';
 
@@ -76,4 +76,14 @@ export async function readText(path: string, maxBytes?: number): Promise<string>
 
 export function readTextSync(path: string, maxBytes?: number): string {
   return decodeText(readBytesSync(path, maxBytes), path);
+}
+
+/** True if this user may not read `path`, or may not find out whether it exists. */
+export function isDenied(path: string): boolean {
+  try {
+    accessSync(path, constants.R_OK);
+    return false;
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === 'EACCES';
+  }
 }

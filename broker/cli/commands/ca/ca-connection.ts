@@ -20,7 +20,7 @@ type Use<T> = (client: ControlClient) => Promise<T>;
 
 const QUARTER_HOUR_IN_DAYS = 1 / 96;
 
-/** Asks the broker if it can. These commands must also work when the broker is stopped or a certificate has expired. */
+/** Asks the broker if it can. These commands must also work with a stopped broker or an unusable profile. */
 export async function findSite(context: CliContext, flags: ConnectionFlags): Promise<Site> {
   const hasConfig = existsSync(resolve(context.cwd, flags.instance, 'lastmile.yaml'));
   try {
@@ -28,7 +28,8 @@ export async function findSite(context: CliContext, flags: ConnectionFlags): Pro
       return await withControlClient(context, flags, (client) => askSite(context, flags.instance, client));
     }
   } catch (error) {
-    if (!hasConfig || !(error instanceof LastmileError)) throw error;
+    const isUnreachable = error instanceof LastmileError || error instanceof CliError;
+    if (!hasConfig || !isUnreachable) throw error;
   }
   const site = await readSite(context, flags.instance);
   if (site.overlay === undefined && !existsSync(site.config.state)) {

@@ -54,7 +54,12 @@ describe('createProductionConfiguration', () => {
       readFileSync(new URL('../../../../deploy/systemd/lastmile.service', import.meta.url), 'utf8'),
     ).toContain('LoadCredentialEncrypted=token-a:');
     expect(steps).toContain(`systemd-creds encrypt PIN-FILE ${join(directory, 'credentials/token-a')}`);
-    expect(JSON.parse(read('client/operator.json').toString())).toMatchObject({ target: '127.0.0.1:7443' });
+    expect(JSON.parse(read('client/operator.json').toString())).toMatchObject({
+      target: '127.0.0.1:7443',
+      trustBundle: 'svid/svid_bundle.pem',
+      certificate: 'client/operator.pem',
+      key: 'client/operator_key.pem',
+    });
   });
 
   test('pins a local data directory, and does not create it again once it is missing', async () => {

@@ -2,6 +2,7 @@
 
 import { join } from 'node:path';
 import { lastmileLine } from '../../../common/command-hint.ts';
+import { withinInstance } from '../../../server/dev/client-files.ts';
 import type { ClientProfile } from '../../../server/dev/client-profiles.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import type { Files } from '../../shared/write-files.ts';
@@ -23,9 +24,10 @@ export function productionFiles(directory: string, texts: ProductionSettings, pl
     control: dialAddress(texts.control),
     brokerId: texts.brokerId,
     brokerDnsName: texts.dnsName,
-    trustBundle: texts.trustBundle,
-    certificate,
-    key,
+    // Relative paths let the administrator copy the profile to a workstation.
+    trustBundle: withinInstance(directory, texts.trustBundle),
+    certificate: withinInstance(directory, certificate),
+    key: withinInstance(directory, key),
   };
   return Object.entries({
     'policy.yaml': productionPolicyYaml(texts),

@@ -209,7 +209,7 @@ it("adds rules and roles after the platform's own in a policy with tenants", asy
   expect(readPolicyText(active()).loaded.rules.map(({ id }) => id)).toEqual([WILDCARD.id, MINTER.id]);
   const profile = { spiffeId: 'spiffe://example.org/human/bob', workloadApi: true };
   writeFileSync(cli.path('.lastmile/client/bob.json'), JSON.stringify(profile));
-  expect((await run('client add bob --role nobody')).err).toContain('auditors, readers');
+  expect((await run('client add bob --role nobody')).err).toContain('backups, readers');
 });
 
 it("reports the gain of removing a rule whose guard held back another rule's requests", async () => {
