@@ -37,6 +37,8 @@ const OF_PLATFORMS: Readonly<Record<string, RegExp>> = {
   'broker/client/identity/tpm.ts': /^--policy-session$/,
   'broker/client/identity/tpm2-tools.ts': /^--transient-object$/,
   'broker/identity/enclave/nitro.ts': /^--debug-mode$/,
+  // Node.
+  'hsm-adapters/processes/fips.ts': /^--(openssl-(shared-)?config|force-fips)$/,
   'broker/common/telemetry/version.ts': /^--(always|dirty|abbrev|exclude)$/,
 };
 

@@ -9,6 +9,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { ConfigError, parseConfig } from '../../../server/config/config.ts';
+import { withConfigMapFile } from '../../site/overlay.ts';
 import { copyPin } from './copy-pin.ts';
 import { POD } from './kubernetes.ts';
 
@@ -67,15 +68,7 @@ export class OverlayEditor {
   /** The file appears beside lastmile.yaml in the pod. */
   addToConfigMap(name: string, text: string): void {
     this.set(name, text);
-    const maps = (this.#kustomizationAt(['configMapGenerator']) ?? []) as readonly { name?: string }[];
-    const index = maps.findIndex((one) => one.name === 'lastmile');
-    if (index < 0) {
-      throw new CliError(
-        EXIT.usage,
-        `${join(this.directory, KUSTOMIZATION)} does not generate the broker's ConfigMap`,
-      );
-    }
-    this.#list(['configMapGenerator', index, 'files'], name);
+    this.set(KUSTOMIZATION, withConfigMapFile(this.directory, this.read(KUSTOMIZATION), name));
   }
 
   /** Makes the overlay generate a Secret from each directory in `secrets`. Call it after the last change there. */
