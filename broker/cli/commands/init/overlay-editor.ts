@@ -5,7 +5,6 @@ import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { replaceYamlValue, type YamlPath } from '../../../../policy/source/edit.ts';
 import { parseYamlSource } from '../../../../policy/source/source.ts';
-import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { ConfigError, parseConfig } from '../../../server/config/config.ts';

@@ -1,6 +1,6 @@
 /** Builds the files of `lastmile init --production` and lists the remaining setup steps. */
 
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { withinInstance } from '../../../server/dev/client-files.ts';
 import type { ClientProfile } from '../../../server/dev/client-profiles.ts';
@@ -25,7 +25,7 @@ export function productionFiles(directory: string, texts: ProductionSettings, pl
     brokerId: texts.brokerId,
     brokerDnsName: texts.dnsName,
     // Relative paths let the administrator copy the profile to a workstation.
-    trustBundle: withinInstance(directory, texts.trustBundle),
+    trustBundle: withinInstance(directory, resolve(directory, texts.trustBundle)),
     certificate: withinInstance(directory, certificate),
     key: withinInstance(directory, key),
   };
