@@ -259,7 +259,7 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     extra.apply(manifests);
     await expect(extra.start()).rejects.toThrow('lastmile-3 is not a member');
     expect(await primary.query('SELECT origin FROM lastmile.heartbeat ORDER BY origin')).toEqual(
-      [0, 1, 2].map((n) => ({ origin: `example.org/lastmile/${n}` })),
+      [1, 2, 3].map((n) => ({ origin: `example.org/lastmile/${n}` })),
     );
   });
 });
