@@ -141,6 +141,15 @@ describe('the members of an overlay', () => {
     expect(readdirSync(cli.path('overlay/secrets/pending'))).toEqual([]);
   });
 
+  test('a change of members leaves the Secrets out of a kustomization that no longer has them', async () => {
+    const { bases, ...others } = parse(read('kustomization.yaml'));
+    expect(bases).toEqual(['base', 'secrets']);
+    writeFileSync(cli.path('overlay/kustomization.yaml'), JSON.stringify({ ...others, bases: ['base'] }));
+    cli.answers('RemoveClusterMember', { removed: { origin: 'example.org/lastmile/3' } });
+    expect(await run(`cluster remove example.org/lastmile/3 ${CONNECTION}`)).toMatchObject({ code: 0 });
+    expect(parse(read('kustomization.yaml')).bases).toEqual(['base']);
+  });
+
   test.each([
     [2, 2, false],
     [1, 3, true],

@@ -78,6 +78,9 @@ export class OverlayEditor {
       return `  - name: lastmile-${secret}\n    files: ${JSON.stringify(files)}\n`;
     });
     if (generators.length === 0) return;
+    // A user who applies the Secrets separately has removed this base.
+    const isNew = this.#texts.has(KUSTOMIZATION) || !this.has(`secrets/${KUSTOMIZATION}`);
+    if (isNew) this.#list(['bases'], 'secrets');
     this.set(
       `secrets/${KUSTOMIZATION}`,
       `# Generates a Secret from each directory. Commands that change the members rewrite this file from their contents.
@@ -89,7 +92,6 @@ ${generators.join('')}generatorOptions:
   disableNameSuffixHash: true
 `,
     );
-    this.#list(['bases'], 'secrets');
     const ignored = this.has('.gitignore') ? this.read('.gitignore').split('\n').filter(Boolean) : [];
     this.set('.gitignore', `${[...new Set([...ignored, 'secrets/', 'client/'])].join('\n')}\n`);
   }
