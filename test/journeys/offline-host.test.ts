@@ -173,8 +173,9 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
 
     it("hides the PIN and every other identity's key from the backup service", async () => {
       const keys =
-        'find /etc/lastmile -type f ( -name *_key.pem -o -name *.pin ) -readable -fprint /var/lib/lastmile-backups/seen';
-      await run(`mkdir -p /run/systemd/system/lastmile-backup.service.d
+        'find /etc/lastmile -type f ( -name *_key.pem -o -name *.pin -o -name *.key -o -name *.password ) -readable -fprint /var/lib/lastmile-backups/seen';
+      await run(`touch /etc/lastmile/cluster.key /etc/lastmile/database.password
+        mkdir -p /run/systemd/system/lastmile-backup.service.d
         printf '[Service]\\nExecStart=\\nExecStart=-${keys}\\n' >/run/systemd/system/lastmile-backup.service.d/probe.conf
         systemctl daemon-reload
         systemctl start lastmile-backup`);
@@ -213,6 +214,19 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
         systemctl start lastmile-backup`);
       await run(`nsenter --target ${await shown('MainPID')} --mount test -c /dev/hsm0`);
       expect(await shown('RestrictAddressFamilies')).toBe('AF_INET AF_INET6 AF_NETLINK AF_UNIX');
+    });
+
+    it('uses a PIN file where systemd has no encrypted credentials', async () => {
+      const init = `${INIT.replace(' --own-ca', '').replace(' --pin-file token.pin', '')} --data /srv/other`;
+      const pinSettings = (name: string) =>
+        run(
+          `${init} --directory /etc/${name} >steps; grep -h -e pin: -e token-a /etc/${name}/lastmile.yaml /etc/${name}/systemd/instance.conf`,
+        );
+      expect(await pinSettings('newer')).toContain('LoadCredentialEncrypted=token-a');
+      await run('rm /usr/bin/systemd-creds');
+      const settings = await pinSettings('older');
+      expect(settings).toContain('secrets/token-a.pin');
+      expect(settings).not.toMatch(/credential/i);
     });
   });
 

@@ -1,7 +1,8 @@
 /** Connects a command to the broker, using a client profile or command-line options. */
 
 import { X509Certificate } from 'node:crypto';
-import { basename, resolve } from 'node:path';
+import { existsSync } from 'node:fs';
+import { basename, join, resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { withdrawOnCancel } from '../../client/cancellation.ts';
 import type { LastmileClient } from '../../client/client.ts';
@@ -249,10 +250,12 @@ export function readProfile(
 ): Profile {
   const instance = resolve(context.cwd, flags.instance);
   const name = flags.as ?? context.env.LASTMILE_AS ?? defaultProfile(instance, listener);
-  const { file, json } = asUsageError(() => readProfileFile(instance, name, NO_INSTANCE));
+  const advice = existsSync(join(instance, 'lastmile.yaml')) ? NO_PROFILE : NO_INSTANCE;
+  const { file, json } = asUsageError(() => readProfileFile(instance, name, advice));
   return validateClientProfile(json, file, instance);
 }
 
+const NO_PROFILE = `create the profile with ${lastmile`client add NAME --role ROLE`}, select another instance with --instance, or give all connection options`;
 const NO_INSTANCE = `create an instance with ${lastmile`init`}, select one with --instance, or give all connection options`;
 
 /** Picks a profile only if there is exactly one, to avoid acting as the wrong workload. */
