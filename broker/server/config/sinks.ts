@@ -55,7 +55,7 @@ const sink = z.strictObject({
   format: z
     .enum(['otlp', 'jsonl', 'syslog', 'ocsf'])
     .describe(
-      'OpenTelemetry logs (OTLP/HTTP), JSON lines, syslog (RFC 5424, octet-counted), or [OCSF events](ocsf.md) as JSON lines.',
+      'OpenTelemetry logs (OTLP/HTTP), JSON lines, syslog (RFC 5424, octet-counted), or [OCSF events](audit-formats.md#ocsf-events) as JSON lines.',
     ),
   url: z
     .string()

@@ -91,7 +91,7 @@ it('each field has one type, and no name comes from an entry', () => {
   }
   expect([...types].filter(([, seen]) => seen.size > 1)).toEqual([]);
   expect([...types.keys()].filter((path) => path.includes('chosen'))).toEqual([]);
-  const page = readFileSync(new URL('../../../../docs/reference/ocsf.md', import.meta.url), 'utf8');
+  const page = readFileSync(new URL('../../../../docs/reference/audit-formats.md', import.meta.url), 'utf8');
   const unmapped = [...types.keys()].flatMap((path) => /^\.unmapped\.(\w+)$/.exec(path)?.[1] ?? []);
   expect(unmapped).toContain('key');
   expect(unmapped.filter((name) => !page.includes(`\`${name}\``))).toEqual([]);

@@ -1,5 +1,5 @@
 /**
- * Formats an audit entry as an OCSF event (docs/reference/ocsf.md). Field names never come from an entry, and each field
+ * Formats an audit entry as an OCSF event (docs/reference/audit-formats.md). Field names never come from an entry, and each field
  * has one type. Free-form members such as `detail` appear only in `raw_data`, which is the entry's exact text.
  */
 
