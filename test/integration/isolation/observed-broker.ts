@@ -29,7 +29,8 @@ export interface Load {
 
 /** A bundle marks each of its modules with a comment, and a chunk's modules count even if they never run. `\0` marks the bundler's own. */
 function modulesIn(file: string): string[] {
-  if (file.includes('/node_modules/') || file.endsWith('.ts')) return [relative(ROOT, file)];
+  const isSource = file.endsWith('.ts') || file.startsWith(join(ROOT, 'deploy/launcher/'));
+  if (isSource || file.includes('/node_modules/')) return [relative(ROOT, file)];
   return readFileSync(file, 'utf8').match(/(?<=^\/\/ )(?!\\0)\S+\/\S+\.(?:[cm]?[jt]s|json)$/gm) ?? [];
 }
 
