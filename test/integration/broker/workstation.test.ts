@@ -164,15 +164,6 @@ describe.runIf(process.getuid?.() === 0)('from a workstation', { timeout: 240_00
     await run(`ca renew ${name}`, name);
   });
 
-  it('sets up single sign-on in the overlay', async () => {
-    const provider = `https://127.0.0.1:${await freePorts()}`;
-    const sso = `client sso --issuer ${provider} --client-id cli --role auditors=auditor`;
-    expect(await run(sso)).toContain('1. kubectl apply --kustomize');
-    expect(read('overlay/kustomization.yaml')).toContain('people-ca.pem');
-    await apply();
-    expect(await run(sso)).toContain('Done.');
-  });
-
   it('renews the certificate Secret, and replaces the CA one applied step at a time', async () => {
     const certificate = () => new X509Certificate(read('overlay/secrets/tls/tls.crt'));
     const old = certificate().serialNumber;
@@ -190,5 +181,17 @@ describe.runIf(process.getuid?.() === 0)('from a workstation', { timeout: 240_00
     for (const bundle of ['trust-bundle.pem', 'workloads/billing/bundle.pem']) {
       expect(read(`overlay/${bundle}`).trim()).toBe(root.toString().trim());
     }
+  });
+
+  // Last, because the broker would reject these settings: no provider listens.
+  it('writes single sign-on to the overlay, once', async () => {
+    const provider = `https://127.0.0.1:${await freePorts()}`;
+    const sso = `client sso --issuer ${provider} --client-id cli --role auditors=auditor`;
+    expect(await run(sso)).toContain('1. kubectl apply --kustomize');
+    expect(read('overlay/kustomization.yaml')).toContain('people-ca.pem');
+    const config = read('overlay/lastmile.yaml');
+    expect(config).toContain('people_ca');
+    expect(await run(sso)).toContain('1. kubectl apply --kustomize');
+    expect(read('overlay/lastmile.yaml')).toBe(config);
   });
 });

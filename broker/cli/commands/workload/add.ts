@@ -152,7 +152,10 @@ export async function addWorkload(
   const proposal = await activateIfAsked(context, instance, flags, await change.apply(reason), reason);
   const steps = new Set([...instance.steps, ...(files.steps ?? [])]);
   const done = `Done. To check it, run this as the workload: ${lastmileLine`keys mine --as ${name} --instance ${flags.instance}`}\n`;
-  const text = `${proposal ? proposalText(proposal) : ''}${stepsText(steps)}` || done;
+  const parts = [proposal ? proposalText(proposal) : '', stepsText(steps)];
+  // The broker needs its new settings before the rule is activated.
+  if (instance.steps.size > 0) parts.reverse();
+  const text = parts.join('') || done;
   await write(
     context.stdout,
     flags.json ? json({ ...result, proposal, nextSteps: [...steps] }) : `\n${text}`,
