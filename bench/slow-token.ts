@@ -5,7 +5,7 @@ import type { Row } from './targets.ts';
 /**
  * Measures how fully the broker uses a simulated network HSM (2 ms per operation, 16 at once, no local CPU) under
  * overload, by the module's own clock. It covers the pool, supervisor, pipe and worker, and uses MACs so that CPU is
- * not the bottleneck. The session count follows docs/guides/size-pools.md, except that `slow_token_session_use` has no
+ * not the bottleneck. The session count follows docs/guides/connect-an-hsm.md, except that `slow_token_session_use` has no
  * spare sessions.
  */
 

@@ -137,7 +137,7 @@ it('both tokens hold the whole estate, and every key in use serves', async () =>
 });
 
 it('a bulk rotation replaces every key in use and fails no request', async () => {
-  await follow('bulk-rotation', '', {
+  await follow('rotate-keys', 'Rotate in bulk', {
     'born-on:firmware<7.8.4': 'shop/*',
     'token=b': "'shop/*'",
     '--overlap 1h': '--overlap 1s',

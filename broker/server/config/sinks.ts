@@ -190,7 +190,7 @@ export const otlpSchema = z
   })
   .optional()
   .describe(
-    'An OpenTelemetry collector that receives traces and metrics from the egress process. See [tracing](../guides/tracing.md).',
+    'An OpenTelemetry collector that receives traces and metrics from the egress process. See [tracing](../guides/monitoring.md#tracing).',
   );
 
 export const tracesSchema = z

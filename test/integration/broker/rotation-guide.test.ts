@@ -26,14 +26,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
 };
 
 // log-key.test.ts runs rotate-log-key.md.
-const PAGES = [
-  'maintain-tokens',
-  'reload-configuration',
-  'rotate-keys',
-  'bulk-rotation',
-  'retire-keys',
-  'rotate-credentials',
-];
+const PAGES = ['maintain-tokens', 'reload-configuration', 'rotate-keys', 'retire-keys', 'rotate-credentials'];
 
 const BLOCKS = PAGES.flatMap((page) =>
   readFileSync(new URL(`../../../docs/guides/${page}.md`, import.meta.url), 'utf8').split('\n## '),

@@ -5,22 +5,22 @@ import { Guide } from '../../fakes/guide.ts';
 import { MAIN, startInstance } from '../../fakes/instance.ts';
 import { Collector } from './collector.ts';
 
-it('docs/guides/tracing.md enables tracing on a running broker and records a trace', async () => {
+it('docs/guides/monitoring.md enables tracing on a running broker and records a trace', async () => {
   const collector = new Collector();
   await collector.listen();
   onTestFinished(() => collector.close());
   const { directory, stop } = await startInstance();
   onTestFinished(async () => void (await stop()));
-  const guide = new Guide('docs/guides/tracing.md', {
+  const guide = new Guide('docs/guides/monitoring.md', {
     cwd: directory,
     program: MAIN,
     env: { LASTMILE_INSTANCE: directory, OTEL_EXPORTER_OTLP_ENDPOINT: collector.url },
     fill: { 'http://127.0.0.1:4318': collector.url },
   });
   await writeFile(join(directory, 'README.md'), 'anything');
-  await appendFile(join(directory, 'lastmile.yaml'), `${guide.take('Enable tracing')}\n`);
+  await appendFile(join(directory, 'lastmile.yaml'), `${guide.take('Tracing')}\n`);
 
-  const id = /^trace (\w{32})$/m.exec(await guide.next('Enable tracing'))?.[1];
+  const id = /^trace (\w{32})$/m.exec(await guide.next('Tracing'))?.[1];
 
   const services = () =>
     new Set(

@@ -54,7 +54,7 @@ beforeAll(async () => {
   const { directory, metricsPort } = instance;
   const fill = { [LISTENER]: `127.0.0.1:${metricsPort}` };
   const env = { PATH: `${BIN}:${process.env['PATH']}`, LASTMILE_INSTANCE: directory };
-  page = new Guide('docs/guides/monitoring.md', { cwd: ROOT, env, fill });
+  page = new Guide('docs/guides/monitoring.md', { cwd: ROOT, env, fill }).without('Tracing');
   runbook = new Guide('docs/runbooks/alerts.md', { cwd: directory, env, fill });
 
   copyFileSync(join(ROOT, 'deploy/prometheus/alerts.yaml'), join(directory, 'alerts.yaml'));
