@@ -16,7 +16,7 @@ it('status shows long downtime as unseen time until an operator accepts the cloc
   writeFileSync(join(at.instance.directory, 'state', 'clock.json'), JSON.stringify(record));
   await at.start();
   expect(await at.types('status')).toMatch(/unseen time: +30 days.*clock accept/);
-  const runbook = at.open('wrong-clock.md').without('Symptoms');
+  const runbook = at.open('wrong-clock.md');
   await runbook.follow();
   expect(runbook.left()).toEqual([]);
   expect(await at.types('status')).not.toContain('unseen time');
