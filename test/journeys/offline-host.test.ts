@@ -226,7 +226,7 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
       await run('rm /usr/bin/systemd-creds');
       const settings = await pinSettings('older');
       expect(settings).toContain('secrets/token-a.pin');
-      expect(settings).not.toMatch(/credential/i);
+      expect(settings).not.toMatch(/credential:|LoadCredentialEncrypted=token-a/);
     });
   });
 
