@@ -307,6 +307,8 @@ export interface PolicySet extends ApprovalPolicy {
   ownRoles(spiffeId: string): string[];
   /** False if a typed signing allow rule names the key, because raw signing could bypass that rule's constraints. */
   takesRawSigning(key: string): boolean;
+  /** True if an allow rule with `claim-key` names the key. It reads every rule, so no request calls it. */
+  isClaimable(key: string): boolean;
   /** `now` if an applicable allow rule, including the `subject`'s, sets `jwt.notBefore: now` and none sets `none`. */
   jwtNotBefore(spiffeId: string, key: string, subject?: string): JwtNotBefore;
   /** Returns the workload's share of a busy token, from 1 to 1000. Defaults to 100. */

@@ -14,7 +14,15 @@ interface OperationTraits {
   /** The inputs that it accepts. The first is the default. */
   readonly contents: readonly [Content, ...Content[]];
   /** The output that the caller receives. A `verdict` is only valid or invalid. */
-  readonly result: 'signature' | 'mac' | 'verdict' | 'ciphertext' | 'plaintext' | 'data-key' | 'random';
+  readonly result:
+    | 'signature'
+    | 'mac'
+    | 'verdict'
+    | 'ciphertext'
+    | 'plaintext'
+    | 'data-key'
+    | 'random'
+    | 'claim';
   /** Set for typed signing, where the broker builds the signed bytes and rules inspect their fields. */
   readonly facts?: FactsType;
   /** Set if the result is a credential, which others accept until it expires. */
@@ -54,6 +62,7 @@ const TABLE = {
     issues: 'certificate',
   },
   'decrypt-raw': { purpose: 'encrypt', contents: ['ciphertext'], result: 'plaintext' },
+  'claim-key': { purpose: 'sign', contents: ['none'], result: 'claim' },
 } as const satisfies Record<string, OperationTraits>;
 
 export type Operation = keyof typeof TABLE;

@@ -12,6 +12,8 @@ import { type EscrowInput, escrowRequest, joinRecord, type RecoverInput, recover
 import { checkFields, type OnUnknownField } from './field-check.ts';
 import { forSubject, openTransport } from './identity/open.ts';
 import type {
+  ClaimedKey,
+  ClaimKeyInput,
   DataKey,
   DataKeyInput,
   Decrypted,
@@ -43,6 +45,7 @@ import type {
 } from './inputs-and-results.ts';
 import { readJwk } from './jwk.ts';
 import {
+  CLAIM_KEY,
   CONFIRM_KEY_VERSION,
   DECRYPT,
   ENCRYPT,
@@ -73,6 +76,7 @@ import {
   withdrawOpenedApprovals,
 } from './own-approvals.ts';
 import { type Identity, ownIdentity } from './own-identity.ts';
+import { poolKeyOf } from './pool-key.ts';
 import {
   EnvelopeCall,
   type Opened,
@@ -112,6 +116,8 @@ export type { Performed } from '../proto/reasons.ts';
 export type { ProfileOptions } from './connect-options.ts';
 export type { EscrowInput, RecoverInput } from './escrow.ts';
 export type {
+  ClaimedKey,
+  ClaimKeyInput,
   Content,
   DataKey,
   DataKeyInput,
@@ -124,6 +130,7 @@ export type {
   LogPosition,
   Mac,
   MacInput,
+  PoolKey,
   PublicKey,
   PublicKeyInput,
   Receipt,
@@ -467,13 +474,29 @@ export class LastmileClient implements AsyncDisposable {
     const { keys } = await this.#transport.unary(LIST_KEYS, { keys: named as string[] }, call);
     // An older broker ignores the names.
     const wanted = keys.filter(({ key }) => named.length === 0 || named.includes(key));
-    return wanted.map(({ key, activeVersion, purpose, algorithms, operations }) => ({
+    return wanted.map(({ key, activeVersion, purpose, algorithms, operations, pool }) => ({
       key,
       activeVersion,
       purpose,
       algorithms,
       operations,
+      ...(pool && { pool: poolKeyOf(pool) }),
     }));
+  }
+
+  /** Claims an unused key from a pool. Only this workload can then sign with it. An empty pool gives KEY_UNUSABLE. */
+  async claimKey(input: ClaimKeyInput, options: CallOptions = {}): Promise<ClaimedKey> {
+    this.#checkCall('claimKey', input, options);
+    const { pool, algorithm, rsaBits = 0, id = new Uint8Array(), label = new Uint8Array() } = input;
+    const request = { pool, algorithm, rsaBits, id, label };
+    const { key, version, log } = await this.#transport.unary(CLAIM_KEY, request, options);
+    return { key, version, log: position(log) };
+  }
+
+  /** Gives up a key that this workload has claimed. It never signs again, and nobody else gets it. Idempotent. */
+  async releaseKey(input: { readonly key: string }, options: CallOptions = {}): Promise<void> {
+    this.#checkCall('releaseKey', input, options);
+    await this.#transport.unary(CLAIM_KEY, { release: input.key }, options);
   }
 
   /**

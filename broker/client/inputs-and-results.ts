@@ -188,6 +188,40 @@ export interface UsableKey {
   readonly purpose: string;
   readonly algorithms: readonly string[];
   readonly operations: readonly string[];
+  /** Set only for a pool key. */
+  readonly pool?: PoolKey;
+}
+
+/** A pool key's state for the caller. A `spent` key is released, another workload's, or given up after a restore. */
+export type PoolKey = { readonly name: string } & (
+  | { readonly state: 'unclaimed' | 'spent' }
+  | {
+      readonly state: 'claimed';
+      readonly version: number;
+      readonly id: Uint8Array;
+      readonly label: Uint8Array;
+    }
+);
+
+/** The input of `claimKey`. */
+export interface ClaimKeyInput {
+  /** The pool's name prefix, such as `dns/keys`. */
+  readonly pool: string;
+  readonly algorithm: string;
+  /** For RSA only: 2048, 3072 or 4096. */
+  readonly rsaBits?: number | undefined;
+  /** The program's name for the key, at most 128 bytes. */
+  readonly id?: Uint8Array | undefined;
+  /** At most 255 bytes. */
+  readonly label?: Uint8Array | undefined;
+}
+
+/** The result of `claimKey`. */
+export interface ClaimedKey {
+  readonly key: string;
+  /** The only version that signs. */
+  readonly version: number;
+  readonly log: LogPosition;
 }
 
 /** The result of `signJwt`. */

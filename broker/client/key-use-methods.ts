@@ -32,4 +32,5 @@ export const SIGN_DSSE: KeyUse<'SignDsse'> = method('SignDsse');
 export const SIGN_SSH_CERTIFICATE: KeyUse<'SignSshCertificate'> = method('SignSshCertificate');
 export const GET_RECEIPT: KeyUse<'GetReceipt'> = method('GetReceipt');
 export const CONFIRM_KEY_VERSION: KeyUse<'ConfirmKeyVersion'> = method('ConfirmKeyVersion');
+export const CLAIM_KEY: KeyUse<'ClaimKey'> = method('ClaimKey');
 export const GET_TRAIL: KeyUse<'GetTrail'> = method('GetTrail');

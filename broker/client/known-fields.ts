@@ -4,6 +4,7 @@ import type { ProfileOptions } from './connect-options.ts';
 import type { EscrowInput, RecoverInput } from './escrow.ts';
 import type { Argument, Fields } from './field-check.ts';
 import type {
+  ClaimKeyInput,
   DataKeyInput,
   DecryptInput,
   EncryptInput,
@@ -112,6 +113,14 @@ const INPUTS = {
     withNext: true,
   } satisfies FieldsOf<PublicKeyInput>,
   confirmKeyVersion: KEY,
+  claimKey: {
+    pool: true,
+    algorithm: true,
+    rsaBits: true,
+    id: true,
+    label: true,
+  } satisfies FieldsOf<ClaimKeyInput>,
+  releaseKey: { key: true },
   getTrail: { since: true, until: true, pageToken: true } satisfies FieldsOf<TrailQuestion>,
   signJwt: {
     ...ALGORITHM,

@@ -10,6 +10,7 @@ import {
   specFor,
 } from '../../hsm-adapters/algorithms.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { FACTS } from './algorithms.ts';
@@ -105,6 +106,12 @@ export function checkNewKey(
   return request;
 }
 
+/** @throws Failure REQUEST_INVALID for a pool key, whose claimant has published its public key */
+export function refusePoolKeyRotation(name: string): void {
+  if (!isPoolKeyName(name)) return;
+  throw invalid(`${name} is a pool key, which is never rotated: let its program roll over to a new key`);
+}
+
 /** Returns `templateVersion`. @throws Failure REQUEST_INVALID (unknown or reserved key); CONFLICT (next version exists) */
 export function requireRotatable(
   catalog: Pick<KeyCatalog, 'versions'>,
@@ -113,6 +120,7 @@ export function requireRotatable(
 ): KeyVersion {
   const newest = templateVersion(catalog.versions(name), algorithm);
   if (newest === undefined || isReservedKeyName(name)) throw invalid('there is no such workload key');
+  refusePoolKeyRotation(name);
   if (newest.state === 'pre-activation')
     throw new Failure('CONFLICT', `${newest.id} is prepared already, and not active yet`);
   return newest;

@@ -43,6 +43,7 @@ const KEY_USE = [
   'ConfirmKeyVersion',
   'ListOwnApprovals',
   'WithdrawOwnApproval',
+  'ClaimKey',
 ] as const;
 const ATTESTATION = ['GetChallenge', 'Attest', 'GetIdentity'] as const;
 

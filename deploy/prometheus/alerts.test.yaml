@@ -781,6 +781,19 @@ tests:
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
       - expr: 'count by (instance) (ALERTS{alertname="LastmileBudgetLow",alertstate="firing"})'
         eval_time: 12m
+  - name: LastmileKeyPoolLow
+    interval: 1m
+    input_series:
+      - series: 'lastmile_key_pools_low{job="lastmile",instance="bad"}'
+        values: "1x10 0x10"
+      - series: 'lastmile_key_pools_low{job="lastmile",instance="near"}'
+        values: "0x20"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileKeyPoolLow",alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileKeyPoolLow",alertstate="firing"})'
+        eval_time: 12m
   - name: LastmileBackupOld
     interval: 1m
     input_series:

@@ -267,6 +267,13 @@ groups:
         annotations:
           summary: "A budget of the policy is nearly or fully exhausted"
           runbook: docs/runbooks/alerts.md#lastmilebudgetlow
+      - alert: LastmileKeyPoolLow
+        expr: lastmile_key_pools_low > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A key pool is nearly or fully empty"
+          runbook: docs/runbooks/alerts.md#lastmilekeypoollow
       # The timestamp is 0 before the first backup. `abs` keeps one from the future from silencing the alert.
       - alert: LastmileBackupOld
         expr: abs(time() - lastmile_backup_timestamp_seconds) > 2 * 86400

@@ -323,6 +323,12 @@ class CompiledPolicy implements PolicySet {
     return [...patterns.values()];
   }
 
+  isClaimable(key: string): boolean {
+    return this.#loaded.rules
+      .filter(({ effect, operations }) => effect === 'allow' && operations.includes('claim-key'))
+      .some(({ keys }) => keys.some((pattern) => matchesPattern(pattern, key.split('/'))));
+  }
+
   takesRawSigning(key: string): boolean {
     const known = this.#takesRaw.get(key);
     if (known !== undefined) return known;

@@ -4,6 +4,7 @@ import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import type { KeyPolicy, PolicySet, Publication, RetirePolicy, RotationPolicy } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
+import { isPoolKeyName } from '../names/pool-key-name.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
@@ -224,8 +225,14 @@ export function termsByKey(all: readonly LoadedKeyTerms[]): PolicySet['keyTerms'
   return (key) => {
     if (!isKeyName(key) || isReservedKeyName(key)) return undefined;
     const [only = -1] = index.find(key.split('/'));
-    return terms[only];
+    const found = terms[only];
+    return found !== undefined && isPoolKeyName(key) ? withoutAutomaticRotation(found) : found;
   };
+}
+
+/** A pool key's claimant has published its public key, and rolls over by claiming another key. */
+function withoutAutomaticRotation(terms: KeyPolicy): KeyPolicy {
+  return { ...terms, rotation: { ...terms.rotation, everyMs: undefined, afterUses: undefined } };
 }
 
 function withWindows({ windows, ...terms }: LoadedKeyTerms): KeyPolicy {

@@ -2,7 +2,7 @@
 
 import type { LoadedPolicy } from './load.ts';
 
-const RECENT_TERMS = ['quorum.all', 'limits.zone', 'named limits', 'Admin.ListBudgets'] as const;
+const RECENT_TERMS = ['quorum.all', 'limits.zone', 'named limits', 'Admin.ListBudgets', 'claim-key'] as const;
 export type RecentTerm = (typeof RECENT_TERMS)[number];
 
 const IS_USED: Readonly<Record<RecentTerm, (policy: LoadedPolicy) => boolean>> = {
@@ -15,6 +15,7 @@ const IS_USED: Readonly<Record<RecentTerm, (policy: LoadedPolicy) => boolean>> =
   'named limits': ({ limitUsers }) => limitUsers.size > 0,
   'Admin.ListBudgets': ({ roles }) =>
     roles.some(({ methods, tenant }) => tenant === undefined && methods.includes('Admin.ListBudgets')),
+  'claim-key': ({ rules }) => rules.some(({ operations }) => operations.includes('claim-key')),
 };
 
 /** Returns the recent terms that `next` uses and `active` does not. */

@@ -6,6 +6,7 @@ import { readOperationOf } from '../decide/raw-migration.ts';
 import type { KeyUseQuery } from '../decision.ts';
 import { delegatingSubject } from '../names/identity-facts.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
+import { parsePoolKeyName } from '../names/pool-key-name.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { narrowestSshSection } from '../rule/ssh-rule.ts';
@@ -150,7 +151,10 @@ export class SuggestionBuilder {
     else done.set(name, { query: kept, isRawKey, requests: 1 });
   }
 
-  #use({ spiffeId, key }: KeyUseQuery): Use | undefined {
+  #use({ spiffeId, key: used }: KeyUseQuery): Use | undefined {
+    // The next claim gets another key, so the rule must name the whole pool.
+    const pool = parsePoolKeyName(used)?.pool;
+    const key = pool === undefined ? used : `${pool}/*`;
     const name = `${spiffeId} ${key}`;
     let use = this.#uses.get(name);
     if (use === undefined && this.#uses.size < MAX_USES) {
@@ -366,7 +370,7 @@ function ruleId(
     .slice(-2)
     .join('-');
   const what = body.operations[0] ?? '';
-  const which = (keys[0] ?? '').split('/').at(-1) ?? '';
+  const which = (keys[0] ?? '').replace(/\/\*$/, '').split('/').at(-1) ?? '';
   const base = [who, what, which]
     .filter((part) => part !== '')
     .join('-')

@@ -12,6 +12,7 @@ import type { Caller } from '../../broker/identity/caller.ts';
 import type { EncryptionCounter } from '../../broker/keys/gcm-limits.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog } from '../../broker/keys/key-catalog.ts';
+import { KeyPools } from '../../broker/keys/pools/key-pools.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
 import { TokenMarks } from '../../broker/keys/tokens/token-marks.ts';
 import { TokenPool } from '../../broker/keys/tokens/token-pool.ts';
@@ -234,6 +235,7 @@ export class RepeatFixture {
       clock: clock ?? { now: () => Date.now(), uncertaintyMs: () => 0 },
       generation: () => 0,
       rotationOf: () => undefined,
+      keyPools: new KeyPools({ store: this.store, catalog: this.catalog, freezes: freezesIn(this.store) }),
       minDecrypt: minDecryptIn(this.store, this.catalog),
       consumers: consumersIn(this.store),
       log: () => undefined,

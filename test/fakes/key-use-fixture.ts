@@ -9,6 +9,7 @@ import type { EncryptionCounter } from '../../broker/keys/gcm-limits.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
+import { KeyPools } from '../../broker/keys/pools/key-pools.ts';
 import { Regions } from '../../broker/keys/regions/regions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
 import { TokenMarks } from '../../broker/keys/tokens/token-marks.ts';
@@ -195,6 +196,7 @@ export class KeyUseFixture {
       generation: () => 7,
       rotationOf: (key) => this.rotations.find((one) => one.key === key),
       confirmations: () => this.confirmations,
+      keyPools: new KeyPools({ store: this.store, catalog: this.catalog, freezes: this.freezes }),
       minDecrypt: this.minDecrypt,
       consumers: this.consumers,
       isSampled: () => this.isSampled,

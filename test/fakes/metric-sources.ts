@@ -37,6 +37,7 @@ export const sources: MetricSources = {
   clock: { offsetMs: () => 0, unseenMs: () => 0 },
   publicationAnswers: () => new Map([['304', 5]]),
   exhaustedRecords: () => 0,
+  lowKeyPools: () => 1,
   lowBudgets: async () => 2,
   wrongHolders: () => ({ EVIDENCE_REPLAYED: 0 }),
   queued: () => 7,

@@ -19,7 +19,7 @@ import { Confinement, type ConfinementServices } from './tenants/confinement.ts'
 
 export interface OperatorMethodsServices extends ConfinementServices {
   readonly policy: () => PolicySet;
-  readonly keyUse: Pick<KeyUse, 'callerValidator' | 'dryRun' | 'ownSigning'>;
+  readonly keyUse: Pick<KeyUse, 'callerValidator' | 'dryRun' | 'ownSigning' | 'pools'>;
   readonly audit: Pick<AuditLog, 'origin' | 'failure' | 'append' | 'appendRefusal'>;
   readonly generation: () => number;
   readonly writes: RestrictionWrites;

@@ -12,6 +12,7 @@ export interface Repairs {
     readonly voidApprovals: number;
     readonly spentRules: readonly string[];
     readonly frozenRules: readonly string[];
+    readonly spentPoolKeys?: number;
   }>;
   /** Returns the database's new version. @throws Failure CONFLICT, STATE_UNAVAILABLE */
   rewriteJournal(): Promise<number>;

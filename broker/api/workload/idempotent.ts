@@ -76,7 +76,8 @@ export function idempotentRunners(
   policy: () => PolicySet,
 ): (method: string) => IdempotentRunner {
   return (name) => {
-    if (GENERATES_SECRET.has(name)) return (_caller, _call, _request, run) => run();
+    // A claim stores its request id itself, for as long as the key exists.
+    if (GENERATES_SECRET.has(name) || name === 'ClaimKey') return (_caller, _call, _request, run) => run();
     const encode = canonicalEncoder(`lastmile.v1.${name}Request`, EXCLUDED_FIELDS);
     const method = `KeyUse.${name}`;
     const prefix = Buffer.from(`${method}\0`);

@@ -181,12 +181,13 @@ export function keyUseHandlers(
     ListKeys: async (caller, call, payload) => {
       const keys = await keyUse.lookup.usableKeys(caller, call, listKeysCodec.decode(payload).keys);
       return listKeysCodec.encode({
-        keys: keys.map(({ version, operations }) => ({
+        keys: keys.map(({ version, operations, pool }) => ({
           key: version.name,
           activeVersion: version.version,
           purpose: version.purpose,
           algorithms: version.algorithms,
           operations,
+          pool: pool ?? null,
         })),
       });
     },
@@ -195,6 +196,13 @@ export function keyUseHandlers(
       const news = await keyUse.watch.news(caller, call, watchKeysCodec.decode(payload));
       return watchKeysCodec.encode({ ...news, keys: news.keys.map(watchedKey) });
     },
+
+    ClaimKey: operationHandler(
+      keyUse,
+      'ClaimKey',
+      (caller, call, request) => keyUse.claims.serve(caller, call, request),
+      ({ key, version, leafIndex }) => ({ key, version, log: log(leafIndex) }),
+    ),
 
     ConfirmKeyVersion: async (caller, call, payload) => {
       await keyUse.confirmation.confirm(caller, call, confirmCodec.decode(payload));

@@ -11,6 +11,7 @@ import type { IdempotencyStores } from '../../keyuse/idempotency/retry-state.ts'
 import { KeyUseDryRun } from '../../keyuse/operations/dry-run.ts';
 import { Encryption } from '../../keyuse/operations/encryption.ts';
 import { IssuerSigning } from '../../keyuse/operations/issuer-signing.ts';
+import { KeyClaims } from '../../keyuse/operations/key-claims.ts';
 import { KeyConfirmation, type KeyConfirmationOptions } from '../../keyuse/operations/key-confirmation.ts';
 import { KeyLookup } from '../../keyuse/operations/key-lookup.ts';
 import { KeyWatch, type KeyWatchOptions } from '../../keyuse/operations/key-watch.ts';
@@ -55,6 +56,8 @@ export class KeyUse {
   readonly lookup: KeyLookup;
   readonly watch: KeyWatch;
   readonly confirmation: KeyConfirmation;
+  readonly claims: KeyClaims;
+  readonly pools: KeyUseOptions['keyPools'];
   readonly dryRun: KeyUseDryRun;
   /** Returns the idempotency wrapper for the named method. */
   readonly once: (method: string) => IdempotentRunner;
@@ -76,6 +79,8 @@ export class KeyUse {
     this.lookup = new KeyLookup(parts, policy, catalog, options.consumers);
     this.watch = new KeyWatch({ ...options, parts });
     this.confirmation = new KeyConfirmation(parts, options);
+    this.claims = new KeyClaims(parts);
+    this.pools = options.keyPools;
     this.dryRun = new KeyUseDryRun(parts, policy, enforcer);
     this.#responseCache = new ResponseCache({
       requests,

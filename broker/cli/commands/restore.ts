@@ -101,12 +101,13 @@ export function addRestore(program: Command, context: CliContext): void {
     });
 }
 
-function discardText({ origin, leafIndex, history, dataId }: DiscardReport): string {
+function discardText({ origin, leafIndex, history, dataId, spentPoolKeys }: DiscardReport): string {
   const repairs = `, repeat all freezes and revocations before workloads connect, and use ${commandName('keys import')} for each key: see docs/runbooks/machine-lost.md`;
   return fields([
     ['history', `${history}, in entry ${leafIndex} of ${origin}`],
     ['data_id', dataId],
     ['locked', 'records of earlier keys under `maxDecryptions`, until `decryptionEpoch` is raised'],
+    ['pool keys spent', spentPoolKeys],
     ['next', `start the broker${history === 'discarded' ? repairs : ''}`],
   ]);
 }
@@ -131,6 +132,7 @@ function reportText({ origin, leafIndex, newLog }: RestoreReport): string {
     ['approvals', `${newLog.voidApprovals} void`],
     ['budgets spent', newLog.spentRules],
     ['rules frozen', newLog.frozenRules],
+    ['pool keys spent', newLog.spentPoolKeys],
     ['decrypt only', newLog.decryptOnly],
     ['rotations paused', newLog.pausedRotations],
     ['plans paused', newLog.pausedPlans],
@@ -169,6 +171,11 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
       done.frozenRules,
       `Make sure that callers will not repeat a guarded value, then unfreeze each rule, starting with ${lastmile`unfreeze rule ${done.frozenRules[0] ?? ''} --reason '…'`}.`,
     ),
+    ...(done.spentPoolKeys === undefined
+      ? []
+      : [
+          `Unclaimed pool keys are spent, because their claims may have been lost: run ${commandName('keys pool fill')}. Known claims still work. A program whose claim was lost must generate a new key.`,
+        ]),
     ...where(
       done.delayedDestructions,
       `The waiting period before keys are destroyed restarts. Use ${commandName('keys resume')} to cancel any destruction that you had already cancelled.`,

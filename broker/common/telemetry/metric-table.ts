@@ -53,6 +53,7 @@ export interface MetricSources {
   }[];
   readonly emergencyUses: () => number;
   readonly exhaustedRecords: () => number;
+  readonly lowKeyPools: () => number;
   readonly lowBudgets: () => Promise<number>;
   readonly clock: { offsetMs(): number; unseenMs(): number };
   /** By reason. Every reason is present from the start, so that an alert detects the first increase. */
@@ -310,6 +311,9 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     'Counters of lifetime and calendar budgets that are nearly or fully exhausted',
     async () => [{ value: await sources.lowBudgets() }],
   );
+  gauge('lastmile.key_pools.low', 'Key pools that are nearly or fully empty', () => [
+    { value: sources.lowKeyPools() },
+  ]);
   gauge('lastmile.queue.waiting', 'Operations waiting for a free token session', () => [
     { value: sources.queued() },
   ]);

@@ -66,6 +66,7 @@ describe('Metrics', () => {
       lastmile_cluster_in_touch: 0,
       'lastmile_cluster_peer_clock_ahead_seconds{peer="b"}': -90,
       lastmile_budgets_low: 2,
+      lastmile_key_pools_low: 1,
       lastmile_queue_waiting: 7,
       'lastmile_gateway_restarts_total{gateway="gateway-1"}': 2,
       'lastmile_approvals_open{state="pending"}': 3,

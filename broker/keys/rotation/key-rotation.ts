@@ -1,6 +1,7 @@
 /** Schedules and runs key rotations. Each rotation is stored before its first step and resumes after a crash. */
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { describeWriteFailure, isDiskFull } from '../../common/errors/disk-full.ts';
@@ -300,6 +301,7 @@ export class Rotations {
     const { version, wasActive, hurryMs, ...lost } = request;
     const { store, catalog, clock, log } = this.#options;
     const { key } = lost;
+    if (isPoolKeyName(key)) return;
     try {
       const isPlanned = await this.#work.inTurn(key, async () => {
         const planned = this.#rows.get(key);

@@ -8,6 +8,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
+import { refusePoolKeyRotation } from '../new-key-request.ts';
 
 /** Default limit on waiting for workloads after the overlap. */
 export const WAIT_LIMIT_MS = defaultMs('waitLimit');
@@ -100,6 +101,7 @@ function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: Plan
       'REQUEST_INVALID',
       `the log's key is replaced by ${lastmile`audit rotate-key --reason '…'`}`,
     );
+  refusePoolKeyRotation(key);
   const { publication, rotation } = terms(key) ?? {};
   const shortest = publication?.maxAgeMs ?? 0;
   if (overlapMs === undefined) {

@@ -4,7 +4,7 @@ import { operationsReturning } from '../../../policy/operations.ts';
 import type { VersionUse } from '../../audit/entry/version-use.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
-const READ_OPERATIONS = operationsReturning('verdict', 'plaintext');
+const READ_OPERATIONS = operationsReturning('verdict', 'plaintext', 'claim');
 /** The broker's own operations. An issuer signs CRLs while it is active, so they must not keep it active. */
 const BROKER_OPERATIONS: ReadonlySet<string> = new Set(['sign-csr', 'sign-crl']);
 

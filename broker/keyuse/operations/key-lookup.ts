@@ -3,6 +3,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { parsePoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import type { Operation } from '../../../policy/operations.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -49,6 +50,16 @@ interface PublicKeyRequest {
 interface UsableKey {
   readonly version: KeyVersion;
   readonly operations: readonly Operation[];
+  readonly pool: PoolKeyView | undefined;
+}
+
+/** A pool key as one workload sees it. Another workload's claim looks like any spent key. */
+interface PoolKeyView {
+  readonly name: string;
+  readonly state: 'unclaimed' | 'claimed' | 'spent';
+  readonly version?: number;
+  readonly id?: Buffer;
+  readonly label?: Buffer;
 }
 
 /** Reveals nothing about keys for which the caller has no rule, not even their existence. Only refusals are audited. */
@@ -151,9 +162,19 @@ export class KeyLookup {
       const operations = operationsOn(policy, this.#catalog, caller, name);
       if (operations.length === 0) continue;
       const version = this.#catalog.find(name, 0);
-      if (version !== undefined) usable.push({ version, operations });
+      if (version !== undefined) usable.push({ version, operations, pool: this.#poolKeyView(caller, name) });
     }
     return usable;
+  }
+
+  #poolKeyView({ identity }: Caller, key: string): PoolKeyView | undefined {
+    const name = parsePoolKeyName(key)?.pool;
+    if (name === undefined) return undefined;
+    const found = this.#parts.keyPools.stateOf(key);
+    if (found.state === 'unclaimed' || found.state === 'unavailable') return { name, state: 'unclaimed' };
+    if (found.state !== 'claimed' || found.workload !== identity.spiffeId.id) return { name, state: 'spent' };
+    const { state, version, id, label } = found;
+    return { name, state, version, id: Buffer.from(id, 'hex'), label: Buffer.from(label, 'hex') };
   }
 }
 

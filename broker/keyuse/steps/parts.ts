@@ -7,6 +7,7 @@ import type { CallerValidator } from '../../identity/caller-validator.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
+import type { KeyPools } from '../../keys/pools/key-pools.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { Quarantine } from '../../keys/tokens/quarantine.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
@@ -23,6 +24,7 @@ export interface StepOptions {
   readonly callerValidator: CallerValidator;
   readonly catalog: KeyCatalog;
   readonly minDecrypt: Pick<MinDecryptVersions, 'rejectionReason'>;
+  readonly keyPools: KeyPools;
   readonly keys: TokenKeys;
   readonly pool: TokenPool;
   readonly freezes: Freezes;

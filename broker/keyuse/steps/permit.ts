@@ -70,6 +70,8 @@ export function permit(
   if (freezes.isFrozen('key', use.key)) onRefusal(new Refused(use, keyFrozen(), decision));
   const tooOld = minDecrypt.rejectionReason(version);
   if (tooOld !== undefined) onRefusal(new Refused(use, tooOld, decision));
+  const unclaimed = parts.keyPools.rejectionReason(use.caller.identity.spiffeId.id, use.operation, version);
+  if (unclaimed !== undefined) onRefusal(new Refused(use, unclaimed, decision));
   const hasGrace = isInGrace(use, version, catalog, parts.policy());
   const jose = resolveKeyAlgorithm(use, version, decision, onRefusal, hasGrace);
   if (jose === undefined) return undefined;

@@ -14,6 +14,7 @@ function reasonFor({ allowance = undefined, frozen = [], freshnessMs = {} }) {
     clock: { now: () => 0, uncertaintyMs: () => 0 },
     freezes: { isFrozen: () => false, rules: new Set(frozen) },
     freshness: { isBeyondGrace: () => false, ageMs: () => 60_000 },
+    keyPools: { rejectionReason: () => undefined },
     minDecrypt: { rejectionReason: () => undefined },
     policy: () => ({ hash: 'same', allowRules }),
   };

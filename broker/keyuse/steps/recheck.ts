@@ -31,6 +31,7 @@ export function recheck(
     checkKeyState(permitted, catalog, stage, policy()) ??
     minDecrypt.rejectionReason(permitted.version) ??
     minDecrypt.rejectionReason(permitted.opened) ??
+    checkPoolClaim(parts, permitted) ??
     checkDates(parts, permitted, stage === 'released');
   if (failure !== undefined) return failure;
   if (policy().hash !== permitted.decision.policyHash) return decideAgain(parts, permitted);
@@ -41,6 +42,13 @@ function checkCall(call: Call): Failure | undefined {
   if (call.aborted) return new Failure('CANCELLED', 'the caller went away');
   if (performance.now() >= call.deadline) return new Failure('DEADLINE_EXCEEDED', 'the deadline passed');
   return undefined;
+}
+
+function checkPoolClaim(
+  { keyPools }: StepParts,
+  { caller, operation, version }: Permitted,
+): Failure | undefined {
+  return keyPools.rejectionReason(caller.identity.spiffeId.id, operation, version);
 }
 
 function checkAuditLog({ audit }: StepParts): Failure | undefined {

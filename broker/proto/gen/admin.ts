@@ -176,6 +176,7 @@ import type { PolicyGains as _lastmile_v1_PolicyGains, PolicyGains__Output as _l
 import type { PolicyStage as _lastmile_v1_PolicyStage, PolicyStage__Output as _lastmile_v1_PolicyStage__Output } from './lastmile/v1/PolicyStage.ts';
 import type { PolicyStageBroker as _lastmile_v1_PolicyStageBroker, PolicyStageBroker__Output as _lastmile_v1_PolicyStageBroker__Output } from './lastmile/v1/PolicyStageBroker.ts';
 import type { PolicyStagePlan as _lastmile_v1_PolicyStagePlan, PolicyStagePlan__Output as _lastmile_v1_PolicyStagePlan__Output } from './lastmile/v1/PolicyStagePlan.ts';
+import type { PoolKeyStatus as _lastmile_v1_PoolKeyStatus, PoolKeyStatus__Output as _lastmile_v1_PoolKeyStatus__Output } from './lastmile/v1/PoolKeyStatus.ts';
 import type { PrepareKeyVersionRequest as _lastmile_v1_PrepareKeyVersionRequest, PrepareKeyVersionRequest__Output as _lastmile_v1_PrepareKeyVersionRequest__Output } from './lastmile/v1/PrepareKeyVersionRequest.ts';
 import type { PrepareKeyVersionResponse as _lastmile_v1_PrepareKeyVersionResponse, PrepareKeyVersionResponse__Output as _lastmile_v1_PrepareKeyVersionResponse__Output } from './lastmile/v1/PrepareKeyVersionResponse.ts';
 import type { ProcessStatus as _lastmile_v1_ProcessStatus, ProcessStatus__Output as _lastmile_v1_ProcessStatus__Output } from './lastmile/v1/ProcessStatus.ts';
@@ -465,6 +466,7 @@ export interface ProtoGrpcType {
       PolicyStage: MessageTypeDefinition<_lastmile_v1_PolicyStage, _lastmile_v1_PolicyStage__Output>
       PolicyStageBroker: MessageTypeDefinition<_lastmile_v1_PolicyStageBroker, _lastmile_v1_PolicyStageBroker__Output>
       PolicyStagePlan: MessageTypeDefinition<_lastmile_v1_PolicyStagePlan, _lastmile_v1_PolicyStagePlan__Output>
+      PoolKeyStatus: MessageTypeDefinition<_lastmile_v1_PoolKeyStatus, _lastmile_v1_PoolKeyStatus__Output>
       PrepareKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_PrepareKeyVersionRequest, _lastmile_v1_PrepareKeyVersionRequest__Output>
       PrepareKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_PrepareKeyVersionResponse, _lastmile_v1_PrepareKeyVersionResponse__Output>
       ProcessStatus: MessageTypeDefinition<_lastmile_v1_ProcessStatus, _lastmile_v1_ProcessStatus__Output>

@@ -3,6 +3,8 @@ import type { EnumTypeDefinition, MessageTypeDefinition } from '@grpc/proto-load
 
 import type { Any as _google_protobuf_Any, Any__Output as _google_protobuf_Any__Output } from './google/protobuf/Any.ts';
 import type { Status as _google_rpc_Status, Status__Output as _google_rpc_Status__Output } from './google/rpc/Status.ts';
+import type { ClaimKeyRequest as _lastmile_v1_ClaimKeyRequest, ClaimKeyRequest__Output as _lastmile_v1_ClaimKeyRequest__Output } from './lastmile/v1/ClaimKeyRequest.ts';
+import type { ClaimKeyResponse as _lastmile_v1_ClaimKeyResponse, ClaimKeyResponse__Output as _lastmile_v1_ClaimKeyResponse__Output } from './lastmile/v1/ClaimKeyResponse.ts';
 import type { ConfirmKeyVersionRequest as _lastmile_v1_ConfirmKeyVersionRequest, ConfirmKeyVersionRequest__Output as _lastmile_v1_ConfirmKeyVersionRequest__Output } from './lastmile/v1/ConfirmKeyVersionRequest.ts';
 import type { ConfirmKeyVersionResponse as _lastmile_v1_ConfirmKeyVersionResponse, ConfirmKeyVersionResponse__Output as _lastmile_v1_ConfirmKeyVersionResponse__Output } from './lastmile/v1/ConfirmKeyVersionResponse.ts';
 import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from './lastmile/v1/Confirmation.ts';
@@ -31,6 +33,7 @@ import type { MacRequest as _lastmile_v1_MacRequest, MacRequest__Output as _last
 import type { MacResponse as _lastmile_v1_MacResponse, MacResponse__Output as _lastmile_v1_MacResponse__Output } from './lastmile/v1/MacResponse.ts';
 import type { OpenPgpCertification as _lastmile_v1_OpenPgpCertification, OpenPgpCertification__Output as _lastmile_v1_OpenPgpCertification__Output } from './lastmile/v1/OpenPgpCertification.ts';
 import type { OwnApproval as _lastmile_v1_OwnApproval, OwnApproval__Output as _lastmile_v1_OwnApproval__Output } from './lastmile/v1/OwnApproval.ts';
+import type { PoolKey as _lastmile_v1_PoolKey, PoolKey__Output as _lastmile_v1_PoolKey__Output } from './lastmile/v1/PoolKey.ts';
 import type { PublicKeyApplicant as _lastmile_v1_PublicKeyApplicant, PublicKeyApplicant__Output as _lastmile_v1_PublicKeyApplicant__Output } from './lastmile/v1/PublicKeyApplicant.ts';
 import type { RawCiphertext as _lastmile_v1_RawCiphertext, RawCiphertext__Output as _lastmile_v1_RawCiphertext__Output } from './lastmile/v1/RawCiphertext.ts';
 import type { ReEncryptRequest as _lastmile_v1_ReEncryptRequest, ReEncryptRequest__Output as _lastmile_v1_ReEncryptRequest__Output } from './lastmile/v1/ReEncryptRequest.ts';
@@ -78,6 +81,8 @@ export interface ProtoGrpcType {
   }
   lastmile: {
     v1: {
+      ClaimKeyRequest: MessageTypeDefinition<_lastmile_v1_ClaimKeyRequest, _lastmile_v1_ClaimKeyRequest__Output>
+      ClaimKeyResponse: MessageTypeDefinition<_lastmile_v1_ClaimKeyResponse, _lastmile_v1_ClaimKeyResponse__Output>
       ConfirmKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_ConfirmKeyVersionRequest, _lastmile_v1_ConfirmKeyVersionRequest__Output>
       ConfirmKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_ConfirmKeyVersionResponse, _lastmile_v1_ConfirmKeyVersionResponse__Output>
       Confirmation: MessageTypeDefinition<_lastmile_v1_Confirmation, _lastmile_v1_Confirmation__Output>
@@ -106,6 +111,7 @@ export interface ProtoGrpcType {
       MacResponse: MessageTypeDefinition<_lastmile_v1_MacResponse, _lastmile_v1_MacResponse__Output>
       OpenPgpCertification: MessageTypeDefinition<_lastmile_v1_OpenPgpCertification, _lastmile_v1_OpenPgpCertification__Output>
       OwnApproval: MessageTypeDefinition<_lastmile_v1_OwnApproval, _lastmile_v1_OwnApproval__Output>
+      PoolKey: MessageTypeDefinition<_lastmile_v1_PoolKey, _lastmile_v1_PoolKey__Output>
       PublicKeyApplicant: MessageTypeDefinition<_lastmile_v1_PublicKeyApplicant, _lastmile_v1_PublicKeyApplicant__Output>
       RawCiphertext: MessageTypeDefinition<_lastmile_v1_RawCiphertext, _lastmile_v1_RawCiphertext__Output>
       ReEncryptRequest: MessageTypeDefinition<_lastmile_v1_ReEncryptRequest, _lastmile_v1_ReEncryptRequest__Output>

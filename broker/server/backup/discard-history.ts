@@ -8,8 +8,9 @@ import { openState } from '../../state/open-state.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
+import { PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
-import { loadConfig } from '../config/config.ts';
+import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { readPolicyFile } from '../policy/history.ts';
 import { assignDataId, dataIdMismatch, hasState } from '../recovery/data-id.ts';
 import { loadValidPolicy } from '../recovery/exhaust.ts';
@@ -31,8 +32,7 @@ export async function discardHistory({
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
     throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
-  if (isNothingLost && !hasState(config.state)) throw notASecondBroker();
-  if (isNothingLost && dataIdMismatch(config) !== undefined) throw notASecondBroker();
+  if (isNothingLost) requireOwnData(config);
   requireState(config);
   const { keys } = loadValidPolicy(await readPolicyFile(config.policy), config.policy);
   for (const directory of [config.state, config.audit.directory]) await requireOwnedDirectory(directory);
@@ -52,12 +52,29 @@ export async function discardHistory({
       advice:
         "if it is this broker's, start the broker, with the ID from its file data-id in data_id; otherwise move the state and the audit log aside",
     });
+  // A cluster's journal still has the shared state.
+  const hasLostState = !isNothingLost && config.cluster === undefined;
+  const spent = spendPoolKeys(store, hasLostState);
   const history = isNothingLost ? 'nothing-lost' : 'discarded';
   const epochs = before?.epochs ?? epochsOf(keys.flatMap(({ guessLimit }) => guessLimit ?? []));
   const { leafIndex } = await appendHistory(signedLog.audit, { ...before, history, why: reason, epochs });
   const { origin } = config.audit;
-  if (!isNothingLost && config.cluster === undefined) raiseNumberFloor(store, origin);
-  return { origin, leafIndex, history, dataId: await assignDataId(config) };
+  if (hasLostState) raiseNumberFloor(store, origin);
+  return { origin, leafIndex, history, dataId: await assignDataId(config), ...spent };
+}
+
+/** A state that has outlived its log may lack claims that the log had. */
+function spendPoolKeys(store: StateStore, hasLostState: boolean): Pick<DiscardReport, 'spentPoolKeys'> {
+  if (!hasLostState) return {};
+  const claims = new PoolClaimRows(store);
+  const { length } = claims.unclaimed();
+  claims.spendUnclaimed();
+  return length === 0 ? {} : { spentPoolKeys: length };
+}
+
+function requireOwnData(config: LastmileConfig): void {
+  if (!hasState(config.state)) throw notASecondBroker();
+  if (dataIdMismatch(config) !== undefined) throw notASecondBroker();
 }
 
 function notASecondBroker(): CliError {

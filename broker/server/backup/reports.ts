@@ -21,6 +21,8 @@ export interface DiscardReport {
   readonly leafIndex: number;
   readonly history: 'discarded' | 'nothing-lost';
   readonly dataId: string;
+  /** The number of unclaimed pool keys that are now spent. Absent if there were none. */
+  readonly spentPoolKeys?: number;
 }
 
 export interface CreateOptions {
@@ -94,6 +96,8 @@ export interface ExhaustedAllowances {
   readonly spentRules: readonly string[];
   /** IDs of the rules with guards, which are now frozen. */
   readonly frozenRules: readonly string[];
+  /** The number of unclaimed pool keys that are now spent. Absent if there were none. */
+  readonly spentPoolKeys?: number | undefined;
 }
 
 export interface RestoreRestrictions extends ExhaustedAllowances {

@@ -24,6 +24,7 @@ const DIFFERENCES = {
   certificate: ['an issued certificate', 'issued certificates'],
   revocation: ['a revocation of a certificate', 'revocations of certificates'],
   guard: ['a guarded value', 'guarded values'],
+  'pool-claim': ['a claim on a pool key', 'claims on pool keys'],
   budget: ['a use of a budget', 'uses of budgets'],
   approval: ['a closed approval', 'closed approvals'],
 } as const satisfies Readonly<Record<string, readonly [string, string]>>;

@@ -1,4 +1,4 @@
-/** Exhausts approvals, budgets and guards whose recent use is unknown, as after a restore or a member's loss. */
+/** Exhausts approvals, budgets, guards and key pools whose recent use is unknown, as after a restore or a member's loss. */
 
 import { calendarLimitOf, periodCounter, periodOf } from '../../../policy/counting/calendar-period.ts';
 import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
@@ -10,6 +10,7 @@ import type { StateStore } from '../../state/sqlite/database.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+import { PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 
 /** The allowances that rules consume permanently. */
 export interface LifetimeAllowances {
@@ -78,7 +79,9 @@ export function planExhaustion(
   const frozen = new Set(
     new FreezeRows(store).all().flatMap(({ kind, subject }) => (kind === 'rule' ? [subject] : [])),
   );
+  const spentPoolKeys = new PoolClaimRows(store).unclaimed().length;
   const calls: readonly Call[] = [
+    ...(spentPoolKeys === 0 ? [] : [callOf(PoolClaimRows, 'spendUnclaimed')]),
     callOf(ApprovalRows, 'close', closings),
     ...[...counters].map((counter) => callOf(BudgetRows, 'spend', counter)),
     ...[...guarded.difference(frozen)].map((subject) =>
@@ -90,6 +93,7 @@ export function planExhaustion(
     spentRules: [...new Set([...spent].map(ruleOf))].filter((rule) => rule !== ''),
     // Include rules that are already frozen for another reason, because the operator who unfreezes them needs to know.
     frozenRules: [...guarded],
+    ...(spentPoolKeys > 0 && { spentPoolKeys }),
   };
   return { calls, usedUp };
 }

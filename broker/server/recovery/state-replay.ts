@@ -21,6 +21,7 @@ import { LogRows, requireSeen } from '../../state/tables/log-rows.ts';
 import { MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
 import { PinRows } from '../../state/tables/pin-rows.ts';
 import { PlanRows } from '../../state/tables/plan-rows.ts';
+import { PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../../state/tables/token-rows.ts';
 import { BearerReplay } from './bearer-tokens.ts';
@@ -30,6 +31,7 @@ import { FreezeReplay } from './freezes.ts';
 import { DestructionReplay, EncryptionReplay, KeySettingsReplay, RotationReplay } from './keys.ts';
 import { MinDecryptReplay } from './min-decrypt.ts';
 import { PinReplay } from './pins.ts';
+import { PoolClaimReplay } from './pool-claims.ts';
 import { PlanReplay } from './rotation-plans.ts';
 import {
   DeviceReplay,
@@ -124,6 +126,7 @@ export function replayersOf(store: StateStore, labels: ReadonlyMap<string, strin
     new DestructionReplay(keys, new DestructionRows(store)),
     new KeySettingsReplay(keys),
     new MinDecryptReplay(new MinDecryptRows(store)),
+    new PoolClaimReplay(new PoolClaimRows(store)),
     new RotationReplay(new RotationRows(store)),
     new PlanReplay(new PlanRows(store)),
     new EncryptionReplay(keys, new EncryptionRows(store)),

@@ -17,6 +17,7 @@ import { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import { Destructions } from '../../keys/destruction/destructions.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
+import { KeyPools } from '../../keys/pools/key-pools.ts';
 import { SELF_TEST_RETRY_MS } from '../../keys/token-keys.ts';
 import { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
 import { TokenProbe } from '../../keys/tokens/token-health.ts';
@@ -376,6 +377,7 @@ async function openKeyUse(
     policy: () => policy.current,
     administrators: { has: (id) => configuration.current.administrators.includes(id) },
     catalog,
+    keyPools: new KeyPools({ store, catalog, freezes, cluster }),
     minDecrypt,
     keys,
     pool,

@@ -14,6 +14,7 @@ import { issuerRemainingRatio, issuerValidityPeriods } from '../policy/issuer-va
 import { waitAtMost } from '../process/timeout.ts';
 import { lastBackupAt } from '../status/last-backup.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
+import { lowKeyPools } from '../status/low-key-pools.ts';
 import { countMarks } from '../status/mark-warnings.ts';
 import { stalledSchedule } from '../status/stalled-schedule.ts';
 import { countReplicaShortages } from '../status/token-warnings.ts';
@@ -118,6 +119,7 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): MetricSources
     clock,
     publicationAnswers: () => parts.publication.answers,
     exhaustedRecords: () => parts.enforcement.enforcer.guesses.exhausted,
+    lowKeyPools: () => lowKeyPools(parts.keyUse.pools, parts.policy.current).length,
     lowBudgets: () => parts.budgets.recentLowCount(),
     wrongHolders: () => wrongHolders(requests),
     queued: () => pool.waiting,

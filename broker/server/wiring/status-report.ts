@@ -18,6 +18,7 @@ import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
 import { lowBudgetWarnings } from '../status/low-budgets.ts';
+import { lowKeyPools, lowKeyPoolWarnings } from '../status/low-key-pools.ts';
 import { markWarnings } from '../status/mark-warnings.ts';
 import { messageLimitWarnings } from '../status/message-limits.ts';
 import { quorumWarnings } from '../status/quorums.ts';
@@ -102,6 +103,7 @@ export class StatusReport {
     // Pinning a directory whose history is missing would lock out the right one.
     found.push(...(history.isAlerting ? history.warnings() : dataIdAdvice(configuration.current, dataId)));
     found.push(...versionGrowthWarnings(catalog.all(), keys, policy.current));
+    found.push(...lowKeyPoolWarnings(lowKeyPools(this.#parts.keyUse.pools, policy.current), catalog));
     found.push(...wrongHolderWarnings(this.#parts.requests));
     const { stopped } = approvals;
     if (stopped !== undefined)

@@ -14,6 +14,7 @@ const FEATURES = [
   'Admin.ListBudgets',
   'switch-over',
   'cut-off',
+  'claim-key',
 ] as const;
 type Feature = (typeof FEATURES)[number];
 

@@ -13,6 +13,7 @@ import { ApprovalRows } from '../tables/approval-rows.ts';
 import { BudgetRows } from '../tables/budget-rows.ts';
 import { GuardRows } from '../tables/guard-rows.ts';
 import { KeyRows } from '../tables/key-rows.ts';
+import { PoolClaimRows } from '../tables/pool-claim-rows.ts';
 import { RequestRows } from '../tables/request-rows.ts';
 import { SharedApprovalRows } from '../tables/shared-approval-rows.ts';
 import { type Write, WriteRows } from '../tables/writes.ts';
@@ -43,6 +44,7 @@ export function heldCallFailure(store: StateStore, call: Call): Failure | undefi
 
 function spends(store: StateStore, call: Call): boolean {
   if (isCallOf(call, BudgetRows, 'take') || isCallOf(call, GuardRows, 'take')) return true;
+  if (isCallOf(call, PoolClaimRows, 'take')) return true;
   if (isCallOf(call, WriteRows, 'reserve')) {
     const [claims, writes] = call.parameters;
     return claims.some(({ kind }) => kind !== 'window') || reusesReservation(store, writes);

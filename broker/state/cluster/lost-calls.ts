@@ -21,6 +21,7 @@ import { KeyRows } from '../tables/key-rows.ts';
 import { MemberRows, removedBy } from '../tables/member-rows.ts';
 import { MinDecryptRows } from '../tables/min-decrypt-rows.ts';
 import { PlanRows } from '../tables/plan-rows.ts';
+import { PoolClaimRows } from '../tables/pool-claim-rows.ts';
 import { RequestRows } from '../tables/request-rows.ts';
 import { SerialRows } from '../tables/serial-rows.ts';
 import { SharedApprovalRows } from '../tables/shared-approval-rows.ts';
@@ -42,6 +43,8 @@ const REPLAYED: ReadonlySet<string> = new Set([
   'keys.takeOff',
   'plans.add',
   'plans.cancel',
+  'poolClaims.release',
+  'poolClaims.spendUnclaimed',
   'requests.put',
   'requests.remove',
   'rotations.begin',
@@ -112,6 +115,10 @@ function reservationsOf(own: StateStore, call: Call): readonly Call[] | undefine
   if (isCallOf(call, WriteRows, 'write')) return requestStates(own, call.parameters[0]);
   if (isCallOf(call, BudgetRows, 'take') || isCallOf(call, GuardRows, 'take')) {
     return claimState(own, call.parameters[0]);
+  }
+  if (isCallOf(call, PoolClaimRows, 'take')) {
+    const row = new PoolClaimRows(own).find(call.parameters[0].key);
+    return row === undefined || row.state === 'spent' ? [] : [callOf(PoolClaimRows, 'keep', row)];
   }
   if (isCallOf(call, SharedApprovalRows, 'takeUse')) return [voiding(call.parameters[0])];
   if (isCallOf(call, ApprovalRows, 'takeUses')) return call.parameters[0].map(voiding);

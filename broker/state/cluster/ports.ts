@@ -31,6 +31,7 @@ import { MemberRows } from '../tables/member-rows.ts';
 import { MinDecryptRows } from '../tables/min-decrypt-rows.ts';
 import { PinRows } from '../tables/pin-rows.ts';
 import { PlanRows } from '../tables/plan-rows.ts';
+import { PoolClaimRows } from '../tables/pool-claim-rows.ts';
 import { RequestRows } from '../tables/request-rows.ts';
 import { RotationRows } from '../tables/rotation-rows.ts';
 import { SerialRows } from '../tables/serial-rows.ts';
@@ -200,6 +201,18 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     changeAfter: 'change',
     // It is idempotent, and founding a cluster must work while the database's standby is missing.
     found: 'restrict',
+  }),
+  // Older releases do not know this port, so it is written only once every member is upgraded.
+  poolClaims: port(PoolClaimRows, {
+    find: 'local',
+    ofRequest: 'local',
+    names: 'local',
+    unclaimed: 'local',
+    take: 'change',
+    release: 'change',
+    keep: 'restrict',
+    spend: 'restrict',
+    spendUnclaimed: 'change',
   }),
   requests: port(RequestRows, {
     secret: 'local',

@@ -6,6 +6,7 @@ import { Failure } from '../../../broker/common/errors/failure.ts';
 import type { Caller } from '../../../broker/identity/caller.ts';
 import { KeyAdministration } from '../../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../../broker/keys/key-catalog.ts';
+import { KeyPools } from '../../../broker/keys/pools/key-pools.ts';
 import { SELF_TEST_RETRY_MS, TokenKeys } from '../../../broker/keys/token-keys.ts';
 import { TokenMarks } from '../../../broker/keys/tokens/token-marks.ts';
 import { PIPELINING, TokenPool } from '../../../broker/keys/tokens/token-pool.ts';
@@ -134,6 +135,7 @@ export class KeyUseUnderLoad {
       generation: () => 0,
       rotationOf: () => undefined,
       consumers: consumersIn(store),
+      keyPools: new KeyPools({ store, catalog: this.#catalog, freezes: freezesIn(store) }),
       minDecrypt: minDecryptIn(store, this.#catalog),
       log,
     });

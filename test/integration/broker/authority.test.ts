@@ -67,6 +67,7 @@ async function rightRequests(): Promise<ReadonlyMap<string, object>> {
       ['ListKeys', {}],
       ['WatchKeys', {}],
       ['ConfirmKeyVersion', { key: 'payments/jwt', version: 1 }],
+      ['ClaimKey', { pool: 'payments', algorithm: 'ES256' }],
       ['GetTrail', { since: '2020-01-01T00:00:00Z' }],
       ['GetReceipt', { leafIndex: signed.log.leafIndex }],
       ['SignJwt', { ...typed, claims: Buffer.from('{"sub":"x"}'), lifetimeSeconds: 60 }],
@@ -121,6 +122,7 @@ describe('every method, called with a workload’s SVID', () => {
         : `${PERMISSION_DENIED} POLICY_DENIED`;
     }
     expected['workloads /lastmile.v1.KeyUse/ConfirmKeyVersion'] = `${PERMISSION_DENIED} POLICY_DENIED`;
+    expected['workloads /lastmile.v1.KeyUse/ClaimKey'] = `${PERMISSION_DENIED} POLICY_DENIED`;
     expected['workloads /lastmile.v1.KeyUse/WithdrawOwnApproval'] = `${PERMISSION_DENIED} POLICY_DENIED`;
     expected['workloads /lastmile.v1.Attestation/Attest'] = '16 EVIDENCE_CHALLENGE_INVALID';
     expect(outcomes).toEqual(expected);

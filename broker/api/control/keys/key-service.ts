@@ -6,17 +6,25 @@ import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
 import type { KeyVersion } from '../../../keys/key-catalog.ts';
 import type { ImportKeyOptions } from '../../../keys/new-key-request.ts';
+import type { PoolSummary } from '../../../keys/pools/key-pools.ts';
 import { FirmwareHistory } from '../../../keys/tokens/firmware-history.ts';
 import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
+import type { PoolKeyStatus } from '../../../proto/gen/lastmile/v1/PoolKeyStatus.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import type { AuditServices } from '../audit-service.ts';
-import { type OperatorMethods, requireReason, truncateForAudit } from '../operator-methods.ts';
+import {
+  type OperatorMethods,
+  type OperatorMethodsServices,
+  requireReason,
+  truncateForAudit,
+} from '../operator-methods.ts';
 import { createKeyParameters, importKeyParameters, versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, destructionTimes } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';
 
 export interface KeyServices extends LifecycleServices {
   readonly administration: KeyAdministration;
+  readonly keyUse: OperatorMethodsServices['keyUse'];
   readonly consumers: KeyConsumers;
   readonly reader: AuditServices['reader'];
 }
@@ -34,7 +42,8 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
       ? await withCallSignal(call, (signal) => FirmwareHistory.read(services.reader, signal))
       : undefined;
     const keys = await describeAll(services.catalog.all(), services, history);
-    return { keys };
+    const poolKeys = services.keyUse.pools.summaries().flatMap((pool) => pool.keys.map(poolKeyStatus));
+    return { keys, poolKeys };
   });
   serve('Admin', 'GetKey', async ({ key }) => {
     await testAdopted(versionsOf(key), services);
@@ -210,4 +219,11 @@ function importSource(request: ImportKeyRequest__Output): ImportKeyOptions['sour
     mechanism: wrapped.mechanism,
     publicKeyPem: wrapped.publicKeyPem,
   };
+}
+
+function poolKeyStatus(found: PoolSummary['keys'][number]): PoolKeyStatus {
+  const { key, state } = found;
+  return 'workload' in found
+    ? { key, state, workload: found.workload, id: found.id, label: found.label }
+    : { key, state };
 }

@@ -106,7 +106,13 @@ const CUSTOM: Readonly<Record<ControlMethod<{ tenant: 'custom' }>, MethodConfine
       (one: { rule: string; matched: boolean }, tenant) => one.matched || isIdOf(tenant, one.rule),
     ),
   },
-  'Admin.ListKeyVersions': { check: none, filterResponse: only('keys', hasOwnKey) },
+  'Admin.ListKeyVersions': {
+    check: none,
+    filterResponse: (answer: Readonly<Record<'keys' | 'poolKeys', { key: string }[]>>, tenant) => ({
+      keys: answer.keys.filter((one) => hasOwnKey(one, tenant)),
+      poolKeys: answer.poolKeys.filter((one) => hasOwnKey(one, tenant)),
+    }),
+  },
   'Admin.CreateKey': {
     check(request: { readonly key: string }, tenant, { catalog }) {
       const isFull = catalog.namesWithin(tenant.prefix).length >= tenant.limits.keys;

@@ -82,12 +82,12 @@ function addGoOn(cluster: Command, context: CliContext): void {
     )
     .action(async (flags: ConnectionFlags & Decision & { readonly without: string[] }) => {
       const { without: origins, nothingLost = false, reason } = flags;
-      const { log, voidApprovals, spentRules, frozenRules } = await withControlClient(
+      const { log, voidApprovals, spentRules, frozenRules, spentPoolKeys } = await withControlClient(
         context,
         flags,
         (client) => client.admin('GoOnWithout', { origins, nothingLost, reason }),
       );
-      const usedUp = { voidApprovals, spentRules, frozenRules };
+      const usedUp = { voidApprovals, spentRules, frozenRules, ...(spentPoolKeys > 0 && { spentPoolKeys }) };
       const next = origins.map((origin) => lastmile`cluster remove ${origin} --reason '…'`).join('; ');
       await write(
         context.stdout,
@@ -160,6 +160,7 @@ function recoveryText(usedUp: ExhaustedAllowances, leafIndex: number | undefined
     ['approvals', `${usedUp.voidApprovals} void`],
     ['budgets spent', usedUp.spentRules],
     ['rules frozen', usedUp.frozenRules],
+    ['pool keys spent', usedUp.spentPoolKeys],
     ['log entry', leafIndex],
     ['next', next],
   ]);

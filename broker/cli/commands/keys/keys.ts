@@ -26,6 +26,7 @@ import { addKeyCsr } from './key-csr.ts';
 import { addKeyDestruction } from './key-destruction.ts';
 import { addKeyDossier } from './key-dossier.ts';
 import { addKeyLifecycle } from './key-lifecycle.ts';
+import { addKeyPool } from './key-pool.ts';
 import { addKeyRetirement } from './key-retirement.ts';
 import { addKeyRotation } from './key-rotation.ts';
 import { addKeyUnknown } from './key-unknown.ts';
@@ -64,7 +65,7 @@ const MAX_WRAPPED_BYTES = 64 * 1024;
 
 const HELP_GROUPS: HelpGroups = {
   'Inspect:': ['list', 'mine', 'watch', 'show', 'consumers', 'dossier', 'uses'],
-  'Create and import:': ['create', 'import'],
+  'Create and import:': ['create', 'import', 'pool'],
   'Rotate:': ['rotate', 'rotation', 'prepare', 'confirm', 'activate', 'csr'],
   'Respond to an incident:': ['suspend', 'resume', 'compromise'],
   'Retire old versions:': ['deactivate', 'retire', 'outstanding', 'destroy', 'min-decrypt-version'],
@@ -90,6 +91,7 @@ export function addKeys(program: Command, context: CliContext): void {
   addKeyDossier(keys, context);
   addCreate(keys, context);
   addImport(keys, context);
+  addKeyPool(keys, context);
   addKeyRotation(keys, context);
   addKeyLifecycle(keys, context);
   addKeyRetirement(keys, context);

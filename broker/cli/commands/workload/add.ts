@@ -52,17 +52,21 @@ export async function addWorkload(
   requireActivatable(instance, flags);
   const jwt = await planJwtIdentity(context, instance, name, flags);
   const id = ruleId(name, key);
+  // With `claim-key`, --key names a pool, which `keys pool fill` fills.
+  const isPool = flags.allow.includes('claim-key');
+  const pattern = isPool ? `${key}/*` : key;
   const old = rules.find((one) => one.id === id);
   const { workloads, ...terms } = callerTerms(
     instance,
     name,
     jwt?.terms ?? (flags.spiffeId ? { workloads: [flags.spiffeId] } : undefined),
   );
-  if (old && (old.effect === 'deny' || !old.keys?.includes(key) || (jwt && old.when !== terms.when)))
+  if (old && (old.effect === 'deny' || !old.keys?.includes(pattern) || (jwt && old.when !== terms.when))) {
     throw new CliError(
       EXIT.failed,
       `the rule ${id} exists with other terms: edit it, or choose another name`,
     );
+  }
   const spiffeId = workloads[0]!;
   const kept = old?.operations ?? [];
   const added = [...new Set(flags.allow)].filter((one) => !kept.includes(one));
@@ -76,7 +80,7 @@ export async function addWorkload(
       `a rule of ${name} now covers other keys or workloads too: edit the policy by hand`,
     );
   const operations = [...kept, ...added];
-  const rule = old ? { ...old, operations } : { id, workloads, keys: [key], operations, ...terms };
+  const rule = old ? { ...old, operations } : { id, workloads, keys: [pattern], operations, ...terms };
   const at = ['rules', old ? rules.indexOf(old) : rules.length];
   const change = await planPolicy(instance, (text) =>
     old
@@ -104,7 +108,7 @@ export async function addWorkload(
         advice: `narrow that rule; or, if you intend this, set these in ${config.file} and reload it first: ${jwt?.changes.join('; ')}`,
       },
     );
-  const newKey = await planKey(client, flags, purpose, change, added);
+  const newKey = isPool ? undefined : await planKey(client, flags, purpose, change, added);
   refuseTypedOnlyKey(change, spiffeId, flags);
   const files = await planWorkloadFiles(context, instance, name, spiffeId, flags, jwt);
   const { profile, certificate } = files;
@@ -116,7 +120,12 @@ export async function addWorkload(
     ['JWT audience', jwt?.audience],
     ['certificate', fileStep(certificate)],
     ['profile', fileStep(profile)],
-    ['key', newKey ? `create ${key} (${purpose}, ${newKey.algorithms[0]})` : `keep ${key}`],
+    isPool
+      ? [
+          'key pool',
+          `fill it with ${lastmileLine`keys pool fill ${key} --algorithm ${flags.algorithm ?? 'ES256'}`}`,
+        ]
+      : ['key', newKey ? `create ${key} (${purpose}, ${newKey.algorithms[0]})` : `keep ${key}`],
     ['configuration', configChanges[0] && [configHeading(instance), ...configChanges]],
     ['rule', [ruleStep, ...formatYaml([rule]).trimEnd().split('\n')]],
     gainsField(change.gains),

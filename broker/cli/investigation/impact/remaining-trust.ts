@@ -36,6 +36,7 @@ const STEPS: Readonly<Record<Operation, Step | undefined>> = {
   mac: macs,
   'verify-mac': macs,
   random: undefined,
+  'claim-key': undefined,
 };
 
 /** Returns one step for each kind of output. */

@@ -2421,7 +2421,9 @@ type UsableKey struct {
 	Algorithms    []string               `protobuf:"bytes,4,rep,name=algorithms,proto3" json:"algorithms,omitempty"`
 	// The operations that the caller may perform: sign, verify, encrypt, decrypt, re-encrypt, mac, verify-mac or
 	// generate-data-key.
-	Operations    []string `protobuf:"bytes,5,rep,name=operations,proto3" json:"operations,omitempty"`
+	Operations []string `protobuf:"bytes,5,rep,name=operations,proto3" json:"operations,omitempty"`
+	// Set only for a pool key.
+	Pool          *PoolKey `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2491,6 +2493,261 @@ func (x *UsableKey) GetOperations() []string {
 	return nil
 }
 
+func (x *UsableKey) GetPool() *PoolKey {
+	if x != nil {
+		return x.Pool
+	}
+	return nil
+}
+
+type PoolKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pool's name prefix, without a trailing slash.
+	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// `unclaimed`, `claimed` (by the caller) or `spent` (released, another workload's, or given up after a restore).
+	State string `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
+	// The only version that signs. This field and the next two are set only if the state is `claimed`.
+	Version       uint32 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
+	Id            []byte `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	Label         []byte `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PoolKey) Reset() {
+	*x = PoolKey{}
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PoolKey) String() string {
+	return stringWithoutSecrets(x)
+}
+
+func (*PoolKey) ProtoMessage() {}
+
+func (x *PoolKey) ProtoReflect() protoreflect.Message {
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PoolKey.ProtoReflect.Descriptor instead.
+func (*PoolKey) Descriptor() ([]byte, []int) {
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *PoolKey) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *PoolKey) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *PoolKey) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *PoolKey) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *PoolKey) GetLabel() []byte {
+	if x != nil {
+		return x.Label
+	}
+	return nil
+}
+
+type ClaimKeyRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pool's name prefix, such as `dns/keys`.
+	Pool string `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	// The key's JOSE algorithm: ES256, ES384, ES512, ES256K, Ed25519, RS256/384/512 or PS256/384/512.
+	Algorithm string `protobuf:"bytes,2,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
+	// For RSA only: 2048, 3072 or 4096.
+	RsaBits uint32 `protobuf:"varint,3,opt,name=rsa_bits,json=rsaBits,proto3" json:"rsa_bits,omitempty"`
+	// The program's name for the key, such as CKA_ID. At most 128 bytes. The audit log keeps it.
+	Id []byte `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	// Such as CKA_LABEL. At most 255 bytes. The audit log keeps it.
+	Label []byte `protobuf:"bytes,5,opt,name=label,proto3" json:"label,omitempty"`
+	// In place of the fields above, the name of a key that the caller has claimed. It never signs again. Idempotent.
+	Release string `protobuf:"bytes,6,opt,name=release,proto3" json:"release,omitempty"`
+	// Idempotency key: 16 to 64 bytes, unique per caller. A retry with the same id gets the same key from any broker.
+	RequestId []byte `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	// The caller's own description of the request.
+	Context       *RequestContext `protobuf:"bytes,17,opt,name=context,proto3" json:"context,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimKeyRequest) Reset() {
+	*x = ClaimKeyRequest{}
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimKeyRequest) String() string {
+	return stringWithoutSecrets(x)
+}
+
+func (*ClaimKeyRequest) ProtoMessage() {}
+
+func (x *ClaimKeyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimKeyRequest.ProtoReflect.Descriptor instead.
+func (*ClaimKeyRequest) Descriptor() ([]byte, []int) {
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *ClaimKeyRequest) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *ClaimKeyRequest) GetAlgorithm() string {
+	if x != nil {
+		return x.Algorithm
+	}
+	return ""
+}
+
+func (x *ClaimKeyRequest) GetRsaBits() uint32 {
+	if x != nil {
+		return x.RsaBits
+	}
+	return 0
+}
+
+func (x *ClaimKeyRequest) GetId() []byte {
+	if x != nil {
+		return x.Id
+	}
+	return nil
+}
+
+func (x *ClaimKeyRequest) GetLabel() []byte {
+	if x != nil {
+		return x.Label
+	}
+	return nil
+}
+
+func (x *ClaimKeyRequest) GetRelease() string {
+	if x != nil {
+		return x.Release
+	}
+	return ""
+}
+
+func (x *ClaimKeyRequest) GetRequestId() []byte {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *ClaimKeyRequest) GetContext() *RequestContext {
+	if x != nil {
+		return x.Context
+	}
+	return nil
+}
+
+type ClaimKeyResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The only version that signs.
+	Version       uint32       `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
+	Log           *LogPosition `protobuf:"bytes,3,opt,name=log,proto3" json:"log,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimKeyResponse) Reset() {
+	*x = ClaimKeyResponse{}
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[29]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimKeyResponse) String() string {
+	return stringWithoutSecrets(x)
+}
+
+func (*ClaimKeyResponse) ProtoMessage() {}
+
+func (x *ClaimKeyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[29]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimKeyResponse.ProtoReflect.Descriptor instead.
+func (*ClaimKeyResponse) Descriptor() ([]byte, []int) {
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{29}
+}
+
+func (x *ClaimKeyResponse) GetKey() string {
+	if x != nil {
+		return x.Key
+	}
+	return ""
+}
+
+func (x *ClaimKeyResponse) GetVersion() uint32 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ClaimKeyResponse) GetLog() *LogPosition {
+	if x != nil {
+		return x.Log
+	}
+	return nil
+}
+
 type WatchKeysRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The `cursor` of the previous response for the same `keys`, from any broker. If empty, the current state is returned
@@ -2508,7 +2765,7 @@ type WatchKeysRequest struct {
 
 func (x *WatchKeysRequest) Reset() {
 	*x = WatchKeysRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[27]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2520,7 +2777,7 @@ func (x *WatchKeysRequest) String() string {
 func (*WatchKeysRequest) ProtoMessage() {}
 
 func (x *WatchKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[27]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2533,7 +2790,7 @@ func (x *WatchKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchKeysRequest.ProtoReflect.Descriptor instead.
 func (*WatchKeysRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{27}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WatchKeysRequest) GetCursor() string {
@@ -2578,7 +2835,7 @@ type WatchKeysResponse struct {
 
 func (x *WatchKeysResponse) Reset() {
 	*x = WatchKeysResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[28]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2590,7 +2847,7 @@ func (x *WatchKeysResponse) String() string {
 func (*WatchKeysResponse) ProtoMessage() {}
 
 func (x *WatchKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[28]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2603,7 +2860,7 @@ func (x *WatchKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchKeysResponse.ProtoReflect.Descriptor instead.
 func (*WatchKeysResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{28}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WatchKeysResponse) GetKeys() []*WatchedKey {
@@ -2643,7 +2900,7 @@ type WatchedKey struct {
 
 func (x *WatchedKey) Reset() {
 	*x = WatchedKey{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[29]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +2912,7 @@ func (x *WatchedKey) String() string {
 func (*WatchedKey) ProtoMessage() {}
 
 func (x *WatchedKey) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[29]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +2925,7 @@ func (x *WatchedKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedKey.ProtoReflect.Descriptor instead.
 func (*WatchedKey) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{29}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WatchedKey) GetKey() string {
@@ -2733,7 +2990,7 @@ type WatchedVersion struct {
 
 func (x *WatchedVersion) Reset() {
 	*x = WatchedVersion{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[30]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +3002,7 @@ func (x *WatchedVersion) String() string {
 func (*WatchedVersion) ProtoMessage() {}
 
 func (x *WatchedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[30]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +3015,7 @@ func (x *WatchedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchedVersion.ProtoReflect.Descriptor instead.
 func (*WatchedVersion) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{30}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WatchedVersion) GetVersion() uint32 {
@@ -2834,7 +3091,7 @@ type ConfirmKeyVersionRequest struct {
 
 func (x *ConfirmKeyVersionRequest) Reset() {
 	*x = ConfirmKeyVersionRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[31]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2846,7 +3103,7 @@ func (x *ConfirmKeyVersionRequest) String() string {
 func (*ConfirmKeyVersionRequest) ProtoMessage() {}
 
 func (x *ConfirmKeyVersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[31]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2859,7 +3116,7 @@ func (x *ConfirmKeyVersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmKeyVersionRequest.ProtoReflect.Descriptor instead.
 func (*ConfirmKeyVersionRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{31}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConfirmKeyVersionRequest) GetKey() string {
@@ -2884,7 +3141,7 @@ type ConfirmKeyVersionResponse struct {
 
 func (x *ConfirmKeyVersionResponse) Reset() {
 	*x = ConfirmKeyVersionResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[32]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2896,7 +3153,7 @@ func (x *ConfirmKeyVersionResponse) String() string {
 func (*ConfirmKeyVersionResponse) ProtoMessage() {}
 
 func (x *ConfirmKeyVersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[32]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2909,7 +3166,7 @@ func (x *ConfirmKeyVersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConfirmKeyVersionResponse.ProtoReflect.Descriptor instead.
 func (*ConfirmKeyVersionResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{32}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{35}
 }
 
 type OwnApproval struct {
@@ -2935,7 +3192,7 @@ type OwnApproval struct {
 
 func (x *OwnApproval) Reset() {
 	*x = OwnApproval{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[33]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2947,7 +3204,7 @@ func (x *OwnApproval) String() string {
 func (*OwnApproval) ProtoMessage() {}
 
 func (x *OwnApproval) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[33]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2960,7 +3217,7 @@ func (x *OwnApproval) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OwnApproval.ProtoReflect.Descriptor instead.
 func (*OwnApproval) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{33}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *OwnApproval) GetId() string {
@@ -3048,7 +3305,7 @@ type ListOwnApprovalsRequest struct {
 
 func (x *ListOwnApprovalsRequest) Reset() {
 	*x = ListOwnApprovalsRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[34]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3060,7 +3317,7 @@ func (x *ListOwnApprovalsRequest) String() string {
 func (*ListOwnApprovalsRequest) ProtoMessage() {}
 
 func (x *ListOwnApprovalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[34]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3073,7 +3330,7 @@ func (x *ListOwnApprovalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOwnApprovalsRequest.ProtoReflect.Descriptor instead.
 func (*ListOwnApprovalsRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{34}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{37}
 }
 
 type ListOwnApprovalsResponse struct {
@@ -3085,7 +3342,7 @@ type ListOwnApprovalsResponse struct {
 
 func (x *ListOwnApprovalsResponse) Reset() {
 	*x = ListOwnApprovalsResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[35]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3097,7 +3354,7 @@ func (x *ListOwnApprovalsResponse) String() string {
 func (*ListOwnApprovalsResponse) ProtoMessage() {}
 
 func (x *ListOwnApprovalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[35]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3110,7 +3367,7 @@ func (x *ListOwnApprovalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOwnApprovalsResponse.ProtoReflect.Descriptor instead.
 func (*ListOwnApprovalsResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{35}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ListOwnApprovalsResponse) GetApprovals() []*OwnApproval {
@@ -3131,7 +3388,7 @@ type WithdrawOwnApprovalRequest struct {
 
 func (x *WithdrawOwnApprovalRequest) Reset() {
 	*x = WithdrawOwnApprovalRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[36]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3143,7 +3400,7 @@ func (x *WithdrawOwnApprovalRequest) String() string {
 func (*WithdrawOwnApprovalRequest) ProtoMessage() {}
 
 func (x *WithdrawOwnApprovalRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[36]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3156,7 +3413,7 @@ func (x *WithdrawOwnApprovalRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawOwnApprovalRequest.ProtoReflect.Descriptor instead.
 func (*WithdrawOwnApprovalRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{36}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *WithdrawOwnApprovalRequest) GetId() string {
@@ -3182,7 +3439,7 @@ type WithdrawOwnApprovalResponse struct {
 
 func (x *WithdrawOwnApprovalResponse) Reset() {
 	*x = WithdrawOwnApprovalResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[37]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3194,7 +3451,7 @@ func (x *WithdrawOwnApprovalResponse) String() string {
 func (*WithdrawOwnApprovalResponse) ProtoMessage() {}
 
 func (x *WithdrawOwnApprovalResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[37]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3207,7 +3464,7 @@ func (x *WithdrawOwnApprovalResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WithdrawOwnApprovalResponse.ProtoReflect.Descriptor instead.
 func (*WithdrawOwnApprovalResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{37}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *WithdrawOwnApprovalResponse) GetApproval() *OwnApproval {
@@ -3226,7 +3483,7 @@ type GetReceiptRequest struct {
 
 func (x *GetReceiptRequest) Reset() {
 	*x = GetReceiptRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[38]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3238,7 +3495,7 @@ func (x *GetReceiptRequest) String() string {
 func (*GetReceiptRequest) ProtoMessage() {}
 
 func (x *GetReceiptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[38]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3251,7 +3508,7 @@ func (x *GetReceiptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReceiptRequest.ProtoReflect.Descriptor instead.
 func (*GetReceiptRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{38}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GetReceiptRequest) GetLeafIndex() uint64 {
@@ -3275,7 +3532,7 @@ type GetReceiptResponse struct {
 
 func (x *GetReceiptResponse) Reset() {
 	*x = GetReceiptResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[39]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3544,7 @@ func (x *GetReceiptResponse) String() string {
 func (*GetReceiptResponse) ProtoMessage() {}
 
 func (x *GetReceiptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[39]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3557,7 @@ func (x *GetReceiptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetReceiptResponse.ProtoReflect.Descriptor instead.
 func (*GetReceiptResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{39}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *GetReceiptResponse) GetReceipt() string {
@@ -3337,7 +3594,7 @@ type GetTrailRequest struct {
 
 func (x *GetTrailRequest) Reset() {
 	*x = GetTrailRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[40]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3349,7 +3606,7 @@ func (x *GetTrailRequest) String() string {
 func (*GetTrailRequest) ProtoMessage() {}
 
 func (x *GetTrailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[40]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3362,7 +3619,7 @@ func (x *GetTrailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTrailRequest.ProtoReflect.Descriptor instead.
 func (*GetTrailRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{40}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *GetTrailRequest) GetSince() string {
@@ -3404,7 +3661,7 @@ type GetTrailResponse struct {
 
 func (x *GetTrailResponse) Reset() {
 	*x = GetTrailResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[41]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3416,7 +3673,7 @@ func (x *GetTrailResponse) String() string {
 func (*GetTrailResponse) ProtoMessage() {}
 
 func (x *GetTrailResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[41]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3429,7 +3686,7 @@ func (x *GetTrailResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTrailResponse.ProtoReflect.Descriptor instead.
 func (*GetTrailResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{41}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GetTrailResponse) GetContent() []byte {
@@ -3517,7 +3774,7 @@ type SignJwtRequest struct {
 
 func (x *SignJwtRequest) Reset() {
 	*x = SignJwtRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[42]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3529,7 +3786,7 @@ func (x *SignJwtRequest) String() string {
 func (*SignJwtRequest) ProtoMessage() {}
 
 func (x *SignJwtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[42]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3542,7 +3799,7 @@ func (x *SignJwtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignJwtRequest.ProtoReflect.Descriptor instead.
 func (*SignJwtRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{42}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SignJwtRequest) GetKey() string {
@@ -3662,7 +3919,7 @@ type SignJwtResponse struct {
 
 func (x *SignJwtResponse) Reset() {
 	*x = SignJwtResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[43]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +3931,7 @@ func (x *SignJwtResponse) String() string {
 func (*SignJwtResponse) ProtoMessage() {}
 
 func (x *SignJwtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[43]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +3944,7 @@ func (x *SignJwtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignJwtResponse.ProtoReflect.Descriptor instead.
 func (*SignJwtResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{43}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *SignJwtResponse) GetJwt() string {
@@ -3740,7 +3997,7 @@ type SignCertificateRequest struct {
 
 func (x *SignCertificateRequest) Reset() {
 	*x = SignCertificateRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[44]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3752,7 +4009,7 @@ func (x *SignCertificateRequest) String() string {
 func (*SignCertificateRequest) ProtoMessage() {}
 
 func (x *SignCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[44]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3765,7 +4022,7 @@ func (x *SignCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertificateRequest.ProtoReflect.Descriptor instead.
 func (*SignCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{44}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SignCertificateRequest) GetKey() string {
@@ -3894,7 +4151,7 @@ type PublicKeyApplicant struct {
 
 func (x *PublicKeyApplicant) Reset() {
 	*x = PublicKeyApplicant{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[45]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4163,7 @@ func (x *PublicKeyApplicant) String() string {
 func (*PublicKeyApplicant) ProtoMessage() {}
 
 func (x *PublicKeyApplicant) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[45]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4176,7 @@ func (x *PublicKeyApplicant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublicKeyApplicant.ProtoReflect.Descriptor instead.
 func (*PublicKeyApplicant) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{45}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PublicKeyApplicant) GetSpki() []byte {
@@ -3982,7 +4239,7 @@ type SubjectAttribute struct {
 
 func (x *SubjectAttribute) Reset() {
 	*x = SubjectAttribute{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[46]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3994,7 +4251,7 @@ func (x *SubjectAttribute) String() string {
 func (*SubjectAttribute) ProtoMessage() {}
 
 func (x *SubjectAttribute) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[46]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4007,7 +4264,7 @@ func (x *SubjectAttribute) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubjectAttribute.ProtoReflect.Descriptor instead.
 func (*SubjectAttribute) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{46}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *SubjectAttribute) GetType() string {
@@ -4036,7 +4293,7 @@ type SignCertificateResponse struct {
 
 func (x *SignCertificateResponse) Reset() {
 	*x = SignCertificateResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[47]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4048,7 +4305,7 @@ func (x *SignCertificateResponse) String() string {
 func (*SignCertificateResponse) ProtoMessage() {}
 
 func (x *SignCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[47]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4061,7 +4318,7 @@ func (x *SignCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignCertificateResponse.ProtoReflect.Descriptor instead.
 func (*SignCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{47}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *SignCertificateResponse) GetCertificate() []byte {
@@ -4110,7 +4367,7 @@ type SignDsseRequest struct {
 
 func (x *SignDsseRequest) Reset() {
 	*x = SignDsseRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[48]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4122,7 +4379,7 @@ func (x *SignDsseRequest) String() string {
 func (*SignDsseRequest) ProtoMessage() {}
 
 func (x *SignDsseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[48]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4135,7 +4392,7 @@ func (x *SignDsseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignDsseRequest.ProtoReflect.Descriptor instead.
 func (*SignDsseRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{48}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *SignDsseRequest) GetKey() string {
@@ -4213,7 +4470,7 @@ type SignDsseResponse struct {
 
 func (x *SignDsseResponse) Reset() {
 	*x = SignDsseResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[49]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4225,7 +4482,7 @@ func (x *SignDsseResponse) String() string {
 func (*SignDsseResponse) ProtoMessage() {}
 
 func (x *SignDsseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[49]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4238,7 +4495,7 @@ func (x *SignDsseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignDsseResponse.ProtoReflect.Descriptor instead.
 func (*SignDsseResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{49}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *SignDsseResponse) GetEnvelope() []byte {
@@ -4298,7 +4555,7 @@ type SignSshCertificateRequest struct {
 
 func (x *SignSshCertificateRequest) Reset() {
 	*x = SignSshCertificateRequest{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[50]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4310,7 +4567,7 @@ func (x *SignSshCertificateRequest) String() string {
 func (*SignSshCertificateRequest) ProtoMessage() {}
 
 func (x *SignSshCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[50]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4323,7 +4580,7 @@ func (x *SignSshCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshCertificateRequest.ProtoReflect.Descriptor instead.
 func (*SignSshCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{50}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *SignSshCertificateRequest) GetKey() string {
@@ -4438,7 +4695,7 @@ type SignSshCertificateResponse struct {
 
 func (x *SignSshCertificateResponse) Reset() {
 	*x = SignSshCertificateResponse{}
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[51]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4450,7 +4707,7 @@ func (x *SignSshCertificateResponse) String() string {
 func (*SignSshCertificateResponse) ProtoMessage() {}
 
 func (x *SignSshCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_lastmile_v1_key_use_proto_msgTypes[51]
+	mi := &file_lastmile_v1_key_use_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4463,7 +4720,7 @@ func (x *SignSshCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignSshCertificateResponse.ProtoReflect.Descriptor instead.
 func (*SignSshCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{51}
+	return file_lastmile_v1_key_use_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *SignSshCertificateResponse) GetCertificate() string {
@@ -4716,7 +4973,7 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\x0fListKeysRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x03(\tR\x04keys\">\n" +
 	"\x10ListKeysResponse\x12*\n" +
-	"\x04keys\x18\x01 \x03(\v2\x16.lastmile.v1.UsableKeyR\x04keys\"\x9e\x01\n" +
+	"\x04keys\x18\x01 \x03(\v2\x16.lastmile.v1.UsableKeyR\x04keys\"\xc8\x01\n" +
 	"\tUsableKey\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12%\n" +
 	"\x0eactive_version\x18\x02 \x01(\rR\ractiveVersion\x12\x18\n" +
@@ -4726,7 +4983,28 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"algorithms\x12\x1e\n" +
 	"\n" +
 	"operations\x18\x05 \x03(\tR\n" +
-	"operations\"r\n" +
+	"operations\x12(\n" +
+	"\x04pool\x18\x06 \x01(\v2\x14.lastmile.v1.PoolKeyR\x04pool\"s\n" +
+	"\aPoolKey\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05state\x18\x02 \x01(\tR\x05state\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\rR\aversion\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\fR\x02id\x12\x14\n" +
+	"\x05label\x18\x05 \x01(\fR\x05label\"\xf4\x01\n" +
+	"\x0fClaimKeyRequest\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1c\n" +
+	"\talgorithm\x18\x02 \x01(\tR\talgorithm\x12\x19\n" +
+	"\brsa_bits\x18\x03 \x01(\rR\arsaBits\x12\x0e\n" +
+	"\x02id\x18\x04 \x01(\fR\x02id\x12\x14\n" +
+	"\x05label\x18\x05 \x01(\fR\x05label\x12\x18\n" +
+	"\arelease\x18\x06 \x01(\tR\arelease\x12\x1d\n" +
+	"\n" +
+	"request_id\x18\x0e \x01(\fR\trequestId\x125\n" +
+	"\acontext\x18\x11 \x01(\v2\x1b.lastmile.v1.RequestContextR\acontext\"j\n" +
+	"\x10ClaimKeyResponse\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\rR\aversion\x12*\n" +
+	"\x03log\x18\x03 \x01(\v2\x18.lastmile.v1.LogPositionR\x03log\"r\n" +
 	"\x10WatchKeysRequest\x12\x16\n" +
 	"\x06cursor\x18\x01 \x01(\tR\x06cursor\x12\x12\n" +
 	"\x04keys\x18\x02 \x03(\tR\x04keys\x12\x18\n" +
@@ -4904,7 +5182,7 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\x06serial\x18\x04 \x01(\tR\x06serial*E\n" +
 	"\x0fSignatureFormat\x12\x18\n" +
 	"\x14SIGNATURE_FORMAT_RAW\x10\x00\x12\x18\n" +
-	"\x14SIGNATURE_FORMAT_DER\x10\x012\xf7\r\n" +
+	"\x14SIGNATURE_FORMAT_DER\x10\x012\xc0\x0e\n" +
 	"\x06KeyUse\x12;\n" +
 	"\x04Sign\x12\x18.lastmile.v1.SignRequest\x1a\x19.lastmile.v1.SignResponse\x12Q\n" +
 	"\n" +
@@ -4929,7 +5207,8 @@ const file_lastmile_v1_key_use_proto_rawDesc = "" +
 	"\x12SignSshCertificate\x12&.lastmile.v1.SignSshCertificateRequest\x1a'.lastmile.v1.SignSshCertificateResponse\x12b\n" +
 	"\x11ConfirmKeyVersion\x12%.lastmile.v1.ConfirmKeyVersionRequest\x1a&.lastmile.v1.ConfirmKeyVersionResponse\x12_\n" +
 	"\x10ListOwnApprovals\x12$.lastmile.v1.ListOwnApprovalsRequest\x1a%.lastmile.v1.ListOwnApprovalsResponse\x12h\n" +
-	"\x13WithdrawOwnApproval\x12'.lastmile.v1.WithdrawOwnApprovalRequest\x1a(.lastmile.v1.WithdrawOwnApprovalResponseBB\n" +
+	"\x13WithdrawOwnApproval\x12'.lastmile.v1.WithdrawOwnApprovalRequest\x1a(.lastmile.v1.WithdrawOwnApprovalResponse\x12G\n" +
+	"\bClaimKey\x12\x1c.lastmile.v1.ClaimKeyRequest\x1a\x1d.lastmile.v1.ClaimKeyResponseBB\n" +
 	"\vlastmile.v1B\vKeyUseProtoP\x01Z\x16lastmile/v1;lastmilev1\xaa\x02\vLastmile.V1b\x06proto3"
 
 var (
@@ -4945,7 +5224,7 @@ func file_lastmile_v1_key_use_proto_rawDescGZIP() []byte {
 }
 
 var file_lastmile_v1_key_use_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_lastmile_v1_key_use_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_lastmile_v1_key_use_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_lastmile_v1_key_use_proto_goTypes = []any{
 	(SignatureFormat)(0),                // 0: lastmile.v1.SignatureFormat
 	(*SignRequest)(nil),                 // 1: lastmile.v1.SignRequest
@@ -4975,134 +5254,142 @@ var file_lastmile_v1_key_use_proto_goTypes = []any{
 	(*ListKeysRequest)(nil),             // 25: lastmile.v1.ListKeysRequest
 	(*ListKeysResponse)(nil),            // 26: lastmile.v1.ListKeysResponse
 	(*UsableKey)(nil),                   // 27: lastmile.v1.UsableKey
-	(*WatchKeysRequest)(nil),            // 28: lastmile.v1.WatchKeysRequest
-	(*WatchKeysResponse)(nil),           // 29: lastmile.v1.WatchKeysResponse
-	(*WatchedKey)(nil),                  // 30: lastmile.v1.WatchedKey
-	(*WatchedVersion)(nil),              // 31: lastmile.v1.WatchedVersion
-	(*ConfirmKeyVersionRequest)(nil),    // 32: lastmile.v1.ConfirmKeyVersionRequest
-	(*ConfirmKeyVersionResponse)(nil),   // 33: lastmile.v1.ConfirmKeyVersionResponse
-	(*OwnApproval)(nil),                 // 34: lastmile.v1.OwnApproval
-	(*ListOwnApprovalsRequest)(nil),     // 35: lastmile.v1.ListOwnApprovalsRequest
-	(*ListOwnApprovalsResponse)(nil),    // 36: lastmile.v1.ListOwnApprovalsResponse
-	(*WithdrawOwnApprovalRequest)(nil),  // 37: lastmile.v1.WithdrawOwnApprovalRequest
-	(*WithdrawOwnApprovalResponse)(nil), // 38: lastmile.v1.WithdrawOwnApprovalResponse
-	(*GetReceiptRequest)(nil),           // 39: lastmile.v1.GetReceiptRequest
-	(*GetReceiptResponse)(nil),          // 40: lastmile.v1.GetReceiptResponse
-	(*GetTrailRequest)(nil),             // 41: lastmile.v1.GetTrailRequest
-	(*GetTrailResponse)(nil),            // 42: lastmile.v1.GetTrailResponse
-	(*SignJwtRequest)(nil),              // 43: lastmile.v1.SignJwtRequest
-	(*SignJwtResponse)(nil),             // 44: lastmile.v1.SignJwtResponse
-	(*SignCertificateRequest)(nil),      // 45: lastmile.v1.SignCertificateRequest
-	(*PublicKeyApplicant)(nil),          // 46: lastmile.v1.PublicKeyApplicant
-	(*SubjectAttribute)(nil),            // 47: lastmile.v1.SubjectAttribute
-	(*SignCertificateResponse)(nil),     // 48: lastmile.v1.SignCertificateResponse
-	(*SignDsseRequest)(nil),             // 49: lastmile.v1.SignDsseRequest
-	(*SignDsseResponse)(nil),            // 50: lastmile.v1.SignDsseResponse
-	(*SignSshCertificateRequest)(nil),   // 51: lastmile.v1.SignSshCertificateRequest
-	(*SignSshCertificateResponse)(nil),  // 52: lastmile.v1.SignSshCertificateResponse
-	nil,                                 // 53: lastmile.v1.EncryptRequest.EncryptionContextEntry
-	nil,                                 // 54: lastmile.v1.DecryptRequest.EncryptionContextEntry
-	nil,                                 // 55: lastmile.v1.ReEncryptRequest.EncryptionContextEntry
-	nil,                                 // 56: lastmile.v1.GenerateDataKeyRequest.EncryptionContextEntry
-	nil,                                 // 57: lastmile.v1.OwnApproval.BoundEntry
-	(*RequestContext)(nil),              // 58: lastmile.v1.RequestContext
-	(*LogPosition)(nil),                 // 59: lastmile.v1.LogPosition
-	(*status.Status)(nil),               // 60: google.rpc.Status
+	(*PoolKey)(nil),                     // 28: lastmile.v1.PoolKey
+	(*ClaimKeyRequest)(nil),             // 29: lastmile.v1.ClaimKeyRequest
+	(*ClaimKeyResponse)(nil),            // 30: lastmile.v1.ClaimKeyResponse
+	(*WatchKeysRequest)(nil),            // 31: lastmile.v1.WatchKeysRequest
+	(*WatchKeysResponse)(nil),           // 32: lastmile.v1.WatchKeysResponse
+	(*WatchedKey)(nil),                  // 33: lastmile.v1.WatchedKey
+	(*WatchedVersion)(nil),              // 34: lastmile.v1.WatchedVersion
+	(*ConfirmKeyVersionRequest)(nil),    // 35: lastmile.v1.ConfirmKeyVersionRequest
+	(*ConfirmKeyVersionResponse)(nil),   // 36: lastmile.v1.ConfirmKeyVersionResponse
+	(*OwnApproval)(nil),                 // 37: lastmile.v1.OwnApproval
+	(*ListOwnApprovalsRequest)(nil),     // 38: lastmile.v1.ListOwnApprovalsRequest
+	(*ListOwnApprovalsResponse)(nil),    // 39: lastmile.v1.ListOwnApprovalsResponse
+	(*WithdrawOwnApprovalRequest)(nil),  // 40: lastmile.v1.WithdrawOwnApprovalRequest
+	(*WithdrawOwnApprovalResponse)(nil), // 41: lastmile.v1.WithdrawOwnApprovalResponse
+	(*GetReceiptRequest)(nil),           // 42: lastmile.v1.GetReceiptRequest
+	(*GetReceiptResponse)(nil),          // 43: lastmile.v1.GetReceiptResponse
+	(*GetTrailRequest)(nil),             // 44: lastmile.v1.GetTrailRequest
+	(*GetTrailResponse)(nil),            // 45: lastmile.v1.GetTrailResponse
+	(*SignJwtRequest)(nil),              // 46: lastmile.v1.SignJwtRequest
+	(*SignJwtResponse)(nil),             // 47: lastmile.v1.SignJwtResponse
+	(*SignCertificateRequest)(nil),      // 48: lastmile.v1.SignCertificateRequest
+	(*PublicKeyApplicant)(nil),          // 49: lastmile.v1.PublicKeyApplicant
+	(*SubjectAttribute)(nil),            // 50: lastmile.v1.SubjectAttribute
+	(*SignCertificateResponse)(nil),     // 51: lastmile.v1.SignCertificateResponse
+	(*SignDsseRequest)(nil),             // 52: lastmile.v1.SignDsseRequest
+	(*SignDsseResponse)(nil),            // 53: lastmile.v1.SignDsseResponse
+	(*SignSshCertificateRequest)(nil),   // 54: lastmile.v1.SignSshCertificateRequest
+	(*SignSshCertificateResponse)(nil),  // 55: lastmile.v1.SignSshCertificateResponse
+	nil,                                 // 56: lastmile.v1.EncryptRequest.EncryptionContextEntry
+	nil,                                 // 57: lastmile.v1.DecryptRequest.EncryptionContextEntry
+	nil,                                 // 58: lastmile.v1.ReEncryptRequest.EncryptionContextEntry
+	nil,                                 // 59: lastmile.v1.GenerateDataKeyRequest.EncryptionContextEntry
+	nil,                                 // 60: lastmile.v1.OwnApproval.BoundEntry
+	(*RequestContext)(nil),              // 61: lastmile.v1.RequestContext
+	(*LogPosition)(nil),                 // 62: lastmile.v1.LogPosition
+	(*status.Status)(nil),               // 63: google.rpc.Status
 }
 var file_lastmile_v1_key_use_proto_depIdxs = []int32{
 	2,  // 0: lastmile.v1.SignRequest.openpgp_certification:type_name -> lastmile.v1.OpenPgpCertification
 	0,  // 1: lastmile.v1.SignRequest.signature_format:type_name -> lastmile.v1.SignatureFormat
-	58, // 2: lastmile.v1.SignRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 3: lastmile.v1.SignResponse.log:type_name -> lastmile.v1.LogPosition
+	61, // 2: lastmile.v1.SignRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 3: lastmile.v1.SignResponse.log:type_name -> lastmile.v1.LogPosition
 	1,  // 4: lastmile.v1.SignStreamRequest.sign:type_name -> lastmile.v1.SignRequest
 	3,  // 5: lastmile.v1.SignStreamResponse.signed:type_name -> lastmile.v1.SignResponse
-	60, // 6: lastmile.v1.SignStreamResponse.error:type_name -> google.rpc.Status
+	63, // 6: lastmile.v1.SignStreamResponse.error:type_name -> google.rpc.Status
 	0,  // 7: lastmile.v1.VerifyRequest.signature_format:type_name -> lastmile.v1.SignatureFormat
-	58, // 8: lastmile.v1.VerifyRequest.context:type_name -> lastmile.v1.RequestContext
-	53, // 9: lastmile.v1.EncryptRequest.encryption_context:type_name -> lastmile.v1.EncryptRequest.EncryptionContextEntry
-	58, // 10: lastmile.v1.EncryptRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 11: lastmile.v1.EncryptResponse.log:type_name -> lastmile.v1.LogPosition
-	54, // 12: lastmile.v1.DecryptRequest.encryption_context:type_name -> lastmile.v1.DecryptRequest.EncryptionContextEntry
+	61, // 8: lastmile.v1.VerifyRequest.context:type_name -> lastmile.v1.RequestContext
+	56, // 9: lastmile.v1.EncryptRequest.encryption_context:type_name -> lastmile.v1.EncryptRequest.EncryptionContextEntry
+	61, // 10: lastmile.v1.EncryptRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 11: lastmile.v1.EncryptResponse.log:type_name -> lastmile.v1.LogPosition
+	57, // 12: lastmile.v1.DecryptRequest.encryption_context:type_name -> lastmile.v1.DecryptRequest.EncryptionContextEntry
 	10, // 13: lastmile.v1.DecryptRequest.raw:type_name -> lastmile.v1.RawCiphertext
-	58, // 14: lastmile.v1.DecryptRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 15: lastmile.v1.DecryptResponse.log:type_name -> lastmile.v1.LogPosition
-	55, // 16: lastmile.v1.ReEncryptRequest.encryption_context:type_name -> lastmile.v1.ReEncryptRequest.EncryptionContextEntry
+	61, // 14: lastmile.v1.DecryptRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 15: lastmile.v1.DecryptResponse.log:type_name -> lastmile.v1.LogPosition
+	58, // 16: lastmile.v1.ReEncryptRequest.encryption_context:type_name -> lastmile.v1.ReEncryptRequest.EncryptionContextEntry
 	10, // 17: lastmile.v1.ReEncryptRequest.raw:type_name -> lastmile.v1.RawCiphertext
-	58, // 18: lastmile.v1.ReEncryptRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 19: lastmile.v1.ReEncryptResponse.log:type_name -> lastmile.v1.LogPosition
-	58, // 20: lastmile.v1.MacRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 21: lastmile.v1.MacResponse.log:type_name -> lastmile.v1.LogPosition
-	58, // 22: lastmile.v1.VerifyMacRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 23: lastmile.v1.VerifyMacResponse.log:type_name -> lastmile.v1.LogPosition
-	56, // 24: lastmile.v1.GenerateDataKeyRequest.encryption_context:type_name -> lastmile.v1.GenerateDataKeyRequest.EncryptionContextEntry
-	58, // 25: lastmile.v1.GenerateDataKeyRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 26: lastmile.v1.GenerateDataKeyResponse.log:type_name -> lastmile.v1.LogPosition
-	59, // 27: lastmile.v1.GenerateRandomResponse.log:type_name -> lastmile.v1.LogPosition
+	61, // 18: lastmile.v1.ReEncryptRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 19: lastmile.v1.ReEncryptResponse.log:type_name -> lastmile.v1.LogPosition
+	61, // 20: lastmile.v1.MacRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 21: lastmile.v1.MacResponse.log:type_name -> lastmile.v1.LogPosition
+	61, // 22: lastmile.v1.VerifyMacRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 23: lastmile.v1.VerifyMacResponse.log:type_name -> lastmile.v1.LogPosition
+	59, // 24: lastmile.v1.GenerateDataKeyRequest.encryption_context:type_name -> lastmile.v1.GenerateDataKeyRequest.EncryptionContextEntry
+	61, // 25: lastmile.v1.GenerateDataKeyRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 26: lastmile.v1.GenerateDataKeyResponse.log:type_name -> lastmile.v1.LogPosition
+	62, // 27: lastmile.v1.GenerateRandomResponse.log:type_name -> lastmile.v1.LogPosition
 	27, // 28: lastmile.v1.ListKeysResponse.keys:type_name -> lastmile.v1.UsableKey
-	30, // 29: lastmile.v1.WatchKeysResponse.keys:type_name -> lastmile.v1.WatchedKey
-	31, // 30: lastmile.v1.WatchedKey.versions:type_name -> lastmile.v1.WatchedVersion
-	57, // 31: lastmile.v1.OwnApproval.bound:type_name -> lastmile.v1.OwnApproval.BoundEntry
-	34, // 32: lastmile.v1.ListOwnApprovalsResponse.approvals:type_name -> lastmile.v1.OwnApproval
-	34, // 33: lastmile.v1.WithdrawOwnApprovalResponse.approval:type_name -> lastmile.v1.OwnApproval
-	58, // 34: lastmile.v1.SignJwtRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 35: lastmile.v1.SignJwtResponse.log:type_name -> lastmile.v1.LogPosition
-	46, // 36: lastmile.v1.SignCertificateRequest.public_key:type_name -> lastmile.v1.PublicKeyApplicant
-	58, // 37: lastmile.v1.SignCertificateRequest.context:type_name -> lastmile.v1.RequestContext
-	47, // 38: lastmile.v1.PublicKeyApplicant.subject:type_name -> lastmile.v1.SubjectAttribute
-	59, // 39: lastmile.v1.SignCertificateResponse.log:type_name -> lastmile.v1.LogPosition
-	58, // 40: lastmile.v1.SignDsseRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 41: lastmile.v1.SignDsseResponse.log:type_name -> lastmile.v1.LogPosition
-	58, // 42: lastmile.v1.SignSshCertificateRequest.context:type_name -> lastmile.v1.RequestContext
-	59, // 43: lastmile.v1.SignSshCertificateResponse.log:type_name -> lastmile.v1.LogPosition
-	1,  // 44: lastmile.v1.KeyUse.Sign:input_type -> lastmile.v1.SignRequest
-	4,  // 45: lastmile.v1.KeyUse.SignStream:input_type -> lastmile.v1.SignStreamRequest
-	6,  // 46: lastmile.v1.KeyUse.Verify:input_type -> lastmile.v1.VerifyRequest
-	8,  // 47: lastmile.v1.KeyUse.Encrypt:input_type -> lastmile.v1.EncryptRequest
-	11, // 48: lastmile.v1.KeyUse.Decrypt:input_type -> lastmile.v1.DecryptRequest
-	13, // 49: lastmile.v1.KeyUse.ReEncrypt:input_type -> lastmile.v1.ReEncryptRequest
-	15, // 50: lastmile.v1.KeyUse.Mac:input_type -> lastmile.v1.MacRequest
-	17, // 51: lastmile.v1.KeyUse.VerifyMac:input_type -> lastmile.v1.VerifyMacRequest
-	19, // 52: lastmile.v1.KeyUse.GenerateDataKey:input_type -> lastmile.v1.GenerateDataKeyRequest
-	21, // 53: lastmile.v1.KeyUse.GenerateRandom:input_type -> lastmile.v1.GenerateRandomRequest
-	23, // 54: lastmile.v1.KeyUse.GetPublicKey:input_type -> lastmile.v1.GetPublicKeyRequest
-	25, // 55: lastmile.v1.KeyUse.ListKeys:input_type -> lastmile.v1.ListKeysRequest
-	28, // 56: lastmile.v1.KeyUse.WatchKeys:input_type -> lastmile.v1.WatchKeysRequest
-	39, // 57: lastmile.v1.KeyUse.GetReceipt:input_type -> lastmile.v1.GetReceiptRequest
-	41, // 58: lastmile.v1.KeyUse.GetTrail:input_type -> lastmile.v1.GetTrailRequest
-	43, // 59: lastmile.v1.KeyUse.SignJwt:input_type -> lastmile.v1.SignJwtRequest
-	45, // 60: lastmile.v1.KeyUse.SignCertificate:input_type -> lastmile.v1.SignCertificateRequest
-	49, // 61: lastmile.v1.KeyUse.SignDsse:input_type -> lastmile.v1.SignDsseRequest
-	51, // 62: lastmile.v1.KeyUse.SignSshCertificate:input_type -> lastmile.v1.SignSshCertificateRequest
-	32, // 63: lastmile.v1.KeyUse.ConfirmKeyVersion:input_type -> lastmile.v1.ConfirmKeyVersionRequest
-	35, // 64: lastmile.v1.KeyUse.ListOwnApprovals:input_type -> lastmile.v1.ListOwnApprovalsRequest
-	37, // 65: lastmile.v1.KeyUse.WithdrawOwnApproval:input_type -> lastmile.v1.WithdrawOwnApprovalRequest
-	3,  // 66: lastmile.v1.KeyUse.Sign:output_type -> lastmile.v1.SignResponse
-	5,  // 67: lastmile.v1.KeyUse.SignStream:output_type -> lastmile.v1.SignStreamResponse
-	7,  // 68: lastmile.v1.KeyUse.Verify:output_type -> lastmile.v1.VerifyResponse
-	9,  // 69: lastmile.v1.KeyUse.Encrypt:output_type -> lastmile.v1.EncryptResponse
-	12, // 70: lastmile.v1.KeyUse.Decrypt:output_type -> lastmile.v1.DecryptResponse
-	14, // 71: lastmile.v1.KeyUse.ReEncrypt:output_type -> lastmile.v1.ReEncryptResponse
-	16, // 72: lastmile.v1.KeyUse.Mac:output_type -> lastmile.v1.MacResponse
-	18, // 73: lastmile.v1.KeyUse.VerifyMac:output_type -> lastmile.v1.VerifyMacResponse
-	20, // 74: lastmile.v1.KeyUse.GenerateDataKey:output_type -> lastmile.v1.GenerateDataKeyResponse
-	22, // 75: lastmile.v1.KeyUse.GenerateRandom:output_type -> lastmile.v1.GenerateRandomResponse
-	24, // 76: lastmile.v1.KeyUse.GetPublicKey:output_type -> lastmile.v1.GetPublicKeyResponse
-	26, // 77: lastmile.v1.KeyUse.ListKeys:output_type -> lastmile.v1.ListKeysResponse
-	29, // 78: lastmile.v1.KeyUse.WatchKeys:output_type -> lastmile.v1.WatchKeysResponse
-	40, // 79: lastmile.v1.KeyUse.GetReceipt:output_type -> lastmile.v1.GetReceiptResponse
-	42, // 80: lastmile.v1.KeyUse.GetTrail:output_type -> lastmile.v1.GetTrailResponse
-	44, // 81: lastmile.v1.KeyUse.SignJwt:output_type -> lastmile.v1.SignJwtResponse
-	48, // 82: lastmile.v1.KeyUse.SignCertificate:output_type -> lastmile.v1.SignCertificateResponse
-	50, // 83: lastmile.v1.KeyUse.SignDsse:output_type -> lastmile.v1.SignDsseResponse
-	52, // 84: lastmile.v1.KeyUse.SignSshCertificate:output_type -> lastmile.v1.SignSshCertificateResponse
-	33, // 85: lastmile.v1.KeyUse.ConfirmKeyVersion:output_type -> lastmile.v1.ConfirmKeyVersionResponse
-	36, // 86: lastmile.v1.KeyUse.ListOwnApprovals:output_type -> lastmile.v1.ListOwnApprovalsResponse
-	38, // 87: lastmile.v1.KeyUse.WithdrawOwnApproval:output_type -> lastmile.v1.WithdrawOwnApprovalResponse
-	66, // [66:88] is the sub-list for method output_type
-	44, // [44:66] is the sub-list for method input_type
-	44, // [44:44] is the sub-list for extension type_name
-	44, // [44:44] is the sub-list for extension extendee
-	0,  // [0:44] is the sub-list for field type_name
+	28, // 29: lastmile.v1.UsableKey.pool:type_name -> lastmile.v1.PoolKey
+	61, // 30: lastmile.v1.ClaimKeyRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 31: lastmile.v1.ClaimKeyResponse.log:type_name -> lastmile.v1.LogPosition
+	33, // 32: lastmile.v1.WatchKeysResponse.keys:type_name -> lastmile.v1.WatchedKey
+	34, // 33: lastmile.v1.WatchedKey.versions:type_name -> lastmile.v1.WatchedVersion
+	60, // 34: lastmile.v1.OwnApproval.bound:type_name -> lastmile.v1.OwnApproval.BoundEntry
+	37, // 35: lastmile.v1.ListOwnApprovalsResponse.approvals:type_name -> lastmile.v1.OwnApproval
+	37, // 36: lastmile.v1.WithdrawOwnApprovalResponse.approval:type_name -> lastmile.v1.OwnApproval
+	61, // 37: lastmile.v1.SignJwtRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 38: lastmile.v1.SignJwtResponse.log:type_name -> lastmile.v1.LogPosition
+	49, // 39: lastmile.v1.SignCertificateRequest.public_key:type_name -> lastmile.v1.PublicKeyApplicant
+	61, // 40: lastmile.v1.SignCertificateRequest.context:type_name -> lastmile.v1.RequestContext
+	50, // 41: lastmile.v1.PublicKeyApplicant.subject:type_name -> lastmile.v1.SubjectAttribute
+	62, // 42: lastmile.v1.SignCertificateResponse.log:type_name -> lastmile.v1.LogPosition
+	61, // 43: lastmile.v1.SignDsseRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 44: lastmile.v1.SignDsseResponse.log:type_name -> lastmile.v1.LogPosition
+	61, // 45: lastmile.v1.SignSshCertificateRequest.context:type_name -> lastmile.v1.RequestContext
+	62, // 46: lastmile.v1.SignSshCertificateResponse.log:type_name -> lastmile.v1.LogPosition
+	1,  // 47: lastmile.v1.KeyUse.Sign:input_type -> lastmile.v1.SignRequest
+	4,  // 48: lastmile.v1.KeyUse.SignStream:input_type -> lastmile.v1.SignStreamRequest
+	6,  // 49: lastmile.v1.KeyUse.Verify:input_type -> lastmile.v1.VerifyRequest
+	8,  // 50: lastmile.v1.KeyUse.Encrypt:input_type -> lastmile.v1.EncryptRequest
+	11, // 51: lastmile.v1.KeyUse.Decrypt:input_type -> lastmile.v1.DecryptRequest
+	13, // 52: lastmile.v1.KeyUse.ReEncrypt:input_type -> lastmile.v1.ReEncryptRequest
+	15, // 53: lastmile.v1.KeyUse.Mac:input_type -> lastmile.v1.MacRequest
+	17, // 54: lastmile.v1.KeyUse.VerifyMac:input_type -> lastmile.v1.VerifyMacRequest
+	19, // 55: lastmile.v1.KeyUse.GenerateDataKey:input_type -> lastmile.v1.GenerateDataKeyRequest
+	21, // 56: lastmile.v1.KeyUse.GenerateRandom:input_type -> lastmile.v1.GenerateRandomRequest
+	23, // 57: lastmile.v1.KeyUse.GetPublicKey:input_type -> lastmile.v1.GetPublicKeyRequest
+	25, // 58: lastmile.v1.KeyUse.ListKeys:input_type -> lastmile.v1.ListKeysRequest
+	31, // 59: lastmile.v1.KeyUse.WatchKeys:input_type -> lastmile.v1.WatchKeysRequest
+	42, // 60: lastmile.v1.KeyUse.GetReceipt:input_type -> lastmile.v1.GetReceiptRequest
+	44, // 61: lastmile.v1.KeyUse.GetTrail:input_type -> lastmile.v1.GetTrailRequest
+	46, // 62: lastmile.v1.KeyUse.SignJwt:input_type -> lastmile.v1.SignJwtRequest
+	48, // 63: lastmile.v1.KeyUse.SignCertificate:input_type -> lastmile.v1.SignCertificateRequest
+	52, // 64: lastmile.v1.KeyUse.SignDsse:input_type -> lastmile.v1.SignDsseRequest
+	54, // 65: lastmile.v1.KeyUse.SignSshCertificate:input_type -> lastmile.v1.SignSshCertificateRequest
+	35, // 66: lastmile.v1.KeyUse.ConfirmKeyVersion:input_type -> lastmile.v1.ConfirmKeyVersionRequest
+	38, // 67: lastmile.v1.KeyUse.ListOwnApprovals:input_type -> lastmile.v1.ListOwnApprovalsRequest
+	40, // 68: lastmile.v1.KeyUse.WithdrawOwnApproval:input_type -> lastmile.v1.WithdrawOwnApprovalRequest
+	29, // 69: lastmile.v1.KeyUse.ClaimKey:input_type -> lastmile.v1.ClaimKeyRequest
+	3,  // 70: lastmile.v1.KeyUse.Sign:output_type -> lastmile.v1.SignResponse
+	5,  // 71: lastmile.v1.KeyUse.SignStream:output_type -> lastmile.v1.SignStreamResponse
+	7,  // 72: lastmile.v1.KeyUse.Verify:output_type -> lastmile.v1.VerifyResponse
+	9,  // 73: lastmile.v1.KeyUse.Encrypt:output_type -> lastmile.v1.EncryptResponse
+	12, // 74: lastmile.v1.KeyUse.Decrypt:output_type -> lastmile.v1.DecryptResponse
+	14, // 75: lastmile.v1.KeyUse.ReEncrypt:output_type -> lastmile.v1.ReEncryptResponse
+	16, // 76: lastmile.v1.KeyUse.Mac:output_type -> lastmile.v1.MacResponse
+	18, // 77: lastmile.v1.KeyUse.VerifyMac:output_type -> lastmile.v1.VerifyMacResponse
+	20, // 78: lastmile.v1.KeyUse.GenerateDataKey:output_type -> lastmile.v1.GenerateDataKeyResponse
+	22, // 79: lastmile.v1.KeyUse.GenerateRandom:output_type -> lastmile.v1.GenerateRandomResponse
+	24, // 80: lastmile.v1.KeyUse.GetPublicKey:output_type -> lastmile.v1.GetPublicKeyResponse
+	26, // 81: lastmile.v1.KeyUse.ListKeys:output_type -> lastmile.v1.ListKeysResponse
+	32, // 82: lastmile.v1.KeyUse.WatchKeys:output_type -> lastmile.v1.WatchKeysResponse
+	43, // 83: lastmile.v1.KeyUse.GetReceipt:output_type -> lastmile.v1.GetReceiptResponse
+	45, // 84: lastmile.v1.KeyUse.GetTrail:output_type -> lastmile.v1.GetTrailResponse
+	47, // 85: lastmile.v1.KeyUse.SignJwt:output_type -> lastmile.v1.SignJwtResponse
+	51, // 86: lastmile.v1.KeyUse.SignCertificate:output_type -> lastmile.v1.SignCertificateResponse
+	53, // 87: lastmile.v1.KeyUse.SignDsse:output_type -> lastmile.v1.SignDsseResponse
+	55, // 88: lastmile.v1.KeyUse.SignSshCertificate:output_type -> lastmile.v1.SignSshCertificateResponse
+	36, // 89: lastmile.v1.KeyUse.ConfirmKeyVersion:output_type -> lastmile.v1.ConfirmKeyVersionResponse
+	39, // 90: lastmile.v1.KeyUse.ListOwnApprovals:output_type -> lastmile.v1.ListOwnApprovalsResponse
+	41, // 91: lastmile.v1.KeyUse.WithdrawOwnApproval:output_type -> lastmile.v1.WithdrawOwnApprovalResponse
+	30, // 92: lastmile.v1.KeyUse.ClaimKey:output_type -> lastmile.v1.ClaimKeyResponse
+	70, // [70:93] is the sub-list for method output_type
+	47, // [47:70] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_lastmile_v1_key_use_proto_init() }
@@ -5124,7 +5411,7 @@ func file_lastmile_v1_key_use_proto_init() {
 		(*VerifyRequest_Message)(nil),
 		(*VerifyRequest_Digest)(nil),
 	}
-	file_lastmile_v1_key_use_proto_msgTypes[44].OneofWrappers = []any{
+	file_lastmile_v1_key_use_proto_msgTypes[47].OneofWrappers = []any{
 		(*SignCertificateRequest_Csr)(nil),
 		(*SignCertificateRequest_PublicKey)(nil),
 	}
@@ -5134,7 +5421,7 @@ func file_lastmile_v1_key_use_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_lastmile_v1_key_use_proto_rawDesc), len(file_lastmile_v1_key_use_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   57,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -41,6 +41,7 @@ const (
 	KeyUse_ConfirmKeyVersion_FullMethodName   = "/lastmile.v1.KeyUse/ConfirmKeyVersion"
 	KeyUse_ListOwnApprovals_FullMethodName    = "/lastmile.v1.KeyUse/ListOwnApprovals"
 	KeyUse_WithdrawOwnApproval_FullMethodName = "/lastmile.v1.KeyUse/WithdrawOwnApproval"
+	KeyUse_ClaimKey_FullMethodName            = "/lastmile.v1.KeyUse/ClaimKey"
 )
 
 // KeyUseClient is the client API for KeyUse service.
@@ -108,6 +109,9 @@ type KeyUseClient interface {
 	// its process knows what to withdraw if it is cancelled. With `wait_for_approval`, it also gets `ask_again: true`.
 	// Each job's first refusal for the request has `joined: true` in the same way.
 	WithdrawOwnApproval(ctx context.Context, in *WithdrawOwnApprovalRequest, opts ...grpc.CallOption) (*WithdrawOwnApprovalResponse, error)
+	// Claims an unused key from a pool that an operator has filled, or releases one. Needs the operation `claim-key`. Only
+	// the claimant can sign with the key, and no key is handed out twice. An empty pool gives KEY_UNUSABLE.
+	ClaimKey(ctx context.Context, in *ClaimKeyRequest, opts ...grpc.CallOption) (*ClaimKeyResponse, error)
 }
 
 type keyUseClient struct {
@@ -341,6 +345,16 @@ func (c *keyUseClient) WithdrawOwnApproval(ctx context.Context, in *WithdrawOwnA
 	return out, nil
 }
 
+func (c *keyUseClient) ClaimKey(ctx context.Context, in *ClaimKeyRequest, opts ...grpc.CallOption) (*ClaimKeyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ClaimKeyResponse)
+	err := c.cc.Invoke(ctx, KeyUse_ClaimKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // KeyUseServer is the server API for KeyUse service.
 // All implementations must embed UnimplementedKeyUseServer
 // for forward compatibility.
@@ -406,6 +420,9 @@ type KeyUseServer interface {
 	// its process knows what to withdraw if it is cancelled. With `wait_for_approval`, it also gets `ask_again: true`.
 	// Each job's first refusal for the request has `joined: true` in the same way.
 	WithdrawOwnApproval(context.Context, *WithdrawOwnApprovalRequest) (*WithdrawOwnApprovalResponse, error)
+	// Claims an unused key from a pool that an operator has filled, or releases one. Needs the operation `claim-key`. Only
+	// the claimant can sign with the key, and no key is handed out twice. An empty pool gives KEY_UNUSABLE.
+	ClaimKey(context.Context, *ClaimKeyRequest) (*ClaimKeyResponse, error)
 	mustEmbedUnimplementedKeyUseServer()
 }
 
@@ -481,6 +498,9 @@ func (UnimplementedKeyUseServer) ListOwnApprovals(context.Context, *ListOwnAppro
 }
 func (UnimplementedKeyUseServer) WithdrawOwnApproval(context.Context, *WithdrawOwnApprovalRequest) (*WithdrawOwnApprovalResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method WithdrawOwnApproval not implemented")
+}
+func (UnimplementedKeyUseServer) ClaimKey(context.Context, *ClaimKeyRequest) (*ClaimKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ClaimKey not implemented")
 }
 func (UnimplementedKeyUseServer) mustEmbedUnimplementedKeyUseServer() {}
 func (UnimplementedKeyUseServer) testEmbeddedByValue()                {}
@@ -888,6 +908,24 @@ func _KeyUse_WithdrawOwnApproval_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
+func _KeyUse_ClaimKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ClaimKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyUseServer).ClaimKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KeyUse_ClaimKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyUseServer).ClaimKey(ctx, req.(*ClaimKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // KeyUse_ServiceDesc is the grpc.ServiceDesc for KeyUse service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -978,6 +1016,10 @@ var KeyUse_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WithdrawOwnApproval",
 			Handler:    _KeyUse_WithdrawOwnApproval_Handler,
+		},
+		{
+			MethodName: "ClaimKey",
+			Handler:    _KeyUse_ClaimKey_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

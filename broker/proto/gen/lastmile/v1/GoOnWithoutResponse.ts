@@ -7,6 +7,7 @@ export interface GoOnWithoutResponse {
   'spentRules'?: (string)[];
   'frozenRules'?: (string)[];
   'log'?: (_lastmile_v1_LogPosition | null);
+  'spentPoolKeys'?: (number);
 }
 
 export interface GoOnWithoutResponse__Output {
@@ -14,4 +15,5 @@ export interface GoOnWithoutResponse__Output {
   'spentRules': (string)[];
   'frozenRules': (string)[];
   'log': (_lastmile_v1_LogPosition__Output | null);
+  'spentPoolKeys': (number);
 }

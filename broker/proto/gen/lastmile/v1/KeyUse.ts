@@ -2,6 +2,8 @@
 
 import type * as grpc from '@grpc/grpc-js'
 import type { MethodDefinition } from '@grpc/proto-loader'
+import type { ClaimKeyRequest as _lastmile_v1_ClaimKeyRequest, ClaimKeyRequest__Output as _lastmile_v1_ClaimKeyRequest__Output } from '../../lastmile/v1/ClaimKeyRequest.ts';
+import type { ClaimKeyResponse as _lastmile_v1_ClaimKeyResponse, ClaimKeyResponse__Output as _lastmile_v1_ClaimKeyResponse__Output } from '../../lastmile/v1/ClaimKeyResponse.ts';
 import type { ConfirmKeyVersionRequest as _lastmile_v1_ConfirmKeyVersionRequest, ConfirmKeyVersionRequest__Output as _lastmile_v1_ConfirmKeyVersionRequest__Output } from '../../lastmile/v1/ConfirmKeyVersionRequest.ts';
 import type { ConfirmKeyVersionResponse as _lastmile_v1_ConfirmKeyVersionResponse, ConfirmKeyVersionResponse__Output as _lastmile_v1_ConfirmKeyVersionResponse__Output } from '../../lastmile/v1/ConfirmKeyVersionResponse.ts';
 import type { DecryptRequest as _lastmile_v1_DecryptRequest, DecryptRequest__Output as _lastmile_v1_DecryptRequest__Output } from '../../lastmile/v1/DecryptRequest.ts';
@@ -48,6 +50,15 @@ import type { WithdrawOwnApprovalRequest as _lastmile_v1_WithdrawOwnApprovalRequ
 import type { WithdrawOwnApprovalResponse as _lastmile_v1_WithdrawOwnApprovalResponse, WithdrawOwnApprovalResponse__Output as _lastmile_v1_WithdrawOwnApprovalResponse__Output } from '../../lastmile/v1/WithdrawOwnApprovalResponse.ts';
 
 export interface KeyUseClient extends grpc.Client {
+  ClaimKey(argument: _lastmile_v1_ClaimKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ClaimKeyResponse__Output>): grpc.ClientUnaryCall;
+  ClaimKey(argument: _lastmile_v1_ClaimKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ClaimKeyResponse__Output>): grpc.ClientUnaryCall;
+  ClaimKey(argument: _lastmile_v1_ClaimKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ClaimKeyResponse__Output>): grpc.ClientUnaryCall;
+  ClaimKey(argument: _lastmile_v1_ClaimKeyRequest, callback: grpc.requestCallback<_lastmile_v1_ClaimKeyResponse__Output>): grpc.ClientUnaryCall;
+  claimKey(argument: _lastmile_v1_ClaimKeyRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ClaimKeyResponse__Output>): grpc.ClientUnaryCall;
+  claimKey(argument: _lastmile_v1_ClaimKeyRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ClaimKeyResponse__Output>): grpc.ClientUnaryCall;
+  claimKey(argument: _lastmile_v1_ClaimKeyRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ClaimKeyResponse__Output>): grpc.ClientUnaryCall;
+  claimKey(argument: _lastmile_v1_ClaimKeyRequest, callback: grpc.requestCallback<_lastmile_v1_ClaimKeyResponse__Output>): grpc.ClientUnaryCall;
+  
   ConfirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, metadata: grpc.Metadata, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   ConfirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, metadata: grpc.Metadata, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
   ConfirmKeyVersion(argument: _lastmile_v1_ConfirmKeyVersionRequest, options: grpc.CallOptions, callback: grpc.requestCallback<_lastmile_v1_ConfirmKeyVersionResponse__Output>): grpc.ClientUnaryCall;
@@ -245,6 +256,8 @@ export interface KeyUseClient extends grpc.Client {
 }
 
 export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
+  ClaimKey: grpc.handleUnaryCall<_lastmile_v1_ClaimKeyRequest__Output, _lastmile_v1_ClaimKeyResponse>;
+  
   ConfirmKeyVersion: grpc.handleUnaryCall<_lastmile_v1_ConfirmKeyVersionRequest__Output, _lastmile_v1_ConfirmKeyVersionResponse>;
   
   Decrypt: grpc.handleUnaryCall<_lastmile_v1_DecryptRequest__Output, _lastmile_v1_DecryptResponse>;
@@ -292,6 +305,7 @@ export interface KeyUseHandlers extends grpc.UntypedServiceImplementation {
 }
 
 export interface KeyUseDefinition extends grpc.ServiceDefinition {
+  ClaimKey: MethodDefinition<_lastmile_v1_ClaimKeyRequest, _lastmile_v1_ClaimKeyResponse, _lastmile_v1_ClaimKeyRequest__Output, _lastmile_v1_ClaimKeyResponse__Output>
   ConfirmKeyVersion: MethodDefinition<_lastmile_v1_ConfirmKeyVersionRequest, _lastmile_v1_ConfirmKeyVersionResponse, _lastmile_v1_ConfirmKeyVersionRequest__Output, _lastmile_v1_ConfirmKeyVersionResponse__Output>
   Decrypt: MethodDefinition<_lastmile_v1_DecryptRequest, _lastmile_v1_DecryptResponse, _lastmile_v1_DecryptRequest__Output, _lastmile_v1_DecryptResponse__Output>
   Encrypt: MethodDefinition<_lastmile_v1_EncryptRequest, _lastmile_v1_EncryptResponse, _lastmile_v1_EncryptRequest__Output, _lastmile_v1_EncryptResponse__Output>

@@ -445,18 +445,64 @@ class ListKeysResponse(_message.Message):
     def __init__(self, keys: _Optional[_Iterable[_Union[UsableKey, _Mapping]]] = ...) -> None: ...
 
 class UsableKey(_message.Message):
-    __slots__ = ("key", "active_version", "purpose", "algorithms", "operations")
+    __slots__ = ("key", "active_version", "purpose", "algorithms", "operations", "pool")
     KEY_FIELD_NUMBER: _ClassVar[int]
     ACTIVE_VERSION_FIELD_NUMBER: _ClassVar[int]
     PURPOSE_FIELD_NUMBER: _ClassVar[int]
     ALGORITHMS_FIELD_NUMBER: _ClassVar[int]
     OPERATIONS_FIELD_NUMBER: _ClassVar[int]
+    POOL_FIELD_NUMBER: _ClassVar[int]
     key: str
     active_version: int
     purpose: str
     algorithms: _containers.RepeatedScalarFieldContainer[str]
     operations: _containers.RepeatedScalarFieldContainer[str]
-    def __init__(self, key: _Optional[str] = ..., active_version: _Optional[int] = ..., purpose: _Optional[str] = ..., algorithms: _Optional[_Iterable[str]] = ..., operations: _Optional[_Iterable[str]] = ...) -> None: ...
+    pool: PoolKey
+    def __init__(self, key: _Optional[str] = ..., active_version: _Optional[int] = ..., purpose: _Optional[str] = ..., algorithms: _Optional[_Iterable[str]] = ..., operations: _Optional[_Iterable[str]] = ..., pool: _Optional[_Union[PoolKey, _Mapping]] = ...) -> None: ...
+
+class PoolKey(_message.Message):
+    __slots__ = ("name", "state", "version", "id", "label")
+    NAME_FIELD_NUMBER: _ClassVar[int]
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    LABEL_FIELD_NUMBER: _ClassVar[int]
+    name: str
+    state: str
+    version: int
+    id: bytes
+    label: bytes
+    def __init__(self, name: _Optional[str] = ..., state: _Optional[str] = ..., version: _Optional[int] = ..., id: _Optional[bytes] = ..., label: _Optional[bytes] = ...) -> None: ...
+
+class ClaimKeyRequest(_message.Message):
+    __slots__ = ("pool", "algorithm", "rsa_bits", "id", "label", "release", "request_id", "context")
+    POOL_FIELD_NUMBER: _ClassVar[int]
+    ALGORITHM_FIELD_NUMBER: _ClassVar[int]
+    RSA_BITS_FIELD_NUMBER: _ClassVar[int]
+    ID_FIELD_NUMBER: _ClassVar[int]
+    LABEL_FIELD_NUMBER: _ClassVar[int]
+    RELEASE_FIELD_NUMBER: _ClassVar[int]
+    REQUEST_ID_FIELD_NUMBER: _ClassVar[int]
+    CONTEXT_FIELD_NUMBER: _ClassVar[int]
+    pool: str
+    algorithm: str
+    rsa_bits: int
+    id: bytes
+    label: bytes
+    release: str
+    request_id: bytes
+    context: _common_pb2.RequestContext
+    def __init__(self, pool: _Optional[str] = ..., algorithm: _Optional[str] = ..., rsa_bits: _Optional[int] = ..., id: _Optional[bytes] = ..., label: _Optional[bytes] = ..., release: _Optional[str] = ..., request_id: _Optional[bytes] = ..., context: _Optional[_Union[_common_pb2.RequestContext, _Mapping]] = ...) -> None: ...
+
+class ClaimKeyResponse(_message.Message):
+    __slots__ = ("key", "version", "log")
+    KEY_FIELD_NUMBER: _ClassVar[int]
+    VERSION_FIELD_NUMBER: _ClassVar[int]
+    LOG_FIELD_NUMBER: _ClassVar[int]
+    key: str
+    version: int
+    log: _common_pb2.LogPosition
+    def __init__(self, key: _Optional[str] = ..., version: _Optional[int] = ..., log: _Optional[_Union[_common_pb2.LogPosition, _Mapping]] = ...) -> None: ...
 
 class WatchKeysRequest(_message.Message):
     __slots__ = ("cursor", "keys", "accepts", "passive")

@@ -1,0 +1,149 @@
+/** Defines `lastmile keys pool`, which fills key pools and shows who has claimed their keys. */
+
+import { isUtf8 } from 'node:buffer';
+import type { Command } from 'commander';
+import { canonicalAlgorithmName } from '../../../../hsm-adapters/algorithms.ts';
+import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import {
+  POOL_KEY_TYPES,
+  parsePoolKeyName,
+  poolKeyName,
+  poolKeyType,
+} from '../../../../policy/names/pool-key-name.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { PoolKeyStatus__Output } from '../../../proto/gen/lastmile/v1/PoolKeyStatus.ts';
+import { collect, positiveInteger } from '../../input/arguments.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { json, table, write } from '../../shared/output.ts';
+import { createKeyIfAbsent } from './create-if-absent.ts';
+
+const DEFAULT_SIZE = 8;
+/** Guards a token's memory against a typing mistake. */
+const MAX_SIZE = 1000;
+
+interface FillFlags extends ConnectionFlags {
+  readonly algorithm: readonly string[];
+  readonly token: readonly string[];
+  readonly modulusBits?: number;
+  readonly size: number;
+}
+
+/** What `fill` tops up. */
+interface Wanted {
+  readonly pool: string;
+  readonly type: string;
+  readonly size: number;
+  readonly algorithms: string[];
+  readonly modulusBits: number;
+  readonly tokens: string[];
+}
+
+export function addKeyPool(keys: Command, context: CliContext): void {
+  const pool = keys.command('pool').description('Manage pools of keys for programs that generate their own.');
+  addFill(pool, context);
+  addList(pool, context);
+}
+
+function addFill(parent: Command, context: CliContext): void {
+  const command = parent
+    .command('fill')
+    .summary('top up a pool with unused keys')
+    .description(
+      'Create signing keys until a pool has enough unused ones. Idempotent. A workload claims them under a rule with `claim-key`. For operators.',
+    )
+    .argument('<pool>', 'name prefix, such as dns/keys')
+    .requiredOption('--algorithm <name>', 'JOSE algorithm name (repeatable for RSA keys)', collect, [])
+    .option('--size <n>', 'number of unused keys to have', positiveInteger, DEFAULT_SIZE)
+    .option('--modulus-bits <n>', 'RSA key size: 2048 (default), 3072 or 4096', positiveInteger)
+    .option('--token <name>', 'token to create them on (repeatable); Ed25519 needs a single one', collect, [])
+    .addHelpText('after', '\nExample:\n  lastmile keys pool fill dns/keys --algorithm ES256 --size 4\n')
+    .action(async (pool: string, flags: FillFlags) => {
+      const wanted = wantedBy(pool, flags);
+      const result = await withControlClient(context, flags, (client) => fill(client, wanted));
+      const text = `${wanted.pool} has ${result.unused} unused ${wanted.type} keys (${result.created.length} new)\n`;
+      await write(context.stdout, flags.json === true ? json({ pool: wanted.pool, ...result }) : text);
+    });
+  withConnection(command, context);
+}
+
+function wantedBy(given: string, flags: FillFlags): Wanted {
+  const pool = given.replace(/\/$/, '');
+  const { size } = flags;
+  const algorithms = flags.algorithm.map(canonicalAlgorithmName);
+  const [first = ''] = algorithms;
+  const modulusBits = flags.modulusBits ?? (/^[RP]S/.test(first) ? 2048 : 0);
+  const type = poolKeyType(first, modulusBits);
+  if (type === undefined) {
+    throw new CliError(EXIT.usage, `check --algorithm and --modulus-bits: ${POOL_KEY_TYPES}`);
+  }
+  const name = poolKeyName({ pool, type, number: 1 });
+  if (!isKeyName(name) || isReservedKeyName(name)) {
+    throw new CliError(
+      EXIT.usage,
+      `a pool needs a key name of at most 108 characters outside lastmile/, such as dns/keys, not ${JSON.stringify(given)}`,
+    );
+  }
+  if (size > MAX_SIZE) throw new CliError(EXIT.usage, `--size must be at most ${MAX_SIZE}`);
+  return { pool, type, size, algorithms, modulusBits, tokens: [...flags.token] };
+}
+
+/** Names are consecutive, so a run that follows an approval, or runs beside another, asks for the same key. */
+async function fill(client: ControlClient, wanted: Wanted): Promise<{ unused: number; created: string[] }> {
+  const { pool, type, size, algorithms, modulusBits, tokens } = wanted;
+  const { keys, poolKeys } = await client.admin('ListKeyVersions', {});
+  const suitable = new Set(
+    keys.filter((one) => algorithms.every((name) => one.algorithms.includes(name))).map(({ key }) => key),
+  );
+  let unused = 0;
+  let number = 0;
+  for (const { key, state } of poolKeys) {
+    const name = parsePoolKeyName(key);
+    if (name?.pool !== pool || name.type !== type) continue;
+    number = Math.max(number, name.number);
+    if (state === 'unclaimed' && suitable.has(key)) unused++;
+  }
+  const created: string[] = [];
+  for (; unused < size; unused++) {
+    const key = poolKeyName({ pool, type, number: ++number });
+    const result = await createKeyIfAbsent(client, { key, purpose: 'sign', algorithms, modulusBits, tokens });
+    if (result.versions.some(({ publicKeys }) => publicKeys > 1)) {
+      throw new CliError(EXIT.failed, `${key} is a different key on each token, so it cannot be claimed`, {
+        advice: 'select one token with --token, or use an algorithm that the tokens can replicate',
+      });
+    }
+    if (result.created) created.push(key);
+  }
+  return { unused, created };
+}
+
+function addList(parent: Command, context: CliContext): void {
+  const command = parent
+    .command('list')
+    .summary('list pool keys and their claims')
+    .description("List pool keys, with each claim's workload and the program's ID and label. For operators.")
+    .argument('[pool]', 'name prefix; defaults to all pools')
+    .addHelpText('after', '\nExample:\n  lastmile keys pool list\n')
+    .action(async (pool: string | undefined, flags: ConnectionFlags) => {
+      const { poolKeys } = await withControlClient(context, flags, (client) =>
+        client.admin('ListKeyVersions', {}),
+      );
+      const prefix = pool === undefined ? '' : pool.replace(/\/?$/, '/');
+      const shown = poolKeys.filter(({ key }) => key.startsWith(prefix));
+      await write(context.stdout, flags.json === true ? json(shown) : claimTable(shown));
+    });
+  withConnection(command, context);
+}
+
+function claimTable(keys: readonly PoolKeyStatus__Output[]): string {
+  return table(
+    ['KEY', 'STATE', 'WORKLOAD', 'ID', 'LABEL'],
+    keys.map(({ key, state, workload, id, label }) => [key, state, workload, id, labelText(label)]),
+  );
+}
+
+function labelText(hex: string): string {
+  const bytes = Buffer.from(hex, 'hex');
+  return isUtf8(bytes) ? bytes.toString() : `0x${hex}`;
+}

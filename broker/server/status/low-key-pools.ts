@@ -1,0 +1,55 @@
+/** Warns before a key pool is empty. */
+
+import type { PolicySet } from '../../../policy/decision.ts';
+import { lastmileLine } from '../../common/command-hint.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { KeyPools, PoolSummary } from '../../keys/pools/key-pools.ts';
+import { listed } from './token-warnings.ts';
+
+/** A new DNSSEC zone takes two keys at once. */
+const MIN_UNUSED = 3;
+/** A pool that serves many zones or CAs drains faster. */
+const CLAIMED_PER_UNUSED = 10;
+const SHOWN_POOLS = 5;
+
+interface LowPool extends PoolSummary {
+  readonly unused: number;
+  readonly needed: number;
+}
+
+/** Omits the pools from which no rule lets anyone claim. */
+export function lowKeyPools(
+  pools: Pick<KeyPools, 'summaries'>,
+  policy: Pick<PolicySet, 'isClaimable'>,
+): readonly LowPool[] {
+  return pools
+    .summaries()
+    .map((summary) => {
+      const count = (wanted: string): number => summary.keys.filter(({ state }) => state === wanted).length;
+      const needed = Math.max(MIN_UNUSED, Math.ceil(count('claimed') / CLAIMED_PER_UNUSED));
+      return { ...summary, unused: count('unclaimed'), needed };
+    })
+    .filter(({ unused, needed }) => unused < needed)
+    .filter(({ keys }) => policy.isClaimable(keys.at(-1)?.key ?? ''));
+}
+
+export function lowKeyPoolWarnings(
+  low: readonly LowPool[],
+  catalog: Pick<KeyCatalog, 'versions'>,
+): readonly string[] {
+  const found = low.slice(0, SHOWN_POOLS).map((one) => {
+    const left = one.unused === 1 ? `1 unused ${one.type} key` : `${one.unused} unused ${one.type} keys`;
+    return `the key pool ${one.pool} has ${left}, and programs cannot generate keys once it is empty: run ${fillCommand(one, catalog)}`;
+  });
+  const others = low.slice(SHOWN_POOLS).map(({ pool }) => pool);
+  if (others.length > 0) found.push(`other key pools are low too: ${listed(others)}`);
+  return found;
+}
+
+/** Repeats the settings of the pool's newest key. */
+function fillCommand({ pool, type, keys, needed }: LowPool, catalog: Pick<KeyCatalog, 'versions'>): string {
+  const newest = keys.flatMap(({ key }) => catalog.versions(key)).at(-1);
+  const options = (newest?.algorithms ?? ['ALGORITHM']).map((name) => ` --algorithm ${name}`);
+  if (type.startsWith('rsa')) options.push(` --modulus-bits ${type.slice('rsa'.length)}`);
+  return `\`${lastmileLine`keys pool fill ${pool}`}${options.join('')} --size ${needed * 3}\``;
+}
