@@ -21,15 +21,15 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
   let agent: Awaited<ReturnType<typeof startAgent>>;
   let sshd: ChildProcess;
   let cwd: string;
-  const guideTo = (page: string, env = {}) =>
-    new Guide(`docs/integrations/${page}.md`, {
+  const openGuide = (env = {}) =>
+    new Guide('docs/integrations/ssh.md', {
       cwd,
       env: { PATH: pathWithAgent(), HOME: cwd, ...env },
       fill: { 'deploy@server.example.org': SERVER },
     });
   /** Runs a command beside the long-running agent. */
   async function shell(command: string): Promise<string> {
-    const { code, printed } = await guideTo('ssh', agent.env).run(command);
+    const { code, printed } = await openGuide(agent.env).run(command);
     expect(code, `${command}\n${printed}${agent.log()}`).toBe(0);
     return printed;
   }
@@ -60,14 +60,15 @@ counterpart('OpenSSH and git through the agent', NEEDS, () => {
   });
 
   it.each([
-    ['ssh', 'billing/ssh', `SSH login as ${username}`],
-    ['git-signing', 'billing/commits', 'SSH signature for git'],
+    ['a login', 'billing/ssh', `SSH login as ${username}`],
+    ['a commit', 'billing/commits', 'SSH signature for git'],
   ])(
-    'the commands in %s.md run as written, and the audit log describes the signed data',
-    async (page, key, artefact) => {
-      const guide = guideTo(page);
+    'the commands for %s run as written, and the audit log describes the signed data',
+    async (use, key, artefact) => {
       // test/journeys/rotation.test.ts follows the first section, and a test below the second.
-      if (page === 'ssh') guide.without('Rotate').without('Host keys');
+      const guide = openGuide().without('Rotate').without('Host keys');
+      if (use === 'a commit') guide.only('Sign git commits');
+      else guide.without('Sign git commits');
       await guide.follow();
       expect(guide.left()).toEqual([]);
       expect(await shell(`lastmile audit query --key ${key} --json --as auditor`)).toContain(artefact);
