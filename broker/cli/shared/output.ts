@@ -53,6 +53,11 @@ export function fields(pairs: readonly (readonly [string, FieldValue])[]): strin
 /** Writes bytes as base64. Unlike `JSON.stringify`, escapes C1 controls and bidirectional overrides. */
 export function json(value: unknown, indent = 2): string {
   const text = `${JSON.stringify(value, (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), indent)}\n`;
+  return printableJson(text);
+}
+
+/** Uses JSON's own escapes, which YAML shares. Those of `printable` and `write` are valid in neither. */
+export function printableJson(text: string): string {
   return text.replace(HIDDEN, (hidden) =>
     hidden === '\n' ? hidden : hidden.split('').map(escaped).join(''),
   );

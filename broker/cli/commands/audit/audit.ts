@@ -206,7 +206,7 @@ function addShow(audit: Command, context: CliContext): void {
           describeDigest(entry[side] as DigestedContent | undefined),
         ]),
       );
-      const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${digests}${approval === undefined ? '' : formatApprovalCheck(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
+      const text = `${json(entry)}${digests}${approval === undefined ? '' : formatApprovalCheck(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
       await write(
         context.stdout,
         flags.json === true ? json({ leafIndex, ...shown, approvals: approval?.votes ?? [] }) : text,

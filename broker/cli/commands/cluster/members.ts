@@ -9,7 +9,7 @@ import type { ClusterMember__Output } from '../../../proto/gen/lastmile/v1/Clust
 import type { RemovedClusterMember__Output } from '../../../proto/gen/lastmile/v1/RemovedClusterMember.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { fields, json, printable, write } from '../../shared/output.ts';
+import { fields, json, printableJson, write } from '../../shared/output.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 
 interface RemoveFlags extends ConnectionFlags {
@@ -32,7 +32,7 @@ const SECRETS = [
 
 /** Formats an entry of `cluster.members`, with a line feed. */
 export function memberEntry({ origin, publicKey }: ClusterMember__Output): string {
-  return `${printable(`- { origin: ${JSON.stringify(origin)}, public_key: ${JSON.stringify(publicKey)} }`)}\n`;
+  return `${printableJson(`- { origin: ${JSON.stringify(origin)}, public_key: ${JSON.stringify(publicKey)} }`)}\n`;
 }
 
 export function addAddMember(cluster: Command, context: CliContext): void {

@@ -5,7 +5,7 @@ import type { WatchedKey, WatchedVersion } from '../../../client/client.ts';
 import { collect, positiveInteger } from '../../input/arguments.ts';
 import { type ConnectionFlags, withConnection, withWorkloadClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { printable, write } from '../../shared/output.ts';
+import { json, printable, write } from '../../shared/output.ts';
 
 interface WatchFlags extends ConnectionFlags {
   readonly count?: number;
@@ -65,11 +65,12 @@ function changes(
     const before = new Set(known.get(key.key)?.versions.map((version) => JSON.stringify(version)));
     return { key, versions: key.versions.filter((version) => !before.has(JSON.stringify(version))) };
   });
-  if (isJson)
+  if (isJson) {
     return [
-      ...gone.map((key) => JSON.stringify({ ...key, versions: [] })),
-      ...changed.filter(({ versions }) => versions.length > 0).map(({ key }) => JSON.stringify(key)),
+      ...gone.map((key) => json({ ...key, versions: [] }, 0).trimEnd()),
+      ...changed.filter(({ versions }) => versions.length > 0).map(({ key }) => json(key, 0).trimEnd()),
     ];
+  }
   return [
     ...gone.map(({ key }) => `${printable(key)}: no longer available to you`),
     ...changed.flatMap(({ key: { key }, versions }) => versions.map((version) => line(key, version))),

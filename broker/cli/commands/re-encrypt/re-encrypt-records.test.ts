@@ -32,6 +32,29 @@ it("binds a record to its own encryption context and to the command's", async ()
   expect(cli.seen.encryptionContext).toEqual({ customer: 'acme', table: 'cards' });
 });
 
+it('prints each id unchanged, on one line of JSON that is safe on a terminal', async () => {
+  const ids = [
+    'ACME\u00a0GmbH',
+    'a\u200cb',
+    'a\u2028b\u2029c',
+    '\x1b\x7f\x85\x9b\u202e',
+    '\u{e0041}',
+    '\ud800',
+    'a\r\n',
+  ];
+  const { code, out } = await run(
+    ids.map((id) => `${JSON.stringify({ id, ciphertext: null })}\r\n`).join(''),
+  );
+  expect(code).toBe(0);
+  expect(out).toMatch(/^[ -~\n]+$/);
+  expect(
+    out
+      .trimEnd()
+      .split('\n')
+      .map((line) => JSON.parse(line).id),
+  ).toEqual(ids);
+});
+
 it('fails on a misspelt context instead of converting the record without one', async () => {
   expect(await convert({ encryption_context: { customer: 'acme' } })).toMatchObject({
     code: 1,

@@ -1,6 +1,5 @@
 /** Implements `re-encrypt --records`, which migrates database rows that are exported as JSON lines. */
 
-import { createInterface } from 'node:readline';
 import { Readable } from 'node:stream';
 import { buffer as toBuffer } from 'node:stream/consumers';
 import type { DecryptInput } from '../../../client/client.ts';
@@ -8,6 +7,7 @@ import { ByteSource } from '../../../client/envelope/byte-source.ts';
 import { readHeader, rewrappedHeader } from '../../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { splitLines } from '../../../common/text/read-lines.ts';
 import { parseCiphertext, TAG_BYTES } from '../../../keys/ciphertext.ts';
 import { nonEmptyContext } from '../../../proto/context-limits.ts';
 import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
@@ -77,7 +77,8 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
     }
   };
 
-  const lines = createInterface({ input: Readable.from(context.stdin), crlfDelay: Number.POSITIVE_INFINITY });
+  const input = Readable.from(context.stdin, { objectMode: false }).setEncoding('utf8');
+  const lines = splitLines(input, 'standard input', Number.POSITIVE_INFINITY);
   for await (const text of Readable.from(lines).map(convertLine, { concurrency }))
     await write(context.stdout, text);
   if (hasChangedAlphabet) await write(context.stderr, BASE64URL_WARNING);

@@ -3,6 +3,7 @@
 import { z } from 'zod';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { EncryptionContext } from '../../../proto/context-limits.ts';
+import { printableJson } from '../../shared/output.ts';
 
 const NOT_AN_ID = 'expected a string or an integer';
 const ROW = z.strictObject({
@@ -44,7 +45,8 @@ export function contextOfRow({ encryptionContext: given }: Row): EncryptionConte
 }
 
 export function formatRow(id: Row['id'], ciphertext: string | null): string {
-  return `{"id":${typeof id === 'bigint' ? id : JSON.stringify(id)},"ciphertext":${JSON.stringify(ciphertext)}}\n`;
+  const idText = typeof id === 'bigint' ? id : JSON.stringify(id);
+  return printableJson(`{"id":${idText},"ciphertext":${JSON.stringify(ciphertext)}}\n`);
 }
 
 function parseJson(text: string, subject: string): unknown {

@@ -1,5 +1,6 @@
 /** The `lastmile-agent token` command, which prints a short-lived credential for another service. */
 
+import { asciiJson } from '../../../common/text/ascii-json.ts';
 import type { Command } from '../core/service.ts';
 import { UsageError } from '../core/settings.ts';
 import { dpopHeaders } from './dpop.ts';
@@ -63,11 +64,15 @@ export const TOKEN: Command = {
     } else if (kind === 'dpop' && rest.length === 0) {
       const headers = await dpopHeaders(settings, open);
       const lines = Object.entries(headers).map((header) => header.join(': '));
-      process.stdout.write(`${settings.flag('json') ? JSON.stringify(headers) : lines.join('\n')}\n`);
+      process.stdout.write(
+        `${settings.flag('json') ? asciiJson(JSON.stringify(headers)) : lines.join('\n')}\n`,
+      );
     } else if ((kind === 'oauth' || kind === 'github') && rest.length === 0) {
       const json = settings.flag('json');
       const credential = await (kind === 'oauth' ? oauthToken : githubToken)(settings, open);
-      process.stdout.write(`${json || credential['dpop'] ? JSON.stringify(credential) : credential.token}\n`);
+      process.stdout.write(
+        `${json || credential['dpop'] ? asciiJson(JSON.stringify(credential)) : credential.token}\n`,
+      );
     } else throw new UsageError(`write lastmile-agent token ${USAGE}`);
   },
 };

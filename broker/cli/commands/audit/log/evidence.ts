@@ -27,7 +27,7 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
         throw new CliError(EXIT.unverified, 'the broker sent evidence that does not match this digest');
       if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
       const shown = decoded(kind, Buffer.from(content));
-      const text = `${kind} presented by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? shown.list ?? `${JSON.stringify(shown, null, 2)}\n`}`;
+      const text = `${kind} presented by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? shown.list ?? json(shown)}`;
       await write(
         context.stdout,
         flags.json === true ? json({ digest, kind, workload, leafIndex, ...shown }) : printable(text, '\n'),
