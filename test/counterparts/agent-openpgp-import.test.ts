@@ -137,6 +137,28 @@ counterpart('An OpenPGP key from GnuPG', NEEDS, () => {
     await verifyRpm('rsa.asc');
   });
 
+  it('warns while sqv rejects its SHA-1 self-signatures, and the advised command cures them', async () => {
+    const gpg = `gpg ${daysAgo(900)} --cert-digest-algo SHA1 --allow-weak-key-signatures`;
+    const newest = 'gpg -K --with-colons | grep ^fpr | tail -1 | cut -d: -f10';
+    await shell(`${gpg} --quick-generate-key Old rsa2048 sign never; OLD=$(${newest})
+      ${gpg} --quick-add-uid $OLD Older
+      ${gpg} --quick-add-key $OLD rsa2048 sign never; OLD_SUBKEY=$(${newest})`);
+    await importKey('OLD', 'billing/old', 'RS256');
+    await importKey('OLD_SUBKEY', 'billing/old-subkey', 'RS256');
+    const warning = await shell(
+      'LASTMILE_OPENPGP_KEY=billing/old-subkey LASTMILE_AS=billing lastmile-gpg --detach-sign -u "$PWD/imported.asc" -o weak.sig app.spec',
+    );
+    expect(warning).toContain('SHA-1');
+    await shell('! sqv --keyring imported.asc weak.sig app.spec');
+    const [, cure] = /`lastmile-agent openpgp (.*)`/.exec(warning);
+    expect(await openpgp(cure)).not.toContain('warning');
+    for (const key of ['old', 'old-subkey']) {
+      const line = `sign --key billing/${key} --public-key renewed.asc app.spec --output ${key}.sig`;
+      expect(await openpgp(line)).not.toContain('warning');
+      await verify('renewed.asc', `${key}.sig`);
+    }
+  });
+
   it('revokes only a subkey', async () => {
     await openpgp('revoke --key billing/primary --public-key rsa.asc --subkey $SUBKEY --output revoked.asc');
     expect(await shell('sqv --keyring revoked.asc subkey.sig app.spec', 1)).toContain('revoked');

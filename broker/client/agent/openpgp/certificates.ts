@@ -4,14 +4,15 @@ import { createHash, createPublicKey } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { subpacket } from '../../../proto/openpgp-format.ts';
 import { type Agent, describeError } from '../core/agent.ts';
-import { type Settings, UsageError } from '../core/settings.ts';
+import { Settings, UsageError } from '../core/settings.ts';
 import { armor } from './armor.ts';
 import { Certificate, type Component, nameOf } from './components.ts';
 import { expiryOf } from './expiry.ts';
-import { type Packet, SUBPACKET, TAG, TYPE } from './packets.ts';
+import { type Packet, Reader, type Signature, SUBPACKET, TAG, TYPE, typeOf } from './packets.ts';
 import { hasId, hexFingerprint, keysOf, readCertificates } from './public-keys.ts';
-import { currentSignature, type History, planPrimary, planSubkey } from './self-signatures.ts';
-import { candidates, type Match, matches, Signer } from './signer.ts';
+import { currentSignature, type History, type Plan, planPrimary, planSubkey } from './self-signatures.ts';
+import { candidates, isKeyOf, type Match, matches, Signer } from './signer.ts';
+import { weakBackSignature, weakHashOf } from './weak-hashes.ts';
 
 const [UNSPECIFIED, SUPERSEDED] = [0, 1];
 const SIGNATURE_TYPES: Readonly<Record<number, number>> = {
@@ -37,15 +38,20 @@ export async function certify(agent: Agent, settings: Settings, time: number): P
   const subkey = chosenSubkey(certificate, settings);
   const history = verifiedHistory(target, settings);
   const plan =
-    subkey && expiry
-      ? planSubkey(history, subkey, expiry)
-      : planPrimary(history, certificate.primary, named, expiry);
+    subkey && expiry ? planSubkey(history, subkey, expiry) : planWhole(history, certificate, named, expiry);
   const superseded = [...plan.keys()]
     .filter((one) => expiry !== undefined || currentSignature(history, one) === undefined)
     .map((one) => history.get(one)?.at(-1)?.created ?? 0);
   const signedAt = await timeAfter(Math.max(...superseded), time, settings);
   const signer = new Signer(agent, match, signedAt, settings.text('digest-algo'));
-  for (const [component, subpackets] of plan) {
+  for (const [component, planned] of plan) {
+    const subpackets = await withStrongBackSignature(
+      agent,
+      { certificate, history },
+      component,
+      planned,
+      signedAt,
+    );
     const { tag, body } = component.subject;
     const content = createHash(signer.hash).update(certificate.content(component));
     component.packets.push(
@@ -60,6 +66,75 @@ export async function certify(agent: Agent, settings: Settings, time: number): P
     agent.log('openpgp: the certificate stays revoked');
   if (expiry && !subkey) reportEarlierExpiries(agent, history, expiry);
   return armored(target);
+}
+
+/** A new expiry also renews the subkey bindings that have a weak hash, and keeps their own expiry. */
+function planWhole(
+  history: History,
+  { primary }: Certificate,
+  userId: Component | undefined,
+  expiry: number | undefined,
+): Plan {
+  const plan = planPrimary(history, primary, userId, expiry);
+  if (expiry === undefined) return plan;
+  const weak = [...history.keys()].filter((component) => isWeaklyBound(history, component));
+  return new Map([...plan, ...weak.flatMap((subkey) => [...planSubkey(history, subkey, undefined)])]);
+}
+
+function currentBinding(history: History, component: Component): Signature | undefined {
+  return component.subject.tag === TAG.subkey ? currentSignature(history, component) : undefined;
+}
+
+function isWeaklyBound(history: History, component: Component): boolean {
+  const binding = currentBinding(history, component);
+  if (binding === undefined) return false;
+  return weakHashOf(binding) !== undefined || weakBackSignature(binding) !== undefined;
+}
+
+/** Only warns if the subkey cannot sign, because the new binding still serves its expiry and other verifiers. */
+async function withStrongBackSignature(
+  agent: Agent,
+  { certificate, history }: { certificate: Certificate; history: History },
+  component: Component,
+  subpackets: Buffer[],
+  time: number,
+): Promise<Buffer[]> {
+  const binding = currentBinding(history, component);
+  const weakHash = binding && weakBackSignature(binding);
+  if (weakHash === undefined) return subpackets;
+  try {
+    const { body } = await backSignature(agent, certificate, component, time);
+    return [
+      ...subpackets.filter((one) => !isBackSignature(one)),
+      subpacket(SUBPACKET.embeddedSignature, body),
+    ];
+  } catch (error) {
+    agent.log(
+      `openpgp: warning: ${nameOf(component)} keeps its ${weakHash} back-signature, so sqv and apt 3 reject what it signs: ${describeError(error)}`,
+    );
+    return subpackets;
+  }
+}
+
+/** Searches all of the workload's keys, because the settings select the primary key. */
+async function backSignature(
+  agent: Agent,
+  certificate: Certificate,
+  subkey: Component,
+  time: number,
+): Promise<Packet> {
+  const version = (await candidates(agent, new Settings({}))).find((one) => isKeyOf(one, subkey.subject));
+  if (version === undefined) {
+    throw new Error('import the subkey, let this workload sign with it, and renew the certificate again');
+  }
+  const publicKey = { ...subkey.subject, certificate: certificate.packets };
+  const signer = new Signer(agent, { ...version, publicKey }, time, undefined);
+  const content = createHash(signer.hash).update(certificate.content(subkey));
+  return await signer.sign(TYPE.backSignature, content, []);
+}
+
+function isBackSignature(encoded: Buffer): boolean {
+  return typeOf(new Reader(encoded).sized()) === SUBPACKET.embeddedSignature;
 }
 
 /** Returns the whole file with the revocation, because apt and sqv cannot merge a bare one. */

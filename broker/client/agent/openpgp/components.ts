@@ -5,8 +5,9 @@ import { hashedKey, uint } from '../../../proto/openpgp-format.ts';
 import { type Packet, readSignature, type Signature, SUBPACKET, TAG, TYPE } from './packets.ts';
 import { hexFingerprint, isIssuedBy } from './public-keys.ts';
 
-/** Old certificates have SHA-1 self-signatures, which a renewal replaces. */
+/** Old certificates have MD5, SHA-1 or RIPEMD-160 self-signatures, which a renewal replaces. */
 export const HASH_NAMES: Readonly<Record<number, string>> = {
+  1: 'md5',
   2: 'sha1',
   3: 'ripemd160',
   8: 'sha256',
@@ -76,12 +77,19 @@ export class Certificate {
    * @throws Error if one does not verify
    */
   selfSignatures(component: Component, key: KeyObject): SelfSignature[] {
+    const signatures = this.unverifiedSelfSignatures(component);
+    if (!signatures.every((signature) => verifies(signature, this.content(component), key))) {
+      throw new Error(`a self-signature on ${nameOf(component)} does not verify`);
+    }
+    return signatures;
+  }
+
+  /** Returns the signatures that name the primary key as their issuer, oldest first. @throws Error */
+  unverifiedSelfSignatures(component: Component): SelfSignature[] {
     return component.packets
       .filter((packet) => isIssuedBy(packet, this.primary.subject))
       .map(({ body }) => {
         const signature = readSignature(body);
-        if (!verifies(signature, this.content(component), key))
-          throw new Error(`a self-signature on ${nameOf(component)} does not verify`);
         return { ...signature, created: signature.subpackets.get(SUBPACKET.created)?.readUInt32BE() ?? 0 };
       })
       .sort((one, other) => one.created - other.created);

@@ -27,6 +27,7 @@ export const TYPE = {
   text: 1,
   userId: 0x13,
   subkeyBinding: 0x18,
+  backSignature: 0x19,
   directKey: 0x1f,
   revocation: 0x20,
   subkeyRevocation: 0x28,

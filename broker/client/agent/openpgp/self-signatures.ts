@@ -14,7 +14,7 @@ const PER_SIGNATURE: readonly number[] = [SUBPACKET.created, SUBPACKET.issuer, S
 export type History = ReadonlyMap<Component, readonly SelfSignature[]>;
 
 /** The encoded subpackets of each self-signature to create. */
-type Plan = Map<Component, Buffer[]>;
+export type Plan = Map<Component, Buffer[]>;
 
 /** Returns the self-signature that applies now, or undefined for a revoked or unsigned component. */
 export function currentSignature(history: History, component: Component): SelfSignature | undefined {
@@ -48,7 +48,8 @@ export function planPrimary(
   return plan;
 }
 
-export function planSubkey(history: History, subkey: Component, expiry: number): Plan {
+/** @param expiry undefined keeps the earlier one */
+export function planSubkey(history: History, subkey: Component, expiry: number | undefined): Plan {
   const current = currentSignature(history, subkey);
   if (current === undefined) throw new UsageError(`${nameOf(subkey)} is revoked or has no self-signature`);
   // A signing subkey needs its signature on the primary key, which GnuPG leaves outside the hashed area.

@@ -5,6 +5,7 @@ import type { Agent } from '../core/agent.ts';
 import { Settings, UsageError } from '../core/settings.ts';
 import { type CertifiedKey, readKeys, signingProblem } from './public-keys.ts';
 import { activationAdvice, isKeyOf, type Match, matches } from './signer.ts';
+import { weakHashWarning } from './weak-hashes.ts';
 
 /** True if a signer's name is the path of its certificate, and not an ID. */
 export function isCertificatePath(name: string): boolean {
@@ -21,8 +22,12 @@ export async function signingVersions(agent: Agent, settings: Settings, time: nu
   for (const selection of selections) {
     const keys = readKeys(selection.required('public-key'));
     certified.push(...keys);
-    for (const match of await choose(agent, selection, keys, time))
-      if (!chosen.some(({ publicKey }) => publicKey.body.equals(match.publicKey.body))) chosen.push(match);
+    for (const match of await choose(agent, selection, keys, time)) {
+      if (chosen.some(({ publicKey }) => publicKey.body.equals(match.publicKey.body))) continue;
+      chosen.push(match);
+      const warning = weakHashWarning(match.publicKey, keys, selection.required('public-key'));
+      if (warning !== undefined) agent.log(`openpgp: ${warning}`);
+    }
   }
   chosen.sort((one, other) => other.version - one.version);
   for (const match of chosen) {
