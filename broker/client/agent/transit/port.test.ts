@@ -55,6 +55,17 @@ it("Vault's `lookup-self` endpoint reports the agent's token as non-expiring and
   });
 });
 
+it('answers `renew-self` as Vault does for a token that never expires, and logs nothing', async () => {
+  const { send, token, log } = await start();
+  const renew = (headers) => send(headers, 'auth/token/renew-self', '{"increment":0}');
+  expect(await renew({ 'X-Vault-Token': token })).toEqual({
+    status: 400,
+    errors: [expect.stringContaining('lease is not renewable')],
+  });
+  expect(log).toEqual([]);
+  expect((await renew({})).status).toBe(403);
+});
+
 it('redacts the Vault token from logged request paths', async () => {
   const { send, token, log } = await start();
   await send({ 'X-Vault-Token': token }, `auth/token/lookup/${token}`);

@@ -17,6 +17,7 @@ import { envelope, failure, type Reply } from './replies.ts';
 import { openRoutes, type Route } from './routes.ts';
 
 const ROUTE = /^\/v1\/transit\/(datakey\/\w+|\w+)\/([\w%./-]+)$/;
+const RENEW_SELF = '/v1/auth/token/renew-self';
 const HASH_SUFFIX = /\/\/?(sha1|sha[23]-\d+|none)$/;
 
 export class Router {
@@ -33,9 +34,11 @@ export class Router {
     this.#routes = openRoutes(agent);
   }
 
-  /** Logs every failure. */
+  /** Logs every failure except a token renewal. */
   async answer(request: IncomingMessage, body: Buffer, signal: AbortSignal): Promise<Reply> {
     const { method = '', url = '' } = request;
+    // Vault's seal asks at each start and continues after this answer, which is Vault's own for such a token.
+    if (url === RENEW_SELF) return [400, { errors: ['lease is not renewable: the token never expires'] }];
     const label = `transit: ${method} ${url.split('?')[0]!.slice(0, 200)}`;
     const given = { ...headerOptions(request), signal };
     try {
@@ -71,7 +74,11 @@ export class Router {
     const [agent, readers] = [this.#agent, this.#readers];
     const { batch, parameters: names } = endpoint;
     const suffix = names.includes('hash_algorithm') ? HASH_SUFFIX.exec(path) : null;
-    const name = path.slice(0, suffix?.index).replace(/\/$/, '').replace(/%2f/gi, '/');
+    // OpenTofu escapes a slash twice. No key name has a percent sign.
+    const name = path
+      .slice(0, suffix?.index)
+      .replace(/\/$/, '')
+      .replace(/%(25)?2f/gi, '/');
     const key = this.#aliases.get(name) ?? name;
     const use = (parse: () => Parameters) => async (client: LastmileClient, options: CallOptions) => {
       const parameters = parse();

@@ -88,6 +88,7 @@ describe('Vault Transit request translation', () => {
       { key: 'a/ec', message: HI },
     ],
     ['sign/a/ec/sha2-256', { input: sha256.toString('base64'), prehashed: 'true' }, { digest: sha256 }],
+    ['sign/a%252Fec', { input }, { key: 'a/ec' }],
     ['sign/wallet', { input }, { algorithm: 'ES256K', message: HI }],
     ['sign/p521', { input }, { algorithm: 'ES512', digest: sha256 }],
     ['sign/p521/sha2-512', { input, hash_algorithm: 'sha2-256' }, { message: HI }],
