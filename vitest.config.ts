@@ -34,6 +34,7 @@ export const SLOW = {
     // Any other file that does not fit the default run's budget.
     'broker/server/policy/cluster/policy-texts.test.ts',
     'test/counterparts/agent-openpgp-import.test.ts',
+    'test/counterparts/agent-other-programs.test.ts',
     'test/fault/broker/refusal-flood.test.ts',
     'test/fault/cluster/checker.test.ts',
     'test/fault/tokens/module-faults.test.ts',

@@ -114,7 +114,7 @@ counterpart("the agent's Vault Transit API", [MICROMAMBA, CURL], () => {
     const latest = async () =>
       Number(await sh('vault read -field=latest_version transit/keys/payments/data'));
     const before = await latest();
-    await guide.without('Libraries').next('Vault CLI');
+    await guide.only('Vault CLI').next('Vault CLI');
     await guide.next('Rotate');
     await expect.poll(latest, { interval: 500 }).toBe(before + 1);
     await guide.next('Rotate');

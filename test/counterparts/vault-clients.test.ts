@@ -148,8 +148,8 @@ counterpart(
     });
 
     it("the guide's hvac example runs as written under `lastmile-agent exec`", async () => {
-      // agent-transit.test.ts follows this section.
-      await guide.without('Vault CLI').follow();
+      // agent-transit.test.ts and agent-other-programs.test.ts follow the other sections.
+      await guide.only('Libraries').follow();
       expect(guide.left()).toEqual([]);
     });
 
