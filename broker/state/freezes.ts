@@ -2,6 +2,7 @@
 
 import type { AppraisedEvidence } from '../../policy/names/attested.ts';
 import { claimSubject } from '../../policy/names/claim-name.ts';
+import { wholeListDigest } from '../../policy/names/partial-list.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { type CUT_OFF, type CutOff, parseCutOff } from './cut-offs.ts';
 import type { RestrictionWrites } from './restriction-writes.ts';
@@ -43,6 +44,13 @@ export function parseKeyRow({ kind, subject }: FreezeRow): { fingerprint: string
   return key === undefined ? undefined : { fingerprint, key };
 }
 
+/** Identifies the list in `ISSUER:NAME=[…]`, whichever of its items were recorded. Undefined for other claims. */
+function listKey(subject: string): string | undefined {
+  const start = subject.indexOf('=[') + 1;
+  if (start === 0) return undefined;
+  return subject.slice(0, start) + wholeListDigest(subject.slice(start));
+}
+
 /**
  * Freezes are persisted but checked in memory, so a key use never waits for the store. A freeze is active from the call
  * to `put` until the store confirms its removal. Every operation checks again just before it goes to a token.
@@ -60,6 +68,8 @@ export class Freezes {
   /** Lets key uses skip the lookup if no token has ever been frozen. */
   #hasHadTokens = false;
   #hasHadClaims = false;
+  /** The subjects of freezes of list claims, by `listKey`. Some may have been lifted. */
+  readonly #frozenLists = new Map<string, Set<string>>();
   /** Returns the serials of a configured token's current and former devices. A freeze on any of them applies. */
   serialsOf: (token: string) => readonly string[] = () => [];
 
@@ -74,6 +84,8 @@ export class Freezes {
     this.#hasHadTokens ||= row.kind === 'token';
     this.#hasHadClaims ||= row.kind === 'claim';
     if (row.kind === 'rule') this.#rules.add(row.subject);
+    const list = row.kind === 'claim' ? listKey(row.subject) : undefined;
+    if (list !== undefined) this.#frozenLists.getOrInsert(list, new Set()).add(row.subject);
     const cutOff = parseCutOff(row);
     if (cutOff !== undefined) this.#cutOffs.getOrInsert(cutOff.workload, new Map()).set(row.subject, cutOff);
     for (const listener of this.#listeners) listener();
@@ -155,9 +167,16 @@ export class Freezes {
     return (
       this.#hasHadClaims &&
       Object.entries({ ...claims, sub }).some(([name, value]) =>
-        this.isFrozen('claim', claimSubject(issuer, name, value)),
+        this.#isClaimFrozen(claimSubject(issuer, name, value)),
       )
     );
+  }
+
+  #isClaimFrozen(subject: string): boolean {
+    if (this.isFrozen('claim', subject)) return true;
+    if (this.#frozenLists.size === 0) return false;
+    const spellings = this.#frozenLists.get(listKey(subject) ?? '') ?? [];
+    return [...spellings].some((one) => this.isFrozen('claim', one));
   }
 
   ofToken(name: string): FreezeRow | undefined {

@@ -97,6 +97,7 @@ export interface LoadFinding {
 export type DoctorFinding =
   /** Announces the next step. After a crash, the last one identifies the cause. */
   | { readonly kind: 'step'; readonly step: string }
+  | { readonly kind: 'warning'; readonly message: string }
   | { readonly kind: 'inventory'; readonly inventory: Inventory }
   | {
       readonly kind: 'login';

@@ -1,7 +1,9 @@
 /** Builds a condition's `claims` and `subject`. Prior actors must not affect access (RFC 8693, section 4.1). */
 
 import type { Attested } from '../names/attested.ts';
+import { isPartialList, mayOmit } from '../names/partial-list.ts';
 import { FactsError, WorkloadFacts } from './facts.ts';
+import type { Path } from './whole-reads.ts';
 
 /** Claims grouped by issuer name, so that one issuer cannot assert a claim in another's place. */
 export type Claims = ReadonlyMap<string, ReadonlyMap<string, string>>;
@@ -30,8 +32,27 @@ export class SubjectFacts extends WorkloadFacts {
   }
 }
 
-/** Tests a list claim, which is recorded as JSON text. Some providers send a single item without a list. */
+/** Returns the paths under which conditions see partial lists. */
+export function partialLists({ evidence, onBehalfOf }: Attested): Path[] {
+  const paths = (root: Path, { issuer, claims }: Attested['evidence'][number]): Path[] =>
+    Object.entries(claims)
+      .filter(([, value]) => isPartialList(value))
+      .map(([name]) => [...root, issuer, name]);
+  const own = evidence.flatMap((one) => paths(['claims'], one));
+  return onBehalfOf === undefined ? own : [...own, ...paths(['subject', 'claims'], onBehalfOf.evidence)];
+}
+
+/** Tests a list claim, which is recorded as JSON text. @throws FactsError if the answer is unknown */
 export function hasItem(claim: string, item: string): boolean {
+  if (hasRecordedItem(claim, item)) return true;
+  if (mayOmit(claim, item)) {
+    throw new FactsError(`add ${JSON.stringify(item)} to the issuer's \`record_items\`: it was not recorded`);
+  }
+  return false;
+}
+
+/** Some providers send a single item without a list. */
+function hasRecordedItem(claim: string, item: string): boolean {
   if (!claim.startsWith('[')) return claim === item;
   try {
     return (JSON.parse(claim) as unknown[]).some((one) => typeof one !== 'object' && String(one) === item);

@@ -14,12 +14,13 @@ import {
 import type { KeyUseQuery } from '../decision.ts';
 import type { Attested } from '../names/attested.ts';
 import { BoundsError, bindExpression, FactError, type Uses } from './bounds.ts';
-import { type Claims, claimsOf, hasItem, SubjectFacts } from './claim-facts.ts';
+import { type Claims, claimsOf, hasItem, partialLists, SubjectFacts } from './claim-facts.ts';
 import { checkFacts, type FactWarning } from './fact-check.ts';
 import type { FactContext, Shape } from './fact-shapes.ts';
 import { describeShape } from './fact-types.ts';
 import { ConnectionFacts, FactsError, KeyFacts, RequestFacts, WorkloadFacts } from './facts.ts';
 import { beginPatternSteps, LinearPattern, PatternStepsError } from './linear-pattern.ts';
+import { type Path, wholeReads } from './whole-reads.ts';
 
 /** The result type: a boolean for `condition`, an integer for `monotonic`, a string or integer for `unique`. */
 export type ExpressionKind = 'condition' | 'monotonic' | 'unique';
@@ -134,10 +135,12 @@ export function compileExpression(
   }
   let parsed: ParseResult;
   let uses: Uses;
+  let reads: readonly Path[];
   let found: readonly FactWarning[] = [];
   try {
     parsed = environment.parse(text);
     uses = bindExpression(parsed.ast as ASTNode);
+    reads = wholeReads(parsed.ast);
     const { valid, type, error } = parsed.check();
     if (!valid || type === undefined) return compileFailure(error);
     if (!RESULT_TYPES[kind].includes(type)) {
@@ -153,7 +156,7 @@ export function compileExpression(
   } catch (error) {
     return compileFailure(error);
   }
-  return { ok: true, expression: new CelExpression(text, kind, parsed, uses), warnings: found };
+  return { ok: true, expression: new CelExpression(text, kind, parsed, uses, reads), warnings: found };
 }
 
 const RESULT_TYPES: { readonly [kind in ExpressionKind]: readonly string[] } = {
@@ -193,17 +196,22 @@ class CelExpression implements Expression {
   readonly usesNow: boolean;
   readonly #kind: ExpressionKind;
   readonly #run: ParseResult;
+  readonly #wholeReads: readonly Path[];
 
-  constructor(text: string, kind: ExpressionKind, run: ParseResult, uses: Uses) {
+  constructor(text: string, kind: ExpressionKind, run: ParseResult, uses: Uses, reads: readonly Path[]) {
     this.text = text;
     this.usesNow = uses.now;
     this.#kind = kind;
     this.#run = run;
+    this.#wholeReads = reads;
   }
 
   evaluate(activation: Activation): Evaluation {
     if (this.usesNow && !activation.isNowKnown)
       return { ok: false, message: 'the clock uncertainty is too high' };
+    if (this.#wholeReads.some((path) => activation.hasPartialListAt(path))) {
+      return { ok: false, message: 'only a part of a list claim was recorded: test it with hasItem()' };
+    }
     // A caller can make every iteration of a loop throw. Capturing the unused stack traces takes half of the worst-case
     // time, so disable them. Evaluation is synchronous, so no other code is affected.
     const { stackTraceLimit } = Error;
@@ -276,6 +284,7 @@ export class Activation {
   readonly #statements: Attested['evidence'];
   #claims: Claims | undefined;
   #subject: SubjectFacts | undefined;
+  #partialLists: readonly Path[] | undefined;
 
   /**
    * `query.spiffeId` and `query.key` must be well-formed.
@@ -300,6 +309,12 @@ export class Activation {
       (this.#attested?.evidence ?? []).filter(({ kind }) => kind !== 'statement').concat(this.#statements),
     );
     return this.#claims;
+  }
+
+  /** True if the value at `path` is a partial list, or contains one. */
+  hasPartialListAt(path: Path): boolean {
+    this.#partialLists ??= partialLists(this.#attested ?? { evidence: [] });
+    return this.#partialLists.some((list) => path.every((name, i) => name === list[i]));
   }
 
   get subject(): SubjectFacts {

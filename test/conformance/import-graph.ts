@@ -23,6 +23,8 @@ const PROCESSES = 'hsm-adapters/processes/';
 const CONFINED: Record<string, string[]> = {
   // Pure: the same policy and request always give the same decision.
   'policy/': [
+    // For digests only.
+    'node:crypto',
     ALGORITHMS,
     'broker/proto/context-limits.ts',
     'broker/proto/hardware-kinds.ts',
@@ -57,8 +59,7 @@ const CONFINED: Record<string, string[]> = {
     'broker/proto/',
     'broker/common/text/',
     'broker/common/fs/unfinished-files.ts',
-    'broker/common/http/connect.ts',
-    'broker/common/http/proxy.ts',
+    'broker/common/http/send.ts',
     'broker/common/serial-work.ts',
   ],
   // Auditors run these on a copy of the log, without a broker.
@@ -145,10 +146,10 @@ const IMPORTERS: Record<string, string[]> = {
   // The broker process opens no outbound HTTP connection.
   'broker/common/http/connect.ts': [
     'broker/common/http/',
-    'broker/client/agent/token/',
     'broker/api/egress/child/',
     'broker/identity/bundles/fetcher/child/',
   ],
+  'broker/common/http/send.ts': ['broker/client/', 'broker/cli/commands/login/'],
   'broker/common/http/http-client.ts': ['broker/api/egress/child/', 'broker/identity/bundles/fetcher/child/'],
 
   '@grpc/': ['broker/api/gateway/child/', 'broker/client/'],

@@ -1,5 +1,6 @@
 /** Derives from a requester's verified claims what approvers see, what `bind` signs, and whose run it is. */
 
+import { isPartialList } from '../../../policy/names/partial-list.ts';
 import type { Approver, Quorum } from '../../../policy/quorum.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { isHardware } from '../../proto/hardware-kinds.ts';
@@ -100,6 +101,9 @@ export function checkOwnRun(
       const actual = claims[claim];
       if (typeof actual !== 'string' || actual === '')
         return `may have started this run: its token from ${issuer} lacks the claim \`${claim}\``;
+      if (isPartialList(actual)) {
+        return `may have started this run: only a part of the claim \`${claim}\` from ${issuer} was recorded`;
+      }
       // Logins and email addresses are case-insensitive.
       if (actual.toLowerCase() === value.toLowerCase())
         return `started this run or one of its jobs (\`${claim}\` ${value} at ${issuer}), and cannot approve it`;

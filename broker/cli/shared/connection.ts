@@ -225,6 +225,15 @@ function connectOptions(
   };
 }
 
+/** Returns the certificate file if the selected client profile is a person's login. @throws CliError if it has expired */
+export function loginCertificate(context: CliContext, flags: ConnectionFlags): string | undefined {
+  if (flags.certificate !== undefined) return undefined;
+  const profile = readProfile(context, flags, 'target');
+  if (profile.login === undefined) return undefined;
+  checkLogin(profile, 'control');
+  return profile.certificate;
+}
+
 function checkLogin({ file, certificate = '' }: Profile, listener: 'target' | 'control'): void {
   if (listener === 'target')
     throw new CliError(EXIT.usage, `${file} is a person's login: select a workload with --as`);

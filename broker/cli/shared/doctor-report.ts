@@ -116,4 +116,5 @@ export interface DoctorOptions {
   readonly sessions: number;
   readonly measureMs: number;
   readonly hangLimitMs: number;
+  readonly warn?: ((message: string) => void) | undefined;
 }

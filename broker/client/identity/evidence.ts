@@ -1,5 +1,7 @@
 /** Fetches the JWTs that a workload presents as evidence. Error messages never quote a JWT. */
 
+import { text as textOf } from 'node:stream/consumers';
+import { send } from '../../common/http/send.ts';
 import { readText } from '../../common/text/read-file.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transport/identity-options.ts';
@@ -100,14 +102,15 @@ async function fromGitHub(audience: string, options: IdentityOptions, signal: Ab
   if (url.protocol !== 'https:' && !['127.0.0.1', '[::1]'].includes(url.hostname))
     throw new Error('ACTIONS_ID_TOKEN_REQUEST_URL is neither https nor on the loopback address');
   url.searchParams.set('audience', audience);
-  const away = ({ cause }: Error): never => {
-    throw new Outage(`${url.host} cannot be reached${cause instanceof Error ? `: ${cause.message}` : ''}`);
+  const away = ({ message, code }: NodeJS.ErrnoException): never => {
+    throw new Outage(`${url.host} cannot be reached: ${message || code}`);
   };
-  const response = await fetch(url, { headers: { authorization }, redirect: 'manual', signal }).catch(away);
-  const { status } = response;
+  const { env = process.env } = options;
+  const response = await send(url, { headers: { authorization } }, { env, signal }).catch(away);
+  const { statusCode: status = 0 } = response;
   if (status !== 200)
     throw new (status >= 500 || status === 429 ? Outage : Error)(`${url.host} answered HTTP ${status}`);
-  return String(objectOf(await response.text().catch(away))?.['value']);
+  return String(objectOf(await textOf(response).catch(away))?.['value']);
 }
 
 /** Rejects anything but a JWT, so that a wrong path or variable cannot send another secret to the broker. */

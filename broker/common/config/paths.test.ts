@@ -36,6 +36,7 @@ const NO_PATHS = [
   'attestation.issuers[].spiffe_id',
   'attestation.issuers[].require{}[]',
   'attestation.issuers[].record[]',
+  'attestation.issuers[].record_items{}[]',
   'attestation.issuers[].max_lifetime',
   'attestation.hardware[].name',
   'attestation.hardware[].require{}[]',

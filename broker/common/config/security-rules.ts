@@ -240,6 +240,9 @@ const RULES = {
   'attestation.issuers[].spiffe_id': ANY,
   'attestation.issuers[].require': REQUIRED_CLAIMS,
   'attestation.issuers[].record': ANY_MEMBER,
+  'attestation.issuers[].record_items': irrelevant(
+    'a condition that needs an omitted item denies the request',
+  ),
   // `observed` satisfies more rules.
   'attestation.issuers[].strength': strongestFirst('said', 'observed'),
   'attestation.issuers[].vouches_for': ANY,

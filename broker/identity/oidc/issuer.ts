@@ -14,6 +14,8 @@ export interface Issuer {
   /** Each of these claims must have one of its values. */
   readonly require: Readonly<Record<string, readonly string[]>>;
   readonly record: readonly string[];
+  /** By list claim, the items to keep if the claims are too large to record. */
+  readonly recordItems?: Readonly<Record<string, readonly string[]>> | undefined;
   readonly strength: 'said' | 'observed';
   readonly vouchesFor: 'workloads' | 'subjects';
   readonly maxLifetimeMs: number;

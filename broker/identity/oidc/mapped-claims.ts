@@ -1,13 +1,17 @@
 /** Applies an issuer's `require`, `spiffe_id` and `record` to the claims of a JWT that it has signed. */
 
+import { partialList } from '../../../policy/names/partial-list.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { invalid } from '../jwt/compact-jwt.ts';
 import type { JsonObject, JsonValue } from '../jwt/strict-json.ts';
 import { fillTemplate } from './id-template.ts';
 import { type Issuer, PRESETS } from './issuer.ts';
 
-/** @throws Failure EVIDENCE_UNTRUSTED if `require` is not met; EVIDENCE_INVALID if a needed claim is missing */
-export function mapClaims(claims: JsonObject, issuer: Issuer) {
+/**
+ * @param items by list claim, the only items to record
+ * @throws Failure EVIDENCE_UNTRUSTED if `require` is not met; EVIDENCE_INVALID if a needed claim is missing
+ */
+export function mapClaims(claims: JsonObject, issuer: Issuer, items: Issuer['recordItems'] = {}) {
   const { nested, subject } = PRESETS[issuer.type];
   const derived = subject?.pattern.exec(scalarText(claims['sub']) ?? '')?.groups;
   if (subject !== undefined && derived === undefined)
@@ -23,6 +27,7 @@ export function mapClaims(claims: JsonObject, issuer: Issuer) {
     return text;
   };
   for (const [name, allowed] of Object.entries(issuer.require)) {
+    if ((claim(name) ?? null) === null) throw missingClaim(claims, name, issuer);
     // For a list claim such as `groups`, one matching item is enough.
     if (![claim(name)].flat().some((value) => allowed.includes(scalarText(value) ?? '')))
       throw new Failure(
@@ -34,9 +39,23 @@ export function mapClaims(claims: JsonObject, issuer: Issuer) {
   if (issuer.type === 'kubernetes') needed('pod_uid');
   const recorded = issuer.record.flatMap((name) => {
     const value = claim(name) ?? null;
-    return value === null ? [] : [[name, claimText(value)] as const];
+    if (value === null) return [];
+    const wanted = Object.hasOwn(items, name) ? items[name] : undefined;
+    const text = wanted && Array.isArray(value) ? partialList(value, wanted) : claimText(value);
+    return [[name, text] as const];
   });
   return { spiffeId: fillTemplate(issuer.spiffeId, needed), claims: Object.fromEntries(recorded) };
+}
+
+/** Above 200 groups, Entra replaces the claim with a reference (OpenID Connect Core 1.0, section 5.6.2) or a flag. */
+function missingClaim(claims: JsonObject, name: string, issuer: Issuer): Failure {
+  const isReferenced = claimAt(claims, `/_claim_names/${name}`) !== undefined;
+  const isFlagged = name === 'groups' && claims['hasgroups'] !== undefined;
+  const why =
+    isReferenced || isFlagged
+      ? 'the provider left it out as too long (group overage). Have it send only the groups assigned to the application, or app roles'
+      : `the issuer ${issuer.name} requires it. Have the provider add it to the token; some omit an empty list`;
+  return new Failure('EVIDENCE_UNTRUSTED', `the claim \`${name}\` is missing from the JWT: ${why}`);
 }
 
 export function claimText(value: JsonValue): string {

@@ -97,7 +97,7 @@ describe.each([github, spire])('validation of a JWT that a workload presents fro
     ['deep nesting', 'INVALID.*deeply', issuer.sign(head, '['.repeat(9000))],
     ['five parts', 'INVALID.*compact', `${good}.AA.AA`],
     ['padding', 'INVALID.*compact', `${good}==`],
-    ['too many bytes', 'INVALID.*larger', claims({ more: 'x'.repeat(16_384) })],
+    ['too many bytes', 'INVALID.*larger', claims({ more: 'x'.repeat(32_768) })],
     ['another key in aud', 'WRONG_HOLDER', claims({ aud: `${AUDIENCE}#other`, cnf: { jkt: JKT } })],
     ['another key in cnf', 'WRONG_HOLDER', claims({ cnf: { jkt: 'other' } })],
     ['another certificate in cnf', 'WRONG_HOLDER', claims({ cnf: { jkt: JKT, 'x5t#S256': 'other' } })],

@@ -46,9 +46,17 @@ export interface VerifiedJwt {
   readonly priorActors: readonly string[];
 }
 
+/** Names the holder of an authentic JWT that was refused. It reaches only the error and the logs. */
+export interface Holder {
+  readonly issuer: string;
+  readonly sub: string;
+  /** From a recorded claim, because `sub` may be opaque. */
+  readonly user?: string | undefined;
+}
+
 export type VerifierResponse =
   | VerifiedJwt
-  | { readonly reason: string; readonly message: string }
+  | { readonly reason: string; readonly message: string; readonly holder?: Holder | undefined }
   /** Names an issuer or trust domain with no matching key. It may have published a new one. */
   | { readonly unknownKeyOf: string };
 
@@ -71,3 +79,14 @@ export type HardwareResponse =
   | { readonly reason: string; readonly message: string };
 
 export const MAX_JWT_SVID_LIFETIME_MS = 86_400_000;
+
+/** The JSON size of `sub`, recorded claims and prior actors, which go into the credential and every entry. */
+export const MAX_RECORDED_BYTES = 2304;
+
+export function fitsRecord({
+  sub,
+  claims,
+  priorActors,
+}: Pick<VerifiedJwt, 'sub' | 'claims' | 'priorActors'>): boolean {
+  return Buffer.byteLength(JSON.stringify([sub, claims, priorActors])) <= MAX_RECORDED_BYTES;
+}

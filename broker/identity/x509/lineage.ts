@@ -47,7 +47,8 @@ function authorityKeyIdOf({ extensions }: ParsedCertificate): string {
   }
 }
 
-function originIn({ extensions }: ParsedCertificate): readonly Requester[] {
+/** Does not check who signed the certificate. @throws IdentityError */
+export function originIn({ extensions }: ParsedCertificate): readonly Requester[] {
   const extension = extensions.get(ORIGIN_OID);
   if (extension === undefined) return [];
   const der = Buffer.from(extension.der);

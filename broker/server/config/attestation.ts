@@ -103,6 +103,12 @@ const issuer = z.strictObject({
     .describe(
       'Claims to expose to rules and record in every audit entry, in addition to the defaults for `type`.',
     ),
+  record_items: z
+    .record(claim, z.array(text()).min(1).max(1024))
+    .optional()
+    .describe(
+      'For list claims in `record`, the items to keep if the claims are too large to record. A condition that needs an omitted item denies the request. See [many groups](../guides/single-sign-on.md#people-in-many-groups).',
+    ),
   strength: z
     .enum(['said', 'observed'])
     .optional()
@@ -209,6 +215,7 @@ export function toAttestation(document: ConfigDocument, at: (path: string) => st
         spiffeId: written.spiffe_id ?? `spiffe://${document.trust_domain}/${name}/${preset.path}`,
         require: written.require,
         record: [...new Set([...preset.record, ...written.record])],
+        recordItems: written.record_items,
         strength: written.strength ?? preset.strength ?? 'observed',
         vouchesFor: written.vouches_for,
         maxLifetimeMs: written.max_lifetime,
@@ -269,6 +276,7 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
       );
     if (issuer.rebindsPerHour !== undefined && (type !== 'kubernetes' || issuer.vouchesFor === 'subjects'))
       add('applies to workloads of `type: kubernetes` only', 'rebind');
+    add(unrecordedList(issuer), 'record_items');
     for (const other of issuers.slice(0, i)) add(issuerConflict(issuer, other));
   }
   const { trust_domain: trustDomain, administrators } = document;
@@ -280,6 +288,11 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
   );
   const names = [...issuers, ...document.attestation.hardware].map(({ name }) => name);
   checkStatements(document.attestation.statements, [...trustDomains, ...names], findings);
+}
+
+function unrecordedList({ record, recordItems = {} }: Issuer): FileFinding {
+  const name = Object.keys(recordItems).find((one) => !record.includes(one));
+  return name && `names the claim ${quoteSource(name)}: add it to \`record\``;
 }
 
 function issuerConflict(one: Issuer, other: Issuer): FileFinding {

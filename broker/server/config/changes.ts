@@ -135,6 +135,7 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
   'attestation.issuers[].spiffe_id': LIVE,
   'attestation.issuers[].require': LIVE,
   'attestation.issuers[].record': LIVE,
+  'attestation.issuers[].record_items': LIVE,
   'attestation.issuers[].strength': LIVE,
   'attestation.issuers[].vouches_for': LIVE,
   'attestation.issuers[].max_lifetime': LIVE,

@@ -105,7 +105,9 @@ function openToken(order: Exclude<DoctorCommand, { part: 'inventory' }>) {
   const profile = findProfile(order.profile, order.overrides);
   if (profile === undefined) throw new Error(`no profile \`${order.profile}\``);
   // Read the PIN before dropping privileges. The module runs as another user.
-  const pin = Pin.read(order.pin);
+  const pin = Pin.read(order.pin, (message) => {
+    if (order.part === 'examination') tell({ kind: 'warning', message });
+  });
   isolate();
   return { ...loadToken(order.module, profile, order), profile, pin };
 }

@@ -31,6 +31,22 @@ describe('PIN', () => {
     expect(read(content).use((text) => text)).toBe(pin);
   });
 
+  it.each([
+    ['9876\n  \n', '9876\n  ', 1],
+    ['9876\r\n\t', '9876\r\n\t', 1],
+    ['9876\n# note\n', '9876\n# note', 1],
+    ['9876 \n', '9876 ', 1],
+    [' 9876', ' 9876', 1],
+    ['98 76\r\n\r\n', '98 76', 0],
+  ])('keeps the PIN in %j, and warns of stray lines or spaces before it is used', (content, pin, count) => {
+    const file = path.join(directory, 'pin');
+    fs.writeFileSync(file, content);
+    const warnings: string[] = [];
+    const found = Pin.read({ file }, (line) => warnings.push(line.replace(file, 'FILE')));
+    expect(warnings).toEqual(Array(count).fill(expect.stringMatching(/^the PIN file `FILE`\D+$/)));
+    expect(found.use((text) => text)).toBe(pin);
+  });
+
   it.each(textForms('größe 1\n'))('reads the same PIN from %s', (_, bytes) => {
     expect(read(bytes).use((text) => text)).toBe('größe 1');
   });

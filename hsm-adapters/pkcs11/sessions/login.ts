@@ -27,7 +27,7 @@ export class Pin {
   }
 
   /** Reads the PIN from a file or descriptor. Strips a byte-order mark and trailing line endings. */
-  static read(source: WorkerStart['pin']): Pin {
+  static read(source: WorkerStart['pin'], warn: (line: string) => void = warnOnStderr): Pin {
     const descriptor = 'file' in source ? openFile(source.file) : source.descriptor;
     const buffer = Buffer.allocUnsafeSlow(MAX_PIN_BYTES + 1);
     let length = 0;
@@ -38,7 +38,9 @@ export class Pin {
         length += read;
         if (length === buffer.length) throw new PinError(`the PIN has more than ${MAX_PIN_BYTES} bytes`);
       }
-      return new Pin(decodePin(buffer.subarray(0, length)));
+      const pin = decodePin(buffer.subarray(0, length));
+      if (hasStraySpace(pin)) warn(straySpaceWarning(source));
+      return new Pin(pin);
     } catch (error) {
       if (error instanceof PinError) throw error;
       throw new PinError(`the PIN cannot be read: ${errorCode(error)}`, { cause: error });
@@ -98,6 +100,21 @@ function decodePin(content: Buffer): Buffer {
   } finally {
     bytes.fill(0);
   }
+}
+
+/** Such a PIN may be right, so it is not refused. */
+function hasStraySpace(pin: Buffer): boolean {
+  if (pin.includes(0x0a)) return true;
+  return [pin.at(0), pin.at(-1)].some((byte) => byte === 0x20 || byte === 0x09);
+}
+
+function straySpaceWarning(source: WorkerStart['pin']): string {
+  const origin = 'file' in source ? `the PIN file \`${source.file}\`` : 'the supplied PIN';
+  return `${origin} has several lines or outer spaces, which count as part of the PIN: remove them unless they belong to it, because a wrong PIN costs a login attempt`;
+}
+
+function warnOnStderr(line: string): void {
+  process.stderr.write(`warning: ${line}\n`);
 }
 
 function openFile(path: string): number {

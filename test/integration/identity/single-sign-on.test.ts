@@ -6,6 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { SignJWT } from 'jose';
 import { afterAll, beforeAll, expect, it } from 'vitest';
+import { parseDocument } from 'yaml';
 import { typeIn } from '../../fakes/terminal.ts';
 import { startTreasury, type Treasury } from '../approvals/treasury.ts';
 
@@ -14,6 +15,7 @@ const { publicKey, privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256
 let treasury: Treasury;
 let issuer: string;
 let groups: unknown;
+let otherClaims = {};
 let isDown = false;
 
 /** Answers discovery, the JWK Set and both steps of the device flow. */
@@ -25,6 +27,7 @@ const provider = createServer(async (request, response) => {
     jti: randomUUID(),
     groups,
     email: 'a@example.org',
+    ...otherClaims,
   })
     .setProtectedHeader({ alg: 'ES256', kid: '1' })
     .setIssuedAt()
@@ -66,7 +69,8 @@ async function output(running: ReturnType<typeof run>) {
   return out;
 }
 
-function logIn(role: string, memberOf: unknown) {
+function logIn(role: string, memberOf: unknown, claims = {}) {
+  otherClaims = claims;
   groups = memberOf;
   return run(`login --device --as sso-${role}`);
 }
@@ -113,6 +117,62 @@ it("adds a group whose name stays text, and gives no group another's role", asyn
   expect(await logIn('auditor', '["audit"]')).toMatchObject(refused('EVIDENCE_UNTRUSTED'));
 });
 
+it('lets a person in 200 groups log in to each role, and finds them without an email address', async () => {
+  const many = Array.from({ length: 198 }, (_, i) => `group-${i}`.padEnd(100, '.'));
+  const person = { sub: 'many', email: undefined, preferred_username: 'many@example.org' };
+  for (const role of ['auditor', 'operator'])
+    await output(logIn(role, [...many, 'audit', ODD_GROUP], person));
+  await output(run('policy show --as sso-operator'));
+  expect(await logIn('operator', [...many, 'audit'], person)).toMatchObject(refused('POLICY_DENIED'));
+  const query = 'audit query --issuer sso --claim preferred_username=many@example.org --count-by workload';
+  expect(await output(run(query))).toContain('/login/many');
+
+  const before = read('policy.yaml');
+  const loginUnderDenyRule = async (group: string) => {
+    const policy = parseDocument(before);
+    policy.addIn(['rules'], {
+      id: 'later',
+      effect: 'deny',
+      workloads: ['spiffe://example.org/login/*'],
+      keys: ['people/ca'],
+      operations: ['sign-certificate'],
+      when: `claims.sso.groups.hasItem("${group}")`,
+    });
+    writeFileSync(at('policy.yaml'), String(policy));
+    await output(run('policy reload'));
+    return await logIn('auditor', [...many, 'audit'], person);
+  };
+  expect(await loginUnderDenyRule(many[7] ?? '')).toMatchObject(refused('POLICY_DENIED'));
+  expect(await loginUnderDenyRule('contractors')).toMatchObject({ code: 0 });
+  writeFileSync(at('policy.yaml'), before);
+  await output(run('policy reload'));
+});
+
+it('shows a login with `whoami`', async () => {
+  await output(logIn('auditor', ['audit']));
+  expect(await output(run('whoami --as sso-auditor'))).toMatch(
+    /person: .*sso\/auditor\/okta_7ca_5f1\nlogin ID: .*login\/okta_7ca_5f1\n.*claim email = a@example.org/s,
+  );
+  expect(JSON.parse(await output(run('whoami --as sso-auditor --json')))).toMatchObject({
+    spiffeId: 'spiffe://example.org/sso/auditor/okta_7ca_5f1',
+    evidence: [{ issuer: 'sso', bearer: true }],
+  });
+});
+
+it.each([
+  ['missing', undefined, {}, 'is missing from the JWT: the issuer sso requires it'],
+  ['overage', undefined, { _claim_names: { groups: 'src1' } }, 'group overage'],
+  ['flagged', undefined, { hasgroups: true }, 'group overage'],
+  ['outsider', ['others'], {}, 'does not have a value required'],
+])(
+  'tells the person %s why the groups do not admit them, and logs who it was',
+  async (sub, list, more, why) => {
+    const person = { sub, email: `${sub}@example.org`, ...more };
+    expect(await logIn('auditor', list, person)).toMatchObject(refused(why));
+    expect(await output(run('audit query --decision deny --json'))).toContain(person.email);
+  },
+);
+
 it('resumes after the policy was written but not reloaded', async () => {
   const before = read('policy.yaml');
   await output(setUp('--role', 'audit=approver'));
@@ -142,6 +202,8 @@ it('under governance, prints the settings and proposes the policy', async () => 
 });
 
 it("ends a person's logins in every role when the escaped login ID is frozen", async () => {
+  await output(logIn('operator', [ODD_GROUP]));
+  await output(logIn('auditor', ['audit']));
   await output(run('freeze workload spiffe://example.org/login/okta_7ca_5f1 --reason left'));
   for (const role of ['auditor', 'operator'])
     expect(await run(`audit query --as sso-${role}`)).toMatchObject(refused('FROZEN'));

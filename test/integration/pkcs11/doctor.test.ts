@@ -37,6 +37,15 @@ const options = (more: Partial<DoctorOptions> = {}): DoctorOptions => ({
   ...more,
 });
 
+test('doctor warns of a second line in the PIN file', async () => {
+  makeToken(directory, 'one', user);
+  const pinFile = join(directory, 'stray-pin');
+  writeFileSync(pinFile, '1234\n  \n', { mode: 0o600 });
+  const warnings: string[] = [];
+  await diagnose(options({ label: 'one', pinFile, warn: (message) => warnings.push(message) }));
+  expect(warnings).toEqual([expect.stringContaining('has several lines')]);
+});
+
 describe('doctor distinguishes an unreadable token from a missing one', () => {
   test('reports an unreadable token directory with its owner and mode', async () => {
     makeToken(directory, 'one', user);

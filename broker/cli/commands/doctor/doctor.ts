@@ -116,6 +116,7 @@ Examples:
         sessions: flags.sessions,
         measureMs: flags.measure * 1000,
         hangLimitMs: HANG_LIMIT_MS,
+        warn: context.warn,
       };
       const save = (outcome: DoctorReport | Error) => writeBugReport(at(flags.report), options, outcome);
       const report = await doctorTasks.doctor(options).catch(async (error: unknown) => {

@@ -36,7 +36,7 @@ export const START_LIMIT_MS = 30_000;
 /** Runs one phase. If the module fails, hangs or crashes, the promise still resolves, with the findings so far. */
 export function runDoctorPhase(
   place: ModuleLaunchOptions,
-  options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
+  options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs' | 'warn'>,
   order: DoctorCommand,
   interrupted?: AbortSignal,
   whileLoggedIn?: () => Promise<void>,
@@ -83,6 +83,7 @@ export function runDoctorPhase(
           if (type !== DoctorFrame.Finding) throw new Error(`doctor: unexpected frame type ${type}`);
           const finding = JSON.parse(payload.toString('utf8')) as DoctorFinding;
           if (finding.kind === 'step') step = finding.step;
+          if (finding.kind === 'warning') options.warn?.(finding.message);
           resetHangTimer();
           findings.push(finding);
           if (finding.kind === 'holding') meanwhile = Promise.resolve(whileLoggedIn?.()).then(stop);
@@ -112,7 +113,7 @@ export function runDoctorPhase(
  */
 export async function examineAndCleanUp(
   place: ModuleLaunchOptions,
-  options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
+  options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs' | 'warn'>,
   order: Extract<DoctorCommand, { part: 'examination' }>,
   isRepeat = false,
 ): Promise<PhaseResult & { readonly left: readonly string[]; readonly mayLogInAgain: boolean }> {

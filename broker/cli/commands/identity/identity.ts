@@ -3,7 +3,12 @@
 import type { Command } from 'commander';
 import type { AppraisedEvidence, ConnectOptions, Identity } from '../../../client/client.ts';
 import { withStatementOptions } from '../../input/context-options.ts';
-import { type ConnectionFlags, withConnection, withWorkloadClient } from '../../shared/connection.ts';
+import {
+  type ConnectionFlags,
+  loginCertificate,
+  withConnection,
+  withWorkloadClient,
+} from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, table, write } from '../../shared/output.ts';
 
@@ -21,10 +26,12 @@ export function defineShow(command: Command, context: CliContext, path: string):
   command
     .summary('show your identity and the rules that apply to it')
     .description(
-      'Show your identity and the rules that apply to it. Prints your SPIFFE ID, its roles and evidence, the claims that rules can inspect, and each matching allow rule with any requirements that you do not meet.',
+      'Show your identity and the rules that apply to it. Prints your SPIFFE ID, its roles and evidence, the claims that rules can inspect, and each matching allow rule with any requirements that you do not meet. For a person’s login, prints what its certificate holds.',
     )
     .addHelpText('after', `\nExample:\n  lastmile ${path} --as payments\n`)
     .action(async (flags: ConnectionFlags) => {
+      const certificate = loginCertificate(context, flags);
+      if (certificate !== undefined) return await showLogin(context, flags, certificate);
       const identity = await withWorkloadClient(context, flags, (client) => client.identity(), withProof);
       await write(
         context.stdout,
@@ -32,6 +39,19 @@ export function defineShow(command: Command, context: CliContext, path: string):
       );
     });
   withConnection(withStatementOptions(command), context);
+}
+
+async function showLogin(context: CliContext, flags: ConnectionFlags, certificate: string): Promise<void> {
+  const { savedLogin } = await import('../login/saved-login.ts');
+  const login = savedLogin(certificate);
+  const text = fields([
+    ['person', login.spiffeId],
+    ['login ID', login.loginId],
+    ['credential', login.credentialSha256],
+    ['valid until', `${login.notAfter.toISOString()}, unless it was frozen or revoked`],
+    ['evidence', login.evidence.flatMap(evidenceLines)],
+  ]);
+  await write(context.stdout, flags.json === true ? json(login) : text);
 }
 
 export function identityTexts(identity: Identity, inDetail: boolean): string[] {

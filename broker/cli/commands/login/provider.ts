@@ -4,8 +4,10 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { text } from 'node:stream/consumers';
 import * as oidc from 'openid-client';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { send } from '../../../common/http/send.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 import type { LoginSettings } from '../../shared/profile.ts';
@@ -22,6 +24,7 @@ export async function fetchIdToken(
     const issuer = new URL(login.issuer);
     const provider = await oidc.discovery(issuer, login.clientId, login.clientSecret, undefined, {
       execute: issuer.protocol === 'http:' ? [oidc.allowInsecureRequests] : [],
+      [oidc.customFetch]: providerFetch(context),
     });
     const scope = [...new Set(['openid', ...login.scopes])].join(' ');
     const tokens = await (isDevice
@@ -43,7 +46,6 @@ async function deviceFlow({ stderr }: CliContext, provider: oidc.Configuration, 
   // RFC 8628 has no PKCE, but Keycloak requires it in every flow of a client that is set to use it.
   const hasPkce = provider.serverMetadata().supportsPKCE();
   const verifier = oidc.randomPKCECodeVerifier();
-  provider[oidc.customFetch] = fetchWithVerificationUri;
   const started = await oidc.initiateDeviceAuthorization(provider, {
     scope,
     ...(hasPkce && (await pkceChallenge(verifier))),
@@ -58,17 +60,40 @@ async function deviceFlow({ stderr }: CliContext, provider: oidc.Configuration, 
   );
 }
 
+function providerFetch(context: CliContext): oidc.CustomFetch {
+  const warned = new Set<string>();
+  const warn = (message: string): void => {
+    if (!warned.has(message)) context.warn?.(message);
+    warned.add(message);
+  };
+  return async (url, { headers, body, signal = new AbortController().signal }) => {
+    try {
+      const message = { headers, body: body?.toString() };
+      const response = await send(new URL(url), message, { env: context.env, signal, warn });
+      return new Response(withVerificationUri(await text(response)) || null, {
+        status: response.statusCode ?? 0,
+        headers: Object.entries(response.headers).map(([name, value]) => [name, String(value)]),
+      });
+    } catch (error) {
+      signal.throwIfAborted();
+      const { message, code } = error as NodeJS.ErrnoException;
+      // openid-client passes on a TypeError, which is what `fetch` throws.
+      throw new TypeError(`the request failed: ${message || code}`);
+    }
+  };
+}
+
 /** Google calls the address `verification_url`, as drafts of RFC 8628 did. */
-const fetchWithVerificationUri: oidc.CustomFetch = async (url, options) => {
-  const response = await fetch(url, options as RequestInit);
-  // openid-client reports a body that is not JSON.
-  const body = (await response
-    .clone()
-    .json()
-    .catch(() => null)) as { verification_url?: unknown } | null;
-  if (body?.verification_url === undefined) return response;
-  return Response.json({ verification_uri: body.verification_url, ...body }, { status: response.status });
-};
+function withVerificationUri(body: string): string {
+  try {
+    const members = JSON.parse(body);
+    if (members.verification_url === undefined) return body;
+    return JSON.stringify({ verification_uri: members.verification_url, ...members });
+  } catch {
+    // openid-client reports a body that is not JSON.
+    return body;
+  }
+}
 
 async function pkceChallenge(verifier: string) {
   return { code_challenge: await oidc.calculatePKCECodeChallenge(verifier), code_challenge_method: 'S256' };

@@ -17,7 +17,7 @@ const keys = (text: string) => new RegExp(`(^|\\.)(${text.trim().split(/\s+/).jo
 
 // The oracle: every change fails, except these.
 const IRRELEVANT = keys(`
-  ^version ^policy certificate (broker|pages|publication|sinks.0|cluster|database|otlp).key dns_name
+  ^version ^policy record_items.* certificate (broker|pages|publication|sinks.0|cluster|database|otlp).key dns_name
   ek_certificate_file endorsement_password_file jwks_token_file headers_file secret..* password.* database.user
   pin.(file|credential|command) next_pin.* gateways public_port create_key compression queue_size sessions hang_limit
   (sinks.0|database|otlp).timeout max_deadline max_connections max_connection_age max_stream.* traces.* log_level

@@ -1,7 +1,8 @@
 /** Exchanges a signed JWT for a token over HTTP, and keeps both out of every error message. */
 
+import { type Message, send } from '../../../common/http/send.ts';
+import { log } from '../core/agent.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
-import { type Post, post } from './http.ts';
 
 const MAX_RESPONSE_BYTES = 8 << 20;
 const LOOPBACK = /^(localhost|127(\.\d+){3}|\[::1\])$/;
@@ -80,7 +81,7 @@ export function parseObject(text: string): Json {
  */
 export async function exchange(
   url: URL,
-  request: Post,
+  request: Message,
   { jwt, member, timeoutMs }: { readonly jwt: string; readonly member: string; readonly timeoutMs: number },
 ): Promise<{ token: string; response: Json }> {
   const fail = (problem: string, nonce?: string): never => {
@@ -95,7 +96,9 @@ export async function exchange(
     });
   };
   const signal = AbortSignal.timeout(timeoutMs);
-  const [{ statusCode: status = 0, headers }, text] = await post(url, request, signal)
+  const message = { ...request, headers: { 'user-agent': 'lastmile-agent', ...request.headers } };
+  const options = { env: process.env, signal, warn: log };
+  const [{ statusCode: status = 0, headers }, text] = await send(url, message, options)
     .then(async (reply) => [reply, await readBounded(reply, MAX_RESPONSE_BYTES)] as const)
     .catch(({ code, message }: NodeJS.ErrnoException) =>
       fail(signal.aborted ? 'no complete response within --http-timeout' : message || String(code)),

@@ -5,10 +5,16 @@ import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../../policy/
 import { Failure } from '../../../common/errors/failure.ts';
 import { type CompactJwt, checkHeader, invalid, readJwt } from '../../jwt/compact-jwt.ts';
 import { checkActors, checkHolder, checkTimes } from '../../jwt/registered-claims.ts';
+import type { JsonObject } from '../../jwt/strict-json.ts';
+import type { Issuer } from '../../oidc/issuer.ts';
 import { mapClaims } from '../../oidc/mapped-claims.ts';
 import {
   type Authority,
+  fitsRecord,
+  type Holder,
   MAX_JWT_SVID_LIFETIME_MS,
+  MAX_RECORDED_BYTES,
+  type VerifiedJwt,
   type VerifierRequest,
   type VerifierResponse,
 } from '../protocol.ts';
@@ -63,9 +69,41 @@ async function appraise(
   if (role === 'workload' && act !== undefined)
     throw new Failure('EVIDENCE_WRONG_HOLDER', "a JWT with `act` is a subject's token, not the caller's own");
   const priorActors = role === 'subject' ? checkActors(claims, query.actor) : [];
-  const mapped = issuer === undefined ? { spiffeId: sub, claims: {} } : mapClaims(claims, issuer);
-  workloadId(mapped.spiffeId, 'the ID mapped from the claims');
-  return { signer, sub, ...mapped, ...times, ...holder, priorActors };
+  const verified = { signer, sub, ...times, ...holder, priorActors };
+  if (issuer === undefined) return { ...verified, spiffeId: sub, claims: {} };
+  return withClaims(verified, claims, issuer);
+}
+
+function withClaims(
+  verified: Omit<VerifiedJwt, 'spiffeId' | 'claims'>,
+  claims: JsonObject,
+  issuer: Issuer,
+): VerifierResponse {
+  try {
+    // A list stays whole if it fits, so that every condition can read it.
+    let result = { ...verified, ...mapClaims(claims, issuer) };
+    if (!fitsRecord(result)) result = { ...verified, ...mapClaims(claims, issuer, issuer.recordItems) };
+    if (!fitsRecord(result)) {
+      throw invalid(
+        `the claims to be recorded have more than ${MAX_RECORDED_BYTES} bytes: name only the list items that matter in \`record_items\` of the issuer ${issuer.name}, or send fewer`,
+      );
+    }
+    workloadId(result.spiffeId, 'the ID mapped from the claims');
+    return result;
+  } catch (error) {
+    // Anyone can get tokens from a preset's public issuer, and could fill the log with their names.
+    if (!(error instanceof Failure) || issuer.type !== 'oidc') throw error;
+    return { reason: error.reason, message: error.message, holder: holderOf(verified.sub, claims, issuer) };
+  }
+}
+
+function holderOf(sub: string, claims: JsonObject, { name, record }: Issuer): Holder {
+  const printable = (text: string): string => text.slice(0, 256).replace(/\p{C}/gu, '?');
+  const user = ['email', 'preferred_username', 'name']
+    .filter((claim) => record.includes(claim))
+    .map((claim) => claims[claim])
+    .find((value): value is string => typeof value === 'string' && value !== '');
+  return { issuer: name, sub: printable(sub), user: user && printable(user) };
 }
 
 async function signerOf({ text, alg }: CompactJwt, keys: Authority['keys']): Promise<string | undefined> {

@@ -8,7 +8,7 @@ import type { JsonObject } from '../../jwt/strict-json.ts';
 import type { Issuer } from '../../oidc/issuer.ts';
 import type { JwksCache } from '../../oidc/jwks-cache.ts';
 import type { Appraisal, AppraisalRequest, Appraiser } from '../appraiser.ts';
-import type { Authority, VerifierRequest } from '../protocol.ts';
+import type { Authority, VerifierRequest, VerifierResponse } from '../protocol.ts';
 import { toAppraisal } from './responses.ts';
 import type { VerifierProcess } from './verifier-process.ts';
 
@@ -24,7 +24,8 @@ interface TrustedSources {
   readonly missedBundleKey?: (trustDomain: string) => Promise<void> | undefined;
 }
 
-const MAX_JWT_BYTES = 16 * 1024;
+/** Fits 200 groups, which is Entra's limit, with names of 100 bytes. */
+const MAX_JWT_BYTES = 32 * 1024;
 
 export class JwtAppraiser implements Appraiser {
   readonly #verifier: Pick<VerifierProcess, 'trust' | 'ask'>;
@@ -86,7 +87,7 @@ export class JwtAppraiser implements Appraiser {
         `this broker is not configured for evidence of the kind ${query.kind}`,
       );
     const answer = await this.#verifier.ask(query);
-    if ('reason' in answer) throw new Failure(answer.reason as Reason, answer.message);
+    if ('reason' in answer) throw refusalOf(answer);
     if ('signer' in answer) {
       const authority = this.#bySigner.get(answer.signer);
       if (authority !== undefined) return toAppraisal(answer, query, authority);
@@ -102,6 +103,12 @@ export class JwtAppraiser implements Appraiser {
       throw new Failure('EVIDENCE_UNVERIFIABLE', `the keys of ${name} are not available now`);
     throw new Failure('EVIDENCE_UNTRUSTED', `no key of ${name} has signed the JWT`);
   }
+}
+
+function refusalOf({ reason, message, holder }: Extract<VerifierResponse, { reason: string }>): Failure {
+  if (holder === undefined) return new Failure(reason as Reason, message);
+  const { issuer, sub, user } = holder;
+  return new Failure(reason as Reason, message, { metadata: { issuer, sub, ...(user && { user }) } });
 }
 
 /** Changing any setting changes the signer IDs, so that earlier evidence must be appraised again. */

@@ -11,15 +11,16 @@ import type { StatementResponse } from '../../statement/source.ts';
 import type { Appraisal } from '../appraiser.ts';
 import {
   type Authority,
+  fitsRecord,
   type HardwareResponse,
   MAX_JWT_SVID_LIFETIME_MS,
+  MAX_RECORDED_BYTES,
   type VerifiedJwt,
   type VerifierRequest,
   type VerifierResponse,
 } from '../protocol.ts';
 
-/** The JSON size of `sub`, recorded claims and prior actors, which go into the credential and every entry. */
-const MAX_RECORDED_BYTES = 2304;
+const NAME = z.string().regex(/^\P{C}{1,256}$/u);
 
 const REJECTION = z.object({
   reason: z.enum(REASONS.filter((reason) => reason.startsWith('EVIDENCE_'))),
@@ -37,7 +38,7 @@ const RESPONSE_SCHEMA = z.union([
     isBearer: z.boolean(),
     priorActors: z.array(z.string()).max(3),
   }),
-  REJECTION,
+  REJECTION.extend({ holder: z.object({ issuer: NAME, sub: NAME, user: NAME.optional() }).optional() }),
   z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/) }),
 ]);
 
@@ -95,15 +96,13 @@ export function toAppraisal(
     Object.keys(claims).every((claim) => issuer?.record.includes(claim)) &&
     expiresAt <= now + 60_000 + (issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
   if (!isWithinAuthority) throw new Error(`the verifier returned a result that ${name} cannot vouch for`);
-  // Reject instead of truncating or omitting the claim, because a deny rule may depend on it.
-  if (
-    Buffer.byteLength(JSON.stringify([sub, claims, priorActors])) > MAX_RECORDED_BYTES ||
-    /[\p{Cc}\p{Cs}]/u.test([sub, ...Object.values(claims), ...priorActors].join())
-  )
+  // Reject instead of truncating or omitting a claim, because a deny rule may depend on it.
+  if (!fitsRecord(shown) || /[\p{Cc}\p{Cs}]/u.test([sub, ...Object.values(claims), ...priorActors].join())) {
     throw new Failure(
       'EVIDENCE_INVALID',
       `the claims to be recorded have control characters, or more than ${MAX_RECORDED_BYTES} bytes`,
     );
+  }
   const keptBytes = Buffer.from(content.split('.', 2).join('.'), 'latin1');
   const strength = issuer?.strength ?? 'observed';
   const maxPerHour = issuer?.rebindsPerHour;

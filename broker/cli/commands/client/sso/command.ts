@@ -53,7 +53,10 @@ export function addSsoCommand(client: Command, context: CliContext): void {
       (text, earlier: string[] = []) => [...earlier, text],
     )
     .option('--issuer-ca <file>', "CA certificates that verify the provider's TLS certificate (PEM)")
-    .option('--client-secret-file <file>', 'secret to put in the profiles, if native clients need one')
+    .option(
+      '--client-secret-file <file>',
+      "secret to put in the profiles, if native clients need one: text, or Google's JSON file",
+    )
     .option('--redirect-port <port>', 'fixed port, if the provider compares the whole redirect URI', port)
     .option('--dry-run', 'print the plan and change nothing')
     .addHelpText(

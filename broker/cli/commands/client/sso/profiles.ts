@@ -5,7 +5,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../../common/text/read-file.ts';
 import { withinInstance } from '../../../../server/dev/client-files.ts';
-import { readTextFile } from '../../../input/files.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { json } from '../../../shared/output.ts';
 import { requireProfileField, validateClientProfile } from '../../../shared/profile.ts';
@@ -24,13 +23,14 @@ export interface LoginProfile {
 }
 
 /** An existing profile keeps every field that no option sets. */
-export async function planLoginProfile(
+export function planLoginProfile(
   context: CliContext,
   instance: Instance,
   flags: SsoFlags,
   peoplePrefix: string,
   role: string,
-): Promise<LoginProfile> {
+  secret: string | undefined,
+): LoginProfile {
   const { directory } = instance.config;
   const name = `sso-${role.toLowerCase().replace(/[._]/g, '-')}`.slice(0, 64);
   const file = join(directory, 'client', `${name}.json`);
@@ -39,7 +39,6 @@ export async function planLoginProfile(
   if (existing && existing.login?.prefix !== prefix)
     throw new CliError(EXIT.failed, `${file} belongs to another identity: move it`);
   const old = existing && JSON.parse(readTextSync(file));
-  const secret = flags.clientSecretFile && (await readTextFile(context, flags.clientSecretFile, 4096)).trim();
   const scopes = ['profile', 'email', ...(flags.scope ?? [])];
   const profile = {
     ...(old ?? connectionFields(context, instance, flags)),

@@ -54,7 +54,7 @@ beforeEach(() => {
 
 it('admits only the groups, and only verified email addresses', async () => {
   expect((await plan()).configChanges.join()).toContain(
-    '"require":{"groups":["a"]},"record":["groups","name","email"]',
+    '"require":{"groups":["a"]},"record":["groups","name","email","preferred_username"]},attestation.issuers[0].record_items.groups: ["a"]',
   );
   expect((await plan('--groups-claim', 'email')).configChanges.join()).toContain('"email_verified":["true"]');
 });
@@ -68,7 +68,48 @@ it("quotes a group's name and the claim's", async () => {
 
 it('extends an issuer without locking out its other groups', async () => {
   configure(ISSUER);
-  expect((await plan()).configChanges.slice(2)).toEqual(['attestation.issuers[0].record[2]: "name"']);
+  expect((await plan()).configChanges.slice(2)).toEqual([
+    'attestation.issuers[0].record[2]: "name"',
+    'attestation.issuers[0].record[3]: "preferred_username"',
+    'attestation.issuers[0].record_items.groups: ["a"]',
+  ]);
+});
+
+it('records the groups that the issuer requires and that rules test', async () => {
+  configure({ ...ISSUER, require: { groups: ['old'] }, record_items: { groups: ['own'] } });
+  const when = `claims.sso.groups.hasItem("x\\"") || claims.sso.groups.hasItem('y')`;
+  activate({ rules: [{ ...RULE, effect: 'deny', when }] });
+  expect((await plan()).configChanges.filter((line) => line.includes('record_items'))).toEqual(
+    ['old', 'x"', 'y', 'a'].map(
+      (item, i) => `attestation.issuers[0].record_items.groups[${i + 1}]: ${JSON.stringify(item)}`,
+    ),
+  );
+});
+
+it.each([
+  's3cret\r\n',
+  '{"installed":{"client_id":"cli","client_secret":"s3cret"}}',
+  '\ufeff{\n "web": {"client_id":"cli","client_secret":"s3cret"}\n}\n',
+  '{"client_secret":"s3cret"}',
+])('takes the client secret from %j', async (content) => {
+  writeFileSync(at('secret'), content);
+  hasKey({ publicKeyPem: publicKey(), replicas: [] });
+  cli.answers('ReloadConfiguration', {});
+  cli.answers('ReloadPolicy', {});
+  await run('--client-secret-file', at('secret'));
+  expect(JSON.parse(readFileSync(at('client/sso-auditor.json'), 'utf8')).login.clientSecret).toBe('s3cret');
+});
+
+it.each([
+  ['{"installed":{"client_id":"other","client_secret":"s3cret"}}', 'another client'],
+  ['{"type":"service_account","private_key":"s3cret"}', 'no client secret'],
+  ['{"installed":{"client_secret":"s3cret', 'no client secret'],
+  ['id\ns3cret\n', 'several lines'],
+])('refuses the secret file %j without quoting it', async (content, message) => {
+  writeFileSync(at('secret'), content);
+  const err = await refusal('--client-secret-file', at('secret'));
+  expect(err).toContain(message);
+  expect(err).not.toContain('s3cret');
 });
 
 it.each([

@@ -22,6 +22,7 @@ import {
   type Instance,
   openInstance,
 } from '../../workload/instance.ts';
+import { readClientSecret } from './client-secret.ts';
 import { PEOPLE_KEY, type SsoFlags } from './flags.ts';
 import { planGrants } from './grants.ts';
 import { planPeopleCa } from './people-ca.ts';
@@ -30,14 +31,16 @@ import { planTrust, type Trust } from './trust.ts';
 
 export async function setUpSso(context: CliContext, client: ControlClient, flags: SsoFlags): Promise<void> {
   const { dryRun = false } = flags;
+  const secret = await readClientSecret(context, flags);
   const instance = await openInstance(context, flags.instance, client);
   const { mustPropose, steps } = instance;
   const trust = await planTrust(context, instance, flags);
   const ca = await planPeopleCa(client, trust.caFile);
   const preview = await planGrants(instance, trust, flags, ca.preview);
   const profiles: LoginProfile[] = [];
-  for (const role of new Set(flags.role.map((one) => one.role)))
-    profiles.push(await planLoginProfile(context, instance, flags, trust.prefix, role));
+  for (const role of new Set(flags.role.map((one) => one.role))) {
+    profiles.push(planLoginProfile(context, instance, flags, trust.prefix, role, secret));
+  }
 
   const policyChanges = { ...preview.added };
   if (policyChanges.certificateProfiles)

@@ -7,11 +7,15 @@ import type { Issuer } from '../../../../identity/oidc/issuer.ts';
 import { parseConfig } from '../../../../server/config/config.ts';
 import { withinInstance } from '../../../../server/dev/client-files.ts';
 import type { CliContext } from '../../../shared/context.ts';
+import { member } from '../../../shared/suggested-rule.ts';
 import { brokerInput } from '../../../site/broker-inputs.ts';
 import { readCertificate } from '../../ca/identity-files.ts';
 import { draftConfig } from '../../workload/config-draft.ts';
 import type { ConfigChange, Instance } from '../../workload/instance.ts';
 import type { SsoFlags } from './flags.ts';
+
+/** The claims that stand in for groups at a provider that has none. */
+const SINGLE_CLAIMS = ['sub', 'email', 'hd'];
 
 export interface Trust extends ConfigChange {
   readonly issuerName: string;
@@ -50,7 +54,8 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
   const issuerName = known?.name ?? (isNameTaken ? `sso-${index + 1}` : 'sso');
   const claim = flags.groupsClaim;
   const groups = [...new Set(flags.role.map(({ group }) => group))];
-  const record = [...new Set([claim, 'name', 'email'])];
+  // Entra omits `email` for an account without a mailbox.
+  const record = [...new Set([claim, 'name', 'email', 'preferred_username'])];
   if (known === undefined) {
     draft.set(at, {
       name: issuerName,
@@ -80,6 +85,8 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
     if (jwksCa && jwksCa !== known.jwks.caFile)
       draft.set([...at, 'jwks_ca'], withinInstance(directory, jwksCa));
   }
+  const named = [...testedItems(instance, issuerName, claim), ...groups];
+  recordItems(draft, [...at, 'record_items', claim], known, claim, named);
   const content = draft.finish();
   parseConfig(content, { file });
   return {
@@ -92,6 +99,35 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
     prefix: people.prefix,
     caFile: resolve(directory, instance.overlay || instance.remote ? basename(people.file) : people.file),
   };
+}
+
+/** Adds the named and the required groups to the issuer's `record_items`. */
+function recordItems(
+  draft: Awaited<ReturnType<typeof draftConfig>>,
+  path: readonly (string | number)[],
+  known: Issuer | undefined,
+  claim: string,
+  named: readonly string[],
+): void {
+  if (SINGLE_CLAIMS.includes(claim)) return;
+  const items = [...new Set([...(known?.require[claim] ?? []), ...named])];
+  const old = known?.recordItems?.[claim];
+  if (old === undefined) {
+    draft.set(path, items);
+    return;
+  }
+  const added = items.filter((item) => !old.includes(item));
+  for (const [i, item] of added.entries()) draft.set([...path, old.length + i], item);
+}
+
+/** Returns the items that the rules test literally. A test that this misses fails closed. */
+function testedItems({ rules }: Instance, issuerName: string, claim: string): string[] {
+  const call = `claims${member(issuerName)}${member(claim)}.hasItem(`;
+  const rests = rules.flatMap(({ when }) => String(when).split(call).slice(1));
+  return rests.flatMap((rest) => {
+    const [, double, single] = /^(?:("(?:[^"\\\p{Cc}]|\\["\\])+")|'([^'\\]+)')\)/u.exec(rest) ?? [];
+    return double === undefined ? (single ?? []) : (JSON.parse(double) as string);
+  });
 }
 
 async function issuerCaInputs(
