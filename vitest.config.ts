@@ -47,6 +47,7 @@ export const SLOW = {
     'test/integration/broker/first-production.test.ts',
     'test/integration/broker/first-steps.test.ts',
     'test/integration/broker/help-examples.test.ts',
+    'test/integration/broker/key-pool.test.ts',
     'test/integration/broker/large-deployment.test.ts',
     'test/integration/broker/own-ca.test.ts',
     'test/integration/broker/readmitted-token.test.ts',

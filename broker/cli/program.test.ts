@@ -104,6 +104,8 @@ describe('help', async () => {
       'keys dossier',
       'keys create',
       'keys import',
+      'keys pool fill',
+      'keys pool list',
       'keys rotate',
       'keys rotation list',
       'keys rotation show',

@@ -57,7 +57,7 @@ const certificate = (applicant: Applicant, profile = ROOT) =>
 
 /** Returns one request per operation, with its expected size in bytes. */
 async function everyOperation(): Promise<
-  Readonly<Record<Operation, readonly [() => Promise<unknown>, number]>>
+  Readonly<Record<Exclude<Operation, 'claim-key'>, readonly [() => Promise<unknown>, number]>>
 > {
   const uses = await everyUse(fixture);
   await fixture.create(KEY, 'ES256');
@@ -117,6 +117,8 @@ describe('request size accounting', () => {
   it("passes each operation's input size or requested output length to the policy as a byte count", async () => {
     const every = await everyOperation();
     for (const operation of OPERATIONS) {
+      // A claim has no content.
+      if (operation === 'claim-key') continue;
       const [use, bytes] = every[operation];
       asked.length = 0;
       await use();

@@ -6,7 +6,11 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import { CKK } from '../../../hsm-adapters/pkcs11/cryptoki/constants.ts';
-import { OPERATIONS, type Operation, operationsReturning } from '../../../policy/operations.ts';
+import {
+  OPERATIONS as ALL_OPERATIONS,
+  type Operation as AnyOperation,
+  operationsReturning,
+} from '../../../policy/operations.ts';
 import { connectWithSvid } from '../../demos/incident/week.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {
@@ -25,6 +29,10 @@ import { randomFrom, SEED } from '../../fakes/seed.ts';
 import { ALL_CLEAR, conclude, spread, withOneMissing } from '../../fakes/spread-history.ts';
 import { SSH_REQUEST } from '../../fakes/ssh-request.ts';
 import { typeIn } from '../../fakes/terminal.ts';
+
+/** A claim gives a thief no output. */
+type Operation = Exclude<AnyOperation, 'claim-key'>;
+const OPERATIONS = ALL_OPERATIONS.filter((name) => name !== 'claim-key');
 
 const random = randomFrom(SEED);
 const pick = <T>(items: readonly T[]) => items[Math.floor(random() * items.length)]!;

@@ -2,6 +2,7 @@
 
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import { acceptedGapId } from '../../../audit/query/completeness.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { DEFAULT_MARK } from '../../../common/config/security-drift.ts';
@@ -143,6 +144,8 @@ export const CHECKS: Readonly<Record<string, Check>> = {
     return !history.isYoung && `it allowed nothing in the last ${UNUSED_DAYS} days`;
   }),
   'rotation-schedule': eachKey((key, _, { policy }) => {
+    // Its program rolls over by claiming another key.
+    if (isPoolKeyName(key)) return false;
     const { everyMs, afterUses } = policy?.keyTerms(key)?.rotation ?? {};
     return (
       policy &&
