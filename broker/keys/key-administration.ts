@@ -8,6 +8,7 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
+import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { SerialWork } from '../common/serial-work.ts';
@@ -33,6 +34,7 @@ import {
   type CreateKeyOptions,
   checkImportedNext,
   checkNewKey,
+  checkPoolKeyType,
   type ImportKeyOptions,
   type NewKeyContext,
   type NewKeyRequest,
@@ -295,6 +297,7 @@ export class KeyAdministration {
       if (shared === undefined) return work();
       // Catch up first, to avoid generating an object that the catalog already has or cannot record.
       await shared.catchUp();
+      if (newKey !== undefined && isPoolKeyName(newKey)) shared.requireKeyPools();
       if (newKey === this.#place.logKey && this.#place.isLogKeyLost?.()) await shared.requireLost(newKey);
       return work();
     });
@@ -302,6 +305,7 @@ export class KeyAdministration {
 
   async #create(options: CreateKeyOptions): Promise<KeyVersion> {
     const request = checkNewKey(this.#place, options, options.modulusBits === 0 ? 2048 : options.modulusBits);
+    checkPoolKeyType(request);
     const tokens =
       request.name === this.#place.logKey
         ? [this.#logKeyToken(request, options.tokens)]

@@ -10,7 +10,7 @@ import {
   specFor,
 } from '../../hsm-adapters/algorithms.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
-import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
+import { isPoolKeyName, parsePoolKeyName, poolKeyType } from '../../policy/names/pool-key-name.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { FACTS } from './algorithms.ts';
@@ -104,6 +104,15 @@ export function checkNewKey(
   const request = { name: options.key, ...settingsFrom(options, modulusBits) };
   if (options.key === logKey) checkLogKeySettings(request);
   return request;
+}
+
+/** A claim selects a key by the type in its name. @throws Failure REQUEST_INVALID */
+export function checkPoolKeyType({ name, algorithms, spec }: NewKeyRequest): void {
+  const named = parsePoolKeyName(name)?.type;
+  if (named === undefined) return;
+  const rsaBits = spec.type === 'rsa' ? spec.modulusBits : 0;
+  if (algorithms.every((algorithm) => poolKeyType(algorithm, rsaBits) === named)) return;
+  throw invalid(`${name} is the name of a pool's ${named} signing key: choose another name for this key`);
 }
 
 /** @throws Failure REQUEST_INVALID for a pool key, whose claimant has published its public key */

@@ -35,6 +35,7 @@ export interface Replica {
 export interface OtherBrokers {
   catchUp(): Promise<void>;
   requireNoneAbsent(): void;
+  requireKeyPools(): void;
   adopt(version: KeyVersion, follows?: number): Promise<KeyVersion>;
   requireLost(name: string): Promise<void>;
   requireGone(serial: string): Promise<void>;

@@ -55,6 +55,11 @@ describe('key creation in a cluster', () => {
     await once(a, () => a.states('k').length === 2);
   });
 
+  it('creates no pool key beside a member that does not announce pools', async () => {
+    await expect(a.create('dns/pool-es256-000001', 'ES256')).rejects.toThrow('`claim-key`');
+    expect(all.token.objects).toEqual([]);
+  });
+
   it('creates an ES256K key only if all running brokers support the curve', async () => {
     await a.create('supported', 'ES256K');
     await proven(b, 'supported#1');

@@ -6,6 +6,7 @@ import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { CallOf } from '../../state/cluster/call.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
+import { requireOfEveryMember } from '../../state/cluster/features.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { keysNamedIn } from '../catalog-rows.ts';
 import type { EncryptionCounter } from '../gcm-limits.ts';
@@ -93,6 +94,11 @@ export class SharedKeys implements OtherBrokers, Disposable {
   requireNoneAbsent(): void {
     const { hold } = this.#options.cluster;
     if (hold !== undefined) throw hold;
+  }
+
+  /** An older member would let anyone sign with an unclaimed key. @throws Failure CONFLICT */
+  requireKeyPools(): void {
+    requireOfEveryMember(this.#options.cluster, 'claim-key');
   }
 
   /**

@@ -82,6 +82,12 @@ it("refuses, with a reason, to create a CA's CSR for a missing or compromised ke
   expect((await ask(1)).version).toBe(1);
 });
 
+it('signs nothing with a pool key', async () => {
+  const version = await fixture.create('app/pool-es256-000001', 'ES256');
+  const refusal = fixture.keyUse.ownSigning.rejectionReason({ operation: 'sign-crl', version });
+  expect(refusal?.message).toContain('is a pool key');
+});
+
 it('signs no CSR if the key is frozen while the request waits for a token', async () => {
   await prepare();
   const refused = failureOf(ask());

@@ -8,6 +8,7 @@ import { hash as digestNow } from 'node:crypto';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
 import type { Attempt, EntryDraft } from '../../audit/entry/entry.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -76,6 +77,7 @@ export class IssuerSigning {
     if (this.#options.freshness?.isBeyondGrace() === true) return staleReplicaFailure();
     if (isReservedKeyName(name) || version.purpose !== 'sign')
       return conflict(`${name} cannot be used as an issuer key`);
+    if (isPoolKeyName(name)) return conflict(`${name} is a pool key, with which only its claimant signs`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
     // A suspended version keeps signing CRLs while another is active. Suspending the last one stops the issuer.
     const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;

@@ -86,6 +86,22 @@ it('lets only the claimant sign and release, and never hands a released key out 
   expect(await claimAll()).toEqual([FIRST]);
 });
 
+it('lists a claimed key while it is suspended, so that its signer does not replace it', async () => {
+  const { key } = await claim();
+  fixture.store.sql("UPDATE key_version SET state = 'suspended'").run();
+  await fixture.catalog.reload();
+  const listed = await fixture.keyUse.lookup.usableKeys(callerOf(API), callFor());
+  expect(listed.map(({ version, pool }) => [version.name, pool?.state])).toEqual([[key, 'claimed']]);
+});
+
+it.each([
+  ['dns/pool-rsa4096-000001', 'RS256'],
+  ['dns/pool-es384-000001', 'ES256'],
+  ['dns/pool-es256-000009', 'A256GCM'],
+])('does not create %s for %s', async (name, algorithm) => {
+  await expect(fixture.create(name, algorithm)).rejects.toThrow('choose another name');
+});
+
 it("hides another workload's claim", async () => {
   const { key } = await claim({ id: Buffer.of(7) });
   const [listed] = await fixture.keyUse.lookup.usableKeys(callerOf(OTHER), callFor(), [key]);

@@ -161,8 +161,10 @@ export class KeyLookup {
       if (++items % ITEMS_PER_TURN === 0) await nextTurn();
       const operations = operationsOn(policy, this.#catalog, caller, name);
       if (operations.length === 0) continue;
-      const version = this.#catalog.find(name, 0);
-      if (version !== undefined) usable.push({ version, operations, pool: this.#poolKeyView(caller, name) });
+      const pool = this.#poolKeyView(caller, name);
+      // A claimed key is listed even while it is suspended, because a signer replaces a key that it cannot find.
+      const version = this.#catalog.find(name, pool?.state === 'claimed' ? pool.version : 0);
+      if (version !== undefined && version.state !== 'destroyed') usable.push({ version, operations, pool });
     }
     return usable;
   }
