@@ -33,6 +33,7 @@ export const SLOW = {
   long: [
     // Any other file that does not fit the default run's budget.
     'broker/server/policy/cluster/policy-texts.test.ts',
+    'test/counterparts/agent-dnssec.test.ts',
     'test/counterparts/agent-openpgp-import.test.ts',
     'test/counterparts/agent-other-programs.test.ts',
     'test/fault/broker/refusal-flood.test.ts',

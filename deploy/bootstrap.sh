@@ -8,8 +8,8 @@
 #                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
 #                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
 #   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11
-#                 engine, a JDK, apksigner, osslsigncode, rpm) and their verifiers; unpack nginx, Apache, HAProxy and sshd
-#                 without installing them; as root, also create the `sshd` system account
+#                 engine, a JDK, apksigner, osslsigncode, rpm) and their verifiers; unpack nginx, Apache, HAProxy, sshd,
+#                 Knot and FORT without installing them; as root, also create the `sshd` system account
 #   --hsm         for `npm run test:journeys`, add Yubico's and Nitrokey's PKCS#11 modules, from newer Debian suites if
 #                 necessary, without changing apt's sources; --all and --tools include it
 #   --opensc      for `npm run test:integration`, add pkcs11-tool
@@ -441,7 +441,7 @@ unpack_prometheus() {
   download_and_unpack "$root" "$scratch"
 }
 
-# Installing nginx, Apache, HAProxy or sshd would start a service. test/counterparts/debian-tools.ts finds them here.
+# Installing nginx, Apache, HAProxy, sshd, Knot or FORT would start a service. test/counterparts/debian-tools.ts finds them here.
 unpack_servers() {
   local root="$PWD/node_modules/.servers" scratch
   if ! command -v apt-get >/dev/null; then return; fi
@@ -449,11 +449,11 @@ unpack_servers() {
   if [ "$(id -u)" -eq 0 ] && ! id sshd >/dev/null 2>&1; then
     /usr/sbin/useradd --system --home-dir /run/sshd --shell /usr/sbin/nologin sshd
   fi
-  if ls "$root"/usr/sbin/{nginx,apache2,haproxy,sshd} >/dev/null 2>&1; then return; fi
-  say 'unpacking nginx, Apache, HAProxy and sshd'
+  if ls "$root"/usr/sbin/{nginx,apache2,haproxy,sshd,knotd} >/dev/null 2>&1; then return; fi
+  say 'unpacking nginx, Apache, HAProxy, sshd, Knot and FORT'
   rm -rf "$root"
   scratch="$(mktemp -d "$root.XXXXXX")"
-  download() { download_with_dependencies nginx apache2-bin haproxy openssh-server; }
+  download() { download_with_dependencies nginx apache2-bin haproxy openssh-server knot knot-dnsutils fort-validator; }
   download_and_unpack "$root" "$scratch"
 }
 

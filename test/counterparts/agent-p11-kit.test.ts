@@ -15,6 +15,7 @@ const NEEDS = [
   { what: 'pkcs11-tool', from: 'Debian: apt-get install opensc' },
   MICROMAMBA,
 ];
+const POOL_RULE = `  - { id: pool, workloads: ["spiffe://example.org/ns/payments/sa/*"], keys: ["pool/*"], operations: [claim-key, sign] }\n`;
 const idOf = (key: string) => ['--id', createHash('sha256').update(key).digest('hex').slice(0, 40)];
 
 counterpart("using lastmile-agent through p11-kit's PKCS#11 client module", NEEDS, () => {
@@ -34,7 +35,13 @@ counterpart("using lastmile-agent through p11-kit's PKCS#11 client module", NEED
 
   beforeAll(async () => {
     modules['0.26'] = join(await condaBin('p11-kit=0.26'), '../lib/pkcs11/p11-kit-client.so');
-    instance = await startInstance({ prepare: (directory) => allowPayments(directory, 'p11', 'p11/*') });
+    instance = await startInstance({
+      async prepare(directory) {
+        await allowPayments(directory, 'p11', 'p11/*');
+        const policy = join(directory, 'policy.yaml');
+        writeFileSync(policy, readFileSync(policy, 'utf8').replace(/^rules:\n/m, `$&${POOL_RULE}`));
+      },
+    });
     await using admin = await operator(instance);
     for (const [key, ...algorithms] of [
       ['p11/ec', 'ES256'],
@@ -113,6 +120,29 @@ counterpart("using lastmile-agent through p11-kit's PKCS#11 client module", NEED
       expect(readFileSync(file(`hash-${release}`))).toEqual(readFileSync(file('digest')));
       await tool(modules[release]!, ['--generate-random', '2000', '-o', `random-${release}`]);
       expect(readFileSync(file(`random-${release}`))).toHaveLength(2000);
+    },
+  );
+
+  test.each(['0.24', '0.26'])(
+    'pkcs11-tool generates, uses and destroys a pool key through p11-kit %s',
+    async (release) => {
+      const fill = ['keys', 'pool', 'fill', 'pool', '--algorithm', 'ES256', '--size', '1'];
+      await runLastmile([...fill, '--instance', instance.directory]);
+      const pooled = await agentOf('payments', '--key-pool', 'pool');
+      onTestFinished(async () => void (await pooled.stop()));
+      const use = (...args: string[]) => tool(modules[release]!, [...args, '--id', '0a0b'], pooled.env);
+      const generate = ['--keypairgen', '--key-type', 'EC:prime256v1', '--usage-sign', '--label', 'zone'];
+      expect((await use(...generate, '--extractable')).stderr).toContain('CKR_TEMPLATE_INCONSISTENT');
+      expect(await use(...generate), pooled.log()).toMatchObject({ code: 0 });
+      expect((await use(...generate)).stderr).toContain('CKR_DEVICE_MEMORY');
+      const sign = ['--sign', '-m', 'ECDSA', '-i', 'digest', '-o', 'pooled'];
+      expect(await use(...sign), pooled.log()).toMatchObject({ code: 0 });
+      const key = await publicKey(/claimed (\S+)/.exec(pooled.log())![1]!);
+      expect(
+        verify('sha256', message, { key, dsaEncoding: 'ieee-p1363' }, readFileSync(file('pooled'))),
+      ).toBe(true);
+      expect(await use('--delete-object', '--type', 'privkey')).toMatchObject({ code: 0 });
+      expect((await use(...sign)).stderr).toContain('Private key not found');
     },
   );
 

@@ -17,16 +17,9 @@ import { NGINX, SERVER_ENV } from './debian-tools.ts';
 import { counterpart, must } from './support.ts';
 import { androidManifest, windowsExecutable, windowsInstaller } from './unsigned-files.ts';
 
-const NEEDS = [
-  'pkcs11-tool',
-  'p11tool',
-  'jarsigner',
-  'apksigner',
-  'osslsigncode',
-  'sbverify',
-  'ldns-signzone',
-  NGINX,
-].map((what) => ({ what, from: 'bash deploy/bootstrap.sh --all --tools' }));
+const NEEDS = ['pkcs11-tool', 'p11tool', 'jarsigner', 'apksigner', 'osslsigncode', 'sbverify', NGINX].map(
+  (what) => ({ what, from: 'bash deploy/bootstrap.sh --all --tools' }),
+);
 
 /** Each tool's page and sections. test/journeys/rotation.test.ts covers Apache and the rotations. */
 const SECTIONS = {
@@ -34,7 +27,6 @@ const SECTIONS = {
   'pkcs11-tool': ['pkcs11-setup', 'pkcs11-tool'],
   p11tool: ['pkcs11-setup', 'p11tool'],
   'ssh-keygen': ['pkcs11-setup', 'ssh-keygen'],
-  'ldns-signzone': ['pkcs11-setup', 'DNSSEC'],
   jarsigner: ['code-signing', 'jarsigner'],
   apksigner: ['code-signing', 'apksigner'],
   osslsigncode: ['code-signing', 'osslsigncode'],
@@ -204,25 +196,6 @@ counterpart('PKCS#11 tools through lastmile-agent', NEEDS, () => {
       test('pkcs11-tool lists the key and signs', async () => {
         const fill = { 'ECDSA --input-file notes.sha256': 'SHA256-RSA-PKCS --input-file notes.txt' };
         expect(await open('pkcs11-tool', key, isRsa ? { fill } : {}).followAll()).not.toContain('payments/');
-      });
-
-      test('ldns-signzone signs a zone', async () => {
-        const { guide, cwd, read } = open('ldns-signzone', key);
-        const page = readFileSync(
-          new URL('../../docs/integrations/pkcs11-setup.md', import.meta.url),
-          'utf8',
-        );
-        const documented = /`(ldns-signzone -E .*?)`/.exec(page)[1].replace('release-ec', key);
-        const command = isRsa ? documented.replace('ECDSAP256SHA256', 'RSASHA256') : documented;
-        writeFileSync(
-          join(cwd, 'ZONE'),
-          '$ORIGIN example.org.\n@ 60 IN SOA ns admin 1 60 60 60 60\n@ 60 IN NS ns\nns 60 IN A 192.0.2.1\n',
-        );
-        expect(await guide.run(`lastmile-agent exec --as billing -- ${command}`)).toMatchObject({ code: 0 });
-        expect(await must('ldns-verify-zone', ['ZONE.signed'], { cwd })).toContain('verified and complete');
-        const [, dnskey] = /DNSKEY\s+25[67] 3 \d+ (\S+)/.exec(read('ZONE.signed').toString());
-        const { n, x } = publicKey(key).export({ format: 'jwk' });
-        expect(Buffer.from(dnskey, 'base64').includes(Buffer.from(n ?? x, 'base64url'))).toBe(true);
       });
 
       test("GnuTLS's p11tool and certtool sign through the agent as the guide describes", async () => {

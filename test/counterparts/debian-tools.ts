@@ -6,15 +6,22 @@ import { join } from 'node:path';
 
 const UNPACKED = join(import.meta.dirname, '../../node_modules/.servers');
 
-const server = (name: string): string => {
-  const unpacked = join(UNPACKED, 'usr/sbin', name);
-  return existsSync(unpacked) ? unpacked : join('/usr/sbin', name);
+const server = (name: string, folder = '/usr/sbin'): string => {
+  const unpacked = join(UNPACKED, folder, name);
+  return existsSync(unpacked) ? unpacked : join(folder, name);
 };
 
 export const NGINX = server('nginx');
 export const APACHE = server('apache2');
 export const APACHE_MODULES = join(APACHE, '../../lib/apache2/modules');
 export const HAPROXY = server('haproxy');
+export const KNOT = {
+  knotd: server('knotd'),
+  knotc: server('knotc'),
+  keymgr: server('keymgr'),
+  kdig: server('kdig', '/usr/bin'),
+};
+export const FORT = server('fort', '/usr/bin');
 /** Under root, create /run/sshd first, as its service unit would. */
 export const SSHD = server('sshd');
 /** Add this to a server's environment: it finds the libraries that were unpacked with it. */

@@ -45,6 +45,7 @@ export const CALLS = {
   Verify: [49, 'uayay'],
   VerifyUpdate: [50, 'uay'],
   VerifyFinal: [51, 'uay'],
+  GenerateKeyPair: [59, 'uMaAaA'],
   SeedRandom: [63, 'uay'],
   GenerateRandom: [64, 'ufy'],
 } as const;

@@ -1,9 +1,14 @@
 /** Reads keys without delaying their rotations, and acknowledges new versions separately. */
 
-import type { CallOptions, LastmileClient, WatchedKey } from '../../client.ts';
+import type { CallOptions, LastmileClient, UsableKey, WatchedKey } from '../../client.ts';
 import { LastmileError } from '../../transport/errors.ts';
 
 type Limits = Pick<CallOptions, 'signal' | 'deadlineMs'>;
+
+/** False for a pool key that this workload has not claimed, or has released. No service lists such a key. */
+export function isShown({ pool }: UsableKey): boolean {
+  return pool === undefined || pool.state === 'claimed';
+}
 
 /** @throws LastmileError */
 export async function lookUpKey(client: LastmileClient, key: string, limits: Limits): Promise<WatchedKey> {

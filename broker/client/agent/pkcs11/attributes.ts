@@ -3,7 +3,7 @@
 import { CKR, fail } from './errors.ts';
 import { type Reader, sized, uint32, ulong } from './wire.ts';
 
-const CKA = {
+export const CKA = {
   CLASS: 0x0,
   TOKEN: 0x1,
   PRIVATE: 0x2,
@@ -88,13 +88,14 @@ function readList<T>(request: Reader, readItem: (type: number) => T): T[] {
   const length = request.uint32();
   if (length > MAX_ATTRIBUTES || request.remaining > MAX_TEMPLATE_BYTES)
     fail('ARGUMENTS_BAD', `a template is limited to ${MAX_ATTRIBUTES} attributes and 16 KiB`);
-  const items = Array.from({ length }, () => readItem(request.uint32()));
-  request.end();
-  return items;
+  return Array.from({ length }, () => readItem(request.uint32()));
 }
 
-/** Reads a search template (`aA`), and returns its predicate. */
-export function readTemplate(request: Reader): Template {
+/** An attribute's type and its encoded value. */
+export type TemplateEntry = readonly [type: number, wire: Buffer];
+
+/** Reads a template (`aA`). */
+export function readEntries(request: Reader): TemplateEntry[] {
   const readValue = (type: number): Buffer => {
     if (request.byte() === 0) fail('ARGUMENTS_BAD', 'a template attribute has no value');
     request.uint32();
@@ -109,20 +110,32 @@ export function readTemplate(request: Reader): Template {
       fail('ATTRIBUTE_TYPE_INVALID', 'nested templates are not supported');
     return sized(request.sized());
   };
-  const wanted = readList(request, (type) => [type, readValue(type)] as const);
-  const isNamed = wanted.some(([type]) => type === CKA.LABEL || type === CKA.ID);
-  const isClass = wanted.length === 1 && wanted[0]![0] === CKA.CLASS;
-  return { matches: matcher(wanted), scope: isNamed ? 'name' : isClass ? 'class' : 'other' };
+  return readList(request, (type) => [type, readValue(type)] as const);
+}
+
+/** Reads a search template, and returns its predicates. */
+export function readTemplate(request: Reader): Template {
+  const wanted = readEntries(request);
+  request.end();
+  const names = wanted.filter(([type]) => type === CKA.LABEL || type === CKA.ID);
+  return { matches: matcher(wanted), matchesName: matcher(names), scope: scopeOf(wanted, names) };
+}
+
+function scopeOf(wanted: readonly TemplateEntry[], names: readonly TemplateEntry[]): Template['scope'] {
+  if (names.length > 0) return 'name';
+  return wanted.length === 1 && wanted[0]?.[0] === CKA.CLASS ? 'class' : 'other';
 }
 
 export interface Template {
   readonly matches: (attributes: Attributes) => boolean;
+  /** Compares only the label and the ID. */
+  readonly matchesName: (attributes: Attributes) => boolean;
   /** `name` if it has a label or an ID, and `class` if it has only a class. */
   readonly scope: 'name' | 'class' | 'other';
 }
 
 /** A separate function, so that the predicate does not keep the request in memory. */
-function matcher(template: readonly (readonly [number, Buffer])[]): (attributes: Attributes) => boolean {
+function matcher(template: readonly TemplateEntry[]): (attributes: Attributes) => boolean {
   // A private key is visible without a login, so a search finds it with either value of CKA_PRIVATE.
   return (attributes) =>
     template.every(
@@ -143,5 +156,6 @@ export function getAttributes(request: Reader, attributes: Attributes): Buffer[]
     else return [uint32(type), Buffer.of(1), uint32(value.length), value.wire];
     return [uint32(type), Buffer.of(0)];
   });
+  request.end();
   return [uint32(values.length), ...values.flat(), ulong(result)];
 }

@@ -4,8 +4,8 @@ import { LastmileError } from '../../client.ts';
 import { type Agent, describeError } from '../core/agent.ts';
 import { CKR, fail, returnValueOf } from './errors.ts';
 import type { Reply } from './frames.ts';
-import { MECHANISM_TYPES, mechanismInfo } from './mechanisms.ts';
-import { Session } from './session.ts';
+import { GENERATE, MECHANISM_TYPES, mechanismInfo } from './mechanisms.ts';
+import { CKF_RW_SESSION, Session } from './session.ts';
 import type { Token } from './token.ts';
 import { lengthOnly, padded, type Reader, sized, UNAVAILABLE, uint32, ulong, ulongArray } from './wire.ts';
 
@@ -13,9 +13,9 @@ const HANDSHAKE = 'PRIVATE-GNOME-KEYRING-PKCS11-PROTOCOL-V-1';
 const SLOT = 0;
 const MAX_SESSIONS = 1024;
 const CKF_TOKEN_PRESENT = 0x1;
-const CKF_RW_SESSION = 0x2;
-/** CKF_RNG, CKF_WRITE_PROTECTED, CKF_USER_PIN_INITIALIZED and CKF_TOKEN_INITIALIZED. Login is not required. */
-const TOKEN_FLAGS = 0x1 | 0x2 | 0x8 | 0x400;
+const CKF_WRITE_PROTECTED = 0x2;
+/** CKF_RNG, CKF_USER_PIN_INITIALIZED and CKF_TOKEN_INITIALIZED. Login is not required. */
+const TOKEN_FLAGS = 0x1 | 0x8 | 0x400;
 const CKU_SO = 0;
 const MANUFACTURER = padded('Lastmile', 32);
 const VERSION = Buffer.of(1, 0);
@@ -46,6 +46,11 @@ const SESSION_CALLS: Readonly<Record<number, Call<Session>>> = {
   51: ['C_VerifyFinal', 'uay', '', (session, request) => session.verify(request, false)],
   64: ['C_GenerateRandom', 'ufy', 'ay', (session, request) => session.random(request)],
 };
+/** The session calls that need a key pool. */
+const POOL_CALLS: Readonly<Record<number, Call<Session>>> = {
+  22: ['C_DestroyObject', 'uu', '', (session, request) => session.destroy(request)],
+  59: ['C_GenerateKeyPair', 'uMaAaA', 'uu', (session, request) => session.generateKeyPair(request)],
+};
 const C_INITIALIZE = 1;
 const C_SEED_RANDOM = 63;
 /** C_InitToken, C_InitPIN, C_SetPIN, and the calls that create, change or destroy objects. */
@@ -59,8 +64,8 @@ export class Connection {
     4: ['C_GetSlotList', 'yfu', 'au', slotList],
     5: ['C_GetSlotInfo', 'u', 'ssuvv', inSlot(() => SLOT_INFO)],
     6: ['C_GetTokenInfo', 'u', 'ssssuuuuuuuuuuuvvs', inSlot((self) => self.#tokenInfo())],
-    7: ['C_GetMechanismList', 'ufu', 'au', inSlot((_, request) => list(MECHANISM_TYPES, request.capacity()))],
-    8: ['C_GetMechanismInfo', 'uu', 'uuu', inSlot((_, request) => mechanismInfo(request.ulong()).map(ulong))],
+    7: ['C_GetMechanismList', 'ufu', 'au', inSlot((self, request) => self.#mechanisms(request))],
+    8: ['C_GetMechanismInfo', 'uu', 'uuu', inSlot((self, request) => self.#mechanismInfo(request))],
     10: ['C_OpenSession', 'uu', 'u', inSlot((self, request) => self.#open(request.ulong()))],
     11: ['C_CloseSession', 'u', '', (self, request) => self.close([request.ulong()])],
     12: ['C_CloseAllSessions', 'u', '', inSlot((self) => self.close())],
@@ -93,7 +98,8 @@ export class Connection {
     };
     try {
       const id = request.uint32();
-      const [ofSession, ofConnection] = [SESSION_CALLS[id], Connection.#CALLS[id]];
+      const ofSession = SESSION_CALLS[id] ?? (this.#token.hasPool ? POOL_CALLS[id] : undefined);
+      const ofConnection = Connection.#CALLS[id];
       const call = ofSession ?? ofConnection ?? unsupported(id);
       name = call[0];
       if (request.sized().toString('latin1') !== call[1])
@@ -137,12 +143,22 @@ export class Connection {
     return this.close();
   }
 
+  #mechanisms(request: Reader): Reply {
+    const generating = this.#token.hasPool ? Object.values(GENERATE) : [];
+    return list([...MECHANISM_TYPES, ...generating], request.capacity());
+  }
+
+  #mechanismInfo(request: Reader): Reply {
+    return mechanismInfo(request.ulong(), this.#token.hasPool).map(ulong);
+  }
+
   #tokenInfo(): Reply {
+    const tokenFlags = this.#token.hasPool ? TOKEN_FLAGS : TOKEN_FLAGS | CKF_WRITE_PROTECTED;
     const pinLengths = [255, 0];
     const writing = [...this.#sessions.values()].filter(({ flags }) => flags & CKF_RW_SESSION).length;
     return [
       ...[padded('lastmile', 32), MANUFACTURER, padded('lastmile-agent', 16), padded('1', 16)],
-      ...[TOKEN_FLAGS, MAX_SESSIONS, this.#sessions.size, MAX_SESSIONS, writing, ...pinLengths].map(ulong),
+      ...[tokenFlags, MAX_SESSIONS, this.#sessions.size, MAX_SESSIONS, writing, ...pinLengths].map(ulong),
       ...[UNAVAILABLE, UNAVAILABLE, UNAVAILABLE, UNAVAILABLE, VERSION, VERSION, padded('', 16)],
     ];
   }
@@ -203,8 +219,12 @@ function slotList(_: Connection, request: Reader): Reply {
 }
 
 function unsupported(id: number): never {
-  if (WRITING_CALLS.has(id))
-    fail('TOKEN_WRITE_PROTECTED', 'manage keys in the broker, and put certificates in --certificates');
+  if (WRITING_CALLS.has(id)) {
+    fail(
+      'TOKEN_WRITE_PROTECTED',
+      'manage keys in the broker, and put certificates in --certificates; to generate key pairs, give --key-pool',
+    );
+  }
   if (id === C_SEED_RANDOM) fail('RANDOM_SEED_NOT_SUPPORTED', 'the generator takes no seed');
   fail('FUNCTION_NOT_SUPPORTED', `p11-kit call ${id} is not for signing, verifying or hashing`);
 }

@@ -33,6 +33,8 @@ const MECHANISMS = new Map<number, { readonly family: Family | 'digest'; readonl
 ]);
 
 export const MECHANISM_TYPES: readonly number[] = [...MECHANISMS.keys()];
+/** CKM_RSA_PKCS_KEY_PAIR_GEN and CKM_EC_KEY_PAIR_GEN. The token offers them only with a key pool. */
+export const GENERATE = { RSA: 0x0, EC: 0x1040 } as const;
 
 /** The version of a broker key that a key object stands for. */
 export interface SigningKey {
@@ -60,8 +62,10 @@ function mechanismOf(type: number) {
 }
 
 /** Returns the fields of CK_MECHANISM_INFO: the smallest and largest key size, and the flags. */
-export function mechanismInfo(type: number): readonly number[] {
-  const [digest, signAndVerify, primeNamedUncompressed] = [0x400, 0x2800, 0x1900000];
+export function mechanismInfo(type: number, hasPool: boolean): readonly number[] {
+  const [digest, signAndVerify, generate, primeNamedUncompressed] = [0x400, 0x2800, 0x10000, 0x1900000];
+  if (hasPool && type === GENERATE.RSA) return [2048, 4096, generate];
+  if (hasPool && type === GENERATE.EC) return [256, 521, generate | primeNamedUncompressed];
   const { family } = mechanismOf(type);
   if (family === 'digest') return [0, 0, digest];
   return family === 'ES' ? [256, 521, signAndVerify | primeNamedUncompressed] : [2048, 8192, signAndVerify];

@@ -7,9 +7,29 @@ import { allowedMechanisms, type SigningKey } from './mechanisms.ts';
 import { EMPTY } from './wire.ts';
 
 const CKO = { CERTIFICATE: 1, PUBLIC_KEY: 2, PRIVATE_KEY: 3 };
-const CKK = { RSA: 0, EC: 3 };
+export const CKK = { RSA: 0, EC: 3 };
 const CKC_X_509 = 0;
 const CATEGORY = { TOKEN_USER: 1, AUTHORITY: 2 };
+
+const ANY_KEY: AttributeValues = { START_DATE: EMPTY, END_DATE: EMPTY, ...unset('DERIVE', 'LOCAL') };
+/** The broker does not tell workloads a key's history, so LOCAL, ALWAYS_SENSITIVE and NEVER_EXTRACTABLE claim nothing. */
+export const PRIVATE_KEY: AttributeValues = {
+  ...ANY_KEY,
+  CLASS: CKO.PRIVATE_KEY,
+  PRIVATE: true,
+  SIGN: true,
+  SENSITIVE: true,
+  ...unset('SIGN_RECOVER', 'DECRYPT', 'UNWRAP', 'EXTRACTABLE', 'ALWAYS_AUTHENTICATE'),
+  ...unset('ALWAYS_SENSITIVE', 'NEVER_EXTRACTABLE', 'WRAP_WITH_TRUSTED'),
+};
+export const PUBLIC_KEY: AttributeValues = {
+  ...ANY_KEY,
+  CLASS: CKO.PUBLIC_KEY,
+  VERIFY: true,
+  ...unset('VERIFY_RECOVER', 'ENCRYPT', 'WRAP', 'TRUSTED'),
+};
+/** How both halves of a key from a pool are stored. */
+export const CLAIMED: AttributeValues = { ...storage('', ''), SUBJECT: EMPTY, DESTROYABLE: Buffer.of(1) };
 
 export interface TokenObject {
   /** Equal for the same object in every listing, so that it keeps its handle. */
@@ -19,6 +39,8 @@ export interface TokenObject {
   readonly key?: SigningKey;
   readonly operation?: 'sign' | 'verify';
 }
+
+type KeyObjects = Readonly<Record<'privateKey' | 'publicKey', TokenObject>>;
 
 export interface KeyVersion {
   readonly version: number;
@@ -30,46 +52,52 @@ export interface KeyVersion {
 export function objectsOf(
   name: string,
   operations: readonly string[],
-  { version, algorithms, publicKey }: KeyVersion,
+  version: KeyVersion,
   chain: readonly X509Certificate[],
   label: string = name,
 ): TokenObject[] {
+  const { privateKey, publicKey } = keyObjects(name, operations.includes('verify'), version, label, {
+    ...storage(label, label),
+    SUBJECT: chain[0] ? namesOf(chain[0]).SUBJECT : EMPTY,
+  });
+  return [
+    ...(operations.includes('sign') ? [privateKey] : []),
+    publicKey,
+    ...chain.map((certificate, at) => certificateObject(certificate, at === 0 ? label : undefined)),
+  ];
+}
+
+/** Returns both halves whatever the policy allows, so that a denial never looks like a missing key. */
+export function claimedObjects(name: string, version: KeyVersion, names: AttributeValues): KeyObjects {
+  return keyObjects(name, true, version, `claimed ${name}`, { ...CLAIMED, ...names });
+}
+
+/** @param identity distinguishes the objects from others of the same version */
+function keyObjects(
+  name: string,
+  mayVerify: boolean,
+  { version, algorithms, publicKey }: KeyVersion,
+  identity: string,
+  stored: AttributeValues,
+): KeyObjects {
   const { values, signatureBytes } = keyMaterial(publicKey);
   const key = { key: name, version, algorithms, signatureBytes };
   const common = {
-    ...storage(label, label),
+    ...stored,
     ...values,
-    SUBJECT: chain[0] ? namesOf(chain[0]).SUBJECT : EMPTY,
     ALLOWED_MECHANISMS: allowedMechanisms(algorithms),
     KEY_GEN_MECHANISM: null,
-    START_DATE: EMPTY,
-    END_DATE: EMPTY,
-    ...unset('DERIVE', 'LOCAL'),
   };
   const keyObject = (operation: 'sign' | 'verify', own: AttributeValues): TokenObject => ({
-    identity: `${operation} ${label} ${version}`,
+    identity: `${operation} ${identity} ${version}`,
     attributes: encodeAttributes({ ...common, ...own }),
     key,
     operation,
   });
-  // The broker does not tell workloads a key's history, so LOCAL, ALWAYS_SENSITIVE and NEVER_EXTRACTABLE claim nothing.
-  const privateKey = keyObject('sign', {
-    CLASS: CKO.PRIVATE_KEY,
-    PRIVATE: true,
-    SIGN: true,
-    SENSITIVE: true,
-    ...unset('SIGN_RECOVER', 'DECRYPT', 'UNWRAP', 'EXTRACTABLE', 'ALWAYS_AUTHENTICATE'),
-    ...unset('ALWAYS_SENSITIVE', 'NEVER_EXTRACTABLE', 'WRAP_WITH_TRUSTED'),
-  });
-  return [
-    ...(operations.includes('sign') ? [privateKey] : []),
-    keyObject('verify', {
-      CLASS: CKO.PUBLIC_KEY,
-      VERIFY: operations.includes('verify'),
-      ...unset('VERIFY_RECOVER', 'ENCRYPT', 'WRAP', 'TRUSTED'),
-    }),
-    ...chain.map((certificate, at) => certificateObject(certificate, at === 0 ? label : undefined)),
-  ];
+  return {
+    privateKey: keyObject('sign', PRIVATE_KEY),
+    publicKey: keyObject('verify', { ...PUBLIC_KEY, VERIFY: mayVerify }),
+  };
 }
 
 function unset(...flags: (keyof AttributeValues)[]): AttributeValues {

@@ -21,6 +21,7 @@ export const PKCS11: Service = {
       value: 'COMMAND',
       help: 'shell command to run after the files in --current change',
     },
+    { name: 'key-pool', value: 'PREFIX', help: 'answer C_GenerateKeyPair with an unused key under PREFIX' },
   ],
   variables: (socket) => ({ P11_KIT_SERVER_ADDRESS: `unix:path=${socket}` }),
   async start(agent) {

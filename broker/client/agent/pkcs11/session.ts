@@ -1,14 +1,16 @@
-/** Runs the search, digest, sign, verify and random operations of one PKCS#11 session. */
+/** Runs the search, digest, sign, verify, random and key operations of one PKCS#11 session. */
 
 import type { CallOptions, LastmileClient } from '../../client.ts';
 import type { Agent } from '../core/agent.ts';
 import { getAttributes, readTemplate } from './attributes.ts';
 import { fail } from './errors.ts';
 import type { Reply } from './frames.ts';
+import { readKeyRequest } from './key-request.ts';
 import { digestInput, type Input, type SigningKey, signatureInput } from './mechanisms.ts';
 import type { Token } from './token.ts';
-import { byteArray, EMPTY, lengthOnly, NULL_MARKER, type Reader, ulongArray } from './wire.ts';
+import { byteArray, EMPTY, lengthOnly, NULL_MARKER, type Reader, ulong, ulongArray } from './wire.ts';
 
+export const CKF_RW_SESSION = 0x2;
 const MAX_RANDOM_BYTES = 64 * 1024;
 /** The limit of `GenerateRandom`. */
 const RANDOM_BYTES_PER_CALL = 1024;
@@ -155,8 +157,34 @@ export class Session {
     return byteArray(Buffer.concat(parts));
   }
 
-  #call<T>(label: string, use: (client: LastmileClient, options: CallOptions) => Promise<T>): Promise<T> {
+  async generateKeyPair(request: Reader): Promise<Reply> {
+    this.#checkWritable();
+    const wanted = readKeyRequest(request);
+    const { publicKey, privateKey } = await this.#token.claimed.claim(wanted, this.#signal);
+    return [ulong(publicKey), ulong(privateKey)];
+  }
+
+  async destroy(request: Reader): Promise<Reply> {
+    const handle = request.ulong();
+    request.end();
+    this.#checkWritable();
+    if (this.#token.object(handle) === undefined) {
+      fail('OBJECT_HANDLE_INVALID', 'no such object; search again');
+    }
+    await this.#token.claimed.destroy(handle, this.#signal);
+    return [];
+  }
+
+  #checkWritable(): void {
+    if ((this.flags & CKF_RW_SESSION) === 0) fail('SESSION_READ_ONLY', 'open a read-write session');
+  }
+
+  get #signal(): AbortSignal {
     this.#closed ??= new AbortController();
-    return this.#agent.call(`pkcs11: ${label}`, use, { signal: this.#closed.signal });
+    return this.#closed.signal;
+  }
+
+  #call<T>(label: string, use: (client: LastmileClient, options: CallOptions) => Promise<T>): Promise<T> {
+    return this.#agent.call(`pkcs11: ${label}`, use, { signal: this.#signal });
   }
 }

@@ -5,8 +5,10 @@ import { LastmileError, type UsableKey } from '../../client.ts';
 import { type Agent, describeError, isLogged } from '../core/agent.ts';
 import type { Template } from './attributes.ts';
 import { chainOf, fileOf, readCertificates } from './certificates.ts';
+import { ClaimedKeys } from './claimed-keys.ts';
 import type { CurrentFiles } from './current-files.ts';
 import { fail } from './errors.ts';
+import { Handles } from './handles.ts';
 import { objectsOf, type TokenObject } from './objects.ts';
 import { isSupported, KeyVersions } from './versions.ts';
 
@@ -28,12 +30,11 @@ interface Entry {
 }
 
 export class Token {
+  readonly claimed: ClaimedKeys;
   readonly #agent: Agent;
   readonly #folder: string | undefined;
   #current: CurrentFiles | undefined;
-  /** Handles are shared by all connections, so they survive a fork. They never expire: the broker decides each use. */
-  readonly #handles = new Map<string, number>();
-  readonly #objects = new Map<number, TokenObject>();
+  readonly #objects = new Handles();
   readonly #keys = new Map<string, Entry>();
   #certificates: readonly X509Certificate[] | undefined;
   /** The warnings of the previous full listing, and those since. A problem that returns is logged again. */
@@ -49,6 +50,11 @@ export class Token {
     this.#agent = agent;
     this.#folder = folder;
     this.#current = current;
+    this.claimed = new ClaimedKeys(agent, this.#objects);
+  }
+
+  get hasPool(): boolean {
+    return this.claimed.pool !== undefined;
   }
 
   /** Starts to follow the certificate folder. Waits for one attempt to write the current files. */
@@ -63,12 +69,7 @@ export class Token {
     return this.#objects.get(handle);
   }
 
-  /**
-   * Versioned objects come last, and stay out of most searches, for tools that take the first or only key. libp11 up to
-   * 0.4.12 lists a class and compares the labels itself, so such a search gets the versioned keys. It gets no second
-   * certificate or distinct public key, which Java and OpenSSH would take for another identity.
-   */
-  async find({ matches, scope }: Template): Promise<number[]> {
+  async find(template: Template): Promise<number[]> {
     this.#timer ??= setInterval(() => this.#poll(), REFRESH_MS).unref();
     if (this.#searchedAt === undefined || performance.now() - this.#searchedAt > FRESH_MS) {
       this.#searching ??= this.#loadForSearch().finally(() => {
@@ -76,6 +77,21 @@ export class Token {
       });
       await this.#searching;
     }
+    const named = this.#findNamed(template);
+    const claimed = await this.claimed.find(template);
+    if (named.length + claimed.length > 0 || !this.hasPool) return [...named, ...claimed];
+    // Another agent may have claimed the key since the last listing, and a signer replaces a key that it cannot find.
+    // So only the broker may say that there is none, and an outage fails the search.
+    this.claimed.update(await this.#listKeys());
+    return this.claimed.find(template);
+  }
+
+  /**
+   * Versioned objects come last, and stay out of most searches, for tools that take the first or only key. libp11 up to
+   * 0.4.12 lists a class and compares the labels itself, so such a search gets the versioned keys. It gets no second
+   * certificate or distinct public key, which Java and OpenSSH would take for another identity.
+   */
+  #findNamed({ matches, scope }: Template): number[] {
     const entries = [...this.#keys.values()];
     const versioned = entries.flatMap((entry) =>
       entry.versioned.filter((handle) => {
@@ -127,10 +143,11 @@ export class Token {
     const certificates = await this.#readFolder();
     const isAll = isFull || certificates.join() !== this.#certificates?.join();
     this.#certificates = certificates;
-    const usable = await this.#agent.call('pkcs11: list keys', (client, options) => client.listKeys(options));
-    const keys = usable.filter(
-      ({ operations }) => operations.includes('sign') || operations.includes('verify'),
-    );
+    const usable = await this.#listKeys();
+    this.claimed.update(usable);
+    const keys = usable
+      .filter(({ pool }) => pool === undefined)
+      .filter(({ operations }) => operations.includes('sign') || operations.includes('verify'));
     const due = keys.filter(({ key }) => isAll || (this.#keys.get(key)?.versions.hasCertificate ?? true));
     for (let at = 0; at < due.length; at += PARALLEL_LOOKUPS)
       await Promise.all(due.slice(at, at + PARALLEL_LOOKUPS).map((key) => this.#update(key, certificates)));
@@ -139,6 +156,10 @@ export class Token {
     if (!isAll) return;
     this.#warnOfUnmatched(certificates);
     [this.#loadedAt, this.#warned] = [performance.now(), [this.#warned[1], new Set()]];
+  }
+
+  #listKeys(): Promise<UsableKey[]> {
+    return this.#agent.call('pkcs11: list keys', (client, options) => client.listKeys(options));
   }
 
   /** An unreadable folder never counts as empty, which would switch to versions that have no certificate. */
@@ -168,24 +189,17 @@ export class Token {
       return;
     }
     const shown = entry.versions.shown!;
-    entry.plain = objectsOf(key, operations, shown, shown.chain).map(this.#register);
+    entry.plain = objectsOf(key, operations, shown, shown.chain).map(this.#objects.register);
     entry.versioned = entry.versions.all
       .filter((one) => one.algorithms.length > 0)
       .flatMap((one) => objectsOf(key, operations, one, one.chain.slice(0, 1), `${key}@${one.version}`))
-      .map(this.#register);
+      .map(this.#objects.register);
     try {
       if (shown.chain.length > 0 && operations.includes('sign')) this.#current?.write(key, shown);
     } catch (error) {
       this.#warn(`cannot write the current files of ${key}: ${describeError(error)}`);
     }
   }
-
-  readonly #register = (object: TokenObject): number => {
-    const handle = this.#handles.get(object.identity) ?? this.#handles.size + 1;
-    this.#handles.set(object.identity, handle);
-    this.#objects.set(handle, object);
-    return handle;
-  };
 
   #warnOfUnmatched(certificates: readonly X509Certificate[]): void {
     const versions = [...this.#keys.values()].flatMap((entry) => entry.versions.all);

@@ -178,7 +178,7 @@ export function isSupported(algorithm: string): boolean {
 }
 
 /** Returns undefined unless the version is one RSA or EC key pair. */
-function keyVersion(published: PublicKey | undefined): KeyVersion | undefined {
+export function keyVersion(published: PublicKey | undefined): KeyVersion | undefined {
   if (published === undefined || published.otherJwks.length > 0) return undefined;
   const { version, algorithms, pem } = published;
   return algorithms.some(isSupported) ? { version, algorithms, publicKey: createPublicKey(pem) } : undefined;

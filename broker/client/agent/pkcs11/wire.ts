@@ -47,6 +47,12 @@ export class Reader {
     return this.#body.readUInt32BE(this.#advance(4));
   }
 
+  peekUint32(): number {
+    const value = this.uint32();
+    this.#at -= 4;
+    return value;
+  }
+
   /** Values above 2^53 lose precision, but no valid handle or constant is that large. */
   ulong(): number {
     return this.uint32() * 2 ** 32 + this.uint32();

@@ -3,7 +3,7 @@
 import { SSH_ALGORITHMS, sshKeyBlob, sshSignatureBlob } from '../../../proto/ssh-format.ts';
 import type { WatchedKey, WatchedVersion } from '../../client.ts';
 import type { Agent } from '../core/agent.ts';
-import { acknowledgeNext } from '../core/key-lookup.ts';
+import { acknowledgeNext, isShown } from '../core/key-lookup.ts';
 import { certifiedIdentities } from './certificates.ts';
 import { describeData, type SignRequest, SshRequestError } from './messages.ts';
 
@@ -36,6 +36,7 @@ export async function listIdentities(agent: Agent, signal: AbortSignal): Promise
   const chosen = agent.settings.list('ssh-key');
   const listed = await agent.call('ssh: list keys', async (client) => {
     const usable = (await client.listKeys({ signal, keys: chosen.length > BATCH ? [] : chosen }))
+      .filter(isShown)
       .filter(({ operations }) => operations.includes('sign'))
       .map(({ key }) => key);
     for (const key of chosen)

@@ -1,6 +1,7 @@
 /** Implements the Transit paths that name no key. */
 
 import { createHash } from 'node:crypto';
+import { isShown } from '../core/key-lookup.ts';
 import { Refusal } from './parameters.ts';
 import type { Route } from './routes.ts';
 
@@ -16,7 +17,8 @@ const listKeys = (aliases: ReadonlyMap<string, string>): Route => ({
   methods: ['LIST', 'GET'],
   parameters: [],
   async run({ client, options: { signal } }) {
-    const keys = new Set((await client.listKeys(signal ? { signal } : {})).map(({ key }) => key));
+    const usable = await client.listKeys(signal ? { signal } : {});
+    const keys = new Set(usable.filter(isShown).map(({ key }) => key));
     const names = new Set([...keys, ...aliases.keys()]);
     return { keys: [...names].filter((name) => keys.has(aliases.get(name) ?? name)).sort() };
   },

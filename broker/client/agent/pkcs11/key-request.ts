@@ -1,0 +1,137 @@
+/** Reads the arguments of C_GenerateKeyPair, and refuses a template that no key from a pool can honour. */
+
+import {
+  type AttributeValues,
+  CKA,
+  encodeAttributes,
+  readEntries,
+  type TemplateEntry,
+} from './attributes.ts';
+import { fail } from './errors.ts';
+import { GENERATE } from './mechanisms.ts';
+import { CKK, CLAIMED, PRIVATE_KEY, PUBLIC_KEY } from './objects.ts';
+import { EMPTY, NULL_MARKER, Reader } from './wire.ts';
+
+/** The algorithm of each curve, by the DER of its OID. */
+const CURVES = new Map([
+  ['06082a8648ce3d030107', 'ES256'],
+  ['06052b81040022', 'ES384'],
+  ['06052b81040023', 'ES512'],
+  ['06052b8104000a', 'ES256K'],
+]);
+const MAX_ID_BYTES = 128;
+const MAX_LABEL_BYTES = 255;
+const RSA_BITS = [2048, 3072, 4096];
+const RSA_EXPONENT = /^(00)*010001$/;
+/** The attributes whose value the application chooses. CKA_PRIVATE has no effect, because login is optional. */
+const CHOSEN = {
+  RSA: [CKA.ID, CKA.LABEL, CKA.PRIVATE, CKA.MODULUS_BITS, CKA.PUBLIC_EXPONENT],
+  EC: [CKA.ID, CKA.LABEL, CKA.PRIVATE, CKA.EC_PARAMS],
+};
+
+export interface KeyRequest {
+  readonly algorithm: string;
+  readonly rsaBits?: number;
+  readonly id: Buffer;
+  readonly label: Buffer;
+}
+
+export function readKeyRequest(request: Reader): KeyRequest {
+  const family = readFamily(request);
+  const ofPublic = readEntries(request);
+  const ofPrivate = readEntries(request);
+  request.end();
+  const common = { ...CLAIMED, KEY_TYPE: CKK[family] };
+  checkFixed('public', ofPublic, { ...common, ...PUBLIC_KEY }, CHOSEN[family]);
+  checkFixed('private', ofPrivate, { ...common, ...PRIVATE_KEY }, CHOSEN[family]);
+  const both = [...ofPublic, ...ofPrivate];
+  const names = {
+    id: readName(both, CKA.ID, MAX_ID_BYTES),
+    label: readName(both, CKA.LABEL, MAX_LABEL_BYTES),
+  };
+  // A template does not say how an RSA key will sign, so take one that has the most common algorithm.
+  if (family === 'RSA') return { algorithm: 'RS256', rsaBits: rsaBits(both), ...names };
+  return { algorithm: curveAlgorithm(both), ...names };
+}
+
+function readName(template: readonly TemplateEntry[], type: number, maxBytes: number): Buffer {
+  const name = chosen(template, type)?.sized() ?? EMPTY;
+  if (name.length > maxBytes) {
+    fail('ATTRIBUTE_VALUE_INVALID', `${nameOf(type)} is limited to ${maxBytes} bytes`);
+  }
+  return name;
+}
+
+function readFamily(request: Reader): keyof typeof GENERATE {
+  const type = request.uint32();
+  if (type !== GENERATE.RSA && type !== GENERATE.EC) {
+    fail(
+      'MECHANISM_INVALID',
+      `mechanism 0x${type.toString(16)} is not supported; generate an RSA or ECDSA key`,
+    );
+  }
+  // Older clients encode the absent parameter as a NULL or empty array, and newer ones leave it out.
+  if ([NULL_MARKER, 0].includes(request.peekUint32())) request.uint32();
+  return type === GENERATE.RSA ? 'RSA' : 'EC';
+}
+
+function checkFixed(
+  half: 'public' | 'private',
+  template: readonly TemplateEntry[],
+  values: AttributeValues,
+  free: readonly number[],
+): void {
+  const fixed = encodeAttributes(values);
+  for (const [type, wire] of template) {
+    if (free.includes(type)) continue;
+    const value = fixed.get(type);
+    if (value === undefined) {
+      fail(
+        'ATTRIBUTE_TYPE_INVALID',
+        `the ${half} key cannot have ${nameOf(type)}; remove it from the template`,
+      );
+    }
+    if (!value.wire.equals(wire)) {
+      fail(
+        'TEMPLATE_INCONSISTENT',
+        `the ${half} key cannot have this value of ${nameOf(type)}; request a sensitive, unextractable token key that only signs`,
+      );
+    }
+  }
+}
+
+/** Returns the value that either template gives. A claim stores one value for both halves. */
+function chosen(template: readonly TemplateEntry[], type: number): Reader | undefined {
+  const [first, ...others] = template.filter(([one]) => one === type).map(([, wire]) => wire);
+  if (first === undefined) return undefined;
+  if (others.some((other) => !other.equals(first))) {
+    fail('TEMPLATE_INCONSISTENT', `give both halves of the key pair the same ${nameOf(type)}`);
+  }
+  return new Reader(first);
+}
+
+function rsaBits(template: readonly TemplateEntry[]): number {
+  const bits = chosen(template, CKA.MODULUS_BITS)?.ulong();
+  if (bits === undefined) fail('TEMPLATE_INCOMPLETE', 'an RSA key needs CKA_MODULUS_BITS');
+  if (!RSA_BITS.includes(bits)) fail('KEY_SIZE_RANGE', `an RSA key has 2048, 3072 or 4096 bits, not ${bits}`);
+  const exponent = chosen(template, CKA.PUBLIC_EXPONENT)?.sized();
+  if (exponent !== undefined && !RSA_EXPONENT.test(exponent.toString('hex'))) {
+    fail('ATTRIBUTE_VALUE_INVALID', 'CKA_PUBLIC_EXPONENT must be 65537');
+  }
+  return bits;
+}
+
+function curveAlgorithm(template: readonly TemplateEntry[]): string {
+  const parameters = chosen(template, CKA.EC_PARAMS)?.sized();
+  if (parameters === undefined) fail('TEMPLATE_INCOMPLETE', 'an EC key needs CKA_EC_PARAMS');
+  const algorithm = CURVES.get(parameters.toString('hex'));
+  if (algorithm === undefined) {
+    fail('CURVE_NOT_SUPPORTED', 'CKA_EC_PARAMS must be the OID of P-256, P-384, P-521 or secp256k1');
+  }
+  return algorithm;
+}
+
+function nameOf(type: number): string {
+  const known = Object.entries(CKA).find(([, value]) => value === type);
+  return known ? `CKA_${known[0]}` : `attribute 0x${type.toString(16)}`;
+}
