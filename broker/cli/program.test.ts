@@ -238,6 +238,7 @@ describe('help', async () => {
       'backup verify',
       'restore',
       'cluster key',
+      'cluster found',
       'cluster add',
       'cluster remove',
       'cluster switch-over',
