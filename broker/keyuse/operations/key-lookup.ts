@@ -163,7 +163,7 @@ export class KeyLookup {
       if (operations.length === 0) continue;
       const pool = this.#poolKeyView(caller, name);
       // A claimed key is listed even while it is suspended, because a signer replaces a key that it cannot find.
-      const version = this.#catalog.find(name, pool?.state === 'claimed' ? pool.version : 0);
+      const version = this.#catalog.find(name, pool?.version ?? 0);
       if (version !== undefined && version.state !== 'destroyed') usable.push({ version, operations, pool });
     }
     return usable;

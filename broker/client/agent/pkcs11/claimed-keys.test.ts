@@ -241,6 +241,28 @@ test('refuses to destroy a key that is not from a pool', async () => {
   expect(await destroy(handle)).toBe('ACTION_PROHIBITED');
 });
 
+test("a refused retry keeps the claim's idempotency key", async () => {
+  const { attempt, broker } = await start();
+  broker.claimKey.mockRejectedValueOnce(OUTAGE).mockRejectedValueOnce(DENIAL);
+  for (const isOk of [false, false, true]) expect((await attempt(P256, { ID: 'a' })) === 'OK').toBe(isOk);
+  const [first, , last] = broker.claimKey.mock.calls.map(([, { requestId }]) => requestId);
+  expect(last).toEqual(first);
+});
+
+test('finds a key that was listed as spent once the broker has recovered its claim', async () => {
+  const { broker, search } = await start();
+  broker.pool.set('dns/1', { name: 'dns', state: 'spent' });
+  expect(await search({ ID: 'a' })).toEqual([]);
+  broker.pool.set('dns/1', {
+    name: 'dns',
+    state: 'claimed',
+    version: 1,
+    id: Buffer.from('a'),
+    label: Buffer.of(),
+  });
+  expect(await search({ ID: 'a' })).toHaveLength(2);
+});
+
 test("sees another agent's claim at once, and its release in the next listing", async () => {
   const { broker, search } = await start();
   expect(await search({ ID: 'a' })).toEqual([]);

@@ -34,6 +34,8 @@ export class ClaimedKeys {
   readonly #claims = new Map<string, Claim>();
   /** A listing that was in flight during a release still has the claim. */
   readonly #released = new Set<string>();
+  /** The broker may list such a key as claimed again, when it recovers a lost claim. */
+  readonly #spent = new Set<string>();
   /** The idempotency keys of failed claims, so that the application's retry does not give a second key the same ID. */
   readonly #unfinished = new Map<string, Uint8Array>();
 
@@ -46,7 +48,8 @@ export class ClaimedKeys {
   /** A claim that the listing omits stays: the listing may be older than the claim, or a rule may be missing for now. */
   update(listing: readonly UsableKey[]): void {
     for (const { key, pool, algorithms } of listing) {
-      if (pool?.state === 'spent') this.#released.add(key);
+      if (pool?.state === 'spent') this.#spent.add(key);
+      if (pool?.state === 'claimed') this.#spent.delete(key);
       if (pool?.state === 'claimed' && algorithms.every(isSupported)) this.#add(key, pool.version, pool);
     }
   }
@@ -54,7 +57,8 @@ export class ClaimedKeys {
   async find({ matches, matchesName, scope }: Template): Promise<number[]> {
     const handles: number[] = [];
     for (const claim of [...this.#claims.values()]) {
-      if (this.#released.has(claim.key) || !matchesName(encodeAttributes(claim.names))) continue;
+      if (this.#released.has(claim.key) || this.#spent.has(claim.key)) continue;
+      if (!matchesName(encodeAttributes(claim.names))) continue;
       try {
         const { privateKey, publicKey } = await this.#pairOf(claim);
         handles.push(privateKey, publicKey);
@@ -88,7 +92,8 @@ export class ClaimedKeys {
       this.#agent.log(`pkcs11: claimed ${key} with the ID ${wanted.id.toString('hex') || '(none)'}`);
       return await this.#pairOf(this.#add(key, version, wanted));
     } catch (error) {
-      const mayBeClaimed = returnValueOf(error) === 'DEVICE_ERROR';
+      // A refusal says nothing about an earlier attempt, or about a claim whose public key could not be read.
+      const mayBeClaimed = returnValueOf(error) !== 'DEVICE_MEMORY';
       if (mayBeClaimed && this.#unfinished.size < MAX_UNFINISHED) this.#unfinished.set(request, requestId);
       throw error;
     }
