@@ -1,11 +1,13 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { ABSENCE } from '../../../test/fakes/absences.ts';
+import { ABSENCE, keyRow } from '../../../test/fakes/absences.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
+import { PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 import { repairsOf } from './repairs.ts';
 
 const POLICY = `version: 1
@@ -15,6 +17,7 @@ rules:
 `;
 /** A budget claim for a rule that is no longer in the policy. */
 const CLAIM = { kind: 'budget', counter: 'gone/0', subject: '', amount: 1, max: 9, maxSubjects: 1 } as const;
+const POOL_KEY = 'dns/pool-es256-000001';
 const APPROVAL = {
   id: 'open',
   requestKey: '',
@@ -35,6 +38,7 @@ beforeEach(async () => {
   [a, b] = members as [MemoryMember, MemoryMember];
   await portOf(ApprovalRows, b.store).insert(APPROVAL, undefined);
   await portOf(BudgetRows, b.store).take(CLAIM);
+  await portOf(KeyRows, b.store).insert(keyRow(POOL_KEY, 'active'));
   await all.stop(members[2]!);
   all.database.restore(all.database.backup());
   for (const member of [a, b]) await once(member, () => member.cluster.awaited().join() === 'c');
@@ -54,15 +58,22 @@ async function found(): Promise<readonly unknown[]> {
   ];
 }
 
-test("continuing without a lost broker's records expires approvals, exhausts budgets and freezes rules with replay guards", async () => {
+test("continuing without a lost broker's records expires approvals, exhausts budgets, spends pool keys and freezes rules with replay guards", async () => {
   const usedUp = await repairs().goOnWithout(['c'], false);
-  expect(usedUp).toEqual({ voidApprovals: 1, spentRules: ['releases'], frozenRules: ['settles'] });
+  expect(usedUp).toEqual({
+    voidApprovals: 1,
+    spentRules: ['releases'],
+    frozenRules: ['settles'],
+    spentPoolKeys: 1,
+  });
   expect(await found()).toEqual(['expired', ['settles'], 'used-up']);
+  expect(new PoolClaimRows(b.store).find(POOL_KEY)?.state).toBe('spent');
 });
 
 test('continuing without a lost broker keeps approvals, budgets and rules if the operator declares that no records were lost', async () => {
   await repairs().goOnWithout(['c'], true);
   expect(await found()).toEqual(['open', [], undefined]);
+  expect(new PoolClaimRows(b.store).unclaimed()).toEqual([POOL_KEY]);
 });
 
 test('ending an absence voids only earlier approvals and keeps known rate limits full, also for a removed member', async () => {
