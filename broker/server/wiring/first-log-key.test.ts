@@ -35,7 +35,7 @@ it('does not create the audit log key automatically unless configured to', async
 });
 
 it.each([
-  ['cluster', { config: { cluster: {} } }],
+  ['cluster', { config: { cluster: { members: [{ origin: 'example.org/founder' }] } } }],
   ['restored', { logged: 'log.restore' }],
   ['restored', { logged: 'state.restore' }],
   ['approval', { quorum: true }],

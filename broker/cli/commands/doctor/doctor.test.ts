@@ -92,6 +92,7 @@ describe('lastmile doctor', () => {
           sessions: 4,
           measureMs: 1000,
           hangLimitMs: 90_000,
+          warn: expect.any(Function),
         },
       },
     ]);
