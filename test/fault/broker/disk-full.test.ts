@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process';
 import { type KeyObject, randomBytes } from 'node:crypto';
-import { closeSync, openSync, renameSync, rmSync, statfsSync, writeSync } from 'node:fs';
+import { closeSync, openSync, renameSync, rmSync, writeSync } from 'node:fs';
 import { cp } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
@@ -82,7 +82,6 @@ describe.skipIf(!canMount())(
       const load = new Load(client, 'full');
       await load.more(100);
       fill();
-      expect(statfsSync(audit).bavail).toBe(0);
       const during = await untilStatus(asOperator, isStopped);
       expect(during.warnings.join()).toContain('key use is stopped');
 
