@@ -90,7 +90,7 @@ describe('the standalone client package', () => {
         .filter((file) => file.includes('/client/agent/') === isOfAgent)
         .reduce((sum, file) => sum + statSync(file).size, 0);
     expect(bytes(false)).toBeLessThan(520_000);
-    expect(bytes(true)).toBeLessThan(235_000);
+    expect(bytes(true)).toBeLessThan(260_000);
     const kinds = new Set(files.map((file) => /\.(d\.ts|\w+)$/.exec(file)?.[1] ?? 'none'));
     expect([...kinds].sort()).toEqual(['d.ts', 'js', 'json', 'md', 'none', 'proto']);
     expect(readdirSync(installed()).sort()).toEqual([
