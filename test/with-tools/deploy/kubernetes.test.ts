@@ -187,7 +187,44 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     expect(existsSync(join(pod.volume('data'), 'audit/checkpoint'))).toBe(true);
   });
 
-  test('runs as a three-broker cluster on one PostgreSQL, with one configuration file', async () => {
+  async function generatedCluster() {
+    put(join(parent, 'client/softhsm2.conf'), 'directories.tokendir = /var/lib/lastmile/tokens\n');
+    await run(
+      `lastmile init --production --for kubernetes --directory cluster --administrator spiffe://example.org/human/alice --image lastmile-hsm:1 \
+        --module /usr/lib/softhsm/libsofthsm2.so --profile softhsm2 --label payments --env SOFTHSM2_CONF=/run/hsm/a/softhsm2.conf \
+        --pin-file PIN-FILE --hsm-client client --replicas 3 --database 127.0.0.1 --database-password-file database.password --database-ca database-ca.pem`,
+    );
+    return built(join(parent, 'cluster'));
+  }
+
+  async function shippedCluster() {
+    const keys = [];
+    for (const n of [0, 1, 2]) {
+      const entry = await run(`lastmile cluster key lastmile-${n}.key --origin example.org/lastmile/${n}`);
+      keys.push(/public_key: "(.*)"/.exec(entry)?.[1]);
+    }
+    const secret = (name, files) =>
+      kubectl(parent, [
+        ...['create', 'secret', 'generic', name, '--dry-run=client', '--output=yaml'],
+        ...files.map((file) => `--from-file=${file}`),
+      ]);
+    const text = JSON.stringify([
+      ...built(join(SHIPPED, 'cluster')),
+      ...secret('lastmile-cluster-keys', ['lastmile-0.key', 'lastmile-1.key', 'lastmile-2.key']),
+      ...secret('lastmile-database', ['password=database.password', 'ca.pem=database-ca.pem']),
+      ...development.filter(({ kind }) => kind === 'Secret'),
+    ])
+      .replaceAll(/KEY_(\d)/g, (_, n) => keys[n])
+      .replaceAll('db1.example.org, db2.example.org', '127.0.0.1')
+      .replaceAll('/opt/hsm/lib/libpkcs11.so', '/usr/lib/softhsm/libsofthsm2.so')
+      .replaceAll('HSM_CONF: /run/hsm/a/client.conf', 'SOFTHSM2_CONF: /run/hsm/a/softhsm2.conf');
+    return JSON.parse(text);
+  }
+
+  test.each([
+    ['one configuration file', generatedCluster, [1, 2, 3], 'lastmile-3 is not a member'],
+    ['a configuration file for each pod', shippedCluster, [0, 1, 2], 'lastmile-3'],
+  ])('runs as a three-broker cluster on one PostgreSQL, with %s', async (_, write, numbers, refusal) => {
     await using opened = new AsyncDisposableStack();
     const { primary } = opened.use(await Postgres.start());
     const [ca, serverKey] = [join(primary.data, 'server.crt'), join(primary.data, 'server.key')];
@@ -210,13 +247,7 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     cpSync(ca, join(parent, 'database-ca.pem'));
     put(join(parent, 'database.password'), PASSWORD);
 
-    put(join(parent, 'client/softhsm2.conf'), 'directories.tokendir = /var/lib/lastmile/tokens\n');
-    await run(
-      `lastmile init --production --for kubernetes --directory cluster --administrator spiffe://example.org/human/alice --image lastmile-hsm:1 \
-        --module /usr/lib/softhsm/libsofthsm2.so --profile softhsm2 --label payments --env SOFTHSM2_CONF=/run/hsm/a/softhsm2.conf \
-        --pin-file PIN-FILE --hsm-client client --replicas 3 --database 127.0.0.1 --database-password-file database.password --database-ca database-ca.pem`,
-    );
-    const manifests = built(join(parent, 'cluster'));
+    const manifests = await write();
 
     // Each pod has its own network: its loopback port 5432 is relayed to the database through a unix socket.
     const socket = join(parent, 'database.sock');
@@ -233,6 +264,7 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
     const conf = join(parent, 'softhsm2.conf');
     const tokens = join(parent, 'tokens');
     mkdirSync(tokens);
+    opened.defer(() => rmSync(tokens, { recursive: true }));
     put(conf, `directories.tokendir = ${tokens}\n`);
     const token = ['--label', 'payments', '--pin', 'development', '--so-pin', 'development'];
     await done(['softhsm2-util', '--init-token', '--free', ...token], {
@@ -257,9 +289,9 @@ describe.runIf(IS_ROOT)('a broker pod started from the Kubernetes manifests (nee
       await expect.poll(() => each.probe('readinessProbe'), { timeout: 30_000 }).toBe(200);
     const extra = opened.use(new Pod(node, 'lastmile-3'));
     extra.apply(manifests);
-    await expect(extra.start()).rejects.toThrow('lastmile-3 is not a member');
+    await expect(extra.start()).rejects.toThrow(refusal);
     expect(await primary.query('SELECT origin FROM lastmile.heartbeat ORDER BY origin')).toEqual(
-      [1, 2, 3].map((n) => ({ origin: `example.org/lastmile/${n}` })),
+      numbers.map((n) => ({ origin: `example.org/lastmile/${n}` })),
     );
   });
 });
