@@ -12,6 +12,12 @@ export async function installedCommands(): Promise<string> {
   return join(await installed('release'), 'bin');
 }
 
+/** Returns the file that Node runs for a command. A release's commands are shell scripts, and npm's are not. */
+export function scriptOf(bin: string, command: 'lastmile' | 'lastmile-agent'): string {
+  if (!existsSync(join(bin, '../runtime/bin/node'))) return join(bin, command);
+  return join(bin, command === 'lastmile' ? '../broker/main.js' : '../agent/main.js');
+}
+
 /** Returns a node_modules directory that has `lastmile-client`. */
 export async function installedSdk(): Promise<string> {
   return join(await installed('client'), 'node_modules');

@@ -24,7 +24,7 @@ import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { type Started, start } from '../../with-tools/deploy/own-root.ts';
 import { Host } from './host.ts';
-import { installedCommands } from './packages.ts';
+import { installedCommands, scriptOf } from './packages.ts';
 import { type Token, tokenOptions } from './tokens.ts';
 
 export const spiffeId = (name: string): string => `spiffe://prod.example/${name}`;
@@ -146,7 +146,7 @@ export class Site {
     return new Guide(page, {
       cwd: this.directory,
       env: this.env,
-      program: join(this.#bin, 'lastmile'),
+      program: scriptOf(this.#bin, 'lastmile'),
       wrapper: (cwd) => this.#enter(cwd),
       ...reader,
     });
@@ -213,7 +213,7 @@ export class Site {
       wrapper: this.#enter(),
       // Only guards against hangs. Several brokers and a database may share a loaded machine.
       startLimitMs: 240_000,
-      program: join(this.#bin, 'lastmile'),
+      program: scriptOf(this.#bin, 'lastmile'),
       args: this.#host ? ['serve'] : this.printedStep('serve').split(' ').slice(1),
     });
   }
@@ -231,7 +231,7 @@ export class Site {
   async startAgent(workload: string, ...args: string[]) {
     const agent = await startAgent(
       [...args, '--instance', this.path('.lastmile'), '--as', workload],
-      [process.execPath, join(this.#bin, 'lastmile-agent')],
+      [process.execPath, scriptOf(this.#bin, 'lastmile-agent')],
     );
     this.#agents.push(agent);
     return agent;
