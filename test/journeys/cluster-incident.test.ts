@@ -3,6 +3,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { openConsole } from '../with-tools/console/console-fixture.ts';
 import { createCluster } from './harness/cluster.ts';
+import { installedCommands, scriptOf } from './harness/packages.ts';
 import { eventually, type Site, spiffeId } from './harness/site.ts';
 
 const WEB = spiffeId('web');
@@ -117,7 +118,7 @@ it('two brokers raise findings for a stolen identity, and `status` on the third 
 
 it('the web console shows the findings, entries and impact from all three brokers', async () => {
   const packaged = {
-    program: (await home.run('command -v lastmile')).trim(),
+    program: scriptOf(await installedCommands(), 'lastmile'),
     bundle: 'svid/svid_bundle.pem',
   };
   browser = opened.adopt(
