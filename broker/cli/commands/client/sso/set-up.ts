@@ -70,6 +70,7 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
   const local = profiles.flatMap(({ addresses }) => addresses).find(isLocal);
   if (local)
     context.warn?.(`${local} works only on this host: give --target and --control that people can reach`);
+  warnOfAdvised(context, trust);
   const result = {
     key: PEOPLE_KEY,
     isNewKey: ca.isNewKey,
@@ -97,6 +98,13 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
   const text = `\n${proposal ? proposalText(proposal) : stepsText(steps) || 'Done.\n'}${next.join('')}`;
   await write(context.stdout, flags.json ? json({ ...result, proposal, nextSteps: [...steps] }) : text);
   requireDelivered(instance, steps);
+}
+
+function warnOfAdvised(context: CliContext, { advised }: Trust): void {
+  if (advised.length === 0) return;
+  context.warn?.(
+    `for people in many groups or without an email address, set these in each broker's lastmile.yaml: ${advised.join('; ')}`,
+  );
 }
 
 async function applyTrust(instance: Instance, trust: Trust, caPem: string): Promise<void> {

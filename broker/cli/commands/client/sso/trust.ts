@@ -16,8 +16,14 @@ import type { SsoFlags } from './flags.ts';
 
 /** The claims that stand in for groups at a provider that has none. */
 const SINGLE_CLAIMS = ['sub', 'email', 'hd'];
+/** Entra omits `email` for an account without a mailbox. */
+const USERNAME = 'preferred_username';
+
+type Draft = Awaited<ReturnType<typeof draftConfig>>;
 
 export interface Trust extends ConfigChange {
+  /** Optional settings that the command leaves to the user. */
+  readonly advised: readonly string[];
   readonly issuerName: string;
   /** The pattern of the IDs that request login certificates. */
   readonly loginIds: string;
@@ -54,8 +60,7 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
   const issuerName = known?.name ?? (isNameTaken ? `sso-${index + 1}` : 'sso');
   const claim = flags.groupsClaim;
   const groups = [...new Set(flags.role.map(({ group }) => group))];
-  // Entra omits `email` for an account without a mailbox.
-  const record = [...new Set([claim, 'name', 'email', 'preferred_username'])];
+  const record = [...new Set([claim, 'name', 'email'])];
   if (known === undefined) {
     draft.set(at, {
       name: issuerName,
@@ -66,7 +71,7 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
       spiffe_id: template,
       // Some providers let a person enter any address.
       require: { [claim]: groups, ...(claim === 'email' && { email_verified: ['true'] }) },
-      record,
+      record: [...new Set([...record, USERNAME])],
     });
   } else {
     const problem = mismatch(known, template, flags);
@@ -86,7 +91,10 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
       draft.set([...at, 'jwks_ca'], withinInstance(directory, jwksCa));
   }
   const named = [...testedItems(instance, issuerName, claim), ...groups];
-  recordItems(draft, [...at, 'record_items', claim], known, claim, named);
+  const advised = await addOrAdvise(instance, draft, (optional) => {
+    recordUsername(optional, [...at, 'record'], known, record);
+    recordItems(optional, [...at, 'record_items', claim], known, claim, named);
+  });
   const content = draft.finish();
   parseConfig(content, { file });
   return {
@@ -94,6 +102,7 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
     changes: draft.changes,
     content,
     inputs,
+    advised,
     issuerName,
     loginIds: template.replace('{sub}', '*'),
     prefix: people.prefix,
@@ -101,9 +110,37 @@ export async function planTrust(context: CliContext, instance: Instance, flags: 
   };
 }
 
+/** Adds settings that logins work without. Returns them instead if they alone would need a manual edit. */
+async function addOrAdvise(
+  instance: Instance,
+  draft: Draft,
+  add: (draft: Draft) => void,
+): Promise<readonly string[]> {
+  const isManual = instance.mustPropose || instance.remote !== undefined;
+  if (!isManual || draft.changes.length > 0) {
+    add(draft);
+    return [];
+  }
+  const advice = await draftConfig(instance);
+  add(advice);
+  return advice.changes;
+}
+
+/** Appends the user name to an existing issuer's `record`, after the `added` claims. */
+function recordUsername(
+  draft: Draft,
+  path: readonly (string | number)[],
+  known: Issuer | undefined,
+  added: readonly string[],
+): void {
+  if (known === undefined || known.record.includes(USERNAME)) return;
+  const missing = added.filter((claim) => !known.record.includes(claim));
+  draft.set([...path, known.record.length + missing.length], USERNAME);
+}
+
 /** Adds the named and the required groups to the issuer's `record_items`. */
 function recordItems(
-  draft: Awaited<ReturnType<typeof draftConfig>>,
+  draft: Draft,
   path: readonly (string | number)[],
   known: Issuer | undefined,
   claim: string,
