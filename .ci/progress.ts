@@ -1,8 +1,23 @@
-/** A vitest reporter that prints progress at intervals. It names the running files, so that a log shows which one hung. */
+/**
+ * A vitest reporter that prints progress at intervals. It names the running files, so that a log shows which one hung.
+ * It prints a file's errors when the file ends, because vitest's summary is lost if the suite times out.
+ */
 
 import type { Reporter, TestModule, TestSpecification, Vitest } from 'vitest/node';
 
 const INTERVAL_MS = 20_000;
+
+/** Returns the errors of a file, its suites and its tests, each with the name of what failed. */
+function failuresOf(file: TestModule): string[] {
+  const failed = [
+    { name: 'the file', errors: file.errors() },
+    ...[...file.children.allSuites()].map((suite) => ({ name: suite.fullName, errors: suite.errors() })),
+    ...[...file.children.allTests()].map((test) => ({ name: test.fullName, errors: test.result().errors })),
+  ];
+  return failed.flatMap(({ name, errors = [] }) =>
+    errors.map((error) => [name, error.stack ?? error.message, error.diff ?? ''].join('\n').trimEnd()),
+  );
+}
 
 export default class Progress implements Reporter {
   readonly #running = new Set<string>();
@@ -28,7 +43,13 @@ export default class Progress implements Reporter {
   onTestModuleEnd(file: TestModule): void {
     this.#running.delete(file.relativeModuleId);
     this.#finished += 1;
-    if (!file.ok()) this.#failed += 1;
+    if (file.ok()) {
+      return;
+    }
+    this.#failed += 1;
+    for (const failure of failuresOf(file)) {
+      this.#logger?.log(`failed: ${file.relativeModuleId}: ${failure}`);
+    }
   }
 
   onTestRunEnd(): void {
