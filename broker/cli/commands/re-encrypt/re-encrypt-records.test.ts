@@ -15,7 +15,7 @@ beforeEach(() => {
 });
 const RAW = '--raw --key-version 1';
 const OWN = joinCiphertext(ciphertextHeader('A256GCM', 'k', 1), Buffer.alloc(12), Buffer.alloc(16));
-const run = (lines: string, flags = '') =>
+const run = (lines: string | Buffer, flags = '') =>
   cli.run(`re-encrypt --records --key k --as payments ${flags}`.trim().split(' '), {
     stdin: Buffer.from(lines),
   });
@@ -53,6 +53,16 @@ it('prints each id unchanged, on one line of JSON that is safe on a terminal', a
       .split('\n')
       .map((line) => JSON.parse(line).id),
   ).toEqual(ids);
+});
+
+it('fails on a row that is not UTF-8, and converts the others', async () => {
+  const row = '{"id":"Müller","ciphertext":"AAAA","encryptionContext":{"customer":"Müller"}}\n';
+  const lines = Buffer.concat([Buffer.from(row), Buffer.from(row, 'latin1')]);
+  expect(await run(lines, '--add-context')).toMatchObject({
+    code: 1,
+    out: '{"id":"Müller","ciphertext":"+/8="}\n',
+    err: expect.stringMatching(/line 2: .*not UTF-8/),
+  });
 });
 
 it('fails on a misspelt context instead of converting the record without one', async () => {

@@ -62,7 +62,7 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
     const where = `line ${++counts.read}`;
     let row: Row | undefined;
     try {
-      row = parseRow(line);
+      row = parseRow(Buffer.from(line, 'latin1'));
       return row === undefined ? '' : formatRow(row.id, await convertRow(row));
     } catch (error) {
       const report = failureReportOf(error);
@@ -77,7 +77,8 @@ export async function reEncryptRecords(run: ReEncryptRun<RecordFlags>, concurren
     }
   };
 
-  const input = Readable.from(context.stdin, { objectMode: false }).setEncoding('utf8');
+  // Latin-1 keeps every byte, so that `parseRow` can refuse the lines that are not UTF-8.
+  const input = Readable.from(context.stdin, { objectMode: false }).setEncoding('latin1');
   const lines = splitLines(input, 'standard input', Number.POSITIVE_INFINITY);
   for await (const text of Readable.from(lines).map(convertLine, { concurrency }))
     await write(context.stdout, text);

@@ -1,5 +1,6 @@
 /** Parses and prints the JSON lines of `re-encrypt --records`, without rounding their numbers. */
 
+import { isUtf8 } from 'node:buffer';
 import { z } from 'zod';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { EncryptionContext } from '../../../proto/context-limits.ts';
@@ -29,11 +30,19 @@ export function invalidRecord(why: string, advice?: string): CliError {
 }
 
 /** Returns undefined for a line without a row. */
-export function parseRow(line: string): Row | undefined {
-  if (line.includes('\0'))
+export function parseRow(line: Buffer): Row | undefined {
+  if (line.includes(0)) {
     throw invalidRecord('it is not JSON', 'if the file is UTF-16, convert it to UTF-8');
+  }
+  // A replacement character would change the row's id, or bind the record to the wrong context.
+  if (!isUtf8(line)) {
+    throw invalidRecord('it is not UTF-8', "set the database client's encoding to UTF-8, and export again");
+  }
   // `trim` removes a byte order mark too. `sqlite3 -json` and `json_agg` print an array with one row on each line.
-  const text = line.trim().replace(/^\[|[,\]]$/g, '');
+  const text = line
+    .toString()
+    .trim()
+    .replace(/^\[|[,\]]$/g, '');
   if (text === '') return undefined;
   return validate(ROW, parseJson(text, 'it'), []);
 }
