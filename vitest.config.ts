@@ -33,7 +33,6 @@ export const SLOW = {
   long: [
     // Any other file that does not fit the default run's budget.
     'broker/server/policy/cluster/policy-texts.test.ts',
-    'test/counterparts/agent-dnssec.test.ts',
     'test/counterparts/agent-openpgp-import.test.ts',
     'test/counterparts/agent-other-programs.test.ts',
     'test/fault/broker/refusal-flood.test.ts',
@@ -73,6 +72,7 @@ export const SLOW = {
     'test/journeys/clients.test.ts',
     'test/journeys/cluster-incident.test.ts',
     'test/journeys/conclusions.test.ts',
+    'test/journeys/dnssec.test.ts',
     'test/journeys/estate.test.ts',
     'test/journeys/first-hour-nethsm.test.ts',
     'test/journeys/first-hour-yubihsm.test.ts',

@@ -4,8 +4,9 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { beforeAll, expect, test } from 'vitest';
+import { eventually } from '../../journeys/harness/site.ts';
+import { openSignerGuide, startSite } from '../../journeys/signers/signer-guide.ts';
 import { FORT } from '../debian-tools.ts';
-import { eventually, openSignerGuide } from '../isolated-signer.ts';
 import { built, CARGO, counterpart, GCC, must } from '../support.ts';
 
 const VERSION = '0.16.1';
@@ -61,10 +62,16 @@ counterpart('Krill through lastmile-agent', NEEDS, () => {
   }, 3_600_000);
 
   test('Krill issues a ROA, rolls its key and restarts, and FORT accepts its objects', async () => {
-    const { guide, cwd, shell, keys, restart, allowClaims } = await openSignerGuide(
-      { krill: join(bin, 'krill'), krillc: join(bin, 'krillc'), fort: FORT, curl: '/usr/bin/curl' },
-      { KRILL_CLI_SERVER: SERVER, KRILL_CLI_TOKEN: 'test', NO_PROXY: '*' },
-    );
+    const site = await startSite();
+    const cwd = site.directory;
+    const shell = (script: string) => site.run(script);
+    Object.assign(site.env, { KRILL_CLI_SERVER: SERVER, KRILL_CLI_TOKEN: 'test', NO_PROXY: '*' });
+    const { guide, keys, restart, allowClaims } = await openSignerGuide(site, {
+      krill: join(bin, 'krill'),
+      krillc: join(bin, 'krillc'),
+      fort: FORT,
+      curl: '/usr/bin/curl',
+    });
     const show = async (ca: string) => JSON.parse(await shell(`krillc --format json show --ca ${ca}`));
     const keysIn = (state: string, ca = 'ca') =>
       eventually(async () => {
@@ -83,7 +90,8 @@ counterpart('Krill through lastmile-agent', NEEDS, () => {
         );
       });
 
-    await allowClaims();
+    allowClaims(site);
+    await site.run('lastmile policy reload');
     writeFileSync(join(cwd, 'krill.conf'), `${settings(cwd)}${guide.take('Krill')}\n${TESTBED}`);
     await guide.next('Krill');
     await keysIn('active', 'testbed');

@@ -1,22 +1,34 @@
-/** Follows docs/integrations/dnssec-and-rpki.md against a broker, with the outside programs in a network namespace. Needs root. */
+/** Follows docs/integrations/dnssec-and-rpki.md at a site, with the outside programs in a network namespace. */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
-import { machine, tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { onTestFailed, onTestFinished, vi } from 'vitest';
-import { pathWithAgent } from '../fakes/agent.ts';
-import { type Filling, Guide } from '../fakes/guide.ts';
-import { startInstance } from '../fakes/instance.ts';
-import { SERVER_ENV } from './debian-tools.ts';
-import { must } from './support.ts';
+import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
+import { machine } from 'node:os';
+import { delimiter, join } from 'node:path';
+import { expect, onTestFailed, onTestFinished } from 'vitest';
+import { parse } from 'yaml';
+import { SERVER_ENV } from '../../counterparts/debian-tools.ts';
+import type { Filling } from '../../fakes/guide.ts';
+import { Site, spiffeId } from '../harness/site.ts';
+import { softHsmToken } from '../harness/tokens.ts';
 
-export const eventually = <T>(check: () => T | Promise<T>): Promise<T> =>
-  vi.waitFor(check, { timeout: 180_000, interval: 300 });
+export type SignerGuide = Awaited<ReturnType<typeof openSignerGuide>>;
+
+/** Starts one production broker for the current test. `billing` may sign with `billing/*`. */
+export async function startSite(): Promise<Site> {
+  const site = await Site.create();
+  onTestFinished(() => site.remove());
+  await site.init(softHsmToken(site, 'hsm', 0));
+  await site.addWorkload('billing', ['sign']);
+  await site.start();
+  await site.run(site.printedStep('keys create'));
+  return site;
+}
 
 /** Writes a wrapper for each program to `bin`, which runs it in a namespace that has only a loopback interface. */
 async function isolate(bin: string, programs: Readonly<Record<string, string>>): Promise<void> {
+  const missing = Object.values(programs).filter((path) => !existsSync(path));
+  expect(missing, 'run bash deploy/bootstrap.sh --all --tools').toEqual([]);
   const holder = spawn('unshare', ['--net', 'sh', '-c', 'ip link set lo up && echo up && exec cat']);
   const ended = once(holder, 'close');
   onTestFinished(async () => {
@@ -34,24 +46,17 @@ async function isolate(bin: string, programs: Readonly<Record<string, string>>):
 }
 
 export async function openSignerGuide(
+  site: Site,
   programs: Readonly<Record<string, string>>,
-  variables: Filling = {},
   fill: Filling = {},
 ) {
-  const cwd = mkdtempSync(join(tmpdir(), 'lastmile-signer-'));
-  onTestFinished(() => rmSync(cwd, { recursive: true }));
-  const instance = await startInstance();
-  onTestFinished(async () => void (await instance.stop()));
-  symlinkSync(instance.directory, join(cwd, '.lastmile'));
-  await isolate(join(cwd, 'bin'), programs);
-  writeFileSync(join(cwd, 'agent.yaml'), 'timeout: 60s\n');
-  const env = {
-    PATH: pathWithAgent(join(cwd, 'bin')),
-    HOME: cwd,
+  const { directory: cwd, env } = site;
+  await isolate(site.path('bin'), programs);
+  Object.assign(env, {
+    PATH: [site.path('bin'), env['PATH']].join(delimiter),
     PKCS11_MODULE_PATH: `/usr/lib/${machine()}-linux-gnu/pkcs11/p11-kit-client.so`,
-    LASTMILE_AGENT_CONFIG: join(cwd, 'agent.yaml'),
-    ...variables,
-  };
+    LASTMILE_AGENT_CONFIG: site.write('agent.yaml', 'timeout: 60s\n'),
+  });
 
   let log = '';
   let command = '';
@@ -68,10 +73,8 @@ export async function openSignerGuide(
   onTestFinished(async () => void (await stop()));
   onTestFailed(() => void process.stderr.write(log.slice(-6000)));
 
-  const guide = new Guide('docs/integrations/dnssec-and-rpki.md', {
-    cwd,
-    env,
-    fill: { x86_64: machine(), ...fill },
+  const guide = site.guide('docs/integrations/dnssec-and-rpki.md', {
+    fill: { x86_64: machine(), 'spiffe://example.org/ns/billing/sa/invoices': spiffeId('billing'), ...fill },
     instead: {
       'lastmile-agent exec --as billing --key-pool': (typed) => {
         command = typed;
@@ -79,11 +82,8 @@ export async function openSignerGuide(
       },
     },
   });
-  const shell = (script: string): Promise<string> => must('sh', ['-ec', script], { cwd, env });
   return {
     guide,
-    cwd,
-    shell,
     /** The output of the signer and its agent. */
     log: () => log,
     /** The pool keys that the agent has logged as claimed or released. */
@@ -94,11 +94,14 @@ export async function openSignerGuide(
       await stop();
       start();
     },
-    async allowClaims(): Promise<void> {
-      const policy = join(instance.directory, 'policy.yaml');
-      const rule = guide.take('Allow claims');
-      writeFileSync(policy, readFileSync(policy, 'utf8').replace(/^rules:\n/m, `$&${rule}\n`));
-      await guide.run('lastmile policy reload');
+    /** Adds the guide's rule to each broker's policy file. */
+    allowClaims(...brokers: Site[]): void {
+      const rules = parse(guide.take('Allow claims'));
+      for (const broker of brokers) {
+        broker.editPolicy((policy) => {
+          policy.rules = [...(policy.rules ?? []), ...rules];
+        });
+      }
     },
   };
 }
