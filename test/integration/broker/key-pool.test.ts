@@ -15,16 +15,21 @@ const RULE = `
 const ES256 = { pool: 'dns', algorithm: 'ES256' };
 const message = Buffer.from('example.org. SOA');
 
-it('fills a pool, reports its claims, and spends its unclaimed keys in a restore', async () => {
-  let instance = await startInstance({ prepare: (own) => endPolicyWith(own, RULE) });
-  onTestFinished(() => instance.stop());
-  const { directory } = instance;
+function commandsIn(directory: string) {
   const run = (line: string) => typeIn(directory, line.split(' '), '', { LASTMILE_INSTANCE: directory });
   async function lastmile(line: string): Promise<string> {
     const { code, out, err } = await run(line);
     expect(code, `${line}\n${out}${err}`).toBe(0);
     return out + err;
   }
+  return { run, lastmile };
+}
+
+it('fills a pool, reports its claims, and spends its unclaimed keys in a restore', async () => {
+  let instance = await startInstance({ prepare: (own) => endPolicyWith(own, RULE) });
+  onTestFinished(() => instance.stop());
+  const { directory } = instance;
+  const { run, lastmile } = commandsIn(directory);
   const fillAdvice = async () =>
     /`lastmile (keys pool fill [^`]+)`/.exec((await run('status --json')).out)?.[1];
 
@@ -79,4 +84,32 @@ it('fills a pool, reports its claims, and spends its unclaimed keys in a restore
   expect((await after.claimKey(ES256)).key).toBe('dns/pool-es256-000012');
   await after.releaseKey({ key });
   await expect(after.sign({ key, version, message })).rejects.toThrow('holds no claim');
+});
+
+it.each([
+  ['a restore of a backup that is older than the pool', 'restore early --reason test'],
+  ['a total loss', 'restore --discard-history --reason test'],
+])('fills a pool with new keys after %s', async (_, recovery) => {
+  let instance = await startInstance({ prepare: (own) => endPolicyWith(own, RULE) });
+  onTestFinished(() => instance.stop());
+  const { directory } = instance;
+  const { lastmile } = commandsIn(directory);
+  async function claimedPublicKey() {
+    await using client = await workload(instance, 'payments');
+    const { key, version } = await client.claimKey(ES256);
+    await client.sign({ key, version, message });
+    return await lastmile(`public-key ${key} --as payments`);
+  }
+  await lastmile('backup create early');
+  await lastmile('keys pool fill dns --algorithm ES256 --size 1');
+  const lost = await claimedPublicKey();
+
+  await instance.end();
+  for (const name of ['state', 'audit']) rmSync(join(directory, name), { recursive: true });
+  const origin = /^origin: +(\S+)/m.exec(await lastmile(recovery))?.[1];
+  if (origin !== undefined) await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], origin));
+  instance = await serveInstance({ parent: join(directory, '..'), directory });
+
+  await lastmile('keys pool fill dns --algorithm ES256 --size 1');
+  expect(await claimedPublicKey()).not.toBe(lost);
 });

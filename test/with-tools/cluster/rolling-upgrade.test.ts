@@ -12,6 +12,7 @@ import { OldRelease } from './old-release.ts';
 
 const BUDGET = 8;
 const RULE = `  - { id: releases, workloads: ["${BILLING}"], keys: [payments/jwt], operations: [sign], limits: [{ max: ${BUDGET}, per: life, by: key }] }\n`;
+const FILL_POOL = 'keys pool fill dns --algorithm ES256 --size 1';
 const PATIENTLY = { timeout: 120_000, interval: 300 };
 
 const release = new OldRelease('94853043');
@@ -162,10 +163,11 @@ describe.runIf(release.isAvailable)('a cluster that release 0.4.0 founded', { ti
     await expectSwitchOverRefused(two, three);
   });
 
-  it('refuses the switch-over while a stopped member last ran 0.4.0', async () => {
+  it('refuses the switch-over and key pools while a stopped member last ran 0.4.0', async () => {
     await three.stop();
     await upgrade(2);
     await expectSwitchOverRefused(three);
+    expect(await refuses(one, FILL_POOL)).toContain(`upgrade and start ${three.origin}`);
   });
 
   it('switches over once every member is upgraded, and then refuses a rollback', async () => {
@@ -173,6 +175,7 @@ describe.runIf(release.isAvailable)('a cluster that release 0.4.0 founded', { ti
     const printed = await vi.waitFor(() => succeeds(one, 'cluster switch-over --reason next'), PATIENTLY);
     expect(printed).toMatch(/roll(ed)? ?back/);
     await spendAt(two, three);
+    await succeeds(one, FILL_POOL);
 
     expect(await refuses(two, 'upgrade --back --reason slower')).toContain('switched over');
     install(2, release.program);
