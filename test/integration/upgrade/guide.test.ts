@@ -47,6 +47,8 @@ beforeAll(async () => {
     fill: {
       '/opt': builds.directory,
       '/var/lib/lastmile': instance.directory,
+      'lastmile-NEW': 'lastmile-0.5.0',
+      'lastmile-OLD': 'lastmile-0.1.0',
       'schema-N': `schema-${STATE_SCHEMA}`,
     },
     env: { LASTMILE_INSTANCE: instance.directory },
