@@ -1,4 +1,16 @@
-/** Compares a broker that has 3,000 key versions with smaller ones. docs/contributing/benchmarks.md gives the method. */
+/**
+ * Compares a broker that has 3,000 key versions with smaller ones. docs/contributing/benchmarks.md describes the setup.
+ *
+ * - A start counts from spawning `lastmile serve`, and a worker restart from the crash, including back-off. The client
+ *   retries every 20 ms.
+ * - Calls per test are the difference between 3,000 and 30 versions, divided by 2,970.
+ * - "Undisturbed" is the rate before the crash, or while the plan that rotates all other keys is paused.
+ *   `estate_*_versions_per_s` shows whether signing starves that work.
+ * - CPU time covers the broker, its children and any agent. A new key counts until its watcher has seen it and they are
+ *   idle, with five samples a round. Each watcher has its own identity, connection and keys.
+ *
+ * The token's delay is off while an estate is created, and while the background tests finish between samples.
+ */
 
 import type { NetworkSettings } from '../network-hsm.ts';
 import { median, rate } from '../statistics.ts';

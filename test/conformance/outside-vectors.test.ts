@@ -6,13 +6,30 @@ import { expect, test } from 'vitest';
 
 const VECTORS = join(import.meta.dirname, '../../../shared/vectors');
 
-/** Every path whose absence skips a test, by what the test covers. */
+/** Every path whose absence skips a test, by what the test covers. The comments name the source on GitHub. */
 const PATHS = {
+  // cyberphone/json-canonicalization: testdata/
   'canonical JSON': ['jcs'],
+  // transparency-dev/merkle: testdata/, gathered into the arrays inclusion.json and consistency.json, with each case's
+  // path as `file`.
   'Merkle proofs': ['merkle'],
+  // spiffe/go-spiffe: svid/x509svid/testdata/ and bundle/spiffebundle/testdata/
   'SVIDs and trust bundles': ['spiffe'],
+  // sigstore/sigstore-go at 4594ab4: examples/
   'Sigstore bundles': ['sigstore'],
-  'enclave attestation': ['attestation/nitro', 'attestation/intel-dcap', 'sev-snp'],
+  'enclave attestation': [
+    // evervault/attestation-doc-validation at 084ba280: the documents in test-data/beta/ as valid.cose and
+    // debug-mode.cose, and nitro.pem as aws-nitro-root-g1.pem.
+    // base/nitro-validator at 0ea0d123: the document in test/hinted/HintedNitroAttestation.t.sol as
+    // valid-2026-indefinite-map.cose, decoded, with the truncated field name `public_key` restored.
+    'attestation/nitro',
+    // Phala-Network/dcap-qvl at 9bffe30: sample/
+    'attestation/intel-dcap',
+    // virtee/sev at 9cf2adb: milan-report.bin (binary) and milan-vcek.der from tests/certs_data/, and PRODUCT-ark.pem
+    // and PRODUCT-ask.pem for milan, genoa and turin from snp/builtin/.
+    'sev-snp',
+  ],
+  // C2SP/wycheproof: testvectors_v1/
   'signatures, ciphers and MACs': [
     'aes_gcm',
     'ecdsa_secp256r1_sha256_p1363',

@@ -1,4 +1,7 @@
-/** Lets tests kill a worker or a broker at any moment without destroying its SoftHSM2 token: see kill-safe-softhsm.c. */
+/**
+ * Lets tests kill a worker or a broker at any moment. Otherwise a kill during a login can empty SoftHSM2's token file:
+ * see kill-safe-softhsm.c. It does not protect packaged brokers, or tokens with `deep_bind`.
+ */
 
 import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';

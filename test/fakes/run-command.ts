@@ -1,4 +1,9 @@
-/** Runs one `lastmile` command to its end, as a child process or inside the test's process. */
+/**
+ * Runs one `lastmile` command to its end, as a child process or inside the test's process.
+ *
+ * Through `typeIn` and `runLastmile`, integration tests run a `PLAIN_COMMAND` of the bundled CLI in-process. For a real
+ * process, call `runLastmile(args, MAIN)`. Spies reach the CLI only in the files under `SPY_ON_CLI` in setup.ts.
+ */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,7 @@
-/** The compromise runbook contains every kind of stolen credential in a cluster of two production brokers. */
+/**
+ * The compromise runbook contains every kind of stolen credential in a cluster of two production brokers.
+ * The journey skips the runbook's waits, so it misses a stolen token that no broker has seen.
+ */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type Deployment, deploy } from './containment/deployment.ts';

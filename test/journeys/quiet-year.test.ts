@@ -1,6 +1,6 @@
 /**
  * One production broker runs the jobs of docs/guides/scheduled-jobs.md for twelve months. The operator follows only the
- * printed advice. Each test builds on those before it.
+ * printed advice. The jobs run after each event instead of nightly. Each test builds on those before it.
  */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

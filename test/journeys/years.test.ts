@@ -1,4 +1,7 @@
-/** A production cluster of two runs for three years, with an accident of the clock or the disk at one broker at a time. */
+/**
+ * A production cluster of two runs for three years, with an accident of the clock or the disk at one broker at a time.
+ * Only the brokers' clocks shift, and no alert about rates is exercised.
+ */
 
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { eventually, spiffeId } from './harness/site.ts';

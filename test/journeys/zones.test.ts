@@ -1,7 +1,7 @@
 /**
  * One production broker grows to three, each in a zone with a PostgreSQL server. Under load, the zone of the first broker
  * and the primary is lost, its member is replaced, the old host boots again, and an auditor reviews the quarter.
- * The tests build on each other, so run the whole file.
+ * The broker is killed only between requests. The tests build on each other, so run the whole file.
  */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';

@@ -9,6 +9,11 @@
  *   to four times as frequent.
  * - The old generation is collected when it has grown by 50%.
  *
+ * A completed request should leave only its cached response, about 600 bytes, in the old generation; the benchmark's
+ * `--profile broker` prints this. These add to it unseen by a CPU profile: a function expression assigned to a property,
+ * a `Map` with high turnover (use `TransientMap`), and `String(number)`. Reuse buffers that live for a second or more,
+ * because only a full collection frees them. Each child runs one after loading, which frees 7 to 10 MiB in about 40 ms.
+ *
  * docs/reference/performance.md has the memory figures. Child processes have their own flags
  * (hsm-adapters/processes/isolation.ts).
  */

@@ -6,6 +6,9 @@
  * random number or `LOCAL_TABLES`. Once released, it must keep its name and behaviour, because brokers of two versions
  * run it side by side.
  *
+ * Give every `LIMIT` a total order, check and write in one method, and write no record when idle. Use a new method for
+ * a new kind of parameter: an older broker stops at an unknown method, but would ignore an unknown kind.
+ *
  * For each new write, decide whether it waits for an absent member (holds.ts), and how it is resent (lost-calls.ts).
  */
 

@@ -10,7 +10,10 @@ import { runRound } from './round.ts';
 
 const MINUTE = 60_000;
 const LONGEST_ROUND_MINUTES = 5;
-/** A round with a quorum of standbys also changes members and loses zones. */
+/**
+ * Rounds with one standby also fail the database over and restore it from a dump. Rounds with a quorum of two replace
+ * members, and promote a lagging standby after a broker that alone knew of its spending fails with the primary.
+ */
 const STANDBYS = ['synchronous', 'asynchronous', 'quorum'] as const;
 
 function whole(name: string): number | undefined {
