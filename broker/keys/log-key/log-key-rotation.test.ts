@@ -93,6 +93,15 @@ afterEach(async () => {
   await fixture.close();
 });
 
+it("keeps the new version active if the catalog is reloaded during the handover, as a cluster's is", async () => {
+  await rotate();
+  const sync = signers.sync.bind(signers);
+  signers.sync = (keys) => sync(keys).then(() => fixture.keys.catalog.reload(key));
+  await fixture.pass(HOUR);
+  expect(fixture.keys.catalog.versions(key).map(({ state }) => state)).toEqual(['deactivated', 'active']);
+  await expectKeys([2]);
+});
+
 it('signs checkpoints with both log keys during the overlap, and publishes the new public key before it signs statements', async () => {
   await rotate();
   const [old, next] = fixture.keys.catalog.versions(key).map(({ objects }) => objects[0]!);

@@ -65,11 +65,15 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
   /** Leaves the newest active version as the only one that signs. */
   const retireOthers = async (requester: Requester): Promise<'over'> => {
     const kept = catalog.find(key, 0);
+    // Choose before any await, during which a reload of the catalog replaces `kept` with a copy.
+    const others = catalog.versions(key).filter((one) => one !== kept && isInService(one.state));
     // The old version must sign the handover while it is still active.
-    if (catalog.versions(key).some((one) => one !== kept && one.state === 'active')) await signers.sync(keys);
-    for (const version of catalog.versions(key))
-      if (version !== kept && isInService(version.state))
-        await changeState(version, 'deactivated', requester);
+    if (others.some(({ state }) => state === 'active')) {
+      await signers.sync(keys);
+    }
+    for (const version of others) {
+      await changeState(version, 'deactivated', requester);
+    }
     await signers.sync(keys);
     return 'over';
   };
