@@ -1,6 +1,9 @@
 /** The schema migrations of the state database. */
 
-/** Each element is one schema version. Never edit a released one. */
+/**
+ * Each element is one schema version. Never edit a released one. The number after the last marks a cluster that has
+ * switched over (switched-schema.ts), and this build opens such a state, so a new migration must skip that number.
+ */
 export const MIGRATIONS: readonly string[] = [
   `
   CREATE TABLE key_version (
