@@ -41,6 +41,7 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'ca renew': 'needs a bootstrap CA',
   'ca sign': 'needs a bootstrap CA',
   'cluster key': 'writes to /etc',
+  'cluster found': 'needs a Kubernetes overlay',
   'cluster add': 'needs a cluster',
   'cluster remove': 'needs a cluster',
   'cluster switch-over': 'needs a cluster',
@@ -71,6 +72,9 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   demo: 'is npm start itself',
   doctor: 'needs no instance',
 };
+
+/** Needs jarsigner, so agent-pkcs11-tools.test.ts runs it. */
+const JAR_EXAMPLE = 'lastmile audit find --signature app.jar';
 
 const PRETENDED_ID = '1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1';
 
@@ -211,6 +215,12 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
     expect(await runPatiently(['config', 'reload'])).toMatchObject({ code: 0 });
     here.set('$PCR7', 'ab'.repeat(48));
   },
+  // A cut-off would refuse the certificate that the later examples use, so it goes to another workload and incident.
+  'lastmile unfreeze workload spiffe://example.org/ns/payments/sa/api --new-credentials': async () => {
+    const freeze = 'freeze workload spiffe://example.org/ns/payments/sa/batch --reason drill';
+    expect(await runPatiently(words(freeze))).toMatchObject({ code: 0 });
+    here.set('api --new-credentials --reason "INC-12', 'batch --new-credentials --reason "drill');
+  },
   'lastmile re-encrypt': async () => {
     mkdirSync(join(cwd, 'archive'));
     const encrypt = ['encrypt', 'payments/data', 'README.md', '--out', 'archive/readme', '--as', 'payments'];
@@ -282,7 +292,7 @@ describe('--help examples in a development instance', () => {
   it.each(own.filter(({ path }) => ELSEWHERE[path] === undefined))(
     'runs the examples of $path',
     async (verb) => {
-      for (const line of examplesOf(verb)) {
+      for (const line of examplesOf(verb).filter((one) => one !== JAR_EXAMPLE)) {
         const before = Object.keys(BEFORE).find((start) => line.startsWith(start) && !done.has(start));
         if (before !== undefined) {
           done.add(before);

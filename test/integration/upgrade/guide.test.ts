@@ -76,7 +76,8 @@ const warnings = async (): Promise<string> => (await status(admin)).warnings.joi
 
 it('the guide lists the same upgrade steps as the code', () => {
   const page = readFileSync(new URL('../../../docs/guides/upgrade.md', import.meta.url), 'utf8');
-  expect([...page.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, step]) => step)).toEqual(Object.keys(STEPS));
+  const section = page.split(/^#+ /m).find((text) => text.startsWith('Handover steps')) ?? '';
+  expect([...section.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, step]) => step)).toEqual(Object.keys(STEPS));
 });
 
 it('restricts upgrades to operators, and refuses a rollback before the first upgrade', async () => {
@@ -161,5 +162,7 @@ it('a draining broker still signs while it reports `not-serving`, then exits wit
   const [{ state }] = await Promise.all([status(admin), sign(KEY)]);
   expect(state).toBe('not-serving');
   expect(await instance.ended).toBe(0);
+  // The offline host's journey follows that section.
+  guide.without('Move from npm to the package');
   expect([processes.filter(isRunning), guide.left()]).toEqual([[], []]);
 });

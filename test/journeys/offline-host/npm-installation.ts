@@ -1,6 +1,7 @@
 /** Builds what `npm install -g` of release 0.4.0 left in /usr/local, with Node, npm and the compiled add-ons. */
 
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { CACHE } from '../../counterparts/support.ts';
 import { done } from '../../with-tools/deploy/own-root.ts';
@@ -11,9 +12,7 @@ const RELEASE_0_4_0 = '94853043';
 /** The package's `prepare` script is dropped, because its `npm ci` could empty the linked node_modules. */
 const SCRIPT = `
 umask 022
-mkdir clone
-git -C "$repository" archive ${RELEASE_0_4_0} | tar -x -C clone
-cd clone
+git -C "$repository" archive ${RELEASE_0_4_0} | tar -x
 ln -s "$repository/node_modules" node_modules
 node deploy/build/main.ts
 rm node_modules
@@ -32,6 +31,8 @@ export async function npmInstallation(): Promise<string> {
   if (existsSync(cached)) return cached;
   mkdirSync(dirname(cached), { recursive: true });
   const scratch = mkdtempSync(`${cached}.`);
+  // Node runs no TypeScript below node_modules, where the cache is by default.
+  const clone = mkdtempSync(join(tmpdir(), 'lastmile-0.4.0-'));
   try {
     const env = {
       ...process.env,
@@ -44,10 +45,11 @@ export async function npmInstallation(): Promise<string> {
       // Otherwise node-gyp downloads Node's headers.
       npm_config_nodedir: resolve(process.execPath, '../..'),
     };
-    await done(['sh', '-ec', SCRIPT], env, scratch);
+    await done(['sh', '-ec', SCRIPT], env, clone);
     renameSync(env.npm_config_prefix, cached);
   } finally {
     rmSync(scratch, { recursive: true });
+    rmSync(clone, { recursive: true });
   }
   return cached;
 }
