@@ -1,5 +1,5 @@
 /**
- * A vitest reporter that prints progress at intervals. It names the running files, so that a log shows which one hung.
+ * A vitest reporter that prints progress at intervals. It names the running files, so that a log shows which file hung.
  * It prints a file's errors when the file ends, because vitest's summary is lost if the suite times out.
  */
 
@@ -7,7 +7,7 @@ import type { Reporter, TestModule, TestSpecification, Vitest } from 'vitest/nod
 
 const INTERVAL_MS = 20_000;
 
-/** Returns the errors of a file, its suites and its tests, each with the name of what failed. */
+/** Returns the errors of a file, its suites and its tests, each under its suite's or test's name. */
 function failuresOf(file: TestModule): string[] {
   const failed = [
     { name: 'the file', errors: file.errors() },

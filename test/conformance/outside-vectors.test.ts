@@ -6,7 +6,7 @@ import { expect, test } from 'vitest';
 
 const VECTORS = join(import.meta.dirname, '../../../shared/vectors');
 
-/** Every path whose absence skips a test, by what the test covers. The comments name the source on GitHub. */
+/** Every path whose absence skips a test, by the test's subject. The comments name the source on GitHub. */
 const PATHS = {
   // cyberphone/json-canonicalization: testdata/
   'canonical JSON': ['jcs'],

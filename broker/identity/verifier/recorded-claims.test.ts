@@ -25,7 +25,7 @@ test.each([
   [{ _claim_names: { groups: 'src1' } }, 'group overage'],
   [{ hasgroups: true }, 'group overage'],
   [{ groups: ['ops'], email: 'x'.repeat(2304) }, 'in `record_items` of the issuer people'],
-])('says why it refuses a JWT (case %#)', async (claims, why) => {
+])('gives the reason for refusing a JWT (case %#)', async (claims, why) => {
   expect(await outcome(shown(claims))).toContain(why);
 });
 
@@ -40,7 +40,7 @@ test('names a refused person in short printable text, from recorded claims only'
   expect(unrecorded.metadata).toEqual({ issuer: 'people', sub: 'u1' });
 });
 
-test('names nobody whom a public issuer vouches for', async () => {
+test("omits the holder's name from the refusal of a public issuer's JWT", async () => {
   const { reason, metadata } = await refusal(
     gitlab.showTo(appraiser, gitlab.mint({ project_id: undefined })),
   );
