@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as pause } from 'node:timers/promises';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { EncryptionRows } from '../tables/encryption-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
 import { KeyRows, type KeyVersionRow } from '../tables/key-rows.ts';
@@ -140,4 +140,18 @@ it('a copy succeeds although a write transaction is open when it starts', async 
   store.close();
   using copy = new DatabaseSync(join(directory, 'copy.db'));
   expect(copy.prepare('SELECT n FROM trial').all()).toHaveLength(2);
+});
+
+// Stored states have this number, so a new migration must not move it or reuse it.
+it('stores a switched state as schema 41, and opens it as switched', () => {
+  const file = join(directory, 'state.db');
+  const first = new StateStore(file);
+  expect(first.isSwitchedOver).toBe(false);
+  first.switchOver();
+  first.close();
+
+  const second = new StateStore(file);
+  onTestFinished(() => second.close());
+  expect(second.sql('PRAGMA user_version').get()).toEqual({ user_version: 41 });
+  expect(second.isSwitchedOver).toBe(true);
 });
