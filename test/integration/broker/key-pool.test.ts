@@ -113,3 +113,20 @@ it.each([
   await lastmile('keys pool fill dns --algorithm ES256 --size 1');
   expect(await claimedPublicKey()).not.toBe(lost);
 });
+
+it('spends the unclaimed keys of a broker whose missing history is discarded', async () => {
+  let instance = await startInstance({ prepare: (own) => endPolicyWith(own, RULE) });
+  onTestFinished(() => instance.stop());
+  const { directory } = instance;
+  const { lastmile } = commandsIn(directory);
+  await instance.end();
+  for (const name of ['state', 'audit']) rmSync(join(directory, name), { recursive: true });
+  instance = await serveInstance({ parent: join(directory, '..'), directory });
+  await lastmile('keys pool fill dns --algorithm ES256 --size 2');
+  await instance.end();
+
+  expect(await lastmile('restore --discard-history --reason test')).toMatch(/pool keys spent: +2\n/);
+  instance = await serveInstance({ parent: join(directory, '..'), directory });
+  await using client = await workload(instance, 'payments');
+  await expect(client.claimKey(ES256)).rejects.toThrow('has no unused ES256 key');
+});
