@@ -245,3 +245,37 @@ it.each([
     expect(clock.uncertaintyMs()).toBe(uncertaintyMs);
   },
 );
+
+describe('a process that is paused while it reads the clocks', () => {
+  /** Starts a clock, observes it and accepts it. Time passes before each reading that `isPaused` selects. */
+  function run(isPaused: (reading: number) => boolean) {
+    let [readings, elapsed] = [0, 0];
+    function read() {
+      if (isPaused(readings++)) elapsed += 600;
+      return elapsed;
+    }
+    const events: ClockEvent[] = [];
+    const clock = new BrokerClock({
+      wallMs: () => START + read(),
+      monotonicMs: read,
+      synchronisation: () => 'unknown',
+      onEvent: (event) => events.push(event),
+    });
+    const doubts = [clock.uncertaintyMs()];
+    clock.accept();
+    doubts.push(clock.uncertaintyMs());
+    return { readings, doubts, jumps: events.filter(({ kind }) => kind === 'jump') };
+  }
+
+  it('sees no jump, wherever the pause falls', () => {
+    const { readings } = run(() => false);
+    for (let paused = 0; paused < readings; paused++) {
+      const result = run((reading) => reading === paused);
+      expect(result, `reading ${paused}`).toMatchObject({ doubts: [0, 0], jumps: [] });
+    }
+  });
+
+  it('gives up on a machine that pauses at every reading', () => {
+    expect(run((reading) => reading < 1000).readings).toBeLessThan(100);
+  });
+});

@@ -54,6 +54,9 @@ export interface BrokerClockOptions {
 }
 
 const SYNC_POLL_MS = 10_000;
+/** How long reading both clocks may take. It is well below the tolerance for jumps. */
+const MAX_READING_MS = 2;
+const MAX_READ_ATTEMPTS = 5;
 /** The largest difference between the two clocks at which the broker still dates a signature. */
 const MAX_OFFSET_MS = 60_000;
 /** How long the wall clock must run without a jump before a step is adopted. */
@@ -128,8 +131,7 @@ export class BrokerClock {
     this.#onEvent = options.onEvent;
     this.#toleranceMs = options.toleranceMs ?? 20;
     this.#settleMs = options.settleMs ?? 600_000;
-    const wall = this.#wallMs();
-    const monotonic = this.#monotonicMs();
+    const { wall, monotonic } = this.#readBoth();
     const { record, lastEntryTimeMs = Number.NEGATIVE_INFINITY } = options;
     // This start has already written entries by the wall clock, so only the record can show that it is behind.
     this.#lastEntryTimeMs =
@@ -275,8 +277,8 @@ export class BrokerClock {
   }
 
   observe(): void {
-    const monotonic = this.#monotonicMs();
-    const drift = this.#wallMs() - (this.#offsetMs + monotonic);
+    const { wall, monotonic } = this.#readBoth();
+    const drift = wall - (this.#offsetMs + monotonic);
     if (!Number.isFinite(drift)) throw new TypeError('a clock returned a non-finite time');
     if (this.#offsetMs + monotonic - this.#startedAt > BOOT_CORRECTION_MS && !this.#isBootCorrected())
       this.#downtimeMs = 0;
@@ -296,7 +298,8 @@ export class BrokerClock {
   /** Adopts the current wall clock, on an operator's confirmation that it is correct. */
   accept(): void {
     this.observe();
-    this.#offsetMs = this.#wallMs() - this.#monotonicMs();
+    const { wall, monotonic } = this.#readBoth();
+    this.#offsetMs = wall - monotonic;
     this.#driftMs = 0;
     this.#movedTo = this.now();
     this.#unseenMs = 0;
@@ -304,8 +307,18 @@ export class BrokerClock {
     this.#adoptedDoubtMs = 0;
     this.#downtimeMs = 0;
     this.#jumpedMs = 0;
-    this.#agreesSince = this.#monotonicMs();
+    this.#agreesSince = monotonic;
     this.#onEvent({ kind: 'doubt-over', because: 'operator' });
+  }
+
+  /** Reads again if the process was paused between the readings, which would look like a jump. */
+  #readBoth(): { readonly wall: number; readonly monotonic: number } {
+    for (let attempt = 1; ; attempt++) {
+      const before = this.#monotonicMs();
+      const wall = this.#wallMs();
+      const monotonic = this.#monotonicMs();
+      if (monotonic - before <= MAX_READING_MS || attempt === MAX_READ_ATTEMPTS) return { wall, monotonic };
+    }
   }
 
   #isAdoptable(): boolean {
