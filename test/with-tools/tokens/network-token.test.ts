@@ -14,6 +14,14 @@ import { startP11Kit } from '../modules/p11-kit-module.ts';
 
 type Trouble = 'none' | 'drop' | 'cut' | 'flip' | { readonly delayMs: number };
 
+const SIGNATURE_BYTES = 64;
+
+/** The response to C_Sign ends with a four-byte length and the signature. One chunk may hold several responses. */
+function endsWithSignature(bytes: Buffer): boolean {
+  const lengthAt = bytes.length - SIGNATURE_BYTES - 4;
+  return lengthAt >= 0 && bytes.readUInt32BE(lengthAt) === SIGNATURE_BYTES;
+}
+
 /** A socket proxy that delays, drops, truncates or corrupts responses, as `trouble` selects. */
 class FaultyPath {
   trouble: Trouble = 'none';
@@ -51,8 +59,8 @@ class FaultyPath {
       client.destroy();
       server.destroy();
     } else if (trouble === 'flip') {
-      // A response's last bytes are its last argument: for C_Sign, the signature. Short responses have none.
-      if (bytes.length > 64) {
+      // Other corruption fails a call, and the self-test that follows takes only the key out of service.
+      if (endsWithSignature(bytes)) {
         bytes[bytes.length - 1]! ^= 1;
         this.flipped++;
       }
@@ -197,7 +205,7 @@ async function through(
 }
 
 describe('faults on the path to a network token', () => {
-  it('a corrupted response never reaches a caller, and takes the token out of service', async () => {
+  it('a corrupted signature never reaches a caller, and takes the token out of service', async () => {
     const [token] = all.adapters;
     const outcomes = await through('flip', () => token!.state === 'blocked' || token!.state === 'down');
     expect(path.flipped).toBeGreaterThan(0);
