@@ -275,7 +275,7 @@ describe('a process that is paused while it reads the clocks', () => {
     }
   });
 
-  it('gives up on a machine that pauses at every reading', () => {
+  it('stops retrying if the process is paused at every reading', () => {
     expect(run((reading) => reading < 1000).readings).toBeLessThan(100);
   });
 });
