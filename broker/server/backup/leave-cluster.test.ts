@@ -2,14 +2,19 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
+import { keyRow } from '../../../test/fakes/absences.ts';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { recordTallyOf } from '../../keyuse/enforcement/guess-counter.ts';
 import { openState } from '../../state/open-state.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
+import { PoolClaimRows } from '../../state/tables/pool-claim-rows.ts';
 import { PolicyHistory } from '../policy/history.ts';
 import { loadValidPolicy } from '../recovery/exhaust.ts';
 import { leaveCluster } from './leave-cluster.ts';
+
+const POOL_KEY = 'dns/pool-es256-000001';
 
 const policyOf = (id: string) =>
   Buffer.from(`version: 1
@@ -22,7 +27,8 @@ rules:
     limits: [{max: 9, per: 1h, by: rule}, {max: 9, per: life, by: rule}]
 `);
 
-it('exhausts the guess limits and budgets of both the active policy and the policy file', async () => {
+/** Creates a stopped cluster member that has one unclaimed pool key. */
+async function stoppedMember() {
   const directory = mkdtempSync(join(tmpdir(), 'lastmile-leave-'));
   onTestFinished(() => rmSync(directory, { recursive: true }));
   const configPath = join(directory, 'lastmile.yaml');
@@ -44,7 +50,13 @@ it('exhausts the guess limits and budgets of both the active policy and the poli
     )
     .run();
   member.sql("INSERT INTO cluster_record VALUES (1, 'root', 'origin', x'', x'')").run();
+  new KeyRows(member).insert(keyRow(POOL_KEY, 'active'));
   await member.close();
+  return { configPath, state };
+}
+
+it('exhausts the guess limits and budgets of both the active policy and the policy file', async () => {
+  const { configPath, state } = await stoppedMember();
 
   const { spentRules } = await leaveCluster({ configPath, reason: 'cut off', isNothingLost: false });
 
@@ -56,4 +68,18 @@ it('exhausts the guess limits and budgets of both the active policy and the poli
     return new BudgetRows(store).take({ counter, subject: `app/${id}`, amount: 1, max: 3, maxSubjects: 1 });
   };
   expect(['active', 'edited', 'unrelated'].map(guess)).toEqual(['used-up', 'used-up', undefined]);
+});
+
+it.each([
+  { name: 'spends', isNothingLost: false, spent: 1, unclaimed: [] },
+  { name: 'with nothing lost, keeps', isNothingLost: true, spent: undefined, unclaimed: [POOL_KEY] },
+])('$name the unclaimed pool keys', async ({ isNothingLost, spent, unclaimed }) => {
+  const { configPath, state } = await stoppedMember();
+
+  const { spentPoolKeys } = await leaveCluster({ configPath, reason: 'cut off', isNothingLost });
+
+  expect(spentPoolKeys).toBe(spent);
+  const store = await openState(state);
+  onTestFinished(() => store.close());
+  expect(new PoolClaimRows(store).unclaimed()).toEqual(unclaimed);
 });
