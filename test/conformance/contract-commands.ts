@@ -18,7 +18,7 @@ async function prepare(directory: string): Promise<void> {
   await putFile({ directory }, 'claims', '{"sub":"alice"}');
   await endPolicyWith(
     directory,
-    `  - {id: tokens, workloads: ["${PAYMENTS}"], keys: [mint/tokens], operations: [sign-jwt]}
+    `  - {id: tokens, workloads: ["${PAYMENTS}"], keys: [mint/tokens], operations: [sign-jwt], limits: [{max: 9, per: life, by: key}]}
   - {id: treasury, workloads: ["${PAYMENTS}"], keys: [billing/invoices], operations: [sign], quorum: {approvals: 1, of: treasury, within: 1d}}
 keys: [{id: decoys, keys: [payments/master], canary: true}]
 groups: {treasury: [alice]}
@@ -123,6 +123,17 @@ export async function currentCommandResults(): Promise<readonly string[]> {
   const reload = await lastmile(instance, ['policy', 'reload', '--as', 'operator']);
   if (reload.code !== 0) throw new Error(`the weaker policy was not loaded: ${reload.err}`);
   await run('audit posture, new failure', 'audit posture --baseline posture.json --as auditor');
+
+  await run('policy limits', 'policy limits --as operator');
+  await run('keys outstanding', 'keys outstanding payments/data@1 --as operator');
+  await run('keys pool fill', 'keys pool fill zones --algorithm ES256 --size 1 --as operator');
+  await run('keys pool list', 'keys pool list zones --as operator');
+  await run('freeze', `freeze workload ${BILLING} --reason test --as operator`);
+  await run(
+    'unfreeze, new credentials',
+    `unfreeze workload ${BILLING} --new-credentials --reason test --as operator`,
+  );
+  await run('freezes', 'freezes --as operator');
 
   await instance.end();
   const { code } = await lastmile(instance, ['status', '--as', 'operator', '--timeout', '1']);

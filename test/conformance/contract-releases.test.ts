@@ -64,6 +64,25 @@ describe('the public interface', () => {
     const remaining = current.filter((item) => item !== removed);
     expect(missingItems(releasedItems('0.4.0').surface, remaining)).toEqual([removed]);
   });
+
+  test.each([
+    'usage lastmile cluster: switch-over',
+    'keys policy .rules[].quorum: all',
+    'sdk LastmileClient: seal',
+    'go lastmile: PerformedNo',
+    'go lastmile.Client: SignJWT',
+    'go lastmile.Error: RetryAfter',
+    'go spiffe: WithSource',
+    'java LastmileClient: connect(String,Path)',
+    'java LastmileException.Performed: UNKNOWN',
+    'java Results.PublicKey: nextJwks',
+    'python lastmile: Aead',
+    'python Client.sign: digest',
+    'python LastmileError: retry_after',
+  ])('the compatibility check against 0.5.0 reports the removal of "%s"', (removed) => {
+    const remaining = current.filter((item) => item !== removed);
+    expect(missingItems(releasedItems('0.5.0').surface, remaining)).toEqual([removed]);
+  });
 });
 
 describe('the compatibility check', () => {

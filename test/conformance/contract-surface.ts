@@ -14,6 +14,7 @@ import { LastmileClient } from '../../broker/client/client.ts';
 import { type MetricSources, metricTable } from '../../broker/common/telemetry/metric-table.ts';
 import { configSchema } from '../../broker/server/config/schema.ts';
 import { policySchema } from '../../policy/schema/schema.ts';
+import { libraryItems } from './contract-libraries.ts';
 import { VERBS } from './lastmile-program.ts';
 
 const read = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), 'utf8');
@@ -26,6 +27,7 @@ export function currentSurface(): readonly string[] {
     ...agentItems(),
     ...metricItems(),
     ...packageItems(),
+    ...libraryItems(),
   ];
 }
 

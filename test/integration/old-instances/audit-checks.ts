@@ -25,6 +25,7 @@ export async function expectFreezes(stored: StoredInstance): Promise<void> {
   const expected = [
     { kind: 'workload', subject: BILLING, reason: 'a laptop' },
     ...(stored.made.leaked ? FREEZES_SINCE_0_4_0 : []),
+    ...(stored.made.cutOffAt ? [{ kind: 'cut-off', reason: 'redeployed' }] : []),
   ];
   const freezes = await lastmileIn(stored, 'freezes --as operator');
   expect(freezes).toHaveLength(expected.length);

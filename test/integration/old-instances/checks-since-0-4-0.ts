@@ -13,9 +13,9 @@ import { LEDGER, type LedgerRequest, RETRY_CASES, send } from './retries.ts';
 import { ENVELOPE_PLAINTEXT, type ReleaseRecord, type StoredInstance } from './stored-instance.ts';
 
 /** An instance that hour-later-lastmile.ts serves, after `trustJobIssuer`. */
-type Served = StoredInstance<Required<ReleaseRecord>>;
+export type Served = StoredInstance<Required<ReleaseRecord>>;
 
-const SLOW = { deadlineMs: 28_000 };
+export const SLOW = { deadlineMs: 28_000 };
 
 function usedUp({ key }: LedgerRequest): string {
   return key.startsWith('budget/') ? 'RATE_LIMITED' : 'APPROVAL_REQUIRED';
@@ -61,7 +61,7 @@ export const CHECKS: Record<string, (served: Served) => Promise<void>> = {
 
   async 'ends a login when its origin is frozen'(served) {
     expect((await refusal(listFreezesAs(served, 'stolen'))).reason).toBe('CREDENTIAL_FROZEN');
-    expect(await listFreezesAs(served, 'working')).toHaveLength(3);
+    expect(await listFreezesAs(served, 'working')).toHaveLength(served.made.cutOffAt ? 4 : 3);
     await lastmileIn(
       served,
       `freeze claim github:actor_id=${LOGIN_ACTORS.working} --reason left --as operator`,

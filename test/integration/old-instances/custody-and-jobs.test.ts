@@ -40,7 +40,7 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
 
   beforeAll(async () => {
     stored = await unpackInstance(commit);
-    entryFiles = globSync('**/entries/00[01]*', { cwd: stored.parent });
+    entryFiles = globSync('**/entries/00*', { cwd: stored.parent });
     tmpfs = mkdtempSync('/dev/shm/lastmile-');
     cpSync(path('unsealed'), tmpfs, { recursive: true });
     await configureSealedPin(stored, tmpfs);
@@ -73,7 +73,9 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
     const undated = newFailures.filter(({ check }) => !DATED_CHECKS.includes(check));
     // From 0.4.0 on, a baseline records the settings, and `trustJobIssuer` has replaced the issuer's key.
     const drifted = SINCE_0_4_0.includes(commit) ? [ISSUER_KEYS] : [];
-    expect(new Set(undated.map(({ subject }) => subject))).toEqual(new Set(['later/key', ...drifted]));
+    // From 0.5.0 on, the baseline already accepts keys that are on only one token.
+    const unreplicated = stored.made.fields ? [] : ['later/key'];
+    expect(new Set(undated.map(({ subject }) => subject))).toEqual(new Set([...unreplicated, ...drifted]));
     const known = knownFailures.map(({ check }) => check);
     expect(undated.filter(({ check }) => known.includes(check))).toEqual([]);
   });

@@ -1,14 +1,16 @@
 /**
  * Creates the stored-data fixtures of a release: `node test/integration/old-instances/make.ts COMMIT [CHECKOUT]`.
  * CHECKOUT is a copy of COMMIT with its node_modules; without it, the script exports and installs one. Needs root,
- * SoftHSM2, OpenSSL and PostgreSQL.
+ * SoftHSM2, OpenSSL, a C compiler and PostgreSQL.
  *
  * - `COMMIT.tar.gz`: an instance whose broker was killed, with its archive, an envelope, an audit bundle, a backup,
  *   the agent's settings and Transit ciphertext, a sealed PIN, a posture baseline and a bootstrap CA.
- * - `COMMIT-cluster.tar.gz`: the only member of a cluster, and a dump of its PostgreSQL journal, and an envelope.
+ * - `COMMIT-cluster.tar.gz`: the founder of a cluster, a dump of its PostgreSQL journal, an envelope, a removed member,
+ *   and the key of an added one.
+ * - `COMMIT-rsa.tar.gz`: an instance with fields sealed under RSA keys, which need another PKCS#11 module.
  *
- * The release's own `lastmile` writes the stored data; this tree only edits YAML files and sends requests. The keys and
- * PINs in the fixtures belong to temporary instances with software tokens and protect nothing.
+ * The release's own `lastmile` and SDK write the stored data; this tree only edits YAML files and sends requests.
+ * The keys and PINs in the fixtures belong to temporary instances with software tokens and protect nothing.
  */
 
 import { execFileSync, spawnSync } from 'node:child_process';
@@ -21,6 +23,7 @@ import {
   mkdirSync,
   mkdtempDisposableSync,
   readFileSync,
+  rmSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -36,6 +39,7 @@ import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 import { type RunningInstance, runLastmile, serveInstance, startInstance } from '../../fakes/instance.ts';
 import {
   BILLING,
+  connectOptions,
   entries,
   issueSvid,
   operator,
@@ -57,6 +61,21 @@ import {
   trustJobIssuer,
 } from './ci-job.ts';
 import { configureSealedPin, decryptShare } from './custodians.ts';
+import {
+  addRsaOaep,
+  CALENDAR_KEYS,
+  CLAIM,
+  copyFounder,
+  DATA_KEY_CACHE,
+  FIELD_KEYS,
+  type MemberName,
+  NAMED_LIMITS,
+  originOf,
+  POOL,
+  REDEPLOYED,
+  RULES_SINCE_0_5_0,
+  type SealedField,
+} from './data-since-0-5-0.ts';
 import { ALICES_RUN, LOGIN_ACTORS, listFreezesAs, PEOPLE_PREFIX, svidOptions } from './logins.ts';
 import { LEDGER, LEDGER_KEYS, LEDGER_RULES, RETRY_CASES, type RecordedRequest, send } from './retries.ts';
 import {
@@ -106,8 +125,8 @@ const RULES = `
     workloads: ["${JOB}"]
     keys: [job/data, job/recovery]
     operations: [encrypt, decrypt]
-    limits: [{ max: 600, per: 1m, by: workload }]${LEDGER_RULES}
-keys:
+    limits: [{ max: 600, per: 1m, by: workload }]${LEDGER_RULES}${RULES_SINCE_0_5_0}
+${NAMED_LIMITS}keys:
   - { id: recovery, keys: [job/recovery], maxDecryptions: 3 }
   - { id: decoys, keys: [decoy/*], canary: true }
 `;
@@ -123,6 +142,7 @@ const checkout = resolve(givenCheckout ?? scratch.path);
 if (givenCheckout === undefined)
   shell('git archive "$1" | tar -xC "$2" && cd "$2" && bash deploy/bootstrap.sh', commit, checkout);
 const program = join(checkout, 'broker/main.ts');
+await makeRsa();
 await makeCluster();
 await makeStandalone();
 
@@ -143,12 +163,16 @@ async function makeStandalone(): Promise<void> {
   const tmpfs = cleanup.use(mkdtempDisposableSync('/dev/shm/lastmile-')).path;
   await sealPin(instance, tmpfs);
   instance = await serveInstance({ parent, directory, program });
+  // A cut-off needs the whole log.
+  const cutOffAt = await leaveCutOff(instance);
   await archiveOldEntries(instance);
+  await acceptGap(instance);
+  const pool = await leavePoolClaims(instance);
   // Only now, because unseen time postpones archiving.
   await instance.end();
   await backdateClockRecord(instance);
   instance = await serveInstance({ parent, directory, program });
-  const record = await useInstance(instance);
+  const record = { ...(await useInstance(instance)), cutOffAt, pool };
 
   await writeEnvelope(instance);
   await lastmile(
@@ -159,11 +183,11 @@ async function makeStandalone(): Promise<void> {
   const agent = join(checkout, 'broker/client/agent/main.ts');
   const { ciphertext } = await transit(parent, 'encrypt', { plaintext: record.message }, agent);
   writeFileSync(join(parent, 'transit-ciphertext'), ciphertext!);
-  await fillSecondBundle(instance);
+  await fillBundleOf(instance, record.job.list.leaf);
   await lastmile(instance, `audit posture --out ${parent}/posture.json --as auditor`).catch(
     (error: Error) => {
       // These checks need the pruned entries, so the command writes the baseline and exits with 5.
-      if (!/unknown results: unused-rule(, open-finding)?$/m.test(error.message)) throw error;
+      if (!/unknown results: (unused-rule|open-finding|, )+$/m.test(error.message)) throw error;
     },
   );
   await lastmile(instance, `backup create ${parent}/backup --as operator`);
@@ -173,6 +197,21 @@ async function makeStandalone(): Promise<void> {
   await editYaml(instance, (yaml) => yaml.setIn(['tokens', 0, 'pin'], { file: 'secrets/token-a.pin' }));
   await makeBootstrapCa(join(parent, 'production'));
   pack(instance, record, commit);
+}
+
+async function makeRsa(): Promise<void> {
+  await using cleanup = new AsyncDisposableStack();
+  const instance = await startInstance({
+    program,
+    prepare: async (directory) => {
+      await prepare(directory);
+      await addRsaOaep({ directory }, cleanup);
+    },
+  });
+  cleanup.defer(async () => void (await instance.stop()));
+  const fields = await sealFields(instance, 'RSA-OAEP-256');
+  await instance.end();
+  pack(instance, { commit, fields }, `${commit}-rsa`);
 }
 
 async function makeCluster(): Promise<void> {
@@ -200,11 +239,126 @@ async function makeCluster(): Promise<void> {
     },
   });
   cleanup.defer(async () => void (await instance.stop()));
-  const record = await useInstance(instance);
+  // A member that has never run blocks these two.
+  const cutOffAt = await leaveCutOff(instance);
+  const pool = await leavePoolClaims(instance);
+  await leaveFormerMembers(instance);
+  // Each change of members causes a snapshot. All that follows the last one is stored as records.
+  const joiner = await addMember(instance, 'joiner');
+  const snapshot = `SELECT FROM lastmile.snapshot WHERE version >= ${joiner.added_at}`;
+  while ((await postgres.primary.query(snapshot)).length === 0) await sleep(100);
+  const retiredLog = join(instance.directory, '../retired/audit');
+  await lastmile(instance, `cluster final-log ${retiredLog} --reason retired --as operator`);
+  await lastmile(instance, `cluster final-log --lost ${originOf('lost')} --reason fire --as operator`);
+  await acceptGap(instance, originOf('lost'));
+  const record = { ...(await useInstance(instance)), cutOffAt, pool, joiner };
   await writeEnvelope(instance);
   await instance.end();
   copyFileSync(await postgres.backup(), join(instance.directory, '../journal.dump'));
   pack(instance, record, `${commit}-cluster`);
+}
+
+/** Writes `NAME.key` beside the instance, and returns the member's settings for `cluster`. */
+async function addMember(founder: RunningInstance, name: MemberName) {
+  const origin = originOf(name);
+  const key = `../${name}.key`;
+  const create = ['cluster', 'key', join(founder.directory, key), '--origin', origin, '--json'];
+  const { publicKey } = JSON.parse(await runLastmile(create, program));
+  const add = `cluster add --origin ${origin} --public-key=${publicKey} --reason growth --as operator`;
+  const [settings] = /^members:.*^added_at: \d+/ms.exec(await lastmile(founder, add))!;
+  return { key, ...parse(settings) };
+}
+
+async function leaveFormerMembers(founder: RunningInstance): Promise<void> {
+  const parent = dirname(founder.directory);
+  async function runAndRemove(name: MemberName, key: string): Promise<void> {
+    await lastmile(founder, `keys create ${key} --purpose encrypt --algorithm A256GCM --as operator`);
+    const settings = await addMember(founder, name);
+    const { directory } = await copyFounder(founder, name);
+    await editYaml({ directory }, (yaml) => {
+      for (const [setting, value] of Object.entries(settings)) yaml.setIn(['cluster', setting], value);
+    });
+    const member = await serveInstance({ parent, directory, program });
+    try {
+      await using ledger = await workload(member, 'ledger', { deadlineMs: 28_000 });
+      await ledger.encrypt({ key, plaintext: MESSAGE });
+    } finally {
+      await member.end();
+    }
+    await lastmile(founder, `cluster remove ${originOf(name)} --reason ${name} --as operator`);
+  }
+  await runAndRemove('lost', 'former/uncounted');
+  rmSync(join(parent, 'lost'), { recursive: true });
+  await runAndRemove('retired', 'former/data');
+}
+
+/** Accepts the gap that a query reports for `origin`, or else its first one. */
+async function acceptGap(instance: RunningInstance, origin?: string): Promise<void> {
+  const query = `audit query --count --json --as auditor --timeout 60 --instance ${instance.directory}`;
+  const { stdout } = spawnSync(process.execPath, [program, ...query.split(' ')], { encoding: 'utf8' });
+  const gap = JSON.parse(stdout).gaps.find(
+    ({ interval }) => origin === undefined || interval?.origin === origin,
+  );
+  if (gap === undefined) throw new Error(`the query reports no such gap:\n${stdout}`);
+  const { interval } = gap;
+  await lastmile(
+    instance,
+    `audit accept-gap --origin ${interval.origin} --since ${interval.since} --until ${interval.until} --reason gone --as operator`,
+  );
+}
+
+/** Returns the time of the cut-off. */
+async function leaveCutOff(instance: RunningInstance): Promise<string> {
+  await lastmile(instance, `freeze workload ${REDEPLOYED} --reason theft --as operator`);
+  const [{ since }] = JSON.parse(await lastmile(instance, 'freezes --json --as operator'));
+  await lastmile(
+    instance,
+    `unfreeze workload ${REDEPLOYED} --new-credentials --reason redeployed --as operator`,
+  );
+  return since;
+}
+
+/** Leaves a claimed, a released and an unclaimed key. */
+async function leavePoolClaims(instance: RunningInstance): Promise<ReleaseRecord['pool']> {
+  await lastmile(
+    instance,
+    `keys pool fill ${POOL.pool} --algorithm ${POOL.algorithm} --size 3 --as operator`,
+  );
+  await using ledger = await workload(instance, 'ledger');
+  const claimed = await ledger.claimKey({ ...POOL, ...CLAIM });
+  const released = await ledger.claimKey(POOL);
+  await ledger.releaseKey({ key: released.key });
+  return { claimed: claimed.key, released: released.key };
+}
+
+async function chargeCalendarLimits(instance: RunningInstance): Promise<void> {
+  await using admin = await operator(instance);
+  await using ledger = await workload(instance, 'ledger');
+  for (const key of CALENDAR_KEYS) {
+    await admin.admin('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
+    await ledger.sign({ key, message: MESSAGE });
+  }
+}
+
+async function sealFields(instance: RunningInstance, algorithm: string): Promise<SealedField[]> {
+  const { connect } = await import(join(checkout, 'broker/client/client.ts'));
+  const fields: SealedField[] = [];
+  for (const { key, isCached } of FIELD_KEYS) {
+    await lastmile(
+      instance,
+      `keys create ${key} --purpose encrypt --algorithm ${algorithm} --token a --as operator`,
+    );
+    const dataKeyCache = isCached ? DATA_KEY_CACHE : undefined;
+    await using ledger = await connect({ ...connectOptions(instance, 'ledger', 'target'), dataKeyCache });
+    // An RSA key cannot bind a context.
+    const encryptionContext = algorithm === 'A256GCM' ? ENCRYPTION_CONTEXT : {};
+    for (const row of [1, 2]) {
+      const field = { key, associatedData: `cards/${row}`, encryptionContext, plaintext: `card ${row}` };
+      const { ciphertext } = await ledger.seal(field);
+      fields.push({ ...field, ciphertext: Buffer.from(ciphertext).toString('base64') });
+    }
+  }
+  return fields;
 }
 
 async function prepare(directory: string): Promise<void> {
@@ -274,14 +428,14 @@ async function makeBootstrapCa(destination: string): Promise<void> {
     cpSync(join(path, name), join(destination, name), { recursive: true });
 }
 
-/** The broker compresses only full bundles. The second one holds the recorded requests. */
-async function fillSecondBundle(instance: RunningInstance): Promise<void> {
+/** The broker compresses only full bundles. */
+async function fillBundleOf(instance: RunningInstance, leaf: number): Promise<void> {
   await using job = await connectJob(instance);
   await using admin = await operator(instance);
   for (let i = 0; i < 256; i++) await job.encrypt({ key: 'job/data', plaintext: MESSAGE });
   await admin.audit('GetCheckpoint', { fresh: true });
   const deadline = Date.now() + 60_000;
-  const bundle = join(instance.directory, 'audit/tile/entries/001');
+  const bundle = join(instance.directory, `audit/tile/entries/00${Math.floor(leaf / 256)}`);
   while (!existsSync(`${bundle}.zst`) || existsSync(bundle)) {
     if (Date.now() > deadline) throw new Error(`the broker compressed nothing:\n${instance.output()}`);
     await sleep(100);
@@ -318,6 +472,8 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
   await editYaml(instance, (yaml) => yaml.set('data_id', dataId));
   const peopleCa = await makePeopleCa(instance);
   await reload(admin);
+  await chargeCalendarLimits(instance);
+  const fields = await sealFields(instance, 'A256GCM');
 
   // A bundle starts at the last `log.heads` entry before its period, which must not be archived.
   await admin.audit('GetCheckpoint', { commitHeads: true });
@@ -376,6 +532,7 @@ async function useInstance(instance: RunningInstance): Promise<ReleaseRecord> {
     job,
     retries,
     leaked,
+    fields,
     from,
     to: new Date().toISOString(),
   };
@@ -544,7 +701,7 @@ async function leaveWorkUnderWay(instance: RunningInstance): Promise<WorkUnderWa
   return { openFinding, acknowledgedFinding };
 }
 
-function pack({ directory }: RunningInstance, record: ReleaseRecord, name: string): void {
+function pack({ directory }: RunningInstance, record: Partial<ReleaseRecord>, name: string): void {
   writeFileSync(join(directory, 'made.json'), `${JSON.stringify(record, null, 2)}\n`);
   const parent = dirname(directory);
   // The signed audit log names the instance's temporary directory. It must not name a checkout.
@@ -561,8 +718,14 @@ function pack({ directory }: RunningInstance, record: ReleaseRecord, name: strin
   process.stdout.write(`${file}\n`);
 }
 
-function lastmile({ directory }: RunningInstance, line: string): Promise<string> {
-  return runLastmile([...line.split(' '), '--instance', directory, '--timeout', '60'], program);
+async function lastmile({ directory }: RunningInstance, line: string): Promise<string> {
+  try {
+    return await runLastmile([...line.split(' '), '--instance', directory, '--timeout', '60'], program);
+  } catch (error) {
+    // The change is applied. The member that has never run cannot confirm it.
+    if (/ended with 5:.*^not confirmed by \S+\/joiner: it has never sent/ms.test(error.message)) return '';
+    throw error;
+  }
 }
 
 function shell(script: string, ...args: readonly string[]): string {

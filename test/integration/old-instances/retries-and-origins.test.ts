@@ -10,11 +10,14 @@ import { editYaml } from '../../fakes/instance-config.ts';
 import { lastmile } from '../../fakes/instance-people.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { CHECKS } from './checks-since-0-4-0.ts';
+import { CHECKS_SINCE_0_5_0, expectAcceptedGap, expectFieldsToOpen } from './checks-since-0-5-0.ts';
 import { trustJobIssuer } from './ci-job.ts';
+import { addRsaOaep } from './data-since-0-5-0.ts';
 import {
   DOWNTIME_MS,
   type ReleaseRecord,
   SINCE_0_4_0,
+  SINCE_0_5_0,
   type StoredInstance,
   unpackInstance,
 } from './stored-instance.ts';
@@ -50,6 +53,21 @@ describe.each(SINCE_0_4_0)('the current broker on the data of release %s', (comm
   });
 
   it.each(Object.entries(CHECKS))('%s', (_, check) => check(stored));
+
+  if (SINCE_0_5_0.includes(commit)) {
+    it.each(Object.entries(CHECKS_SINCE_0_5_0))('%s', (_, check) => check(stored));
+
+    it('counts the pruned entries as an accepted gap', () => expectAcceptedGap(stored, '--as auditor'));
+
+    it('knows which data keys were shared', async () => {
+      const outstanding = (key: string) => lastmileIn(stored, `keys outstanding ${key}@1 --as operator`);
+      expect(await outstanding('fields/uncached')).toMatchObject({ total: '2', unseen: '' });
+      expect(await outstanding('fields/cached')).toMatchObject({
+        total: '1',
+        unseen: expect.stringContaining('shared'),
+      });
+    });
+  }
 
   it('holds irreversible work back by the downtime that the release recorded', async () => {
     const { unseenMs } = JSON.parse(readFileSync(join(oldState, 'clock.json'), 'utf8'));
@@ -100,4 +118,13 @@ describe.each(SINCE_0_4_0)('the current broker on the data of release %s', (comm
     renameSync(state, `${state}-unmounted`);
     await expect(serveInstance({ ...stored, program })).rejects.toThrow(`data is missing: data_id is ${id}`);
   });
+});
+
+it.each(SINCE_0_5_0)('opens the fields that release %s sealed under RSA keys', async (commit) => {
+  await using cleanup = new AsyncDisposableStack();
+  const stored = await unpackInstance(`${commit}-rsa`);
+  cleanup.defer(() => rmSync(stored.parent, { recursive: true }));
+  await addRsaOaep(stored, cleanup);
+  cleanup.adopt(await serveInstance(stored), async (broker) => void (await broker.end()));
+  await expectFieldsToOpen(stored);
 });

@@ -10,6 +10,7 @@ import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import { findSoftHsm2 } from '../../../broker/server/dev/module-path.ts';
 import { AGENT, startAgent } from '../../fakes/agent.ts';
+import type { SealedField } from './data-since-0-5-0.ts';
 import type { RecordedRequest } from './retries.ts';
 
 /** The commits with a full set of fixtures. bb7a259 predates the first release and has only an instance. */
@@ -20,6 +21,8 @@ export const RELEASES = readdirSync(import.meta.dirname).flatMap(
 export const SINCE_0_4_0 = RELEASES.filter(
   (commit) => !['11ca0926', '143a45c1', 'b3b1e193'].includes(commit),
 );
+
+export const SINCE_0_5_0 = SINCE_0_4_0.filter((commit) => commit !== '94853043');
 
 /** The downtime that the standalone broker had not accepted, at least. */
 export const DOWNTIME_MS = 2 * 86_400_000;
@@ -76,6 +79,14 @@ export interface UsedApproval {
 }
 
 export interface ReleaseRecord extends InstanceRecord {
+  /** Absent before release 0.5.0. */
+  readonly fields?: readonly SealedField[];
+  /** Two of the pool's three keys. Absent before release 0.5.0. */
+  readonly pool?: { readonly claimed: string; readonly released: string };
+  /** The time of the cut-off of `REDEPLOYED`, in RFC 3339. Absent before release 0.5.0. */
+  readonly cutOffAt?: string;
+  /** The `cluster` settings of the member that has never run. Only in clusters, from release 0.5.0 on. */
+  readonly joiner?: Record<string, unknown>;
   /** Absent before release 0.4.0. */
   readonly retries?: readonly RecordedRequest[];
   /** The SHA-256 of the frozen key `pki/leaked.key`, and the audit entry of its one use. Absent before release 0.4.0. */

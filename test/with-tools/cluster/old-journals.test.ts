@@ -1,19 +1,23 @@
 /** The current code reads the PostgreSQL journal of each release. test/integration/old-instances has the fixtures. */
 
-import { cp, readFile, rm } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { ensureMemberKey } from '../../../broker/server/cluster/member-key.ts';
 import { serveInstance } from '../../fakes/instance.ts';
-import { operator, refusal, workload } from '../../fakes/instance-clients.ts';
+import { operator, readProfile, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
+import { lastmile } from '../../fakes/instance-people.ts';
 import { Postgres } from '../../fakes/postgres.ts';
 import { expectAuditTrail, expectFreezes, lastmileIn } from '../../integration/old-instances/audit-checks.ts';
 import { CHECKS } from '../../integration/old-instances/checks-since-0-4-0.ts';
+import { CHECKS_SINCE_0_5_0, expectAcceptedGap } from '../../integration/old-instances/checks-since-0-5-0.ts';
 import { connectJob, ESCROW, trustJobIssuer } from '../../integration/old-instances/ci-job.ts';
+import { copyFounder, originOf } from '../../integration/old-instances/data-since-0-5-0.ts';
 import {
   RELEASES,
   SINCE_0_4_0,
+  SINCE_0_5_0,
   type StoredInstance,
   unpackInstance,
 } from '../../integration/old-instances/stored-instance.ts';
@@ -30,28 +34,24 @@ async function prepareCluster(commit: string, cleanup: AsyncDisposableStack) {
   const afterSnapshot = 'SELECT FROM lastmile.record WHERE version > (SELECT version FROM lastmile.snapshot)';
   expect((await postgres.primary.query(afterSnapshot)).length).toBeGreaterThan(10);
 
-  await editYaml(founder, (yaml) => {
-    yaml.setIn(['cluster', 'database', 'hosts'], [`127.0.0.1:${postgres.primary.port}`]);
-    for (const [i, name] of ['a', 'b'].entries())
-      yaml.setIn(['tokens', i, 'directory'], join(founder.directory, 'tokens', name));
-  });
+  const hosts = [`127.0.0.1:${postgres.primary.port}`];
+  await editYaml(founder, (yaml) => yaml.setIn(['cluster', 'database', 'hosts'], hosts));
   if (made.job !== undefined) await trustJobIssuer(founder);
 
   // The new member shares the founder's tokens and has no state: it can learn only from the journal.
-  const joiner = { parent, made, directory: join(parent, 'joiner') };
-  const origin = 'example.org/lastmile/joiner';
-  await cp(founder.directory, joiner.directory, {
-    recursive: true,
-    filter: (path) => !/\/instance\/(state|audit|tokens|secrets\/cluster\.key)$/.test(path),
-  });
-  const member = {
-    origin,
-    public_key: await ensureMemberKey(join(joiner.directory, 'secrets/cluster.key')),
-  };
-  await editYaml(joiner, (yaml) => yaml.setIn(['audit', 'origin'], origin));
-  for (const broker of [founder, joiner])
-    await editYaml(broker, (yaml) => yaml.addIn(['cluster', 'members'], member));
-
+  const joiner = { parent, made, ...(await copyFounder(founder, 'joiner')) };
+  if (made.joiner === undefined) {
+    const member = {
+      origin: originOf('joiner'),
+      public_key: await ensureMemberKey(join(joiner.directory, 'secrets/cluster.key')),
+    };
+    for (const broker of [founder, joiner])
+      await editYaml(broker, (yaml) => yaml.addIn(['cluster', 'members'], member));
+  } else {
+    await editYaml(joiner, (yaml) => {
+      for (const [setting, value] of Object.entries(made.joiner)) yaml.setIn(['cluster', setting], value);
+    });
+  }
   return { founder, joiner };
 }
 
@@ -133,4 +133,35 @@ describe.each(SINCE_0_4_0)('a new member, an hour after release %s wrote the jou
   });
 
   it.each(Object.entries(CHECKS))('%s', (_, check) => check(member));
+
+  if (!SINCE_0_5_0.includes(commit)) return;
+
+  it.each(Object.entries(CHECKS_SINCE_0_5_0))('%s', (_, check) => check(member));
+
+  it("accepts a removed member's final log, and the gap of a lost one", async () => {
+    const { control } = readProfile({ directory: join(member.parent, 'instance') }, 'auditor');
+    await expectAcceptedGap(member, `--as auditor --also ${control} --also ./retired/audit`);
+  });
+
+  it('counts the ciphertexts in the final log, and names the member whose log is lost', async () => {
+    await using admin = await operator(member);
+    const outstanding = (key: string) => admin.admin('GetOutstanding', { key, version: 1 });
+    expect(await outstanding('former/data')).toMatchObject({ total: 1 });
+    expect(await outstanding('former/uncounted')).toMatchObject({
+      total: 0,
+      uncountedMembers: [originOf('lost')],
+    });
+  });
+
+  it('has switched over, and refuses to add a removed member again', async () => {
+    expect(await lastmileIn(member, 'cluster switch-over --reason again --as operator')).toMatchObject({
+      isChanged: false,
+    });
+    const publicKey = await ensureMemberKey(join(member.parent, 'retired.key'));
+    const add = `cluster add --origin ${originOf('retired')} --public-key=${publicKey} --reason back --as operator`;
+    expect(await lastmile(member, add.split(' '))).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('is final'),
+    });
+  });
 });
