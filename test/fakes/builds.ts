@@ -102,8 +102,8 @@ await import(${JSON.stringify(MAIN)});
   }
 }
 
-/** The prelude of version 9.0.0, which adds a table to the state. It skips the number of the switched schema. */
-export const NEWER_STATE = `patch('state/sqlite/migrations.ts', /\\];\\s*$/, "].concat('', 'CREATE TABLE later (a TEXT) STRICT;');");
+/** The prelude of version 9.0.0, which adds a table to the state. */
+export const NEWER_STATE = `patch('state/sqlite/migrations.ts', /\\];\\s*$/, "].concat('CREATE TABLE later (a TEXT) STRICT;');");
 patch('telemetry/version.ts', 'manifest.version', "'9.0.0'");`;
 
 export function upgrade(

@@ -9,7 +9,8 @@ import { FreezeRows } from '../tables/freeze-rows.ts';
 import { KeyRows, type KeyVersionRow } from '../tables/key-rows.ts';
 import { LogRows } from '../tables/log-rows.ts';
 import { TokenRows } from '../tables/token-rows.ts';
-import { StateError, StateStore } from './database.ts';
+import { MAX_STATE_SCHEMA, StateError, StateStore } from './database.ts';
+import { appliedMigrations, schemaNumber } from './schema-number.ts';
 
 let directory: string;
 beforeEach(() => {
@@ -142,8 +143,32 @@ it('a copy succeeds although a write transaction is open when it starts', async 
   expect(copy.prepare('SELECT n FROM trial').all()).toHaveLength(2);
 });
 
-// Stored states have this number, so a new migration must not move it or reuse it.
-it('stores a switched state as schema 41, and opens it as switched', () => {
+// 0.4.0 opens up to schema 40. 0.5.0 also opens 41, as switched over.
+it.each([
+  [40, false, 40],
+  [40, true, 41],
+  [41, false, 42],
+  [41, true, 42],
+  [42, false, 43],
+])(
+  'numbers a state with %i migrations (switched over: %s) as schema %i',
+  (migrations, isSwitchedOver, schema) => {
+    expect(schemaNumber(migrations, { isSwitchedOver })).toBe(schema);
+    expect(appliedMigrations(schema)).toBe(migrations);
+  },
+);
+
+it('has not switched over if the transaction was rolled back', () => {
+  const store = new StateStore(':memory:');
+  onTestFinished(() => store.close());
+  store.sql('BEGIN').run();
+  store.switchOver();
+  expect(store.isSwitchedOver).toBe(true);
+  store.sql('ROLLBACK').run();
+  expect(store.isSwitchedOver).toBe(false);
+});
+
+it('stores a switched state with the highest schema, and opens it as switched', () => {
   const file = join(directory, 'state.db');
   const first = new StateStore(file);
   expect(first.isSwitchedOver).toBe(false);
@@ -152,6 +177,6 @@ it('stores a switched state as schema 41, and opens it as switched', () => {
 
   const second = new StateStore(file);
   onTestFinished(() => second.close());
-  expect(second.sql('PRAGMA user_version').get()).toEqual({ user_version: 41 });
+  expect(second.sql('PRAGMA user_version').get()).toEqual({ user_version: MAX_STATE_SCHEMA });
   expect(second.isSwitchedOver).toBe(true);
 });

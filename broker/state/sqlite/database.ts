@@ -12,14 +12,18 @@ import { type DatabaseIdentity, ForeignDatabaseError, headerOf } from '../../com
 import { describeDatabaseError, openPrivateDatabase } from '../../common/fs/private-database.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { MIGRATIONS } from './migrations.ts';
-import { SWITCHED_SCHEMA, SWITCHED_TABLES } from './switched-schema.ts';
+import { appliedMigrations, schemaNumber } from './schema-number.ts';
+import { SWITCH_OVER_MARKER, SWITCHED_TABLES } from './switched-schema.ts';
 
 export class StateError extends Error {
   override readonly name = 'StateError';
 }
 
-/** The schema version to which opening migrates a state, stored in `PRAGMA user_version`. See also `switchOver`. */
-export const STATE_SCHEMA: number = MIGRATIONS.length;
+/** The schema version to which opening migrates a state that has not switched over. */
+export const STATE_SCHEMA: number = schemaNumber(MIGRATIONS.length, { isSwitchedOver: false });
+
+/** The highest schema version that this build opens. */
+export const MAX_STATE_SCHEMA: number = schemaNumber(MIGRATIONS.length, { isSwitchedOver: true });
 
 /**
  * Removes the arguments that earlier versions included in a PIN command's name. During an upgrade, an older broker can
@@ -92,39 +96,52 @@ export class StateStore {
 
   #migrate(): void {
     const { user_version: found } = this.#db.prepare('PRAGMA user_version').get() as { user_version: number };
-    if (found > SWITCHED_SCHEMA) {
+    if (found > MAX_STATE_SCHEMA) {
       const [writer] =
         this.#db.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'written_by'").get() === undefined
           ? []
           : this.#db.prepare('SELECT version FROM written_by').all();
       throw new StateError(
-        `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'version unknown'}, schema ${found}; ${VERSION} supports schema ${SWITCHED_SCHEMA}): run that version, or restore the copy of state.db from before the upgrade; later restrictions are recovered from the audit log`,
+        `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'version unknown'}, schema ${found}; ${VERSION} supports schema ${MAX_STATE_SCHEMA}): run that version, or restore the copy of state.db from before the upgrade; later restrictions are recovered from the audit log`,
       );
     }
+    const pending = MIGRATIONS.slice(appliedMigrations(found));
     // Migrate atomically, so that the previous version can still open the file after a failure.
-    if (found < MIGRATIONS.length)
+    if (pending.length > 0) {
       this.transaction(() => {
-        for (const migration of MIGRATIONS.slice(found)) this.#db.exec(migration);
-        this.#db.exec(`PRAGMA user_version = ${MIGRATIONS.length}`);
-        this.#db.prepare('REPLACE INTO written_by VALUES (1, ?)').run(VERSION);
+        for (const migration of pending) {
+          if (typeof migration === 'string') this.#db.exec(migration);
+          else if (this.isSwitchedOver) this.#db.exec(migration.ifSwitchedOver);
+        }
+        this.#recordSchema();
       });
+    }
     this.#db.function('without_arguments', (name) => redactPinCommand(String(name)));
     // Also takes the exclusive lock now rather than at the first write.
     this.transaction(() => this.#db.exec(RENAME_PIN_COMMANDS));
   }
 
-  /** True once the state's cluster has switched over. It stays true after the broker leaves. */
-  get isSwitchedOver(): boolean {
-    return this.sql('PRAGMA user_version').get()?.['user_version'] === SWITCHED_SCHEMA;
+  #recordSchema(): void {
+    const { isSwitchedOver } = this;
+    this.#db.exec(`PRAGMA user_version = ${schemaNumber(MIGRATIONS.length, { isSwitchedOver })}`);
+    this.sql('REPLACE INTO written_by VALUES (1, ?)').run(VERSION);
   }
 
-  /** Adds `SWITCHED_TABLES`, after which no earlier release opens the state. Idempotent. */
+  /** True once the state's cluster has switched over. It stays true after the broker leaves. */
+  get isSwitchedOver(): boolean {
+    // `main` excludes an attached snapshot. Unlike a query of sqlite_schema, the pragma scans nothing.
+    return this.sql(`PRAGMA main.table_info(${SWITCH_OVER_MARKER})`).get() !== undefined;
+  }
+
+  /** Adds `SWITCHED_TABLES`, after which no release before 0.5.0 opens the state. Idempotent. */
   switchOver(): void {
     if (this.isSwitchedOver) return;
     this.transaction(() => {
       for (const tables of SWITCHED_TABLES) this.#db.exec(tables);
-      this.#db.exec(`PRAGMA user_version = ${SWITCHED_SCHEMA}`);
-      this.sql('REPLACE INTO written_by VALUES (1, ?)').run(VERSION);
+      for (const migration of MIGRATIONS) {
+        if (typeof migration !== 'string') this.#db.exec(migration.ifSwitchedOver);
+      }
+      this.#recordSchema();
     });
   }
 

@@ -1,10 +1,13 @@
 /** The schema migrations of the state database. */
 
 /**
- * Each element is one schema version. Never edit a released one. The number after the last marks a cluster that has
- * switched over (switched-schema.ts), and this build opens such a state, so a new migration must skip that number.
+ * SQL for every state, or SQL for only the tables of switched-schema.ts. A state that has not switched over runs the
+ * latter when it does.
  */
-export const MIGRATIONS: readonly string[] = [
+type Migration = string | { readonly ifSwitchedOver: string };
+
+/** Each element is one schema version. Append new ones, and never edit a released one. */
+export const MIGRATIONS: readonly Migration[] = [
   `
   CREATE TABLE key_version (
     name TEXT NOT NULL, version INTEGER NOT NULL, purpose TEXT NOT NULL, algorithms TEXT NOT NULL,

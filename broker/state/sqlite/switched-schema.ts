@@ -1,11 +1,10 @@
 /**
  * The tables that a state gains when its cluster switches over. Releases before 0.5.0 refuse the resulting schema, so
- * opening a state never adds them.
+ * opening a state never adds them. Never edit them: append a migration with `ifSwitchedOver`.
  */
 
-import { MIGRATIONS } from './migrations.ts';
-
-export const SWITCHED_SCHEMA: number = MIGRATIONS.length + 1;
+/** A state has switched over exactly if it has this table, so no migration may create, rename or drop it. */
+export const SWITCH_OVER_MARKER = 'cluster_member';
 
 const POLICY_TEXTS = 'CREATE TABLE policy_text_held (hash TEXT PRIMARY KEY, packed BLOB NOT NULL) STRICT;';
 

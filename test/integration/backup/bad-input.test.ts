@@ -28,8 +28,7 @@ import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
 import { acceptLog } from '../../../broker/server/backup/accept-log.ts';
 import type { RestoreReport } from '../../../broker/server/backup/reports.ts';
 import { resumeAfterRestore } from '../../../broker/server/recovery/restored.ts';
-import { StateStore } from '../../../broker/state/sqlite/database.ts';
-import { SWITCHED_SCHEMA } from '../../../broker/state/sqlite/switched-schema.ts';
+import { MAX_STATE_SCHEMA, StateStore } from '../../../broker/state/sqlite/database.ts';
 import { BudgetRows } from '../../../broker/state/tables/budget-rows.ts';
 import { DestructionRows } from '../../../broker/state/tables/destruction-rows.ts';
 import { KeyRows } from '../../../broker/state/tables/key-rows.ts';
@@ -157,9 +156,9 @@ describe('a damaged or forged backup', () => {
     ['a forged tile', () => forge('log/tile/0/001', (bytes) => bytes.fill(0, 0, 32)), 4, 'does not verify'],
     [
       'a newer schema',
-      () => forge(STATE, (bytes) => bytes.writeUInt32BE(SWITCHED_SCHEMA + 1, 60)),
+      () => forge(STATE, (bytes) => bytes.writeUInt32BE(MAX_STATE_SCHEMA + 1, 60)),
       1,
-      `has schema ${SWITCHED_SCHEMA + 1}`,
+      `has schema ${MAX_STATE_SCHEMA + 1}`,
     ],
     ['a newer format', () => inManifest('backup-v1', 'backup-v2'), 1, 'or a later version'],
   ])('verify and restore reject a backup with %s', async (_, damage, code, text) => {

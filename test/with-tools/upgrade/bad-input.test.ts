@@ -136,7 +136,7 @@ describe('an upgrade', () => {
   it('restarts the new broker version if that version is killed after it has changed the database schema', async () => {
     const program = at.builds.install(
       '9.1.0',
-      NEWER_STATE.replace("STRICT;'", "STRICT;', '', 'DROP TABLE later;'"),
+      NEWER_STATE.replace("STRICT;'", "STRICT;', 'DROP TABLE later;'"),
     );
     const { err } = await at.survives(() =>
       at.builds.upgradeHalting(at.instance, 'locked', () => process.kill(at.writers()[0]!, 'SIGKILL')),
