@@ -53,8 +53,8 @@ func (c *connection) attest(ctx context.Context) (string, time.Duration, *Error)
 }
 
 // readJWT rejects anything but a JWT, so that a wrong path cannot send another secret to the broker.
-func readJWT(path string) ([]byte, error) {
-	text, err := readText(path)
+func readJWT(file *location) ([]byte, error) {
+	text, err := file.read()
 	if err != nil {
 		return nil, err
 	}

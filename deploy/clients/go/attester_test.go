@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"math/big"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -79,7 +78,7 @@ func TestOtherSecretIsNeitherSentNorQuoted(t *testing.T) {
 	s := newSite(t)
 	for _, secret := range []string{"hunter2", "hunter2.hunter2.hunter2"} {
 		s.write("token", []byte(secret))
-		if _, err := readJWT(filepath.Join(s.directory, "token")); err == nil || strings.Contains(err.Error(), "hunter") {
+		if _, err := readJWT(fileLocation(s.directory, "token")); err == nil || strings.Contains(err.Error(), "hunter") {
 			t.Errorf("got %v", err)
 		}
 	}
@@ -87,7 +86,7 @@ func TestOtherSecretIsNeitherSentNorQuoted(t *testing.T) {
 
 func TestKeySignatureIsES256(t *testing.T) {
 	message := []byte("lastmile-attest-v1")
-	key := must(ownKey(""))
+	key := must(ownKey(nil))
 	raw := must(signES256(key, message))
 	digest := sha256.Sum256(message)
 	if !ecdsa.Verify(&key.PublicKey, digest[:], new(big.Int).SetBytes(raw[:32]), new(big.Int).SetBytes(raw[32:])) {

@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
-	"os"
 	"sync"
 )
 
@@ -57,21 +56,21 @@ func requireID(source Source, id string) Source {
 	}
 }
 
-func readPEM(file string) ([]byte, error) {
-	text, err := os.ReadFile(file)
+func readPEM(field string, file *location) ([]byte, error) {
+	text, err := file.read()
 	if err != nil {
-		return nil, unsent("SVID_MISSING", "%v", err)
+		return nil, unsent("SVID_MISSING", "%s: %v", field, err)
 	}
 	// Concatenated files can have a byte-order mark before each block.
 	return bytes.ReplaceAll(text, []byte("\ufeff"), []byte("\n")), nil
 }
 
-func readKeyPair(certificateFile, keyFile string) (*tls.Certificate, error) {
-	chain, err := readPEM(certificateFile)
+func readKeyPair(certificateFile, keyFile *location) (*tls.Certificate, error) {
+	chain, err := readPEM("certificate", certificateFile)
 	if err != nil {
 		return nil, err
 	}
-	key, err := readPEM(keyFile)
+	key, err := readPEM("key", keyFile)
 	if err != nil {
 		return nil, err
 	}
@@ -83,8 +82,8 @@ func readKeyPair(certificateFile, keyFile string) (*tls.Certificate, error) {
 	return &pair, err
 }
 
-func readBundle(file string) (*x509.CertPool, error) {
-	text, err := readPEM(file)
+func readBundle(file *location) (*x509.CertPool, error) {
+	text, err := readPEM("trustBundle", file)
 	if err != nil {
 		return nil, err
 	}

@@ -84,7 +84,7 @@ func TestRacingProcessesShareOneKeyFile(t *testing.T) {
 	var keys [8]*ecdsa.PrivateKey
 	var racing sync.WaitGroup
 	for i := range keys {
-		racing.Go(func() { keys[i] = must(ownKey(filepath.Join(directory, "pod.key"))) })
+		racing.Go(func() { keys[i] = must(ownKey(fileLocation(directory, "pod.key"))) })
 	}
 	racing.Wait()
 	for _, key := range keys {

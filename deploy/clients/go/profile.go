@@ -26,12 +26,15 @@ var (
 type profile struct {
 	targets                         []string
 	brokerID, trustDomain, spiffeID string
-	certificate, key, trustBundle   string
+	certificate, key, trustBundle   *location
 	tokens                          []tokenFile
 }
 
 // tokenFile is a source of evidence.
-type tokenFile struct{ path, kind string }
+type tokenFile struct {
+	path *location
+	kind string
+}
 
 func defaultInstance() string {
 	if directory, ok := os.LookupEnv("LASTMILE_INSTANCE"); ok {
@@ -57,7 +60,7 @@ func readText(path string) ([]byte, error) {
 // readProfile reads client/NAME.json. hasSource is true if the caller supplies the SVID.
 func readProfile(instance, name string, hasSource bool) (*profile, error) {
 	if !profileNamePattern.MatchString(name) {
-		return nil, fmt.Errorf("%q is not a valid profile name", name)
+		return nil, fmt.Errorf("%q is not a valid profile name", shownName(name))
 	}
 	instance, err := filepath.Abs(instance)
 	if err != nil {
@@ -66,11 +69,19 @@ func readProfile(instance, name string, hasSource bool) (*profile, error) {
 	file := filepath.Join(instance, "client", name+".json")
 	text, err := readText(file)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the profile: %w; select its instance with WithInstance or LASTMILE_INSTANCE", err)
+		if shownName(name) != name || !looksLikePath(file) {
+			file = notShown
+		}
+		const advice = "select its instance with WithInstance or LASTMILE_INSTANCE"
+		return nil, fmt.Errorf("cannot read the profile: open %s: %w; %s", file, withoutPath(err), advice)
 	}
 	var fields map[string]any
 	if err := json.Unmarshal(text, &fields); err != nil {
-		return nil, fmt.Errorf("%s is not a JSON object in UTF-8: %w", file, err)
+		// The parser's message quotes the text.
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			return nil, fmt.Errorf("%s is not a JSON object in UTF-8: invalid syntax at byte %d", file, syntax.Offset)
+		}
+		return nil, fmt.Errorf("%s is not a JSON object in UTF-8", file)
 	}
 	p := &profile{}
 	for _, field := range slices.Sorted(maps.Keys(fields)) {
@@ -96,11 +107,11 @@ func (p *profile) set(field string, value any, instance string, hasSource bool) 
 	case "spiffeId":
 		p.spiffeID, _, err = parseSPIFFEID(value)
 	case "certificate":
-		p.certificate, err = parsePath(value, instance)
+		p.certificate, err = parseLocation(value, instance, pemLocation)
 	case "key":
-		p.key, err = parsePath(value, instance)
+		p.key, err = parseLocation(value, instance, pemLocation)
 	case "trustBundle":
-		p.trustBundle, err = parsePath(value, instance)
+		p.trustBundle, err = parseLocation(value, instance, pemLocation)
 	case "evidence":
 		p.tokens, err = parseEvidence(value, instance)
 	case "workloadApi":
@@ -123,17 +134,17 @@ func (p *profile) set(field string, value any, instance string, hasSource bool) 
 
 func (p *profile) checkOneIdentity(hasSource bool) error {
 	// The broker binds a token to the first key that presents it, so a renewed key would replay the token.
-	if p.tokens != nil && (hasSource || p.certificate != "") {
+	if p.tokens != nil && (hasSource || p.certificate != nil) {
 		return errors.New("evidence: this library cannot use it beside a certificate or a SPIFFE source; lastmile-agent can")
 	}
 	switch {
 	case !hasSource:
 		return nil
-	case p.certificate != "":
+	case p.certificate != nil:
 		return errors.New("certificate: the SPIFFE source supplies it; remove it")
-	case p.key != "":
+	case p.key != nil:
 		return errors.New("key: the SPIFFE source supplies it; remove it")
-	case p.trustBundle != "":
+	case p.trustBundle != nil:
 		return errors.New("trustBundle: the SPIFFE source supplies it; remove it")
 	}
 	return nil
@@ -147,11 +158,11 @@ func (p *profile) missingField(hasSource bool) string {
 		return "brokerId"
 	case hasSource:
 		return ""
-	case p.certificate == "" && p.tokens == nil:
+	case p.certificate == nil && p.tokens == nil:
 		return "certificate"
-	case p.certificate != "" && p.key == "":
+	case p.certificate != nil && p.key == nil:
 		return "key"
-	case p.trustBundle == "":
+	case p.trustBundle == nil:
 		return "trustBundle"
 	}
 	return ""
@@ -181,15 +192,12 @@ func parseSPIFFEID(value any) (id, trustDomain string, err error) {
 	return id, match[1], nil
 }
 
-func parsePath(value any, instance string) (string, error) {
-	path, _ := value.(string)
-	if path == "" {
-		return "", errors.New("must be a file name")
+func parseLocation(value any, instance string, locate func(instance, written string) *location) (*location, error) {
+	written, _ := value.(string)
+	if written == "" {
+		return nil, errors.New("must be a file name")
 	}
-	if filepath.IsAbs(path) {
-		return path, nil
-	}
-	return filepath.Join(instance, path), nil
+	return locate(instance, written), nil
 }
 
 func parseEvidence(value any, instance string) ([]tokenFile, error) {
@@ -225,7 +233,7 @@ func parseTokenFile(value any, instance string) (tokenFile, error) {
 			return tokenFile{}, fmt.Errorf("a source from a file has no field %q", field)
 		}
 	}
-	path, err := parsePath(fields["path"], instance)
+	path, err := parseLocation(fields["path"], instance, fileLocation)
 	if err != nil {
 		return tokenFile{}, fmt.Errorf("path: %w", err)
 	}

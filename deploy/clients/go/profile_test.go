@@ -55,7 +55,7 @@ func TestKubernetesProfileFromAWindowsEditor(t *testing.T) {
 	}`, "\n", "\r\n")))
 	t.Setenv("LASTMILE_INSTANCE", s.directory)
 	p := must(Connect("pod")).connector.profile
-	if p.targets[1] != "[::1]:7443" || p.tokens[0] != (tokenFile{s.directory + "/token", "oidc"}) {
+	if p.targets[1] != "[::1]:7443" || p.tokens[0].path.value() != s.directory+"/token" || p.tokens[0].kind != "oidc" {
 		t.Errorf("got %+v", p)
 	}
 }

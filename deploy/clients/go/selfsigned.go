@@ -18,7 +18,7 @@ import (
 
 // selfSign returns the certificate of a workload whose identity is a token (RFC 8705, section 2.2). A client keeps it
 // for life, because credentials are bound to it. The broker checks its dates, so they suit any clock.
-func selfSign(keyFile string) (*tls.Certificate, error) {
+func selfSign(keyFile *location) (*tls.Certificate, error) {
 	key, err := ownKey(keyFile)
 	if err != nil {
 		return nil, fmt.Errorf("cannot read or create a P-256 key in %s: %w", keyFile, err)
@@ -40,17 +40,17 @@ func selfSign(keyFile string) (*tls.Certificate, error) {
 }
 
 // ownKey returns the key in file, which it creates if it is missing. Without a file, the key exists only in memory.
-func ownKey(file string) (*ecdsa.PrivateKey, error) {
+func ownKey(file *location) (*ecdsa.PrivateKey, error) {
 	fresh, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil || file == "" {
+	if err != nil || file == nil {
 		return fresh, err
 	}
-	if !exists(file) {
-		if err := createKeyFile(file, fresh); err != nil {
-			return nil, err
+	if !file.isText && !exists(file.value()) {
+		if err := createKeyFile(file.value(), fresh); err != nil {
+			return nil, withoutPath(err)
 		}
 	}
-	text, err := readText(file)
+	text, err := file.read()
 	if err != nil {
 		return nil, err
 	}

@@ -1,12 +1,18 @@
+import json
 import os
+from pathlib import Path
 from unittest import mock
 
 from support import InstanceTest
 
 import lastmile
+from lastmile._attestation import _read_token
+from lastmile._identity import _kept_key
+from lastmile._location import pem_location
 from lastmile._profile import read_profile
 
 FILE = {"from": "file", "path": "token"}
+CASES = json.loads((Path(__file__).parents[2] / "secret-paths.json").read_bytes())
 
 
 class ProfileTest(InstanceTest):
@@ -54,7 +60,7 @@ class ProfileTest(InstanceTest):
         with mock.patch.dict(os.environ, LASTMILE_INSTANCE=str(self.instance)):
             profile = read_profile("app", None, has_source=False)
         self.assertEqual([(target.host, target.port) for target in profile.targets], [("a", 1), ("::1", 2)])
-        self.assertEqual(profile.files["key"], self.instance / "own.key")
+        self.assertEqual(profile.files["key"].value, self.instance / "own.key")
 
     def test_refuses_a_missing_or_malformed_profile(self):
         (self.instance / "client/cut.json").write_text("{")
@@ -75,3 +81,41 @@ class ProfileTest(InstanceTest):
         (self.instance / "own.key").write_text("hunter2")
         self.assertNotIn("hunter2", str(self.fails("SVID_INVALID", self.open)))
         self.assertNotIn("hunter2", str(self.fails("SVID_INVALID", self.open, certificate=None, evidence=FILE)))
+
+    def hides(self, secret, call, *arguments, **keywords):
+        with self.assertRaises(lastmile.LastmileError) as raised:
+            call(*arguments, **keywords)
+        error = raised.exception
+        while error is not None:
+            self.assertNotIn(secret, f"{error} {error!r} {vars(error)}")
+            error = error.__context__
+
+    def test_accepts_pem_text_and_any_file_name(self):
+        files = {"certificate": "own.pem", "key": "own.key", "trustBundle": "ca.pem"}
+        texts = {name: (self.instance / file).read_text() for name, file in files.items()}
+        self.open(**texts)
+        self.assertNotIn(texts["key"].splitlines()[2], repr(read_profile("app", self.instance, has_source=False)))
+        self.open(**texts | {"certificate": None, "evidence": FILE})
+        (self.instance / "Odd name").write_text(texts["key"])
+        self.open(key="Odd name")
+
+    def test_names_a_missing_path(self):
+        (self.instance / "token").unlink()
+        for path in CASES["paths"]:
+            self.assertIn(str(self.instance / path), self.fails("SVID_MISSING", self.open, key=path).message)
+
+    def test_quotes_no_secret_in_place_of_a_path(self):
+        for case in CASES["content"] + CASES["words"]:
+            with self.subTest(case["what"]):
+                for name in ("certificate", "key", "trustBundle"):
+                    self.hides(case["secret"], self.open, **{name: case["value"]})
+                self.hides(case["secret"], _kept_key, pem_location(self.instance / "absent", case["value"], "key"))
+                self.open(certificate=None, evidence=FILE | {"path": case["value"]})
+                self.hides(case["secret"], _read_token, read_profile("app", self.instance, has_source=False).tokens[0])
+
+    def test_quotes_neither_content_as_a_name_nor_a_malformed_profile(self):
+        for case in CASES["content"]:
+            self.hides(case["secret"], lastmile.connect, case["value"], instance=self.instance)
+        for text in (b'{"key": hunter2}', b'{"key": "hunter2\xff"}'):
+            (self.instance / "client/app.json").write_bytes(text)
+            self.hides("hunter2", lastmile.connect, "app", instance=self.instance)

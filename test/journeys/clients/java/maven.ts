@@ -5,7 +5,12 @@ import { basename, join } from 'node:path';
 import { must, ROOT } from '../../../counterparts/support.ts';
 
 const LIBRARY = 'deploy/clients/java';
-const SOURCES = [`${LIBRARY}/pom.xml`, `${LIBRARY}/src`, 'broker/proto/lastmile'];
+const SOURCES = [
+  `${LIBRARY}/pom.xml`,
+  `${LIBRARY}/src`,
+  'broker/proto/lastmile',
+  'deploy/clients/secret-paths.json',
+];
 
 export const LIBRARY_SOURCES: readonly string[] = SOURCES.map((path) => join(ROOT, path));
 

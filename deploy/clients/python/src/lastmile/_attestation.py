@@ -119,8 +119,7 @@ class Attester:
 
 def _read_token(token: TokenFile) -> bytes:
     try:
-        with token.path.open("rb") as file:
-            content = file.read(_MAX_TOKEN_BYTES + 1)
+        content = token.path.read(_MAX_TOKEN_BYTES + 1)
     except OSError as error:
         raise LastmileError("EVIDENCE_UNAVAILABLE", f"no JWT from the file {token.path}: {error.strerror}") from None
     jwt = content.removeprefix(b"\xef\xbb\xbf").strip()

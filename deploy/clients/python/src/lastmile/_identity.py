@@ -18,6 +18,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from lastmile._errors import LastmileError, invalid_request
 from lastmile._fork import CRYPTO_LOCK
+from lastmile._location import Location
 from lastmile._profile import Profile, trust_domain_of
 
 _T = TypeVar("_T")
@@ -51,26 +52,40 @@ def open_identity(profile: Profile, source: X509Source | None) -> Callable[[], I
 class _Reloaded(Generic[_T]):
     """Rereads related files, and keeps the last valid set while the new one is invalid or half replaced."""
 
-    def __init__(self, parse: Callable[..., _T], *paths: Path) -> None:
+    def __init__(self, parse: Callable[..., _T], *paths: Location) -> None:
         self._parse = parse
         self._paths = paths
         self._last: tuple[list[bytes], _T] | None = None
 
     def read(self) -> _T:
         try:
-            contents = [path.read_bytes() for path in self._paths]
+            contents = [path.read() for path in self._paths]
             with CRYPTO_LOCK:
                 if self._last is None or self._last[0] != contents:
                     self._last = (contents, self._parse(*contents))
+                return self._last[1]
         except _UNUSABLE as error:
-            if self._last is None:
-                names = " and ".join(map(str, self._paths))
-                reason = "SVID_MISSING" if isinstance(error, OSError) else "SVID_INVALID"
-                raise LastmileError(reason, f"cannot use {names}: {error}") from None
-        return self._last[1]
+            if self._last is not None:
+                return self._last[1]
+            reason = "SVID_MISSING" if isinstance(error, OSError) else "SVID_INVALID"
+            problem = _describe(error)
+        raise LastmileError(reason, f"cannot use {' and '.join(map(str, self._paths))}: {problem}")
 
 
-def _from_files(files: dict[str, Path]) -> Callable[[], Identity]:
+class _KeyMismatchError(ValueError):
+    """The key does not belong to the certificate."""
+
+
+def _describe(error: Exception) -> str:
+    """The error itself can quote a secret, so callers raise theirs after the handler, with no `__context__`."""
+    if isinstance(error, OSError):
+        return str(error.strerror)
+    if isinstance(error, _KeyMismatchError):
+        return "the key does not belong to the certificate"
+    return "the PEM is malformed, encrypted or of another kind"
+
+
+def _from_files(files: dict[str, Location]) -> Callable[[], Identity]:
     roots = _Reloaded(x509.load_pem_x509_certificates, files["trustBundle"])
     if "certificate" in files:
         pair = _Reloaded(_parse_pair, files["certificate"], files["key"])
@@ -86,20 +101,22 @@ def _parse_pair(chain_pem: bytes, key_pem: bytes) -> _Pair:
     chain = x509.load_pem_x509_certificates(chain_pem)
     key = serialization.load_pem_private_key(key_pem, None)
     if chain[0].public_key() != key.public_key():
-        raise ValueError("the key does not belong to the certificate")
+        raise _KeyMismatchError
     return chain, key
 
 
-def _kept_key(path: Path) -> ec.EllipticCurvePrivateKey:
+def _kept_key(location: Location) -> ec.EllipticCurvePrivateKey:
     try:
-        if not path.exists():
-            _create_key_file(path)
-        key = serialization.load_pem_private_key(path.read_bytes(), None)
+        if isinstance(location.value, Path) and not location.value.exists():
+            _create_key_file(location.value)
+        key = serialization.load_pem_private_key(location.read(), None)
     except _UNUSABLE as error:
-        raise LastmileError("SVID_INVALID", f"cannot read or create a P-256 key in {path}: {error}") from None
-    if isinstance(key, ec.EllipticCurvePrivateKey) and key.curve.name == "secp256r1":
-        return key
-    raise LastmileError("SVID_INVALID", f"{path} holds another kind of key than P-256")
+        problem = f"cannot read or create a P-256 key in {location}: {_describe(error)}"
+    else:
+        if isinstance(key, ec.EllipticCurvePrivateKey) and key.curve.name == "secp256r1":
+            return key
+        problem = f"{location} holds another kind of key than P-256"
+    raise LastmileError("SVID_INVALID", problem)
 
 
 def _create_key_file(path: Path) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from lastmile._errors import LastmileError, invalid_request
+from lastmile._location import NOT_SHOWN, Location, file_location, looks_like_path, pem_location, shown_name
 
 _PRODUCTION_INSTANCE = Path("/etc/lastmile")
 _FILE_FIELDS = ("certificate", "key", "trustBundle")
@@ -36,17 +37,17 @@ class Target:
 class TokenFile:
     """A file with a JWT of the kind `oidc` or `jwt-svid`."""
 
-    path: Path
+    path: Location
     kind: str
 
 
 @dataclass(frozen=True)
 class Profile:
-    """A valid client profile. `files` maps `certificate`, `key` and `trustBundle` to absolute paths, if they are set."""
+    """A valid client profile. `files` maps `certificate`, `key` and `trustBundle` to their PEM, if they are set."""
 
     targets: tuple[Target, ...]
     broker_id: str
-    files: dict[str, Path]
+    files: dict[str, Location]
     tokens: tuple[TokenFile, ...]
     spiffe_id: str | None
 
@@ -59,18 +60,22 @@ def trust_domain_of(spiffe_id: str) -> str:
 def read_profile(name: str, instance: str | os.PathLike[str] | None, has_source: bool) -> Profile:
     """Reads `client/NAME.json`. `has_source` says whether the caller supplies the SVID."""
     if not re.fullmatch(r"[\w-]+", name, re.ASCII):
-        raise invalid_request(f"`{name}` is not a valid profile name")
+        raise invalid_request(f"`{shown_name(name)}` is not a valid profile name")
     directory = Path(_default_instance() if instance is None else instance).absolute()
     file = directory / "client" / f"{name}.json"
+    is_shown = shown_name(name) == name and looks_like_path(str(file))
+    location = Location(str(file) if is_shown else NOT_SHOWN, file)
     try:
-        return _parse(json.loads(file.read_bytes()), directory, has_source)
+        return _parse(json.loads(location.read()), directory, has_source)
     except OSError as error:
         advice = "select its directory with `instance` or LASTMILE_INSTANCE"
-        raise invalid_request(f"cannot read the profile {file}: {error.strerror}; {advice}") from None
+        problem = f"cannot read the profile {location}: {error.strerror}; {advice}"
     except ValueError as error:
-        raise invalid_request(f"{file} is not JSON: {error}") from None
+        problem = f"{file} is not JSON: {error}"
     except LastmileError as error:
-        raise invalid_request(f"{file}: {error.message}") from None
+        problem = f"{file}: {error.message}"
+    # A parser's error holds the whole text, so it must not become this error's `__context__`.
+    raise invalid_request(problem)
 
 
 def _default_instance() -> Path:
@@ -93,7 +98,7 @@ def _parse(fields: object, directory: Path, has_source: bool) -> Profile:
     targets = tuple(_target(text.strip()) for text in _text(fields, "target").split(","))
     tokens = _tokens(fields["evidence"], directory) if "evidence" in fields else ()
 
-    files = {name: directory / _text(fields, name) for name in _FILE_FIELDS if name in fields}
+    files = {name: pem_location(directory, _text(fields, name), name) for name in _FILE_FIELDS if name in fields}
     # The broker binds a token to the first key that presents it, so a renewed key would replay the token.
     if tokens and (has_source or "certificate" in files):
         raise invalid_request(f"evidence beside `certificate` or an X509Source: {_USE_AGENT}")
@@ -121,7 +126,7 @@ def _check_proof(mode: object) -> None:
         raise invalid_request("proof: must be `when-required` or `never`; for signed requests, use lastmile-agent")
 
 
-def _check_files(files: dict[str, Path], has_tokens: bool) -> None:
+def _check_files(files: dict[str, Location], has_tokens: bool) -> None:
     if "certificate" not in files and not has_tokens:
         raise invalid_request("certificate: is missing; set `certificate` or `evidence` to identify the client")
     if "certificate" in files and "key" not in files:
@@ -167,4 +172,4 @@ def _token(source: object, directory: Path) -> TokenFile:
     kind = source.get("kind", "oidc")
     if kind not in ("oidc", "jwt-svid"):
         raise invalid_request("evidence.kind: must be `oidc` or `jwt-svid`")
-    return TokenFile(directory / _text(source, "path", "evidence."), kind)
+    return TokenFile(file_location(directory, _text(source, "path", "evidence."), "evidence.path"), kind)

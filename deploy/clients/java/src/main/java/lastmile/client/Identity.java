@@ -1,6 +1,5 @@
 package lastmile.client;
 
-import java.nio.file.Path;
 import java.security.PrivateKey;
 import java.security.cert.X509Certificate;
 import java.util.List;
@@ -15,23 +14,23 @@ record Identity(Supplier<Svid> svid, Supplier<List<X509Certificate>> roots) {
       throw profile.invalid(
           "workloadApi", "pass an X509Source to LastmileSpiffe.connect, or use lastmile-agent");
     }
-    Path bundle = profile.path("trustBundle");
+    Location bundle = profile.pem("trustBundle");
     return new Identity(svidOf(profile), lastGood(() -> Pem.certificates(bundle)));
   }
 
   private static Supplier<Svid> svidOf(Profile profile) {
     if (profile.tokens.isEmpty()) {
-      Path certificate = profile.path("certificate");
-      Path key = profile.path("key");
+      Location certificate = profile.pem("certificate");
+      Location key = profile.pem("key");
       return lastGood(() -> readPair(certificate, key));
     }
     PrivateKey key =
-        profile.has("key") ? SelfSigned.loadOrCreateKey(profile.path("key")) : SelfSigned.newKey();
+        profile.has("key") ? SelfSigned.loadOrCreateKey(profile.pem("key")) : SelfSigned.newKey();
     Svid selfSigned = SelfSigned.svid(key);
     return () -> selfSigned;
   }
 
-  private static Svid readPair(Path certificate, Path key) {
+  private static Svid readPair(Location certificate, Location key) {
     Svid svid = new Svid(Pem.certificates(certificate), Pem.privateKey(key));
     if (!svid.isKeyPair()) {
       throw LastmileException.unsent(

@@ -2,7 +2,6 @@ package lastmile.client;
 
 import java.io.IOException;
 import java.io.StringReader;
-import java.nio.file.Path;
 import java.security.PrivateKey;
 import java.security.cert.CertificateException;
 import java.security.cert.X509Certificate;
@@ -19,7 +18,7 @@ import org.bouncycastle.openssl.jcajce.JcaPEMKeyConverter;
 final class Pem {
   private Pem() {}
 
-  static List<X509Certificate> certificates(Path file) {
+  static List<X509Certificate> certificates(Location file) {
     List<X509Certificate> certificates = new ArrayList<>();
     try {
       for (Object block : blocks(file)) {
@@ -37,7 +36,7 @@ final class Pem {
   }
 
   /** Reads an unencrypted key in PKCS#8, SEC1 or PKCS#1. */
-  static PrivateKey privateKey(Path file) {
+  static PrivateKey privateKey(Location file) {
     try {
       for (Object block : blocks(file)) {
         if (block instanceof PEMKeyPair pair) {
@@ -53,12 +52,13 @@ final class Pem {
     throw invalid(file, "has no unencrypted PEM private key");
   }
 
-  private static List<Object> blocks(Path file) {
+  private static List<Object> blocks(Location file) {
     String text;
     try {
-      text = Text.read(file);
+      text = file.read();
     } catch (IOException failure) {
-      throw LastmileException.unsent("SVID_MISSING", "cannot read `" + file + "`: " + failure);
+      throw LastmileException.unsent(
+          "SVID_MISSING", "cannot read `" + file + "`: " + Location.describe(failure));
     }
     List<Object> blocks = new ArrayList<>();
     try (PEMParser parser = new PEMParser(new StringReader(text))) {
@@ -71,7 +71,7 @@ final class Pem {
     return blocks;
   }
 
-  private static LastmileException invalid(Path file, String problem) {
+  private static LastmileException invalid(Location file, String problem) {
     return LastmileException.unsent("SVID_INVALID", "`" + file + "` " + problem);
   }
 }

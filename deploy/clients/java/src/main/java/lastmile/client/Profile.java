@@ -48,14 +48,18 @@ final class Profile {
 
   Profile(String name, Path instance) {
     if (!name.matches("[\\w-]+")) {
-      throw LastmileException.invalid("`" + name + "` is not a valid profile name");
+      String shown = Location.looksLikeName(name) ? name : Location.NOT_SHOWN;
+      throw LastmileException.invalid("`" + shown + "` is not a valid profile name");
     }
     this.instance = instance.toAbsolutePath();
     file = this.instance.resolve("client").resolve(name + ".json");
     try {
       json = Text.jsonObject(Text.read(file));
     } catch (IOException failure) {
-      throw LastmileException.invalid("cannot read the profile " + file + ": " + failure);
+      boolean isShown = Location.looksLikeName(name) && Location.looksLikePath(file.toString());
+      String shown = isShown ? file.toString() : Location.NOT_SHOWN;
+      throw LastmileException.invalid(
+          "cannot read the profile " + shown + ": " + Location.describe(failure));
     }
     json.keySet().forEach(this::checkSupported);
     checkProof();
@@ -103,13 +107,16 @@ final class Profile {
     return value.getAsString();
   }
 
-  Path path(String field) {
-    return path(json.get(field), field);
+  Location pem(String field) {
+    String written = text(field);
+    return Location.isPemText(written)
+        ? Location.ofPemText(written, field)
+        : path(json.get(field), field);
   }
 
-  private Path path(JsonElement value, String field) {
+  private Location path(JsonElement value, String field) {
     try {
-      return instance.resolve(text(value, field));
+      return Location.ofFile(instance, text(value, field), field);
     } catch (InvalidPathException malformed) {
       throw invalid(field, "is not a path");
     }

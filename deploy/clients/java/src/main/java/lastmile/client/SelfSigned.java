@@ -60,14 +60,14 @@ final class SelfSigned {
     }
   }
 
-  static PrivateKey loadOrCreateKey(Path file) {
+  static PrivateKey loadOrCreateKey(Location file) {
     try {
-      if (!Files.exists(file)) {
-        createKeyFile(file);
+      if (file.path() != null && !Files.exists(file.path())) {
+        createKeyFile(file.path());
       }
     } catch (IOException failure) {
       throw LastmileException.unsent(
-          "SVID_INVALID", "cannot create the key `" + file + "`: " + failure);
+          "SVID_INVALID", "cannot create the key `" + file + "`: " + Location.describe(failure));
     }
     PrivateKey key = Pem.privateKey(file);
     if (key instanceof ECPrivateKey ec && ec.getParams().getOrder().equals(CURVE.getN())) {

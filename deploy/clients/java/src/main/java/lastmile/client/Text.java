@@ -12,6 +12,8 @@ import java.io.IOException;
 import java.io.StringReader;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.regex.Matcher;
+import java.util.regex.Pattern;
 
 /** Reads text as editors and shells save it. */
 final class Text {
@@ -24,17 +26,26 @@ final class Text {
     byte[] bytes = Files.readAllBytes(file);
     // UTF-8 never has the bytes 0xfe and 0xff.
     boolean isUtf16 = bytes.length > 0 && Byte.toUnsignedInt(bytes[0]) >= 0xfe;
-    String text = new String(bytes, isUtf16 ? UTF_16 : UTF_8);
+    return withoutByteOrderMarks(new String(bytes, isUtf16 ? UTF_16 : UTF_8));
+  }
+
+  static String withoutByteOrderMarks(String text) {
     return text.replace(BYTE_ORDER_MARK, "");
   }
 
   /** Parses strictly. Gson's usual entry points also accept comments and unquoted strings. */
   static JsonObject jsonObject(String text) throws IOException {
     JsonReader reader = new JsonReader(new StringReader(text));
-    JsonElement json = new Gson().getAdapter(JsonElement.class).read(reader);
-    if (!json.isJsonObject() || reader.peek() != JsonToken.END_DOCUMENT) {
-      throw new IOException("it is not one JSON object");
+    try {
+      JsonElement json = new Gson().getAdapter(JsonElement.class).read(reader);
+      if (json.isJsonObject() && reader.peek() == JsonToken.END_DOCUMENT) {
+        return json.getAsJsonObject();
+      }
+    } catch (IOException | NumberFormatException malformed) {
+      // Gson's message can quote the text.
+      Matcher position = Pattern.compile(" at line \\d+ column \\d+").matcher(reader.toString());
+      throw new IOException("it is not JSON" + (position.find() ? position.group() : ""));
     }
-    return json.getAsJsonObject();
+    throw new IOException("it is not one JSON object");
   }
 }

@@ -3,19 +3,18 @@ package lastmile.client;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.io.IOException;
-import java.nio.file.Path;
 import java.util.Base64;
 
 /** A file with a JWT, such as a Kubernetes service account's. Errors never quote its content. */
-record TokenFile(Path path, String kind) {
+record TokenFile(Location path, String kind) {
   private static final int MAX_LENGTH = 64 * 1024;
 
   String read() {
     String text;
     try {
-      text = Text.read(path).strip();
+      text = path.read().strip();
     } catch (IOException failure) {
-      throw unavailable(failure.toString());
+      throw unavailable(Location.describe(failure));
     }
     // A wrong path must not send another secret to the broker.
     if (!isJwt(text)) {

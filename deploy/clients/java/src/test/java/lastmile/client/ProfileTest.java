@@ -6,7 +6,11 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import com.google.gson.JsonElement;
+import com.google.gson.JsonPrimitive;
 import io.grpc.netty.shaded.io.grpc.netty.NettyChannelBuilder;
+import java.io.PrintWriter;
+import java.io.StringWriter;
 import java.nio.charset.Charset;
 import java.nio.file.Files;
 import java.nio.file.Path;
@@ -15,6 +19,7 @@ import java.time.Instant;
 import java.util.Date;
 import java.util.List;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.api.io.TempDir;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.CsvSource;
@@ -52,7 +57,7 @@ class ProfileTest {
     Profile profile =
         profile((Character.toString(0xfeff) + text).getBytes(Charset.forName(charset)));
     assertEquals(List.of("a:1", "[::1]:2"), profile.targets);
-    assertEquals(List.of(new TokenFile(instance.resolve("token"), "oidc")), profile.tokens);
+    assertEquals(List.of(new TokenFile(file("token"), "oidc")), profile.tokens);
   }
 
   @ParameterizedTest
@@ -120,7 +125,8 @@ class ProfileTest {
   @ParameterizedTest
   @ValueSource(strings = {"hunter2", "hunter2.hunter2.hunter2", "e30.hunter2.x"})
   void neitherSendsNorQuotesTokenFilesThatHoldNoJwt(String content) throws Exception {
-    TokenFile token = new TokenFile(Files.writeString(instance.resolve("token"), content), "oidc");
+    Files.writeString(instance.resolve("token"), content);
+    TokenFile token = new TokenFile(file("token"), "oidc");
     var error = assertThrows(LastmileException.class, token::read);
     assertEquals("EVIDENCE_UNAVAILABLE", error.reason());
     assertFalse(error.toString().contains("hunter2"));
@@ -159,6 +165,77 @@ class ProfileTest {
     String mark = Character.toString(0xfeff);
     Path bundle = instance.resolve("ca.pem");
     Files.writeString(bundle, mark + Issuer.pem(first) + mark + Issuer.pem(second));
-    assertEquals(List.of(first, second), Pem.certificates(bundle));
+    assertEquals(List.of(first, second), Pem.certificates(file("ca.pem")));
+  }
+
+  private Location file(String name) {
+    return Location.ofFile(instance, name, "field");
+  }
+
+  private static String field(String name, String value) {
+    return ", '" + name + "': " + new JsonPrimitive(value);
+  }
+
+  private static String inlinePair(Svid svid) throws Exception {
+    return "'proof': 'never'"
+        + field("certificate", Issuer.pem(svid.leaf()))
+        + field("key", Issuer.pkcs8(svid.key()));
+  }
+
+  private static List<JsonElement> sharedCases(String group) throws Exception {
+    return Text.jsonObject(Text.read(Path.of("../secret-paths.json")))
+        .getAsJsonArray(group)
+        .asList();
+  }
+
+  private static void assertHidden(String secret, Executable failing) {
+    StringWriter trace = new StringWriter();
+    assertThrows(LastmileException.class, failing).printStackTrace(new PrintWriter(trace));
+    assertFalse(trace.toString().contains(secret), trace.toString());
+  }
+
+  @Test
+  void acceptsPemTextAndAnyFileName() throws Exception {
+    Svid ca = Issuer.of(null).ca();
+    Svid own = Issuer.of(ca).leaf();
+    Identity identity = identity(inlinePair(own) + field("trustBundle", Issuer.pem(ca.leaf())));
+    assertEquals(own.leaf(), identity.svid().get().leaf());
+    assertEquals(List.of(ca.leaf()), identity.roots().get());
+    Svid created = identity(EVIDENCE + field("key", "Odd name")).svid().get();
+    String key = Files.readString(instance.resolve("Odd name"));
+    assertEquals(created.key(), identity(EVIDENCE + field("key", key)).svid().get().key());
+  }
+
+  @Test
+  void namesMissingPaths() throws Exception {
+    for (JsonElement path : sharedCases("paths")) {
+      String fields = EVIDENCE + field("trustBundle", path.getAsString());
+      var error = assertThrows(LastmileException.class, () -> identity(fields));
+      assertTrue(error.getMessage().contains(path.getAsString()), error.getMessage());
+    }
+  }
+
+  @ParameterizedTest
+  @ValueSource(strings = {"content", "words"})
+  void quotesNoSecretInPlaceOfPaths(String group) throws Exception {
+    String pair = inlinePair(Issuer.of(Issuer.of(null).ca()).leaf());
+    for (JsonElement one : sharedCases(group)) {
+      String value = one.getAsJsonObject().get("value").getAsString();
+      String secret = one.getAsJsonObject().get("secret").getAsString();
+      for (String name : List.of("certificate", "key", "trustBundle")) {
+        assertHidden(secret, () -> identity(pair + field(name, value)));
+      }
+      assertHidden(secret, () -> identity(EVIDENCE + field("key", "Absent/" + value)));
+      String token = json("'evidence': {'from': 'file'" + field("path", value) + "}");
+      assertHidden(secret, () -> profile(token.getBytes(UTF_8)).tokens.get(0).read());
+      if (group.equals("content")) {
+        assertHidden(secret, () -> new Profile(value, instance));
+      }
+    }
+  }
+
+  @Test
+  void quotesNothingOfMalformedProfiles() {
+    assertHidden("hunter2", () -> identity("'hunter2'"));
   }
 }
