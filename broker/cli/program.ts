@@ -5,12 +5,14 @@ import { OPERATIONS } from '../../policy/operations.ts';
 import { EXIT } from '../common/errors/cli-error.ts';
 import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
+import { withoutSecretArguments } from '../common/text/secret-path.ts';
 import { TOP_LEVEL_COMMANDS } from './command-list.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
 import { deniedAs } from './shared/denied-request.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
 import { ProgressLine } from './shared/progress.ts';
+import { checkPathOptions } from './shared/secret-options.ts';
 import { onIgnoredOptions } from './shared/unused-options.ts';
 
 export const EXIT_CODES = `
@@ -42,7 +44,7 @@ export async function buildProgram(
     .configureOutput({
       writeOut: (text) => context.stdout.write(printableLines(text)),
       writeErr: (text) => context.stderr.write(printableLines(text)),
-      outputError: (text, writeErr) => writeErr(escapeQuotedLines(text, argv)),
+      outputError: (text, writeErr) => writeErr(escapeQuotedLines(withoutSecretArguments(text, argv), argv)),
       getOutHelpWidth: () => 100,
       getErrHelpWidth: () => 100,
     })
@@ -131,6 +133,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     let invoked: Command | undefined;
     program.hook('preAction', (_, command) => {
       invoked = command;
+      checkPathOptions(context.cwd, command);
       // The progress line would overwrite input that is typed for `-`.
       if (context.stdin.isTTY === true && argv.includes('-')) return;
       progress.start(`${command.parent === program ? '' : `${command.parent?.name()} `}${command.name()}`);

@@ -14,6 +14,8 @@ interface ReadSourceOptions {
   readonly notYet?: ReadonlySet<string> | undefined;
   /** Receives the near misses of an otherwise valid file. If unset, near misses are errors. */
   readonly nearMisses?: SourceIssue[] | undefined;
+  /** Matches the paths, such as `tokens[0].pin`, whose values no message may quote. */
+  readonly secrets?: RegExp | undefined;
 }
 
 const MAX_ISSUES = 50;
@@ -51,7 +53,9 @@ function zodIssuesToPositions(
   const found: SourceIssue[] = [];
   for (const issue of issues.flatMap((one) => withinUnion(source, schema, one))) {
     if (found.length >= MAX_ISSUES) break;
-    found.push(...convert(source, schema, issue, options).slice(0, MAX_ISSUES - found.length));
+    const converted =
+      withoutSecret(source, schema, issue, options) ?? convert(source, schema, issue, options);
+    found.push(...converted.slice(0, MAX_ISSUES - found.length));
   }
   return found.sort((a, b) => a.line - b.line || a.column - b.column);
 }
@@ -68,6 +72,35 @@ function withinUnion(source: YamlSource, schema: z.ZodType, issue: z.core.$ZodIs
 
 function pathOf(issue: z.core.$ZodIssue): YamlPath {
   return issue.path.map((step) => (typeof step === 'number' ? step : String(step)));
+}
+
+/** Reports a value that is probably a secret without quoting it. Returns undefined for any other issue. */
+function withoutSecret(
+  source: YamlSource,
+  schema: z.ZodType,
+  issue: z.core.$ZodIssue,
+  { secrets }: ReadSourceOptions,
+): SourceIssue[] | undefined {
+  const path = pathOf(issue);
+  // A mapping with the field `credential` is the source of a secret, whatever its name.
+  const isSource = [path, path.slice(0, -1)].some((at) => namesAt(schema, at).includes('credential'));
+  if (!isSource && secrets?.test(formatPath(path)) !== true) return undefined;
+  const name = quoteSource(formatPath(path));
+  const known = namesAt(schema, path);
+  if (issue.code === 'unrecognized_keys') {
+    // YAML reads `{ hunter2 }` as a field without a value.
+    if (issue.keys.every((key) => source.valueAt([...path, key]) !== null)) return undefined;
+    return [source.issue(path, `${name} has an unknown field`, { expected: `one of ${known.join(', ')}` })];
+  }
+  if (issue.code !== 'invalid_type') return undefined;
+  const value = source.valueAt(path);
+  if (typeof value !== 'string' && typeof value !== 'number') return undefined;
+  const expected = known.includes('credential')
+    ? 'a mapping such as `{ file: PATH }`'
+    : TYPE_NAMES[issue.expected];
+  return [
+    source.issue(path, `${name} is ${TYPE_NAMES[typeof value]}; put the secret in a file`, { expected }),
+  ];
 }
 
 function convert(
@@ -95,13 +128,6 @@ function convert(
       const value = source.valueAt(path);
       const expected = TYPE_NAMES[issue.expected] ?? issue.expected;
       if (value === undefined) return [source.issue(path, `${name} is missing`, { at: 'key', expected })];
-      // Text in place of a secret's source is probably the secret, so it is not quoted.
-      if (typeof value === 'string' && namesAt(schema, path).includes('credential'))
-        return [
-          source.issue(path, `${name} is text; put the secret in a file`, {
-            expected: 'a mapping such as `{ file: PATH }`',
-          }),
-        ];
       const quotes = expected === 'text' && (typeof value === 'number' || typeof value === 'boolean');
       const hint = quotes ? '; put it in quotes' : quotingHint(value, issue.expected);
       return [source.issue(path, `${name} is ${describe(value)}${hint}`, { expected })];
@@ -165,7 +191,8 @@ function describe(value: unknown): string {
   if (Array.isArray(value)) return 'a list';
   if (typeof value === 'object') return 'a mapping';
   // A URL can be a credential.
-  if (typeof value === 'string' && value.startsWith('https://')) return 'a URL';
+  if (typeof value === 'string' && /^https:\/\/|:\/\/.*(@|password=)/.test(value)) return 'a URL';
+  if (typeof value === 'string' && value.includes('-----BEGIN ')) return 'PEM text';
   if (typeof value === 'string') return `the text ${quoteSource(value)}`;
   return `${typeof value === 'boolean' ? '' : 'the number '}${String(value)}`;
 }

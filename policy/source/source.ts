@@ -192,6 +192,11 @@ function refusing(file: string | undefined): (line: number, column: number, mess
   return (line, column, message) => ({ ok: false, issues: [{ file, line, column, path: '', message }] });
 }
 
+/** Drops the source text that some of the parser's messages end with, because it may be a secret. */
+function notYaml(message: string): string {
+  return `not YAML: ${message.replace(/(?<=\w): .*|(?<=escape sequence) .*/s, '')}`;
+}
+
 /** Parses text with the `yaml` package. The caller must have checked its size and rejected forbidden characters. */
 function parseDocument(text: string, file: string | undefined): ParsedYaml {
   const refuse = refusing(file);
@@ -226,7 +231,7 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
     }
     for (const token of parser.next(lexeme)) {
       // Stop at the first error, because text that is not YAML can have one per character.
-      if (token.type === 'error') return at(token.offset, `not YAML: ${token.message}`);
+      if (token.type === 'error') return at(token.offset, notYaml(token.message));
       tokens.push(token);
     }
     if (parser.stack.length > 2 * MAX_YAML_DEPTH)
@@ -255,7 +260,7 @@ function parseDocument(text: string, file: string | undefined): ParsedYaml {
           line: Math.max(line, 1),
           column: Math.max(col, 1),
           path: '',
-          message: withCause(`not YAML: ${finding.message}`, text, finding.pos[0]),
+          message: withCause(notYaml(finding.message), text, finding.pos[0]),
         };
       }),
     };

@@ -13,6 +13,7 @@ import type { ConnectOptions } from '../../client/transport/transport.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
+import { resolvePemSource } from '../../common/text/secret-path.ts';
 import { instanceOption, jsonOption } from './common-options.ts';
 import type { CliContext } from './context.ts';
 import { isDenial, noteDenial } from './denied-request.ts';
@@ -24,6 +25,7 @@ import {
   requireProfileField,
   validateClientProfile,
 } from './profile.ts';
+import { CONNECTION_GROUP } from './secret-options.ts';
 
 export interface ConnectionFlags {
   readonly instance: string;
@@ -61,7 +63,7 @@ export function withConnection(command: Command, context: CliContext, timeoutSec
   ];
   // Added first, so that the help lists the command's own options above the connection options.
   command.addOption(jsonOption());
-  for (const option of options) command.addOption(option.helpGroup('Connection options:'));
+  for (const option of options) command.addOption(option.helpGroup(CONNECTION_GROUP));
   return command;
 }
 
@@ -249,7 +251,7 @@ function checkLogin({ file, certificate = '' }: Profile, listener: 'target' | 'c
 }
 
 function fromCwd(context: CliContext, file: string | undefined): string | undefined {
-  return file === undefined ? undefined : resolve(context.cwd, file);
+  return file === undefined ? undefined : resolvePemSource(context.cwd, file);
 }
 
 export function readProfile(

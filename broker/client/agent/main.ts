@@ -3,6 +3,7 @@
 
 import { existsSync, readFileSync } from 'node:fs';
 import { setFlagsFromString } from 'node:v8';
+import { shownName } from '../../common/text/secret-path.ts';
 import {
   AGENT_OPTIONS,
   CONNECTION_OPTIONS,
@@ -60,7 +61,7 @@ function servicesNamed(names: readonly string[]): Service[] {
     const service = SERVICES.find((known) => known.name === name);
     if (service !== undefined) return service;
     throw new UsageError(
-      `unknown service \`${name}\`: choose from ${SERVICES.map((known) => known.name).join(', ')}`,
+      `unknown service \`${shownName(name)}\`: choose from ${SERVICES.map((known) => known.name).join(', ')}`,
     );
   });
 }
@@ -79,7 +80,7 @@ async function main([name = '--help', ...args]: readonly string[]): Promise<numb
     process.stdout.write(help(command));
     return 0;
   }
-  if (command === undefined) throw new UsageError(`unknown command \`${name}\``);
+  if (command === undefined) throw new UsageError(`unknown command \`${shownName(name)}\``);
   const accepted = [...AGENT_OPTIONS, ...command.options, ...('start' in command ? SERVICE_OPTIONS : [])];
   const known = ALL.flatMap(({ options }) => options);
   // The running agent has read these variables, and their relative paths may not resolve from here.

@@ -2,6 +2,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import { readBytes } from '../../common/text/read-file.ts';
+import { isPemText, shownPath } from '../../common/text/secret-path.ts';
 import type { Tools } from './tpm2-tools.ts';
 
 /**
@@ -138,7 +139,7 @@ async function readNv(tools: Tools, indexes: readonly number[]): Promise<Buffer>
 }
 
 async function readCertificateFile(path: string): Promise<{ type: EkType; chain: Buffer[] }> {
-  const bytes = await readBytes(path);
+  const bytes = isPemText(path) ? Buffer.from(path) : await readBytes(path);
   const blocks = String(bytes).match(/(?<=-----BEGIN CERTIFICATE-----)[^-]+/g);
   const chain = blocks?.map((block): Buffer => Buffer.from(block, 'base64')) ?? splitCertificates(bytes);
   let cause: unknown;
@@ -150,9 +151,12 @@ async function readCertificateFile(path: string): Promise<{ type: EkType; chain:
   } catch (error) {
     cause = error;
   }
-  throw new Error(`${path} has no PEM or DER certificate for an RSA-2048, RSA-3072, P-256 or P-384 key`, {
-    cause,
-  });
+  throw new Error(
+    `${shownPath(path)} has no PEM or DER certificate for an RSA-2048, RSA-3072, P-256 or P-384 key`,
+    {
+      cause,
+    },
+  );
 }
 
 /** Splits concatenated DER certificates, and drops the padding with which vendors fill an NV index. */

@@ -2,7 +2,7 @@
 
 import { text as textOf } from 'node:stream/consumers';
 import { send } from '../../common/http/send.ts';
-import { readText } from '../../common/text/read-file.ts';
+import { readSecretFile, shownName, shownPath } from '../../common/text/secret-path.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transport/identity-options.ts';
 import { type CallContext, withinDeadline } from '../transport/retry.ts';
@@ -59,10 +59,10 @@ function readerOf(
 ): readonly [name: string, read: () => string | Promise<string>] {
   switch (source.from) {
     case 'file':
-      return [`the file \`${source.path}\``, () => readText(source.path)];
+      return [`the file \`${shownPath(source.path)}\``, () => readSecretFile(source.path)];
     case 'variable':
       return [
-        `the variable ${source.name}`,
+        `the variable ${shownName(source.name)}`,
         () => variable(source.name, options, 'in GitLab CI, list it under `id_tokens`'),
       ];
     case 'github':
@@ -91,7 +91,7 @@ function readerOf(
 
 function variable(name: string, { env = process.env }: IdentityOptions, advice: string): string {
   const value = env[name];
-  if (!value) throw new Error(`${name} is not set; ${advice}`);
+  if (!value) throw new Error(`${shownName(name)} is not set; ${advice}`);
   return value;
 }
 

@@ -9,11 +9,15 @@ import {
   sign,
   X509Certificate,
 } from 'node:crypto';
-import { existsSync } from 'node:fs';
 import { link, rm, writeFile } from 'node:fs/promises';
 import { UnfinishedFiles } from '../../common/fs/unfinished-files.ts';
 import { encodeDer as der } from '../../common/text/der.ts';
-import { readText } from '../../common/text/read-file.ts';
+import {
+  pemSourceExists,
+  readPemSource,
+  shownPath,
+  withoutSecretPath,
+} from '../../common/text/secret-path.ts';
 import { LastmileError } from '../transport/errors.ts';
 import type { SelfSigned } from '../transport/identity-options.ts';
 import { readPem, type SvidOrigin } from '../transport/svid.ts';
@@ -33,7 +37,11 @@ export async function selfSignedOrigin(
   let madeAt = wall();
   let certificate = selfSignedCertificate(privateKey, madeAt);
   return {
-    names: { certificateFile: 'self-signed certificate', keyFile: keyFile ?? 'own key', trustBundleFile },
+    names: {
+      certificateFile: 'self-signed certificate',
+      keyFile: keyFile === undefined ? 'own key' : shownPath(keyFile),
+      trustBundleFile: shownPath(trustBundleFile),
+    },
     read: async () => {
       if (Math.abs(wall() - madeAt) >= DAY_MS) {
         madeAt = wall();
@@ -54,13 +62,17 @@ const pemOf = (key: KeyObject): Buffer => Buffer.from(key.export({ format: 'pem'
 
 async function loadOrCreateKey(file: string): Promise<KeyObject> {
   try {
-    if (!existsSync(file)) await createKeyFile(file);
-    const key = createPrivateKey(await readText(file));
+    if (!pemSourceExists(file)) {
+      await createKeyFile(file).catch((error: unknown) => {
+        throw withoutSecretPath(error, file);
+      });
+    }
+    const key = createPrivateKey(await readPemSource(file));
     if (key.asymmetricKeyDetails?.namedCurve !== 'prime256v1')
       throw new Error('it holds another kind of key');
     return key;
   } catch (cause) {
-    const text = `cannot read or create a P-256 key in \`${file}\`: ${(cause as Error).message}`;
+    const text = `cannot read or create a P-256 key in \`${shownPath(file)}\`: ${(cause as Error).message}`;
     throw new LastmileError('SVID_INVALID', text, { code: 'UNAUTHENTICATED', performed: 'no', cause });
   }
 }

@@ -1,7 +1,7 @@
 /** Produces TPM 2.0 evidence through tpm2-tools. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { readText } from '../../common/text/read-file.ts';
+import { readSecretFile } from '../../common/text/secret-path.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import { type EndorsementKey, listEndorsementKeys } from './endorsement-keys.ts';
 import { ToolError, type Tools, withTools } from './tpm2-tools.ts';
@@ -91,7 +91,7 @@ async function attempt<T>(
     try {
       if (count > 1) await sleep(100 * count, undefined, { signal });
       const password =
-        endorsementPasswordFile && (await readText(endorsementPasswordFile)).replace(/\r?\n$/, '');
+        endorsementPasswordFile && (await readSecretFile(endorsementPasswordFile)).replace(/\r?\n$/, '');
       return await withTools(tcti, env, password, signal, work);
     } catch (cause) {
       if (cause instanceof ToolError && count < ATTEMPTS) continue;

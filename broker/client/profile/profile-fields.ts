@@ -1,6 +1,7 @@
 /** Validates the fields of a client profile that say where the broker is and who the client is. */
 
 import { resolve } from 'node:path';
+import { resolvePemSource, resolveSecretPath } from '../../common/text/secret-path.ts';
 import {
   type EvidenceSource,
   type HardwareEvidenceSource,
@@ -11,7 +12,10 @@ import { ProfileError } from './profile-file.ts';
 
 export type ProfileText = 'target' | 'brokerId' | 'certificate' | 'key' | 'trustBundle' | 'spiffeId';
 
-/** Paths are absolute. The required fields vary by use, so `requiredField` and `certificateOf` check them. */
+/**
+ * Paths are absolute. `certificate`, `key` and `trustBundle` may be PEM text, so print them only through `shownPath`.
+ * The required fields vary by use, so `requiredField` and `certificateOf` check them.
+ */
 export type ClientProfile = { readonly [name in ProfileText]?: string | undefined } & {
   /** The profile's source, for error messages. */
   readonly file: string;
@@ -58,6 +62,14 @@ function path(value: unknown, place: Place): string {
   return resolve(place.instance, text(value, place));
 }
 
+function secretPath(value: unknown, place: Place): string {
+  return resolveSecretPath(place.instance, text(value, place));
+}
+
+function pem(value: unknown, place: Place): string {
+  return resolvePemSource(place.instance, text(value, place));
+}
+
 function optional(read: Reader): Reader {
   return (value, place) => (value === undefined ? undefined : read(value, place));
 }
@@ -85,7 +97,7 @@ function command(value: unknown, place: Place): string[] {
 
 const jwtKind = optional(oneOf(['oidc', 'jwt-svid']));
 const JWT_SOURCES: Readonly<Record<string, Shape>> = {
-  file: { path, kind: jwtKind },
+  file: { path: secretPath, kind: jwtKind },
   variable: { name: text, kind: jwtKind },
   github: { audience: text },
   'workload-api': { audience: text, address: optional(text), spiffeId: optional(text) },
@@ -93,7 +105,11 @@ const JWT_SOURCES: Readonly<Record<string, Shape>> = {
 };
 const OWN_SOURCES: Readonly<Record<string, Shape>> = {
   ...JWT_SOURCES,
-  tpm: { tcti: optional(text), ekCertificateFile: optional(path), endorsementPasswordFile: optional(path) },
+  tpm: {
+    tcti: optional(text),
+    ekCertificateFile: optional(pem),
+    endorsementPasswordFile: optional(secretPath),
+  },
   command: { command, kind: oneOf(['oidc', ...HARDWARE_KINDS]), audience: optional(text) },
 };
 
@@ -131,9 +147,9 @@ function readFields(
 const FIELDS: Readonly<Record<Exclude<keyof ClientProfile, 'file'>, Reader>> = {
   target: optional(anyText),
   brokerId: optional(anyText),
-  certificate: optional(path),
-  key: optional(path),
-  trustBundle: optional(path),
+  certificate: optional(pem),
+  key: optional(pem),
+  trustBundle: optional(pem),
   workloadApi: optional((value, place) => value === true || text(value, place)),
   spiffeId: optional(text),
   evidence: optional(evidence),

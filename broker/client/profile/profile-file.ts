@@ -4,6 +4,13 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { InputFileError } from '../../common/text/decode.ts';
 import { isDenied, readTextSync } from '../../common/text/read-file.ts';
+import {
+  looksLikeName,
+  NOT_SHOWN,
+  parseSecretJson,
+  shownName,
+  shownPath,
+} from '../../common/text/secret-path.ts';
 
 /** A client profile is missing or invalid. The message names the file and the field. */
 export class ProfileError extends Error {
@@ -27,18 +34,19 @@ interface ProfileFile {
  * @throws ProfileError
  */
 export function readProfileFile(instance: string, name: string, noInstance?: string): ProfileFile {
-  if (!/^[\w-]+$/.test(name)) throw new ProfileError(`\`${name}\` is not a valid profile name`);
+  if (!/^[\w-]+$/.test(name)) throw new ProfileError(`\`${shownName(name)}\` is not a valid profile name`);
   const file = join(instance, 'client', `${name}.json`);
   let text: string;
   try {
     text = readTextSync(file);
   } catch (cause) {
     if (cause instanceof InputFileError) throw new ProfileError(cause.message, { cause });
-    requireAccess(file);
+    const shown = looksLikeName(name) ? shownPath(file) : NOT_SHOWN;
+    if (shown === file) requireAccess(file);
     const names = profileNames(instance);
-    throw new ProfileError(`cannot read the profile ${file}: ${(cause as NodeJS.ErrnoException).code}`, {
+    throw new ProfileError(`cannot read the profile ${shown}: ${(cause as NodeJS.ErrnoException).code}`, {
       advice: names.length > 0 ? `profiles of this instance: ${names.join(', ')}` : noInstance,
-      cause,
+      cause: shown === file ? cause : undefined,
     });
   }
   return { file, json: profileObject(parsed(text, file), file) };
@@ -55,7 +63,7 @@ export function requireAccess(path: string): void {
 
 function parsed(text: string, file: string): unknown {
   try {
-    return JSON.parse(text);
+    return parseSecretJson(text);
   } catch (cause) {
     throw new ProfileError(`${file} is not JSON: ${(cause as Error).message}`, { cause });
   }

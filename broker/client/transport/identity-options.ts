@@ -12,7 +12,7 @@ export interface WorkloadApiSvid {
 
 /** Generates a key and a self-signed certificate, for a workload without an X.509-SVID. Requires `evidence`. */
 export interface SelfSigned {
-  /** A PEM file with the CA certificates of the broker's trust domain. It is reloaded when it changes. */
+  /** A PEM file with the CA certificates of the broker's trust domain. It is reloaded when it changes. PEM text works too. */
   readonly trustBundleFile: string;
   /**
    * A PEM file for the P-256 key, created with mode 0600 if it is missing. By default the key stays in memory, which is

@@ -3,10 +3,10 @@
 import { createHash, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
 import { InputFileError } from '../../common/text/decode.ts';
-import { readText } from '../../common/text/read-file.ts';
+import { readPemSource, shownPath } from '../../common/text/secret-path.ts';
 import { LastmileError } from './errors.ts';
 
-/** Paths of the PEM files for the workload's X.509-SVID. To renew the SVID, replace the files. */
+/** Paths of the PEM files for the workload's X.509-SVID, or the PEM text itself. To renew the SVID, replace the files. */
 export interface SvidFiles {
   /** The certificate chain: the leaf first, then any intermediates. */
   readonly certificateFile: string;
@@ -80,7 +80,12 @@ function originOf(from: SvidFiles | SvidOrigin): SvidOrigin {
     ]);
     return { certificate, key, trustBundle };
   };
-  return { names: from, read };
+  const names = {
+    certificateFile: shownPath(from.certificateFile),
+    keyFile: shownPath(from.keyFile),
+    trustBundleFile: shownPath(from.trustBundleFile),
+  };
+  return { names, read };
 }
 
 async function readAll(origin: SvidOrigin): Promise<Contents> {
@@ -95,12 +100,12 @@ async function readAll(origin: SvidOrigin): Promise<Contents> {
 export async function readPem(file: string, what: string): Promise<Buffer> {
   try {
     // Concatenated files can have a byte-order mark before each block.
-    return Buffer.from((await readText(file, MAX_PEM_BYTES)).replaceAll('\ufeff', ''));
+    return Buffer.from((await readPemSource(file, MAX_PEM_BYTES)).replaceAll('\ufeff', ''));
   } catch (cause) {
     if (cause instanceof InputFileError)
       throw invalid(`the ${what} is not a PEM file: ${cause.message}`, cause);
     const code = (cause as NodeJS.ErrnoException).code ?? 'error';
-    throw refused('SVID_MISSING')(`cannot read the ${what} \`${file}\`: ${code}`, cause);
+    throw refused('SVID_MISSING')(`cannot read the ${what} \`${shownPath(file)}\`: ${code}`, cause);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Checks lastmile.yaml's files for existence, ownership, mode and development material, at startup and reload. */
 
 import { X509Certificate } from 'node:crypto';
-import { type Stats, statSync } from 'node:fs';
+import { existsSync, type Stats, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
@@ -9,8 +9,9 @@ import { resolvePathStepsSync } from '../fs/path-resolution.ts';
 import { InputFileError } from '../text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../text/pem.ts';
 import { readTextSync } from '../text/read-file.ts';
+import { isDocument, isMisplacedSecret, looksLikeName, NAMES_NO_FILE } from '../text/secret-path.ts';
 import { messageOf } from '../unknown.ts';
-import type { ConfiguredPath, ConfiguredPathKind } from './paths.ts';
+import { type ConfiguredPath, type ConfiguredPathKind, credentialFile } from './paths.ts';
 
 /** Name of the marker file that `lastmile init` writes next to development material. */
 export const DEVELOPMENT_MARKER = 'DEVELOPMENT';
@@ -75,6 +76,31 @@ const REQUIREMENTS: Readonly<Record<ConfiguredPathKind, PathRequirements>> = {
 export interface FileCheckSettings {
   readonly profile: 'development' | 'production';
   readonly isolation: { readonly uidBase: number };
+}
+
+/**
+ * Finds a secret that was written in place of its path. Messages and the audit log quote the paths of an accepted
+ * configuration, so this check comes before all others.
+ * @param mayBeAbsent true if the file need not be here now, so that a plain word passes as its name
+ */
+export function findMisplacedSecret(
+  kind: ConfiguredPathKind,
+  value: string,
+  directory: string,
+  mayBeAbsent: boolean,
+): FileFinding {
+  if (kind.endsWith('-credential')) return mayBeAbsent ? undefined : findSecretAsCredential(value, directory);
+  if (!isMisplacedSecret(directory, value)) return undefined;
+  if (isDocument(value)) return NAMES_NO_FILE;
+  if (REQUIREMENTS[kind].isSecret !== true) return undefined;
+  return mayBeAbsent && looksLikeName(value) ? undefined : NAMES_NO_FILE;
+}
+
+/** A credential is absent outside its unit, so any plain name passes. */
+function findSecretAsCredential(name: string, directory: string): FileFinding {
+  if (looksLikeName(name) && !/^\d{4,}$/.test(name)) return undefined;
+  if ([credentialFile(name), join(directory, 'credentials', name)].some(existsSync)) return undefined;
+  return 'names no systemd credential, and is not shown because it may be a secret';
 }
 
 /** Checks each path, and reports its problems at its position in lastmile.yaml. */

@@ -148,7 +148,8 @@ export function* stringSettingsOf(
   else if (!isPlain(schema)) throw new Error(`${path}: unsupported schema type`);
 }
 
-function* markedValues(
+/** Yields each path setting of a valid document, as it is written. */
+export function* markedValues(
   schema: z.ZodType,
   value: unknown,
   yaml: YamlPath,

@@ -184,7 +184,9 @@ function checkPin(pin: TokenDocument['pin'], path: YamlPath, findings: Findings)
   if (given !== 1) findings.add(path, 'needs exactly one of `file`, `credential` and `command`');
   const program = pin.command?.[0];
   if (program !== undefined && !isAbsolute(program)) {
-    findings.add([...path, 'command', 0], `${quoteSource(program)} must be an absolute path`);
+    // Anything but a program's name may include the PIN, as in `echo 1234`.
+    const shown = /^[a-z./-]+$/.test(program) ? quoteSource(program) : 'the program';
+    findings.add([...path, 'command', 0], `${shown} must be an absolute path`);
   }
 }
 

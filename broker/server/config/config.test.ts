@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
+import { ORDINARY_PATHS, SECRETS } from '../../../test/fakes/secret-cases.ts';
 import { ConfigError, type LastmileConfig, loadConfig, parseConfig } from './config.ts';
 
 const MINIMAL = `version: 1
@@ -395,5 +396,51 @@ describe('checks on referenced files', () => {
     expect(refusals(() => loadConfig(file('nowhere/lastmile.yaml')))[0]).toContain(
       '1:1: cannot be read: ENOENT',
     );
+  });
+});
+
+describe('a secret in place of its path', () => {
+  const problems = (from: string, to: string) =>
+    refusals(() =>
+      loadConfig('/nonexistent/lastmile.yaml', Buffer.from(MINIMAL.replace(from, () => to))),
+    ).join('\n');
+
+  it.each(SECRETS)('is refused without being quoted: $what', ({ value, secret }) => {
+    for (const path of ['pki/broker.key', 'pins/first']) {
+      const said = problems(path, JSON.stringify(value));
+      expect(said).toMatch(/names no file|invisible character/);
+      expect(said).not.toContain(secret);
+    }
+  });
+
+  it.each([
+    '73914628',
+    '{ file: 73914628 }',
+    '{ credential: "73914628" }',
+    '{ a73914628 }',
+    '|x73914628',
+    '"\\U73914628"',
+    '{ command: echo 73914628 }',
+    '{ command: [echo 73914628] }',
+  ])('is not quoted from `pin: %s`', (pin) => {
+    const said = problems('{ file: pins/first }', pin);
+    expect(said).toMatch(/^15:/);
+    expect(said).not.toContain('73914628');
+  });
+
+  it('is not quoted from any other setting', () => {
+    const [{ value, secret }] = SECRETS;
+    expect(problems('pki/broker.pem', JSON.stringify(value))).not.toContain(secret);
+    expect(problems('pki/broker.key', '73914628')).toContain('`broker.key` is a number;');
+    expect(problems(MINIMAL, value)).toContain('the file is PEM text');
+    expect(problems('state: state', 'cluster: postgres://app:hunter2@db')).toContain('`cluster` is a URL');
+  });
+
+  it.each(ORDINARY_PATHS)('is not suspected in %s', (path) => {
+    expect(problems('pki/broker.key', JSON.stringify(path))).toContain(path.replace(/^\./, ''));
+  });
+
+  it('is not suspected in the file of a sealed PIN, which is absent until it is unsealed', () => {
+    expect(problems('pins/first', 'unsealed, sealed: pin.sealed')).not.toContain('names no file');
   });
 });

@@ -3,7 +3,12 @@
 import { createHash } from 'node:crypto';
 import { dirname, resolve } from 'node:path';
 import type { PinReference, TokenConfig } from '../../../hsm-adapters/adapter.ts';
-import { parseYamlSource, type YamlPath, type YamlSource } from '../../../policy/source/source.ts';
+import {
+  formatPath,
+  parseYamlSource,
+  type YamlPath,
+  type YamlSource,
+} from '../../../policy/source/source.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { readSource } from '../../../policy/source/source-schema.ts';
 import type { Destination } from '../../api/egress/protocol.ts';
@@ -11,8 +16,8 @@ import type { SinkConfig } from '../../api/egress/sink-protocol.ts';
 import { readWitnessPolicyFile, type WitnessPolicyFile } from '../../audit/witness/policy-file.ts';
 import { commandName } from '../../common/command-hint.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
-import { checkConfiguredPaths } from '../../common/config/file-checks.ts';
-import { type ConfiguredPath, configuredPathsOf } from '../../common/config/paths.ts';
+import { checkConfiguredPaths, findMisplacedSecret } from '../../common/config/file-checks.ts';
+import { type ConfiguredPath, configuredPathsOf, markedValues } from '../../common/config/paths.ts';
 import { type ListenAddress, logOrigin } from '../../common/config/values.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import type { LogLevel } from '../../common/telemetry/log.ts';
@@ -151,7 +156,7 @@ export const MAX_CONFIG_BYTES: number = 1024 * 1024;
  * A missing PIN file affects only its token, whose worker reports it. @throws ConfigError
  */
 export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
-  const { config, source, document } = parse(bytes, resolve(path), path, readOrigin);
+  const { config, source, document } = parse(bytes, resolve(path), path, readOrigin, true);
   const findings = new Issues(source);
   checkConfiguredPaths(config.places, config, findings);
   findings.throwIfAny();
@@ -243,12 +248,14 @@ function parse(
   file: string,
   shown: string,
   originIn: OriginReader = () => undefined,
+  expectsFiles = false,
 ): { config: LastmileConfig; source: YamlSource; document: ConfigDocument } {
   const parsed = parseYamlSource(bytes, { file: shown, maxBytes: MAX_CONFIG_BYTES });
   if (!parsed.ok) throw new ConfigError(parsed.issues);
   const { source } = parsed;
-  const read = readSource(source, configSchema);
+  const read = readSource(source, configSchema, { secrets: SECRET_SETTINGS });
   if (!read.ok) throw new ConfigError(read.issues.map(explainFixedField));
+  refuseMisplacedSecrets(source, read.value, dirname(file), expectsFiles);
   const findings = new Issues(source);
   const document = withOrigin(read.value, dirname(file), originIn, findings);
   checkDocument(document, findings);
@@ -258,6 +265,25 @@ function parse(
     source,
     document,
   };
+}
+
+/** The settings in which people write a secret by mistake. */
+const SECRET_SETTINGS = /(^|\.)(pin|next_pin|key|\w*(token|password|headers)_file)\b|\.database$/;
+
+function refuseMisplacedSecrets(
+  source: YamlSource,
+  document: ConfigDocument,
+  directory: string,
+  expectsFiles: boolean,
+): void {
+  const findings = new Issues(source);
+  for (const { kind, value, yaml } of markedValues(configSchema, document, [])) {
+    if (typeof value !== 'string') continue;
+    const isSealed = source.valueAt([...yaml.slice(0, -1), 'sealed']) !== undefined;
+    const problem = findMisplacedSecret(kind, value, directory, isSealed || !expectsFiles);
+    if (problem !== undefined) findings.add(yaml, `\`${formatPath(yaml)}\` ${problem}`);
+  }
+  findings.throwIfAny();
 }
 
 class Issues implements Findings {

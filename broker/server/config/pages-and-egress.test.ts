@@ -165,7 +165,10 @@ describe('checks on referenced files', () => {
 
   it.each(['pages.pem', 'pages.key', 'secret'])('rejects a missing %s', (file) => {
     rmSync(join(directory, file));
-    expect(load()).toContain(`there is no file ${join(directory, file)}`);
+    // A bare word may be the secret itself.
+    expect(load()).toContain(
+      file === 'secret' ? 'secret.file` names no file' : `there is no file ${join(directory, file)}`,
+    );
   });
 
   it('rejects a group-writable hook program', () => {

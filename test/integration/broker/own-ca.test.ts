@@ -79,7 +79,7 @@ describe.runIf(process.getuid?.() === 0)(
       ['--ca-passphrase-file data/passphrase', 'must be outside'],
       ['--ca-passphrase-file pin', 'at least 12'],
       ['--pin-file hsm.conf', 'chmod 600'],
-      ['--pin-file absent', 'there is no file'],
+      ['--pin-file ./absent', 'there is no file'],
       ['--profile nss', 'refused in production'],
       [`--administrator '${ADMINISTRATOR}"]'`, 'not a SPIFFE ID'],
     ])('`init` rejects %s before it sends the PIN to the token', async (options, message) => {

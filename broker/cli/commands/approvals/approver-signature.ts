@@ -5,6 +5,7 @@ import { createPrivateKey, type KeyObject, sign } from 'node:crypto';
 import { resolve } from 'node:path';
 import { JWS_TYPE, SSHSIG_NAMESPACE } from '../../../approvals/request/approval-request.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { parseSecretJson } from '../../../common/text/secret-path.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printableLines } from '../../shared/output.ts';
@@ -80,7 +81,7 @@ async function privateKey(context: CliContext, file: string): Promise<KeyObject>
   const text = await readTextFile(context, file, MAX_KEY_BYTES);
   try {
     return text.trimStart().startsWith('{')
-      ? createPrivateKey({ key: JSON.parse(text) as never, format: 'jwk' })
+      ? createPrivateKey({ key: parseSecretJson(text), format: 'jwk' })
       : createPrivateKey(text);
   } catch (cause) {
     throw new CliError(

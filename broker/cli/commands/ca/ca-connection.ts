@@ -8,7 +8,7 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { UnfinishedFiles } from '../../../common/fs/unfinished-files.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { readPemSourceSync, resolvePemSource } from '../../../common/text/secret-path.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -83,7 +83,7 @@ export async function withCaClient<T>(
     privateKey: join(directory.path, 'key.pem'),
     trustBundle: join(directory.path, 'bundle.pem'),
   };
-  await writeFile(connection.trustBundle, roots ?? readTextSync(resolve(context.cwd, bundle)));
+  await writeFile(connection.trustBundle, roots ?? readPemSourceSync(resolvePemSource(context.cwd, bundle)));
   for (const spiffeId of config.administrators) {
     const { certificate, key = '' } = await ca.issue({ spiffeId, days: QUARTER_HOUR_IN_DAYS });
     await writeFile(connection.certificate, certificate);

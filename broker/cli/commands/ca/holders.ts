@@ -1,20 +1,28 @@
 /** Finds and rewrites the certificates that this host keeps for the broker and its clients. */
 
-import type { X509Certificate } from 'node:crypto';
+import { X509Certificate } from 'node:crypto';
 import { existsSync, globSync } from 'node:fs';
 import { basename, resolve } from 'node:path';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
+import {
+  isPemText,
+  parseSecretJson,
+  resolveSecretPath,
+  shownPath,
+} from '../../../common/text/secret-path.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { readCertificate, spiffeIdIn } from './identity-files.ts';
+import { spiffeIdIn } from './identity-files.ts';
+import { parsed } from './own-ca.ts';
+import { isInProfile, type PemField, placeInProfile, readStoredPem, replaceStoredPem } from './stored-pem.ts';
 
 export interface Holder {
   /** The SPIFFE ID, and the profiles that use the certificate or `broker`. */
   readonly names: string[];
+  /** This, `keyFile` and the bundles may be fields of a profile, so use them through stored-pem.ts. */
   readonly file: string;
   /** Undefined if the key is on another machine. */
   readonly keyFile: string | undefined;
@@ -39,12 +47,27 @@ export function readInventory(context: CliContext, { directory, broker }: Lastmi
   const external = new Set<string>();
   const at = (path: string): string => resolve(directory, path);
   function add(name: string, file: string, key: string | undefined): void {
-    const old = readCertificate(file);
+    const old = parsed(
+      `cannot read a certificate from ${shownPath(file)}`,
+      () => new X509Certificate(readStoredPem(file)),
+    );
     const isBroker = file === broker.certificate;
-    const keyFile = key !== undefined && (isBroker || existsSync(at(key))) ? at(key) : undefined;
+    const keyFile = key !== undefined && (isBroker || isStored(key)) ? key : undefined;
     const holder = holders.get(file) ?? { names: [spiffeIdIn(old)], file, keyFile, old, isBroker };
     holder.names.push(name);
     holders.set(file, holder);
+  }
+  function addProfile(file: string): void {
+    const profile = parseSecretJson(readTextSync(at(file)));
+    const placeOf = (field: PemField): string =>
+      isPemText(profile[field])
+        ? placeInProfile(at(file), field)
+        : resolveSecretPath(directory, profile[field]);
+    if (profile.trustBundle && isStored(placeOf('trustBundle'))) bundles.add(placeOf('trustBundle'));
+    for (const control of profile.controls ?? []) controls.add(control);
+    if (profile.certificate) {
+      add(basename(file, '.json'), placeOf('certificate'), profile.key && placeOf('key'));
+    } else external.add(profile.spiffeId);
   }
   if (broker.certificate !== undefined && !existsSync(broker.certificate))
     throw new CliError(EXIT.usage, `the broker's certificate ${broker.certificate} does not exist`, {
@@ -53,17 +76,27 @@ export function readInventory(context: CliContext, { directory, broker }: Lastmi
   if (broker.certificate !== undefined) add('broker', broker.certificate, broker.key);
   for (const file of globSync('client/*.json', { cwd: directory }).sort()) {
     try {
-      const profile = JSON.parse(readTextSync(at(file)));
-      if (profile.trustBundle && existsSync(at(profile.trustBundle))) bundles.add(at(profile.trustBundle));
-      for (const control of profile.controls ?? []) controls.add(control);
-      if (profile.certificate) add(basename(file, '.json'), at(profile.certificate), profile.key);
-      else external.add(profile.spiffeId);
+      addProfile(file);
     } catch (error) {
       context.warn?.(`skipping ${file}: ${messageOf(error)}`);
     }
   }
   for (const file of globSync('workloads/*/bundle.pem', { cwd: directory })) bundles.add(at(file));
+  warnOfPemText(context, [...[...holders.values()].flatMap(placesOf), ...bundles]);
   return { holders: [...holders.values()], bundles, controls, external };
+}
+
+export const placesOf = ({ file, keyFile }: Holder): string[] =>
+  keyFile === undefined ? [file] : [file, keyFile];
+
+const isStored = (place: string): boolean => isInProfile(place) || existsSync(place);
+
+function warnOfPemText(context: CliContext, places: readonly string[]): void {
+  const names = places.filter(isInProfile).map((place) => basename(place));
+  if (names.length === 0) return;
+  context.warn?.(
+    `running programs do not reload PEM text in a profile, so restart them after a change to ${names.join(', ')}`,
+  );
 }
 
 export function isValidNow({ validFromDate, validToDate }: X509Certificate): boolean {
@@ -81,13 +114,13 @@ export function missingDnsName({ broker }: LastmileConfig, { old, isBroker }: Ho
  * their previous pair. After a crash there, another `--new-key` repairs the files.
  */
 export async function install({ file, keyFile }: Holder, certificate: string, key?: string): Promise<void> {
-  let text = readTextSync(file).replace(
+  let text = readStoredPem(file).replace(
     /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/,
     certificate.trim(),
   );
   if (key !== undefined && keyFile !== undefined) {
     text = text.replace(/-----BEGIN ([A-Z ]*PRIVATE KEY)-----[^-]+-----END \1-----/, key.trim());
-    if (keyFile !== file) await replaceFile(keyFile, key);
+    if (keyFile !== file) await replaceStoredPem(keyFile, key);
   }
-  await replaceFile(file, text);
+  await replaceStoredPem(file, text);
 }

@@ -3,7 +3,7 @@
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { pemSourceExists, readPemSourceSync, shownPath } from '../../../common/text/secret-path.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type Files, nameTaken } from '../../shared/write-files.ts';
 import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed } from './own-ca.ts';
@@ -14,7 +14,10 @@ export const spiffeIdIn = ({ subjectAltName }: X509Certificate): string =>
   /(?:^|, )URI:([^,]+)/.exec(subjectAltName ?? '')?.[1] ?? '';
 
 export const readCertificate = (file: string): X509Certificate =>
-  parsed(`cannot read a certificate from ${file}`, () => new X509Certificate(readTextSync(file)));
+  parsed(
+    `cannot read a certificate from ${shownPath(file)}`,
+    () => new X509Certificate(readPemSourceSync(file)),
+  );
 
 /** Returns the missing files, key first. Keeps the key and the certificate of an interrupted run. */
 export async function identityFiles(
@@ -23,8 +26,10 @@ export async function identityFiles(
   spiffeId: string,
   dnsNames?: readonly string[],
 ): Promise<Files> {
-  const publicKey = existsSync(paths.key)
-    ? parsed(`${paths.key} is not a private key`, () => createPublicKey(readTextSync(paths.key)))
+  const publicKey = pemSourceExists(paths.key)
+    ? parsed(`${shownPath(paths.key)} is not a private key`, () =>
+        createPublicKey(readPemSourceSync(paths.key)),
+      )
     : undefined;
   if (existsSync(paths.certificate)) {
     const old = readCertificate(paths.certificate);
@@ -50,8 +55,12 @@ export async function clientIdentityFiles(
   csr?: Buffer,
 ): Promise<Files> {
   const ca = await openCa(context, flags);
-  if (!readTextSync(bundle).replace(/\s/g, '').includes(ca.certificate.replace(/\s/g, '')))
-    throw new CliError(EXIT.usage, `${bundle} does not contain this CA: select the right one with --ca-dir`);
+  if (!readPemSourceSync(bundle).replace(/\s/g, '').includes(ca.certificate.replace(/\s/g, ''))) {
+    throw new CliError(
+      EXIT.usage,
+      `${shownPath(bundle)} does not contain this CA: select the right one with --ca-dir`,
+    );
+  }
   if (csr) return [[paths.certificate, (await ca.issue({ spiffeId, csr })).certificate]];
   return identityFiles(ca, paths, spiffeId);
 }

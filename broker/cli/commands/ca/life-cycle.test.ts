@@ -310,3 +310,26 @@ it.each([
 ])('refuses `ca %s`', async (line, message) => {
   await expect(ca(line)).rejects.toThrow(message);
 });
+
+it('renews, rekeys and moves the PEM text in a profile, and prints none of it', async () => {
+  const before = {
+    target: 'a:1',
+    certificate: read('orders.pem'),
+    key: read('orders.key'),
+    trustBundle: read('copy.pem'),
+  };
+  put('client/orders.json', JSON.stringify(before));
+  const profile = () => JSON.parse(read('client/orders.json'));
+  let said = await ca('renew orders --new-key');
+  expect(said).toMatch(/restart them.*orders\.json#certificate/);
+  expect(profile().key).not.toBe(before.key);
+  said += await ca('replace next --yes');
+  expect(pemCertificates([profile().trustBundle]).blocks).toHaveLength(2);
+  said += await ca('replace next --yes --until move');
+  said += await ca('replace next --yes --until retire');
+  const { target, certificate, key, trustBundle } = profile();
+  expect([target, trustBundle.trim()]).toEqual(['a:1', next.certificatePem.trim()]);
+  expect(isIssuedBy(new X509Certificate(certificate), next.certificatePem)).toBe(true);
+  expect(new X509Certificate(certificate).checkPrivateKey(createPrivateKey(key))).toBe(true);
+  expect(said).not.toContain('BEGIN');
+});

@@ -13,6 +13,7 @@ import { messageOf } from '../../../common/unknown.ts';
 import { derItems } from '../../input/der-items.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { requirePath } from '../../shared/secret-options.ts';
 import { encryptKey, readPassphrase } from './passphrase.ts';
 
 export interface CaFlags {
@@ -71,6 +72,7 @@ export function caFiles(
 ): { keyFile: string; passphraseFile: string | undefined } {
   const directory = flags.caDir || env.LASTMILE_CA_DIR || join(env.HOME || homedir(), 'lastmile-ca');
   const passphrase = flags.caPassphraseFile || env.LASTMILE_CA_PASSPHRASE_FILE;
+  if (passphrase && !flags.caPassphraseFile) requirePath(cwd, 'LASTMILE_CA_PASSPHRASE_FILE', passphrase);
   return {
     keyFile: resolve(cwd, directory, 'ca.key'),
     passphraseFile: passphrase ? resolve(cwd, passphrase) : undefined,

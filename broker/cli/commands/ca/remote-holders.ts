@@ -8,6 +8,7 @@ import type { LastmileConfig } from '../../../server/config/config.ts';
 import { brokerQueries } from '../../investigation/query/broker-queries.ts';
 import { type Eligibility, isIdentityFrozen, refusalOf } from './eligibility.ts';
 import type { Inventory } from './holders.ts';
+import { isInProfile } from './stored-pem.ts';
 
 /** The allowed requests of one identity from one address under one CA. Times are in milliseconds. */
 interface Sighting {
@@ -91,7 +92,9 @@ export function stragglers(
     const later = moved.get(spiffeId) ?? [];
     if (later.some((one) => one.peer === peer && one.last >= last)) return false;
     // An idle local client reads the new file at its next request.
-    if (holder?.keyFile && isLoopback(peer)) return last > statSync(holder.file).mtimeMs + RELOAD_MS;
+    if (holder?.keyFile && !isInProfile(holder.file) && isLoopback(peer)) {
+      return last > statSync(holder.file).mtimeMs + RELOAD_MS;
+    }
     // An address that fell silent before the identity moved belongs to a replaced machine.
     return later.length === 0 || later.some(({ first }) => first < last);
   }

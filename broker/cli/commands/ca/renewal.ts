@@ -38,6 +38,7 @@ import {
   publicKeyOf,
 } from './own-ca.ts';
 import { abridged, readSightings, unreachable } from './remote-holders.ts';
+import { isInProfile, readStoredPem } from './stored-pem.ts';
 
 export interface RenewFlags extends ConnectionFlags, CaFlags {
   readonly days?: number;
@@ -60,7 +61,8 @@ const CANNOT_ASK = ['BROKER_UNREACHABLE', 'BROKER_UNTRUSTED', 'SVID_EXPIRED', 'S
 const UNCHECKED = 'the broker must confirm its access';
 
 export async function readCertificates(context: CliContext, file: string): Promise<X509Certificate[]> {
-  return parseCertificates(await readTextInput(context, file, MAX_BYTES), file);
+  const text = isInProfile(file) ? readStoredPem(file) : await readTextInput(context, file, MAX_BYTES);
+  return parseCertificates(text, file);
 }
 
 function parseCertificates(text: string, file: string): X509Certificate[] {

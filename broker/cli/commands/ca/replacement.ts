@@ -14,7 +14,6 @@ import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmile, lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { confirm } from '../../shared/confirm.ts';
 import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
@@ -32,6 +31,7 @@ import {
   install,
   isValidNow,
   missingDnsName,
+  placesOf,
   readInventory,
 } from './holders.ts';
 import { readCertificate, spiffeIdIn } from './identity-files.ts';
@@ -47,6 +47,7 @@ import {
   unreachable,
 } from './remote-holders.ts';
 import { readCertificates } from './renewal.ts';
+import { isInProfile, readStoredPem, replaceStoredPem } from './stored-pem.ts';
 
 type Step = 'trust' | 'move' | 'retire';
 
@@ -269,6 +270,8 @@ function isSelfContained({ config, inventory }: Plan, elsewhere: readonly string
   if (elsewhere.length > 0) return false;
   if (!isLoopback(config.listen.workloads.host)) return false;
   if (!isLoopback(config.listen.control.host)) return false;
+  // A program whose profile holds PEM text needs a restart between the steps.
+  if ([...inventory.bundles, ...inventory.holders.flatMap(placesOf)].some(isInProfile)) return false;
   return inventory.holders.every(({ keyFile }) => keyFile !== undefined);
 }
 
@@ -327,9 +330,11 @@ async function oldBundles({
 }
 
 async function trust(plan: Plan, ca: OwnCa): Promise<void> {
-  for (const [file, roots] of await oldBundles(plan))
-    if (!includes(roots, new X509Certificate(ca.certificate)))
-      await replaceFile(file, `${readTextSync(file).trimEnd()}\n${ca.certificate}`);
+  for (const [file, roots] of await oldBundles(plan)) {
+    if (!includes(roots, new X509Certificate(ca.certificate))) {
+      await replaceStoredPem(file, `${readStoredPem(file).trimEnd()}\n${ca.certificate}`);
+    }
+  }
 }
 
 async function move(plan: Plan, ca: OwnCa): Promise<Survey> {
@@ -369,8 +374,9 @@ async function retire(plan: Plan, ca: OwnCa): Promise<void> {
       );
   }
   const unlessOld = (pem: string): string => (includes(oldRoots, new X509Certificate(pem)) ? '' : pem);
-  for (const file of bundles.keys())
-    await replaceFile(file, readTextSync(file).replace(CERTIFICATE, unlessOld));
+  for (const file of bundles.keys()) {
+    await replaceStoredPem(file, readStoredPem(file).replace(CERTIFICATE, unlessOld));
+  }
   if (plan.overlay) return;
   const remaining = new Set((await readCertificates(context, bundle)).map(String)).size;
   await poll(

@@ -158,3 +158,24 @@ it.each([
   expect(await run(line)).toMatchObject({ code: 0, err: expect.stringContaining('cannot check whether') });
   expect(existsSync(at('client/erin.pem'))).toBe(!line.includes('--dry-run'));
 });
+
+it('works with profiles of PEM text, and neither prints nor passes on their keys', async () => {
+  const operator = JSON.parse(read('client/operator.json'));
+  const trustBundle = `${read(operator.trustBundle)}\n${read(operator.key)}`;
+  writeFileSync(at('client/erin-admin.json'), JSON.stringify({ ...operator, trustBundle }));
+  expect(await add('--role viewers --as erin-admin')).toMatchObject({ code: 0 });
+  const erin = JSON.parse(read('client/erin.json'));
+  expect(erin.trustBundle.trim()).toBe(read(operator.trustBundle).trim());
+
+  activate(JSON.parse(read('policy.yaml')));
+  writeFileSync(
+    at('client/erin.json'),
+    JSON.stringify({ ...erin, certificate: read(erin.certificate), key: read(erin.key) }),
+  );
+  for (const flags of ['--role viewers', '--role viewers --json']) {
+    const { code, out, err } = await add(flags);
+    expect([code, out + err]).toEqual([0, expect.not.stringContaining('BEGIN')]);
+  }
+  writeFileSync(at('client/erin.json'), JSON.stringify({ ...erin, certificate: 'new.pem', key: 'hunter2' }));
+  expect((await add('--role viewers')).err).toContain('erin.json: key: names no file');
+});

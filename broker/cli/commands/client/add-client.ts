@@ -24,6 +24,8 @@ import {
   operatorProfile,
   planClientFiles,
   profileIdentity,
+  reportedFile,
+  withoutPrivateKeys,
 } from '../workload/client-files.ts';
 import { clientAddresses, operatorSettings } from '../workload/connection-settings.ts';
 import type { ClientFlags } from '../workload/flags.ts';
@@ -86,7 +88,9 @@ async function addPlannedClient(
 
   await files.create();
   const proposal = await grant?.apply?.();
-  const { key, trustBundle } = findProfile(instance, name) ?? {};
+  const written = findProfile(instance, name);
+  const key = reportedFile(written?.key);
+  const trustBundle = reportedFile(written?.trustBundle);
   const nextSteps = [...instance.steps];
   if (flags.json) return write(context.stdout, json({ ...result, key, trustBundle, proposal, nextSteps }));
 
@@ -190,9 +194,10 @@ async function addBootstrapClient(
   const listFreezes = () => withAdministrator(context, flags, (client) => client.admin('ListFreezes', {}));
   if (oldKey) await refuseFrozenKey(context, listFreezes, oldKey);
   const profile = at(`${name}.json`);
+  const trustBundle = settings.trustBundle && withoutPrivateKeys(settings.trustBundle);
   await writeFiles([
     ...(await clientIdentityFiles(context, flags, join(directory, BOOTSTRAP_BUNDLE), paths, spiffeId)),
-    [profile, json({ ...settings, ...paths })],
+    [profile, json({ ...settings, trustBundle, ...paths })],
   ]);
   return { ...paths, profile };
 }

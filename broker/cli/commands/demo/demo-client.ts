@@ -10,6 +10,7 @@ import { parseTlogProof, verifyTlogProof } from '../../../audit/tlog/tlog-proof.
 import { connect, LastmileError } from '../../../client/client.ts';
 import { connectControl } from '../../../client/control-client.ts';
 import type { ConnectOptions } from '../../../client/transport/transport.ts';
+import { parseSecretJson, resolvePemSource } from '../../../common/text/secret-path.ts';
 
 const directory = process.argv[2] ?? '';
 const file = fileURLToPath(new URL('../../../../LICENSE', import.meta.url));
@@ -21,11 +22,11 @@ function show(ok: boolean, text: string): void {
 }
 
 function profile(name: string): { target: string; control: string; options: Omit<ConnectOptions, 'target'> } {
-  const parsed = JSON.parse(readFileSync(join(directory, 'client', `${name}.json`), 'utf8')) as Record<
+  const parsed = parseSecretJson(readFileSync(join(directory, 'client', `${name}.json`), 'utf8')) as Record<
     string,
     string
   >;
-  const at = (key: string): string => join(directory, parsed[key] ?? '');
+  const at = (key: string): string => resolvePemSource(directory, parsed[key] ?? '');
   return {
     target: parsed['target'] ?? '',
     control: parsed['control'] ?? '',

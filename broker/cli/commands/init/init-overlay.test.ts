@@ -47,7 +47,7 @@ test.each([
   ['--replicas 3', 'needs --database and --database-password-file'],
   [`${DATABASE} --replicas 33`, 'at most 32'],
   [`${DATABASE} --database db;x`, 'must be a host name'],
-  [`${DATABASE} --database-password-file absent`, 'is not a file'],
+  [`${DATABASE} --database-password-file ./absent`, 'is not a file'],
   [`${DATABASE} --database-ca with-key.pem`, 'contains a private key'],
   ['--certificate-secret svid', 'needs --trust-bundle'],
   ['--certificate-secret svid --trust-bundle pin', 'contains no PEM certificate'],

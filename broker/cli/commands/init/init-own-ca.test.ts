@@ -23,7 +23,7 @@ it.each([
   ['--ca-dir link/new/ca', 'must be outside'],
   ['--ca-dir backup/ca', 'must be outside'],
   ['--ca-passphrase-file data/passphrase', 'must be outside'],
-  ['--pin-file absent', 'there is no file'],
+  ['--pin-file ./absent', 'there is no file'],
 ])('rejects %s before it tests the token or writes a file', async (flags, message) => {
   expect(await cli.run(`${INIT} ${flags}`.split(' '))).toMatchObject({
     code: 2,

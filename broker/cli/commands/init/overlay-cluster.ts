@@ -10,6 +10,7 @@ import { resolve } from 'node:path';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
+import { parseSecretJson } from '../../../common/text/secret-path.ts';
 import { publicKeyText } from '../../../server/cluster/member-key.ts';
 import { readTextFile } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -130,7 +131,7 @@ export function setMembers(overlay: OverlayEditor, members: readonly Member[], a
 export function setReplicas(overlay: OverlayEditor, replicas: number): void {
   overlay.edit(PATCH, ['spec', 'replicas'], replicas);
   if (!overlay.has(OPERATOR)) return;
-  const profile = JSON.parse(overlay.read(OPERATOR)) as { controls?: readonly string[] };
+  const profile = parseSecretJson(overlay.read(OPERATOR)) as { controls?: readonly string[] };
   const forwarded = (ordinal: number): string => `127.0.0.1:${controlPort(ordinal)}`;
   if (profile.controls?.some((address, ordinal) => address !== forwarded(ordinal))) return;
   const controls = Array.from({ length: replicas }, (_, ordinal) => forwarded(ordinal));

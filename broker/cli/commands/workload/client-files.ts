@@ -1,9 +1,18 @@
 /** Plans a client's profile and certificate. Existing files are never replaced. */
 
 import { existsSync } from 'node:fs';
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
+import {
+  isPemText,
+  NAMES_NO_FILE,
+  NOT_SHOWN,
+  parseSecretJson,
+  pemSourceExists,
+  resolvePemSource,
+  shownPath,
+} from '../../../common/text/secret-path.ts';
 import { addClientTo, withinInstance } from '../../../server/dev/client-files.ts';
 import { requireAuthority } from '../../../server/dev/renew.ts';
 import { derItems } from '../../input/der-items.ts';
@@ -34,10 +43,26 @@ const clientFile = ({ config }: Instance, name: string): string => join(config.d
 export const fileStep = (file: string | undefined): string | undefined =>
   file && `${existsSync(file) ? 'keep' : 'create'} ${file}`;
 
+/** Returns a profile's file for a report, or undefined if the profile has PEM text or may have a secret in its place. */
+export function reportedFile(source: string | undefined): string | undefined {
+  if (source === undefined) return undefined;
+  return existsSync(source) || shownPath(source) === source ? source : undefined;
+}
+
+/** PEM text may also hold its owner's key, which another client must not get. */
+export function withoutPrivateKeys(bundle: string): string {
+  return bundle.replace(/-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(-----END [A-Z ]+-----|$)/gs, '');
+}
+
+/** Returns the `trustBundle` of a new profile. */
+export function bundleField(directory: string, bundle: string): string {
+  return isPemText(bundle) ? withoutPrivateKeys(bundle) : withinInstance(directory, bundle);
+}
+
 export function findProfile(instance: Instance, name: string): Profile | undefined {
   const file = clientFile(instance, `${name}.json`);
   if (!existsSync(file)) return undefined;
-  const content: unknown = parsed(`cannot read ${file} as JSON`, () => JSON.parse(readTextSync(file)));
+  const content: unknown = parsed(`cannot read ${file} as JSON`, () => parseSecretJson(readTextSync(file)));
   return validateClientProfile(content, file, instance.config.directory);
 }
 
@@ -45,7 +70,7 @@ export function findProfile(instance: Instance, name: string): Profile | undefin
 export function profileIdentity(instance: Instance, name: string): string | undefined {
   const profile = findProfile(instance, name);
   const file = profile ? profile.certificate : clientFile(instance, `${name}.pem`);
-  if (file === undefined || !existsSync(file)) return profile && (profile.spiffeId ?? '');
+  if (file === undefined || !pemSourceExists(file)) return profile && (profile.spiffeId ?? '');
   return spiffeIdIn(readCertificate(file));
 }
 
@@ -83,7 +108,10 @@ export async function planWorkloadFiles(
     serviceAccount: flags.kubernetes,
     audience: jwt.audience,
     profile: { target, brokerId, brokerDnsName: config.broker.dnsName, spiffeId, ...jwt.profile },
-    trustBundle: resolve(context.cwd, flags.trustBundle ?? requireProfileField(operator, 'trustBundle')),
+    trustBundle: resolvePemSource(
+      context.cwd,
+      flags.trustBundle ?? requireProfileField(operator, 'trustBundle'),
+    ),
   });
   if (config.workloadApi) {
     context.warn?.(
@@ -117,11 +145,16 @@ export async function planClientFiles(
   const certificate = existing?.certificate ?? clientFile(instance, `${name}.pem`);
   const key = existing?.key ?? clientFile(instance, `${name}_key.pem`);
   const csr = flags.csr === undefined ? undefined : await readFileBytes(context, flags.csr, 65_536);
-  if (csr && ((existing && !existing.certificate) || existsSync(certificate)) && !certifies(certificate, csr))
+  if (
+    csr &&
+    ((existing && !existing.certificate) || pemSourceExists(certificate)) &&
+    !certifies(certificate, csr)
+  ) {
     throw new CliError(EXIT.failed, `${name} already has a credential for another key: choose another name`);
+  }
   const trustBundle = (): string =>
-    resolve(context.cwd, flags.trustBundle ?? requireProfileField(operator, 'trustBundle'));
-  const needsCertificate = (existing ? existing.certificate : !external) && !existsSync(certificate);
+    resolvePemSource(context.cwd, flags.trustBundle ?? requireProfileField(operator, 'trustBundle'));
+  const needsCertificate = (existing ? existing.certificate : !external) && !pemSourceExists(certificate);
   const supplied = needsCertificate ? await suppliedKey(key, csr) : undefined;
   if (supplied) await refuseFrozenKey(context, () => instance.client.admin('ListFreezes', {}), supplied);
   const usesDevelopmentCa =
@@ -137,19 +170,25 @@ export async function planClientFiles(
     if (flags.target !== undefined && !listed.includes(flags.target))
       throw new CliError(EXIT.failed, `${profile} has another target: edit it there, or omit --target`);
     // An interrupted run leaves no profile, so this key may belong to a frozen certificate.
-    if (needsCertificate && !csr && existsSync(key))
-      throw new CliError(EXIT.failed, `${key} has no certificate: move it, or give its CSR with --csr`);
-    return { profile, certificate: existing.certificate, create };
+    if (needsCertificate && !csr && pemSourceExists(key)) {
+      throw new CliError(
+        EXIT.failed,
+        `${shownPath(key)} has no certificate: move it, or give its CSR with --csr`,
+      );
+    }
+    requireCreatable(existing, Boolean(needsCertificate));
+    return { profile, certificate: reportedFile(existing.certificate), create };
   }
   if (
     instance.config.profile === 'development' &&
-    !(external ?? csr ?? flags.caDir ?? flags.target ?? existsSync(certificate))
-  )
+    !(external ?? csr ?? flags.caDir ?? flags.target ?? pemSourceExists(certificate))
+  ) {
     return {
       profile,
       certificate: join(directory, 'pki', `${name}.crt`),
       create: () => addClientTo({ directory, name, spiffeId }),
     };
+  }
 
   const target = flags.target ?? requireProfileField(operator, 'target', 'give it with --target');
   if ((external ?? csr) && !flags.target && isLocal(target))
@@ -163,7 +202,7 @@ export async function planClientFiles(
     brokerId,
     brokerDnsName: instance.config.broker.dnsName,
     spiffeId,
-    ...(bundle && { trustBundle: withinInstance(directory, bundle) }),
+    ...(bundle && { trustBundle: bundleField(directory, bundle) }),
     ...(external ?? {
       certificate: withinInstance(directory, certificate),
       key: withinInstance(directory, key),
@@ -174,6 +213,18 @@ export async function planClientFiles(
     certificate: external ? undefined : certificate,
     create: () => create([profile, content]),
   };
+}
+
+/** A new file must not get a secret as its name. */
+function requireCreatable(profile: Profile, needsCertificate: boolean): void {
+  if (!needsCertificate) return;
+  for (const field of ['certificate', 'key'] as const) {
+    const source = profile[field];
+    if (source === undefined || pemSourceExists(source)) continue;
+    if (shownPath(source) === NOT_SHOWN) {
+      throw new CliError(EXIT.usage, `${profile.file}: ${field}: ${NAMES_NO_FILE}`);
+    }
+  }
 }
 
 async function developmentFiles(
@@ -195,7 +246,7 @@ async function developmentFiles(
 }
 
 function certifies(certificate: string, csr: Buffer): boolean {
-  if (!existsSync(certificate)) return false;
+  if (!pemSourceExists(certificate)) return false;
   const spki = readCertificate(certificate).publicKey.export({ type: 'spki', format: 'der' });
   return derItems(csr, 'the CSR').some(({ der }) => Buffer.from(der).includes(spki));
 }

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { formatAddress, isLoopback } from '../../../common/config/values.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
+import { parseSecretJson } from '../../../common/text/secret-path.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import type { CliContext } from '../../shared/context.ts';
 import type { Profile } from '../../shared/profile.ts';
@@ -35,7 +36,9 @@ export function configuredSettings({ listen, broker, trustBundle }: LastmileConf
 export function operatorSettings({ config }: Site): Settings {
   const { directory } = config;
   const profile = join(directory, 'client/operator.json');
-  if (existsSync(profile)) return parsed(`cannot read ${profile}`, () => JSON.parse(readTextSync(profile)));
+  if (existsSync(profile)) {
+    return parsed(`cannot read ${profile}`, () => parseSecretJson(readTextSync(profile)));
+  }
   return configuredSettings(config);
 }
 

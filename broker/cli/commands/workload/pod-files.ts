@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { formatYaml } from '../../../../policy/source/edit.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { readPemSourceSync, shownPath } from '../../../common/text/secret-path.ts';
 import { json } from '../../shared/output.ts';
 import { type Files, missingFiles } from '../../shared/write-files.ts';
 import { applyPodFilesCommand, type Overlay } from '../../site/overlay.ts';
@@ -39,8 +39,10 @@ export function podFiles(overlay: Overlay, client: PodClient): Files {
   const { name, profile, trustBundle } = client;
   const [namespace = '', account = ''] = client.serviceAccount.split('/');
   const at = (file: string): string => join(podDirectory(overlay, name), file);
-  const { blocks } = pemCertificates([readTextSync(trustBundle)]);
-  if (blocks.length === 0) throw new CliError(EXIT.usage, `${trustBundle} has no PEM certificates`);
+  const { blocks } = pemCertificates([readPemSourceSync(trustBundle)]);
+  if (blocks.length === 0) {
+    throw new CliError(EXIT.usage, `${shownPath(trustBundle)} has no PEM certificates`);
+  }
   const resources = [
     {
       apiVersion: 'v1',

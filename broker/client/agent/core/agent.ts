@@ -8,7 +8,12 @@ import { requestIdFor, type Transport } from '../../transport/transport.ts';
 import { type OptionSpec, type Settings, UsageError } from './settings.ts';
 
 export const GENERAL_OPTIONS: readonly OptionSpec[] = [
-  { name: 'config', value: 'FILE', help: 'YAML file with any of these options, such as `broker_id: …`' },
+  {
+    name: 'config',
+    value: 'FILE',
+    holds: 'secret',
+    help: 'YAML file with any of these options, such as `broker_id: …`',
+  },
   {
     name: 'wait-for-approval',
     value: 'DURATION',
@@ -22,9 +27,9 @@ export const CONNECTION_OPTIONS: readonly OptionSpec[] = [
   { name: 'instance', value: 'DIR', help: 'instance directory (default: .lastmile)' },
   { name: 'target', value: 'HOST:PORT', help: "the broker's workload listener, or several with commas" },
   { name: 'broker-id', value: 'SPIFFE-ID', help: "the broker's SPIFFE ID" },
-  { name: 'certificate', value: 'FILE', help: "the workload's X.509-SVID (PEM, leaf first)" },
-  { name: 'private-key', value: 'FILE', help: "the SVID's private key (PEM)" },
-  { name: 'trust-bundle', value: 'FILE', help: 'CA certificates of the trust domain (PEM)' },
+  { name: 'certificate', value: 'FILE', holds: 'pem', help: "the workload's X.509-SVID (PEM, leaf first)" },
+  { name: 'private-key', value: 'FILE', holds: 'pem', help: "the SVID's private key (PEM)" },
+  { name: 'trust-bundle', value: 'FILE', holds: 'pem', help: 'CA certificates of the trust domain (PEM)' },
   {
     name: 'workload-api',
     value: 'ADDRESS',

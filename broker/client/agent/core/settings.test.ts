@@ -20,7 +20,7 @@ test('flags override agent.yaml, which overrides the client profile, and relativ
   const profile = { target: 'p:1', brokerId: 'p', key: 'a.key', trustBundle: 'ca.pem', maintained: true };
   writeFileSync(join(folder, 'client/web.json'), JSON.stringify(profile));
   const yaml =
-    'as: web\ninstance: .\ntarget: f:1\nbroker_id: f\nticket: 0123\nother_service: 1\nevidence: { from: file, path: t }';
+    'as: web\ninstance: .\ntarget: f:1\nbroker_id: f\nticket: 0123\nother_service: 1\nevidence: { from: file, path: token }';
   const settings = await read(yaml, '--target', 'c:1');
   expect(['target', 'broker-id', 'private-key', 'ticket'].map((name) => settings.text(name))).toEqual([
     'c:1',
@@ -28,7 +28,7 @@ test('flags override agent.yaml, which overrides the client profile, and relativ
     join(folder, 'a.key'),
     '0123',
   ]);
-  expect(JSON.parse(settings.required('evidence'))).toEqual({ from: 'file', path: join(folder, 't') });
+  expect(JSON.parse(settings.required('evidence'))).toEqual({ from: 'file', path: join(folder, 'token') });
   expect(settings.durationMs('wait-for-approval')).toBe(300_000);
 });
 
@@ -50,7 +50,7 @@ test.each([
   ['target: [a, b]', [], 'target takes one value'],
   ['target: { a: b }', [], 'target must be text'],
   ['target:', [], 'target is empty'],
-  ['target: a\ntarget: b', [], 'keys must be unique'],
+  ['target: a\ntarget: b', [], 'duplicate key at line 2'],
   ['- a', [], 'must be a mapping'],
   ['', ['--evidence', '{'], 'evidence must be a JSON object'],
   ['', ['--nothing'], "Unknown option '--nothing'"],

@@ -3,7 +3,18 @@
 import { dirname, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { UNIT_MS } from '../../../common/text/duration-units.ts';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import {
+  isDocument,
+  isMisplacedSecret,
+  isPemText,
+  NAMES_NO_FILE,
+  readSecretFileSync,
+  resolvePemSource,
+  resolveSecretPath,
+  shownName,
+  shownPath,
+  withoutSecretArguments,
+} from '../../../common/text/secret-path.ts';
 import { defaultInstance } from '../../default-instance.ts';
 import { ProfileError, readProfileFile } from '../../profile/profile-file.ts';
 
@@ -16,6 +27,8 @@ export interface OptionSpec {
   /** The flag may be repeated, and the YAML value may be a list. */
   readonly multiple?: boolean;
   readonly default?: string;
+  /** The `FILE` may hold a secret, so print its value only through `shownPath`. With `pem`, the value may be PEM text. */
+  readonly holds?: 'secret' | 'pem';
 }
 
 /** A wrong flag or setting. The agent prints the message and exits 2. */
@@ -95,22 +108,49 @@ function parseFlags(args: readonly string[], specs: readonly OptionSpec[]): Retu
     { type: value === undefined ? 'boolean' : 'string', multiple },
   ]);
   try {
-    return parseArgs({ args: [...args], options: Object.fromEntries(options), allowPositionals: true });
+    return parseArgs({
+      args: withPemAttached(args),
+      options: Object.fromEntries(options),
+      allowPositionals: true,
+    });
   } catch (error) {
-    return fail((error as Error).message.split(/\.\s/)[0]!);
+    return fail(withoutSecretArguments((error as Error).message, args).replace(/\.\s.*/s, ''));
   }
 }
 
+/** `parseArgs` takes a separate value that starts with a dash for an option, and would quote a part of it. */
+function withPemAttached(args: readonly string[]): string[] {
+  const attached: string[] = [];
+  for (const word of args) {
+    if (attached.includes('--') || !word.startsWith('-----')) attached.push(word);
+    else if (isPemText(word) && /^--[a-z-]+$/.test(attached.at(-1) ?? '')) {
+      attached.push(`${attached.pop()}=${word}`);
+    } else fail('PEM text must follow its option as one argument: put it in quotes');
+  }
+  return attached;
+}
+
 async function readConfig(file: string, specs: readonly OptionSpec[]): Promise<Values> {
-  const { parse } = await import('yaml');
+  const { parse, YAMLError } = await import('yaml');
   // Every scalar stays text, as on the command line: an ID such as 0123 is not a number.
-  const entries = readMapping(file, (text) => parse(text, { schema: 'failsafe', logLevel: 'error' }));
+  const entries = readMapping(file, (text) => {
+    try {
+      return parse(text, { schema: 'failsafe', logLevel: 'error' });
+    } catch (error) {
+      // The parser's messages quote the text.
+      if (!(error instanceof YAMLError)) throw new Error('not YAML: put text that starts with `*` in quotes');
+      const problem = error.code.toLowerCase().replaceAll('_', ' ');
+      throw new Error(
+        `not YAML: ${problem} at line ${error.linePos?.[0].line}, column ${error.linePos?.[0].col}`,
+      );
+    }
+  });
   // A block scalar ends with a newline, which no setting accepts.
   const named = entries.map(([key, value]) => {
     const name = key.replaceAll('_', '-');
     return specs.some((spec) => spec.name === name && name !== 'config')
       ? [name, typeof value === 'string' ? value.trimEnd() : value]
-      : fail(`${file}: unknown setting \`${key}\``);
+      : fail(`${file}: unknown setting \`${shownName(key)}\``);
   });
   return normalized(Object.fromEntries(named), specs, dirname(file), file);
 }
@@ -135,10 +175,10 @@ function profileFile(instance: string, name: string): ReturnType<typeof readProf
 function readMapping(file: string, parse: (text: string) => unknown): [string, unknown][] {
   let content: unknown;
   try {
-    content = parse(readTextSync(file)) ?? {};
+    content = parse(readSecretFileSync(file)) ?? {};
   } catch (error) {
-    const { code, syscall, message } = error as NodeJS.ErrnoException;
-    fail(`cannot read ${file}: ${syscall ? code : message.split('\n')[0]}`);
+    const { code, message } = error as NodeJS.ErrnoException;
+    fail(`cannot read ${shownPath(file)}: ${code ?? message}`);
   }
   if (typeof content !== 'object' || Array.isArray(content)) fail(`${file} must be a mapping of settings`);
   return Object.entries(content as object);
@@ -152,7 +192,7 @@ function normalized(
   from: string,
 ): Values {
   const values: Values = {};
-  for (const { name, value: kind = '', multiple } of specs) {
+  for (const { name, value: kind = '', multiple, holds } of specs) {
     if (raw[name] === undefined || name in values) continue;
     const wrong = (problem: string): never => fail(`${from}: ${name} ${problem}`);
     if (Array.isArray(raw[name]) && !multiple) wrong('takes one value, not a list');
@@ -160,10 +200,17 @@ function normalized(
       if (item === '' || item === null) wrong('is empty');
       if (kind === 'JSON') return jsonWithPaths(item, base) ?? wrong('must be a JSON object');
       if (typeof item === 'object') wrong('must be text, not a mapping');
-      return /^(FILE|DIR|PATH)$/.test(kind) ? resolve(base, String(item)) : String(item);
+      if (!/^(FILE|DIR|PATH)$/.test(kind)) return String(item);
+      return resolveOption(base, String(item), holds) ?? wrong(NAMES_NO_FILE);
     });
   }
   return values;
+}
+
+function resolveOption(base: string, value: string, holds: OptionSpec['holds']): string | undefined {
+  if (holds === 'pem') return resolvePemSource(base, value);
+  if (isDocument(value) && isMisplacedSecret(base, value)) return undefined;
+  return holds === 'secret' ? resolveSecretPath(base, value) : resolve(base, value);
 }
 
 function jsonWithPaths(item: unknown, base: string): string | undefined {
@@ -171,7 +218,9 @@ function jsonWithPaths(item: unknown, base: string): string | undefined {
     const object = typeof item === 'string' ? JSON.parse(item) : item;
     const { command } = object ?? {};
     if (Array.isArray(command) && String(command[0]).includes('/')) command[0] = resolve(base, command[0]);
-    return JSON.stringify(object, (key, value) => (/^path$|File$/.test(key) ? resolve(base, value) : value));
+    return JSON.stringify(object, (key, value) =>
+      /^path$|File$/.test(key) ? resolvePemSource(base, value) : value,
+    );
   } catch {
     return undefined;
   }

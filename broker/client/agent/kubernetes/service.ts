@@ -17,7 +17,13 @@ export const KUBERNETES: Service = {
   options: [
     { name: 'kms-key', value: 'KEY', help: 'key that encrypts data in etcd' },
     { name: 'jwt-key', value: 'KEY', help: 'key that signs service account tokens' },
-    { name: 'jwt-verify-key', value: 'FILE', multiple: true, help: "the cluster's existing token keys" },
+    {
+      name: 'jwt-verify-key',
+      value: 'FILE',
+      holds: 'secret',
+      multiple: true,
+      help: "the cluster's existing token keys",
+    },
     { name: 'jwt-max-lifetime', value: 'DURATION', default: '24h', help: 'longest lifetime of a token' },
     { name: 'jwt-refresh', value: 'DURATION', default: '10s', help: 'interval of public key fetches' },
   ],

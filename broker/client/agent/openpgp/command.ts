@@ -52,6 +52,7 @@ export const OPENPGP: Command = {
     {
       name: 'passphrase-file',
       value: 'FILE',
+      holds: 'secret',
       help: 'convert: the passphrase of the GnuPG key to write as PEM',
     },
   ],

@@ -2,7 +2,7 @@
 
 import { createDecipheriv, createHash, createPrivateKey } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
-import { readTextSync } from '../../../common/text/read-file.ts';
+import { isMisplacedSecret, NAMES_NO_FILE, readSecretFileSync } from '../../../common/text/secret-path.ts';
 import { CURVES, ECDSA, RSA } from '../../../proto/openpgp-format.ts';
 import { describeError } from '../core/agent.ts';
 import { type Settings, UsageError } from '../core/settings.ts';
@@ -27,6 +27,7 @@ interface SecretKey {
 /** Runs without a broker, on the machine that has the key. @throws UsageError */
 export function convertSecretKey(settings: Settings, file: string): void {
   const output = settings.required('output');
+  if (isMisplacedSecret('.', file)) throw new UsageError(`the secret key ${NAMES_NO_FILE}`);
   try {
     const key = chosenKey(readPacketFile(file), settings.text('local-user'));
     const jwk = key.jwk(new Reader(unlocked(key.secret, settings.text('passphrase-file'))));
@@ -115,7 +116,7 @@ function unlocked(secret: Buffer, passphraseFile: string | undefined): Buffer {
       'its encryption is not supported: import it into GnuPG 2.2 or later, and export it again',
     );
   if (passphraseFile === undefined) throw new Error('the key is encrypted: give --passphrase-file');
-  const [passphrase = ''] = readTextSync(passphraseFile).split(/\r?\n/);
+  const [passphrase = ''] = readSecretFileSync(passphraseFile).split(/\r?\n/);
   const salted = Buffer.concat([reader.take(8), Buffer.from(passphrase)]);
   const key = derivedKey(hash, salted, reader.uint(1), keyBytes);
   const plain = createDecipheriv(`aes-${8 * keyBytes}-cfb`, key, reader.take(16)).update(reader.rest());

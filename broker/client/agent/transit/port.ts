@@ -3,6 +3,7 @@
 import { createHash, randomBytes, timingSafeEqual } from 'node:crypto';
 import { existsSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import type { IncomingMessage } from 'node:http';
+import { NAMES_NO_FILE, shownPath, writtenPart } from '../../../common/text/secret-path.ts';
 import type { LoopbackPort, Variables } from '../core/service.ts';
 import { type OptionSpec, type Settings, UsageError } from '../core/settings.ts';
 import { share } from '../core/sockets.ts';
@@ -17,6 +18,7 @@ export const PORT_OPTIONS: readonly OptionSpec[] = [
   {
     name: 'transit-token-file',
     value: 'FILE',
+    holds: 'secret',
     help: "the port's token, created if missing (default: the socket's path plus .token)",
   },
 ];
@@ -39,6 +41,7 @@ export class TransitPort implements LoopbackPort {
     if (port === undefined) throw new UsageError('--transit-token-file needs --transit-port');
     if (!/^\d{1,5}$/.test(port) || Number(port) > 65_535)
       throw new UsageError('--transit-port: give a number up to 65535, or 0 for a free port');
+    if (file !== undefined) refuseTokenAsName(file);
     return new TransitPort(Number(port), file ?? `${socket}.token`, settings.text('socket-group'));
   }
 
@@ -49,7 +52,7 @@ export class TransitPort implements LoopbackPort {
       this.#token = loadToken(file, group);
     } catch (error) {
       const { code } = error as NodeJS.ErrnoException;
-      throw code ? new UsageError(`cannot read or create the token file ${file}: ${code}`) : error;
+      throw code ? new UsageError(`cannot read or create the token file ${shownPath(file)}: ${code}`) : error;
     }
   }
 
@@ -83,6 +86,13 @@ export class TransitPort implements LoopbackPort {
   }
 }
 
+/** The agent prints the name of the file that it creates. */
+function refuseTokenAsName(file: string): void {
+  if (existsSync(file) || shownPath(file) === file) return;
+  if (writtenPart(file).length < 24) return;
+  throw new UsageError(`--transit-token-file ${NAMES_NO_FILE}`);
+}
+
 /** The file outlives the agent, so that running clients keep working after it restarts. */
 function loadToken(file: string, group: string | undefined): string {
   if (!existsSync(file)) {
@@ -90,11 +100,14 @@ function loadToken(file: string, group: string | undefined): string {
     if (group !== undefined) share(file, group, 0o640);
   }
   const stats = statSync(file);
-  if (!stats.isFile() || stats.mode & 0o027 || ![0, process.getuid?.()].includes(stats.uid))
+  if (!stats.isFile() || stats.mode & 0o027 || ![0, process.getuid?.()].includes(stats.uid)) {
     throw new UsageError(
-      `the token file ${file} must be a file of this user or root, with mode 0600 or 0640`,
+      `the token file ${shownPath(file)} must be a file of this user or root, with mode 0600 or 0640`,
     );
+  }
   const token = readFileSync(file, 'utf8').trim();
   if (/^[!-~]{24,4096}$/.test(token)) return token;
-  throw new UsageError(`${file} must hold one token of at least 24 characters: delete it to get a new one`);
+  throw new UsageError(
+    `${shownPath(file)} must hold one token of at least 24 characters: delete it to get a new one`,
+  );
 }

@@ -1,14 +1,14 @@
 /** Plans the client profiles with which people log in, one for each role. */
 
-import { join, resolve } from 'node:path';
+import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../../common/text/read-file.ts';
-import { withinInstance } from '../../../../server/dev/client-files.ts';
+import { isPemText, resolvePemSource } from '../../../../common/text/secret-path.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { json } from '../../../shared/output.ts';
 import { requireProfileField, validateClientProfile } from '../../../shared/profile.ts';
-import { findProfile, operatorProfile } from '../../workload/client-files.ts';
+import { bundleField, findProfile, operatorProfile } from '../../workload/client-files.ts';
 import type { Instance } from '../../workload/instance.ts';
 import { PEOPLE_KEY, PERSON_PROFILE, type SsoFlags } from './flags.ts';
 
@@ -17,8 +17,8 @@ export interface LoginProfile {
   readonly file: string;
   readonly step: 'create' | 'update' | 'keep';
   readonly content: string;
-  /** As the profile names it. */
-  readonly trustBundle: string;
+  /** As the profile names it. Undefined if the profile holds the PEM text. */
+  readonly trustBundle: string | undefined;
   readonly addresses: readonly string[];
 }
 
@@ -60,7 +60,7 @@ export function planLoginProfile(
     file,
     step: old ? stepIfExists : 'create',
     content: json(profile),
-    trustBundle: profile.trustBundle,
+    trustBundle: isPemText(profile.trustBundle) ? undefined : profile.trustBundle,
     addresses: [profile.target, profile.control],
   };
 }
@@ -74,6 +74,6 @@ function connectionFields(context: CliContext, instance: Instance, flags: SsoFla
     control: flags.control ?? requireProfileField(operator, 'control', 'give it with --control'),
     controls: operator.controls,
     brokerId: flags.brokerId ?? requireProfileField(operator, 'brokerId'),
-    trustBundle: withinInstance(instance.config.directory, resolve(context.cwd, bundle)),
+    trustBundle: bundleField(instance.config.directory, resolvePemSource(context.cwd, bundle)),
   };
 }

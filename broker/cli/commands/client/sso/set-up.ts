@@ -93,7 +93,7 @@ export async function setUpSso(context: CliContext, client: ControlClient, flags
   const proposal = await grants.apply('set up single sign-on');
   const next = profiles.map(
     ({ name, trustBundle }) =>
-      `Each person needs client/${name}.json and ${trustBundle}, and then runs: ${lastmileLine`login --as ${name}`}\n`,
+      `Each person needs client/${name}.json${trustBundle ? ` and ${trustBundle}` : ''}, and then runs: ${lastmileLine`login --as ${name}`}\n`,
   );
   const text = `\n${proposal ? proposalText(proposal) : stepsText(steps) || 'Done.\n'}${next.join('')}`;
   await write(context.stdout, flags.json ? json({ ...result, proposal, nextSteps: [...steps] }) : text);
