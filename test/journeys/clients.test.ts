@@ -419,6 +419,15 @@ describe("the workload's identity", () => {
     },
   );
 
+  it.each(LANGUAGES)('%s signs with a profile that holds PEM text', async (language) => {
+    const read = (file: string) => deployment.home.read(`.lastmile/${file}`).toString();
+    const { certificate, key } = certificateOf(`app/${language}`);
+    const trustBundle = read('svid/svid_bundle.pem');
+    const client = await connect(language, { certificate: read(certificate), key: read(key), trustBundle });
+    expect(await verifiesLocally(client, await client.call('sign', SIGN))).toBe(true);
+    await client.call('close');
+  });
+
   it.each(LANGUAGES)("%s takes its SVID from the language's SPIFFE library", async (language) => {
     const name = `app/${language}`;
     const read = (file: string) => deployment.home.read(`.lastmile/${file}`).toString();
