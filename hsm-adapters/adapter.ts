@@ -75,6 +75,29 @@ export class AdapterError extends Error {
   }
 }
 
+/** The most times that one input is sent. Each attempt makes a wrong verdict rarer, and an invalid input dearer. */
+export const MAX_ATTEMPTS = 6;
+
+/** PKCS#11 has no code for throttling, so modules use a generic one, one for exhausted resources, or their own. */
+const OVERLOAD_CODES: ReadonlySet<string> = new Set([
+  'CKR_GENERAL_ERROR',
+  'CKR_FUNCTION_FAILED',
+  'CKR_DEVICE_ERROR',
+  'CKR_CANCEL',
+  'CKR_FUNCTION_CANCELED',
+  'CKR_HOST_MEMORY',
+  'CKR_DEVICE_MEMORY',
+  'CKR_SESSION_COUNT',
+  'CKR_TOKEN_RESOURCE_EXCEEDED',
+  'CKR_VENDOR_DEFINED',
+]);
+
+/** True if an overloaded device may answer a valid call with this CKR_ name, or vendor's code in hex. */
+export function mayMeanOverload(ckr: string | undefined): boolean {
+  if (ckr === undefined) return false;
+  return OVERLOAD_CODES.has(ckr) || ckr.startsWith('0x');
+}
+
 /** True for a vendor's or unknown return code that the profile does not explain, and that has not shown a token fault. */
 export function isUnknownCode(error: unknown): error is AdapterError & { readonly ckr: string } {
   return (
@@ -93,6 +116,17 @@ export class DeviceRefusal extends AdapterError {
 
   constructor(reason: DeviceRefusal['reason'], error: AdapterError, performed: Performed = error.performed) {
     super(reason, error.message, { performed, ckr: error.ckr });
+  }
+}
+
+/** The device rejected a ciphertext at every repeat, and accepted known-good input in between. No retry follows. */
+export class RepeatedRejection extends AdapterError {
+  /** True if the return code has other meanings too, such as overload. It is then no evidence against the token. */
+  readonly isAmbiguous: boolean;
+
+  constructor({ message, ckr }: AdapterError, isAmbiguous: boolean) {
+    super('CIPHERTEXT_REJECTED', message, { performed: 'unknown', ckr });
+    this.isAmbiguous = isAmbiguous;
   }
 }
 
@@ -190,9 +224,14 @@ export interface OperationContext {
   readonly deadline: number;
   /** Aborted when the caller disconnects or cancels. Work that has not started is dropped. */
   readonly signal?: CancelSignal | undefined;
-  /** Marks self-tests, canaries and log key signatures, for which reconciliation expects no `key-use` entry. */
+  /** Marks self-tests, canaries, repeats and log key signatures, for which reconciliation expects no `key-use` entry. */
   readonly isOwn?: true;
   readonly trace?: TokenTrace | undefined;
+  /**
+   * Awaited before a refused input is sent again, and prevents that by rejecting. An encryption is repeated only with
+   * this hook, which must count the attempt against the key.
+   */
+  readonly beforeRepeat?: () => Promise<void> | void;
 }
 
 export type TokenCall = 'C_Sign' | 'C_Encrypt' | 'C_Decrypt' | 'C_GenerateRandom';

@@ -82,12 +82,11 @@ export async function createSelfTestValue(
       const sealed = encryptForPublicKey(attributes.publicKey, plaintext);
       return joinCanary(plaintext, joinCiphertext(header, new Uint8Array(), sealed));
     }
-    await encryptions.take(key.name, key.version);
     const { iv, sealed } = await token.encrypt(
       ref,
       plaintext,
       associatedDataFor(header, RESERVED_PREFIX),
-      context,
+      await countEncryption(key, encryptions, context),
     );
     if (!isUsableIv(iv))
       throw new Failure(
@@ -114,6 +113,17 @@ export interface KeyOperation {
 
 function ownContext(): OperationContext {
   return { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true };
+}
+
+/** Counts one encryption against the key, and returns a context that also counts each of its repeats. */
+async function countEncryption(
+  { name, version }: Named,
+  encryptions: EncryptionCounter,
+  context: OperationContext,
+): Promise<OperationContext> {
+  const count = () => encryptions.take(name, version);
+  await count();
+  return { ...context, beforeRepeat: count };
 }
 
 /** Self-tests a bound key. Returns a description of the failure, or undefined if it passes. */
@@ -160,17 +170,21 @@ export async function testOperation(
     case 'decrypt':
       return await testCanary(binding, object, ownContext());
     case 'encrypt':
-      await encryptions.take(version.name, version.version);
-      return await testEncryption(binding);
+      return await testEncryption(binding, version, encryptions);
     default:
       return call satisfies never;
   }
 }
 
-async function testEncryption({ token, object }: Binding): Promise<string | undefined> {
+async function testEncryption(
+  { token, object }: Binding,
+  version: KeyVersion,
+  encryptions: EncryptionCounter,
+): Promise<string | undefined> {
   const context = ownContext();
   const plaintext = randomBytes(CANARY_BYTES);
-  const { iv, sealed } = await token.encrypt(object, plaintext, RESERVED_PREFIX, context);
+  const counted = await countEncryption(version, encryptions, context);
+  const { iv, sealed } = await token.encrypt(object, plaintext, RESERVED_PREFIX, counted);
   if (!isUsableIv(iv)) return 'the IV is zero or has the wrong length';
   const opened = await token.decrypt(
     { object, algorithm: 'A256GCM', iv, sealed, associatedData: RESERVED_PREFIX },
@@ -280,8 +294,7 @@ async function useOnce(
     );
     return;
   }
-  await encryptions.take(version.name, version.version);
-  await token.encrypt(ref, plaintext, RESERVED_PREFIX, context);
+  await token.encrypt(ref, plaintext, RESERVED_PREFIX, await countEncryption(version, encryptions, context));
 }
 
 type Named = Pick<KeyVersion, 'name' | 'version'>;

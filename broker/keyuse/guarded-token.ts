@@ -87,24 +87,28 @@ export class GuardedToken {
   }
 
   sign(operation: SignOperation, context: OperationContext): Promise<Uint8Array> {
-    return this.#useKey(() => this.#token.sign(operation, context));
+    return this.#useKey(() => this.#token.sign(operation, this.#repeatable(context)));
   }
 
+  /** `countRepeat` counts one more encryption against the key, before a refused one is sent again. */
   encrypt(
     object: ObjectRef,
     plaintext: Uint8Array,
     associatedData: Uint8Array,
     context: OperationContext,
+    countRepeat: () => Promise<void>,
   ): Promise<EncryptResult> {
     // Failover then moves the request to a replica that accepts it.
     const limit = profileOf(this.#token)?.maxMessageBytes ?? Number.POSITIVE_INFINITY;
     if (plaintext.length + associatedData.length > limit)
       throw new MessageTooLong({ algorithm: 'A256GCM', data: plaintext }, limit, associatedData.length);
-    return this.#useKey(() => this.#token.encrypt(object, plaintext, associatedData, context));
+    return this.#useKey(() =>
+      this.#token.encrypt(object, plaintext, associatedData, this.#repeatable(context, countRepeat)),
+    );
   }
 
   decrypt(operation: DecryptOperation, context: OperationContext): Promise<Uint8Array> {
-    return this.#useKey(() => this.#token.decrypt(operation, context));
+    return this.#useKey(() => this.#token.decrypt(operation, this.#repeatable(context)));
   }
 
   /** May run before the content is known and reserved. A failure before the key is used is `performed: no`. */
@@ -118,6 +122,14 @@ export class GuardedToken {
       if (!this.#isForKey || this.#hasUsedKey || !(error instanceof AdapterError)) throw error;
       throw withPerformed(error, 'no');
     }
+  }
+
+  #repeatable({ deadline, signal, trace }: OperationContext, count?: () => Promise<void>): OperationContext {
+    const beforeRepeat = async (): Promise<void> => {
+      await count?.();
+      this.recheck();
+    };
+    return { deadline, signal, trace, beforeRepeat };
   }
 
   /** Rechecks after the reservation, because the use can become invalid while the reservation is being written. */

@@ -156,14 +156,28 @@ it.each([
   ['charges both tokens if the first may have run', { performed: 'unknown' }, 1],
   [
     'charges both tokens if the first module returned an error',
-    { performed: 'no', ckr: 'CKR_DEVICE_ERROR' },
+    { performed: 'no', ckr: 'CKR_DEVICE_REMOVED' },
     1,
+  ],
+  [
+    'charges once if the first token may have been overloaded',
+    { performed: 'no', ckr: 'CKR_DEVICE_ERROR' },
+    2,
   ],
   ['charges once if the first module was never called', { performed: 'no' }, 2],
 ])('when a passcode guess fails over to a second token, the guess limit %s', async (_what, fault, left) => {
   const faults = [{ reason: 'TOKEN_UNREACHABLE', ...fault }];
   for (const token of fixture.tokens) token.fault = () => faults.pop();
   expect([await guess('wrong'), tokenCalls()]).toEqual([`CIPHERTEXT_REJECTED ${left}`, 2]);
+});
+
+it('keeps the charge for a guess that a busy token refused, although the failover never reaches a module', async () => {
+  const faults = [
+    { reason: 'QUEUE_FULL', performed: 'no' },
+    { reason: 'TOKEN_UNREACHABLE', performed: 'no', ckr: 'CKR_FUNCTION_FAILED' },
+  ];
+  for (const token of fixture.tokens) token.fault = () => faults.pop();
+  expect([await guess('wrong'), await guess('wrong')]).toEqual(['BUSY 2', 'CIPHERTEXT_REJECTED 1']);
 });
 
 it('counts a passcode guess against the guess limit even if the caller cancels it during the HSM call', async () => {

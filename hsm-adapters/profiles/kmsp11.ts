@@ -19,6 +19,12 @@ export const kmsp11: Profile = {
   makes: [],
   // C_GenerateRandom is a billed remote call that needs its own permission.
   probe: 'token-info',
+  // The library ignores the PIN, so a login that fails with one of these can be retried.
+  refinements: {
+    CKR_DEVICE_ERROR: 'TOKEN_UNREACHABLE',
+    CKR_FUNCTION_FAILED: 'TOKEN_UNREACHABLE',
+    CKR_GENERAL_ERROR: 'TOKEN_UNREACHABLE',
+  },
   login: { pin: 'any text: the library ignores the PIN', lockout: 'none' },
   keyWrap: { ...generic.keyWrap, aesKwp: undefined, aesKw: undefined, wraps: [], unwraps: [] },
   // CKM_CLOUDKMS_AES_GCM.

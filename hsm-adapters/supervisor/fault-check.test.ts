@@ -7,7 +7,7 @@ import {
   serve,
   sign,
 } from '../../test/fakes/token-supervisor-fixture.ts';
-import { DeviceRefusal } from '../adapter.ts';
+import { DeviceRefusal, MAX_ATTEMPTS, mayMeanOverload } from '../adapter.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 const SELF_TEST = Buffer.from('self-test');
@@ -35,13 +35,21 @@ async function reply(outcome, frame = WorkerFrame.Sign) {
 
 const passSelfTest = (object) => Promise.all([selfTest(object), reply('passes')]);
 
-/** Fails a signature, and answers the replays that follow it. */
-async function request(...replays) {
+/** Fails the broker's own input at every attempt. */
+async function keepFailing() {
+  const attempts = mayMeanOverload(code.ckr) ? MAX_ATTEMPTS : 1;
+  for (let i = 0; i < attempts; i++) await reply('fails');
+}
+
+/** Fails a signature, and answers the replays that follow it with the outcomes for keys 7 and 8. */
+async function request(...outcomes) {
   const failure = failureOf(sign(supervised));
+  let replies = sent().length;
   await reply('fails');
-  for (const outcome of replays) {
-    expect(sent().at(-1).payload.subarray(9)).toEqual(SELF_TEST);
-    await reply(outcome);
+  for (; replies < sent().length; replies++) {
+    const { payload } = sent().at(-1);
+    expect(payload.subarray(9)).toEqual(SELF_TEST);
+    await reply(outcomes[payload.readUInt32BE() - 7]);
   }
   return await failure;
 }
@@ -67,7 +75,10 @@ describe.each(CODES)('a PKCS#11 call that fails with %s', (ckr, reason) => {
     const operation = { object: 7, algorithm: 'A256GCM', iv: DATA, sealed: DATA, associatedData: DATA };
     await Promise.all([supervised.token.decrypt(operation, OWN), reply('passes', WorkerFrame.Decrypt)]);
     const failure = failureOf(supervised.token.decrypt(operation, { deadline: 2000 }));
-    await reply('fails', WorkerFrame.Decrypt);
+    for (let i = 0; i < MAX_ATTEMPTS; i++) {
+      await reply('fails', WorkerFrame.Decrypt);
+      await reply('passes', WorkerFrame.Decrypt);
+    }
     await reply('passes', WorkerFrame.Decrypt);
     expect([(await failure).reason, ...health()]).toEqual(['CIPHERTEXT_REJECTED', 'ready', []]);
   });
@@ -82,12 +93,23 @@ describe.each(CODES)('a PKCS#11 call that fails with %s', (ckr, reason) => {
     for (let i = 0; i < 5; i++) {
       const [failure] = await Promise.all([
         failureOf(selfTest()),
-        reply('fails').then(() => reply('passes', WorkerFrame.Random)),
+        keepFailing().then(() => reply('passes', WorkerFrame.Random)),
       ]);
       expect(failure.reason).toBe('KEY_UNUSABLE');
     }
     expect(health()).toEqual(['ready', []]);
   });
+});
+
+it("replaces a worker that exits with a vendor's code, and does not quarantine its token", () => {
+  const { worker, token } = openToken();
+  worker.say(WorkerFrame.Gone, 0, {
+    reason: 'INVARIANT_BROKEN',
+    performed: 'unknown',
+    message: 'C_Initialize',
+    ckr: '0x80000004',
+  });
+  expect(token.state).toBe('down');
 });
 
 it('blames a key for CKR_FUNCTION_REJECTED only if its self-test is rejected too', async () => {
@@ -119,7 +141,7 @@ it("fails a request by its deadline if the follow-up self-test is slow, and upda
   await reply('fails');
   supervised.timers.advance(500);
   expect([(await failure).reason, supervised.token.state]).toEqual(['SESSION_LIMIT', 'ready']);
-  await reply('fails');
+  await keepFailing();
   expect(supervised.token.state).toBe('degraded');
 });
 

@@ -7,6 +7,7 @@ import {
   serve,
   sign,
 } from '../../test/fakes/token-supervisor-fixture.ts';
+import { MAX_ATTEMPTS } from '../adapter.ts';
 import { TIMED } from '../processes/frame-channel.ts';
 import { WorkerFrame } from '../protocol/worker-frames.ts';
 
@@ -196,8 +197,14 @@ describe('operations', () => {
     const fault = { ...failure('TOKEN_UNREACHABLE', 'unknown'), ckr: 'CKR_DEVICE_ERROR' };
     await answer(async (id) => {
       supervised.worker.say(WorkerFrame.Failed, id, fault);
-      await new Promise(setImmediate);
-      supervised.worker.say(WorkerFrame.Failed, supervised.worker.received(WorkerFrame.Random)[0].id, fault);
+      for (let probe = 0; probe < MAX_ATTEMPTS; probe++) {
+        await new Promise(setImmediate);
+        supervised.worker.say(
+          WorkerFrame.Failed,
+          supervised.worker.received(WorkerFrame.Random)[probe].id,
+          fault,
+        );
+      }
     });
     expect(supervised.token.state).toBe('degraded');
     for (let turn = 0; turn < 16; turn += 1)

@@ -8,6 +8,7 @@ import {
   type EncryptResult,
   isPlaceholderSerial,
   MessageTooLong,
+  mayMeanOverload,
   type ObjectRef,
   type OperationContext,
   type SignOperation,
@@ -162,7 +163,7 @@ class TokenSupervisor implements PinChanger {
       () => this.#admit(),
       profile.probe,
     );
-    this.#checked = new FaultCheck(this.#operations, this.#timers, (error, needsWorker) => {
+    this.#checked = new FaultCheck(this.#operations, profile, this.#timers, (error, needsWorker) => {
       this.#degrade(error);
       if (needsWorker && this.#phase.kind === 'serving')
         this.#replaceWorker(`known-good operations keep failing: ${withCode(error)}`);
@@ -630,6 +631,7 @@ class TokenSupervisor implements PinChanger {
     this.#log(`the worker is exiting: ${text}`);
     if (failure.reason === 'TOKEN_LOGIN_BLOCKED' && this.#phase.kind === 'serving') this.#pinChanged(text);
     else if (failure.reason === 'TOKEN_LOGIN_BLOCKED') this.#block('login', this.#gate.unusablePinHint(text));
+    else if (mayMeanOverload(failure.ckr)) this.#replaceWorker(text);
     else if (failure.reason === 'INVARIANT_BROKEN') this.#leaveService(text);
     else this.#replaceWorker(text);
   }

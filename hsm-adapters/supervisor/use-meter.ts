@@ -9,7 +9,7 @@ import { readCounted } from './worker-messages.ts';
 export class Tally {
   /** Requests sent. */
   asked = 0;
-  /** The part of `asked` that was self-tests, canaries and log key signatures. */
+  /** The part of `asked` that was self-tests, canaries, repeats of refused input and log key signatures. */
   own = 0;
   /** Requests that succeeded. */
   done = 0;

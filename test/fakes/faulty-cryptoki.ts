@@ -36,6 +36,7 @@ const NUMBERS = {
   C_Decrypt: 34,
   C_SignInit: 42,
   C_Sign: 43,
+  C_GenerateKey: 58,
   C_WrapKey: 60,
   C_GenerateRandom: 64,
 } as const;

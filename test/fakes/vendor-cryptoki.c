@@ -28,7 +28,7 @@ struct gcm { byte *iv; word iv_bytes, iv_bits; byte *aad; word aad_bytes, tag_bi
 
 enum { FUNCTIONS = 68, RECORDS = 96, RECORD_BYTES = 256, MAX_ATTRIBUTES = 64, TAG_BYTES = 16 };
 /* Positions in CK_FUNCTION_LIST. */
-enum { FINALIZE = 1, GET_INFO = 2, GET_FUNCTION_LIST = 3, GET_TOKEN_INFO = 6, GET_MECHANISM_LIST = 7, GET_MECHANISM_INFO = 8,
+enum { INITIALIZE = 0, FINALIZE = 1, GET_INFO = 2, GET_FUNCTION_LIST = 3, GET_TOKEN_INFO = 6, GET_MECHANISM_LIST = 7, GET_MECHANISM_INFO = 8,
        OPEN_SESSION = 12, LOGIN = 18, LOGOUT = 19, CREATE_OBJECT = 20, DESTROY_OBJECT = 22, GET_ATTRIBUTES = 24,
        FIND_INIT = 26, FIND = 27, FIND_FINAL = 28, ENCRYPT_INIT = 29,
        ENCRYPT = 30, DECRYPT_INIT = 33, DECRYPT = 34, DIGEST_INIT = 37, DIGEST = 38,
@@ -492,6 +492,16 @@ static int is_denied(word session, word key) {
   return text("deniedKey") && read_real((word[]){session, key}, CKA_ID, id, sizeof id - 1) != UNAVAILABLE && is("deniedKey", id);
 }
 
+/* Draws the next number of a seeded sequence (SplitMix64). */
+static int is_drawn(void) {
+  static word draws;
+  if (text("failingPercent") == NULL) return 1;
+  word z = ((number("seed") << 32) + __atomic_add_fetch(&draws, 1, __ATOMIC_SEQ_CST)) * 0x9e3779b97f4a7c15;
+  z = (z ^ z >> 30) * 0xbf58476d1ce4e5b9;
+  z = (z ^ z >> 27) * 0x94d049bb133111eb;
+  return (z ^ z >> 31) % 100 < number("failingPercent");
+}
+
 static word run(int n, word *a) {
   struct template first, second;
   struct mechanism mechanism = {0};
@@ -501,7 +511,7 @@ static word run(int n, word *a) {
     while (nanosleep(&wait, &wait) != 0) {}
   }
   if (lists("missingFunctions", n)) return CKR_FUNCTION_NOT_SUPPORTED;
-  if (lists("failingFunctions", n) && (text("failingInputBytes") == NULL || number("failingInputBytes") == a[2]))
+  if (lists("failingFunctions", n) && (text("failingInputBytes") == NULL || number("failingInputBytes") == a[2]) && is_drawn())
     return fail(n, a, number("failureCode"));
   int starts = n == SIGN_INIT || n == ENCRYPT_INIT || n == DECRYPT_INIT;
   if ((starts || n == GENERATE_RANDOM) && number("loginPerSession") && !operation_of(a[0])->is_logged_in) return CKR_USER_NOT_LOGGED_IN;
@@ -515,6 +525,14 @@ static word run(int n, word *a) {
     a[1] = (word)&mechanism;
   }
   switch (n) {
+    case INITIALIZE:
+      /* SoftHSM2 refuses the library parameters that NSS takes in pReserved. */
+      if (a[0] != 0) {
+        word arguments[6] = {0};
+        memcpy(arguments, (void *)a[0], 5 * sizeof(word));
+        return REAL(n, (word)arguments);
+      }
+      return call(n, a);
     case GET_INFO:
       if ((result = call(n, a)) == 0) pad(a[0], 2, 32, "manufacturer"), pad(a[0], 40 + sizeof(word), 32, "library");
       return result;

@@ -82,6 +82,9 @@ interface AllSwitches {
   /** These functions return `failureCode`. */
   failingFunctions: Names<'C'>;
   failureCode: number;
+  /** Limits the failure to this share of the calls, which `seed` selects. */
+  failingPercent: number;
+  seed: number;
   /** Limits the failure of C_Sign, C_Verify, C_Encrypt or C_Decrypt to input of exactly this length. */
   failingInputBytes: number;
   /** These functions return CKR_FUNCTION_NOT_SUPPORTED. */

@@ -1,6 +1,12 @@
 /** Tracks each token's latency and runs its circuit breaker and health probe. */
 
-import { AdapterError, DeviceRefusal, isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import {
+  AdapterError,
+  DeviceRefusal,
+  isServing,
+  RepeatedRejection,
+  type TokenAdapter,
+} from '../../../hsm-adapters/adapter.ts';
 
 /** An `open` circuit gets no work for a while. A `half-open` one gets one trial operation at a time. */
 export type Circuit = 'closed' | 'open' | 'half-open';
@@ -210,6 +216,8 @@ export function verdictOf(error: unknown): Verdict {
   if (!(error instanceof AdapterError)) return 'nothing';
   // A refusal neither counts against the token nor makes it look fast.
   if (error instanceof DeviceRefusal) return 'nothing';
+  // It took many calls, so bad ciphertexts would make the token look slow.
+  if (error instanceof RepeatedRejection) return 'nothing';
   switch (error.reason) {
     case 'TOKEN_UNREACHABLE':
     case 'SESSION_LOST':

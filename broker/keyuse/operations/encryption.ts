@@ -6,7 +6,9 @@ import {
   type DecryptOperation,
   DeviceRefusal,
   MessageTooLong,
+  mayMeanOverload,
   type OperationContext,
+  RepeatedRejection,
   withPerformed,
 } from '../../../hsm-adapters/adapter.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -302,8 +304,9 @@ export class Encryption {
     context: OperationContext,
   ): Promise<Encrypted> {
     // Counted before the token call and never released, because even a failed attempt may have used the key.
-    await this.#encryptions.take(version.name, version.version);
-    const { iv, sealed, session } = await token.encrypt(object, plaintext, bound, context);
+    const count = () => this.#encryptions.take(version.name, version.version);
+    await count();
+    const { iv, sealed, session } = await token.encrypt(object, plaintext, bound, context, count);
     const ciphertext = joinCiphertext(header, iv, sealed);
     if (!this.#ivs.admit(version.id, iv)) {
       return { plaintext, ciphertext, finding: `an IV of ${version.id} is zero or was used before` };
@@ -359,18 +362,24 @@ export class Encryption {
     const sha256 = ciphertextDigest.toString('base64url');
     const input: DigestedContent = { kind: 'ciphertext', bytes: record.length, sha256 };
     const guesses: Guess[] = [];
-    // Each token's attempt is charged, whichever rule allowed it. A policy change before the send starts it again.
+    /** The epoch of a guess that a token refused. The failover repeats that guess, and is not charged again. */
+    let refusedEpoch: number | undefined;
+    // Every other attempt is charged, whichever rule allowed it. A policy change before the send starts it again.
     const attempt: TokenOperation<Uint8Array> = async (token, { object }, context) => {
       const limit = this.#policy().guessLimitOf(permitted.key);
-      if (limit !== undefined) guesses.push(await this.#guesses.take(permitted.key, limit, sha256));
+      const isNewGuess = limit !== undefined && limit.epoch !== refusedEpoch;
+      if (isNewGuess) guesses.push(await this.#guesses.take(permitted.key, limit, sha256));
       try {
         token.reserve(() => ciphertextDigest);
         return await token.decrypt({ object, algorithm, iv, sealed, associatedData }, context);
       } catch (error) {
-        if (limit === undefined) throw error;
-        if (token.hasUsedKey && !isBeforeModule(error)) throw asPossiblyPerformed(error);
-        await guesses.pop()!.release();
-        throw error;
+        if (!isNewGuess) throw error;
+        if (!token.hasUsedKey || isBeforeModule(error)) {
+          await guesses.pop()?.release();
+          throw error;
+        }
+        if (isRefusal(error)) refusedEpoch = limit.epoch;
+        throw asPossiblyPerformed(error);
       }
     };
     return perform(this.#parts, { ...permitted, guesses }, { input, run: attempt }).catch(
@@ -386,6 +395,11 @@ export class Encryption {
 /** False for every return code, because a module that reported a wrong tag as "not started" would give free guesses. */
 function isBeforeModule(error: unknown): boolean {
   return error instanceof AdapterError && error.performed === 'no' && error.ckr === undefined;
+}
+
+function isRefusal(error: unknown): boolean {
+  if (error instanceof DeviceRefusal) return true;
+  return error instanceof AdapterError && mayMeanOverload(error.ckr);
 }
 
 /** A charged guess must also count against the rule's rate limit, and in the audit log. */
@@ -433,9 +447,15 @@ async function decryptAsCheck(
     // The caller chooses the length, and must not be able to quarantine a token that cannot decrypt that length.
     if (isEmpty || error.ckr?.endsWith('_LEN_RANGE') === true)
       throw new DeviceRefusal('REQUEST_INVALID', error, 'unknown');
+    if (isAmbiguous(error)) throw new DeviceRefusal('SESSION_LIMIT', error, 'unknown');
     if (await token.decryptsCanary()) return undefined;
     throw new DeviceRefusal('SESSION_LIMIT', error, 'unknown');
   }
+}
+
+/** True if the rejection's return code can also mean overload, so that it must not quarantine the token. */
+function isAmbiguous(error: AdapterError): boolean {
+  return error instanceof RepeatedRejection ? error.isAmbiguous : mayMeanOverload(error.ckr);
 }
 
 function roundTripFinding(

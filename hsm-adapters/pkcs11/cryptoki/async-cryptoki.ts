@@ -15,6 +15,7 @@ import {
   type SessionHandle,
   type SlotHandle,
 } from './cryptoki.ts';
+import { repeatRead } from './repeat.ts';
 import { type FunctionName, struct, WORD_BYTES, type Word } from './shim.ts';
 import { Turns } from './turns.ts';
 
@@ -246,10 +247,16 @@ export class AsyncCryptoki {
 
   /** Asks for the lengths first, because some modules overrun a buffer that is too short. */
   async #read(session: SessionHandle, object: ObjectHandle, types: readonly number[]): Promise<Values> {
-    const get = (template: Buffer, count: number) =>
-      this.#turns.run(() =>
-        this.#module.call('C_GetAttributeValue', [word(session), word(object), template, count]),
-      );
+    const get = (template: Buffer, count: number) => {
+      const unchanged = Buffer.from(template);
+      return repeatRead(() => {
+        // A failed call may have overwritten the lengths, which bound what the next one writes.
+        unchanged.copy(template);
+        return this.#turns.run(() =>
+          this.#module.call('C_GetAttributeValue', [word(session), word(object), template, count]),
+        );
+      });
+    };
     const lengths = struct(types.flatMap((type) => [type, 0, 0]));
     try {
       await get(lengths, types.length);
@@ -277,14 +284,16 @@ export class AsyncCryptoki {
   }
 
   #search<T>(session: SessionHandle, template: readonly Attribute[], collect: () => Promise<T>): Promise<T> {
-    return this.#turns.run(async () => {
+    const search = async () => {
       await this.#module.call('C_FindObjectsInit', [word(session), ...templateOf(template)]);
       try {
         return await collect();
       } finally {
-        await this.#module.call('C_FindObjectsFinal', [word(session)]);
+        await repeatRead(() => this.#module.call('C_FindObjectsFinal', [word(session)]));
       }
-    });
+    };
+    // A failed C_FindObjects may have skipped objects, so the whole search starts again.
+    return repeatRead(() => this.#turns.run(search));
   }
 
   async #nextObjects(session: SessionHandle, max: number): Promise<ObjectHandle[]> {
@@ -299,7 +308,7 @@ export class AsyncCryptoki {
 
   async #info(name: FunctionName, of: SessionHandle | SlotHandle): Promise<Buffer> {
     const info = Buffer.alloc(INFO_BYTES);
-    await this.#module.call(name, [word(of), info]);
+    await repeatRead(() => this.#module.call(name, [word(of), info]));
     return info;
   }
 

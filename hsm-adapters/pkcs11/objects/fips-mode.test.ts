@@ -11,7 +11,10 @@ const COMMON_CRITERIA = 2;
 type Found = Readonly<Record<number, number>>;
 
 /** Fakes the result of a search for validation objects. Undefined makes the search fail. */
-function modeWith(found: readonly Found[] | undefined): { readonly mode: string; readonly open: number } {
+function modeWith(
+  found: readonly Found[] | undefined,
+  refusals = 0,
+): { readonly mode: string; readonly open: number } {
   let open = 0;
   const cryptoki = {
     openSession: () => {
@@ -23,6 +26,7 @@ function modeWith(found: readonly Found[] | undefined): { readonly mode: string;
     },
     findObjects: () => {
       if (found === undefined) throw new CkrError(ckr('CKR_ATTRIBUTE_VALUE_INVALID'), 'C_FindObjectsInit');
+      if (refusals-- > 0) throw new CkrError(ckr('CKR_FUNCTION_FAILED'), 'C_FindObjectsInit');
       return found;
     },
     attribute: (_session: unknown, object: Found, type: number) => {
@@ -40,6 +44,10 @@ function modeWith(found: readonly Found[] | undefined): { readonly mode: string;
 const validatedBy = (authority: number): Found => ({
   [CKA.CLASS]: CKO.VALIDATION,
   [CKA.VALIDATION_AUTHORITY_TYPE]: authority,
+});
+
+test('reports the FIPS mode of a busy token', () => {
+  expect(modeWith([validatedBy(NIST_CMVP)], 2).mode).toBe('fips');
 });
 
 test.each([

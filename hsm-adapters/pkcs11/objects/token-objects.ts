@@ -18,6 +18,7 @@ import {
   type SlotHandle,
 } from '../cryptoki/cryptoki.ts';
 import { algorithmsOf, signingMechanism } from '../cryptoki/mechanisms.ts';
+import { shouldRepeat } from '../cryptoki/repeat.ts';
 import { filterInTurn, mapInTurn, Turns } from '../cryptoki/turns.ts';
 import { openBesidePool } from '../sessions/beside-pool.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
@@ -143,17 +144,29 @@ export class TokenObjects {
     const template = isSecret(spec)
       ? secretTemplate(object, lifetime, profile, 'generated')
       : publicTemplate(object, lifetime, profile);
+    // A generic or vendor's code does not prove that nothing was created.
+    const wasCreated = async () =>
+      (await cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1)).length > 0;
+    const makeDespiteOverload = async (one: readonly Attribute[], attempts = 1): ReturnType<typeof make> => {
+      const began = performance.now();
+      try {
+        return await make(one);
+      } catch (error) {
+        if (!shouldRepeat(error, attempts)) throw error;
+        if (performance.now() - began > PROMPT_REFUSAL_MS) throw error;
+        if (await wasCreated()) throw error;
+        return await makeDespiteOverload(one, attempts + 1);
+      }
+    };
     const attempt = async (
       first: readonly Attribute[],
       [next, ...rest]: Attribute[][],
     ): ReturnType<typeof make> => {
       try {
-        return await make(first);
+        return await makeDespiteOverload(first);
       } catch (error) {
         if (next === undefined || !mayBeTemplateRefusal(error)) throw error;
-        // A vendor's code does not prove that nothing was created.
-        if ((await cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1)).length > 0)
-          throw error;
+        if (await wasCreated()) throw error;
         return await attempt(next, rest);
       }
     };
@@ -421,6 +434,8 @@ function mayBeTemplateRefusal(error: unknown): boolean {
   );
 }
 
+/** A generation that fails later than this has timed out and may still finish, so it is not repeated. */
+const PROMPT_REFUSAL_MS = 2000;
 const MECHANISM_INVALID = ckr('CKR_MECHANISM_INVALID');
 const KEY_SIZE_RANGE = ckr('CKR_KEY_SIZE_RANGE');
 const MAC_LENGTHS = [

@@ -16,6 +16,7 @@ import { findProfile, PROFILE_NAMES } from '../../profiles/profiles.ts';
 import { type WorkerFailure, WorkerFrame, type WorkerStart } from '../../protocol/worker-frames.ts';
 import { ckrName, ckrReason } from '../cryptoki/ckr.ts';
 import { CkrError, type Cryptoki, type SessionHandle, type SlotHandle } from '../cryptoki/cryptoki.ts';
+import { repeatReadSync, shouldRepeat } from '../cryptoki/repeat.ts';
 import { Turns } from '../cryptoki/turns.ts';
 import { Administration } from '../objects/administration.ts';
 import { modeOf } from '../objects/fips-mode.ts';
@@ -288,17 +289,20 @@ function suspect(cryptoki: Cryptoki, token: FoundToken): void {
     gone({ ...failureOf(error), reason: 'TOKEN_UNREACHABLE' });
   if (!cryptoki.isRemote) {
     try {
-      cryptoki.tokenInfo(token.slot);
+      repeatReadSync(() => cryptoki.tokenInfo(token.slot));
     } catch (error) {
       lost(error);
     }
   } else if (!isProbing) {
     // The pool has one spare thread.
     isProbing = true;
-    cryptoki.probeOffThread(token.slot, (error) => {
-      isProbing = false;
-      if (error !== undefined) lost(error);
-    });
+    const probe = (attempts: number): void =>
+      cryptoki.probeOffThread(token.slot, (error) => {
+        isProbing = shouldRepeat(error, attempts);
+        if (isProbing) probe(attempts + 1);
+        else if (error !== undefined) lost(error);
+      });
+    probe(1);
   }
 }
 

@@ -16,6 +16,7 @@ import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts
 import { SupervisedChild } from '../../../hsm-adapters/processes/child-process.ts';
 import type { ChildUser } from '../../../hsm-adapters/processes/child-side.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
+import type { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import { FakeLog } from '../../fakes/fake-log.ts';
 import { FakeLedger } from '../../fakes/fake-token-worker.ts';
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
@@ -253,8 +254,14 @@ export class KeyUseUnderLoad {
 }
 
 /** Uses short restart delays, because these tests kill many workers and check the recovery. */
-export function openWorker(config: TokenConfig, log: (line: string) => void, user?: ChildUser): TokenAdapter {
+export function openWorker(
+  config: TokenConfig,
+  log: (line: string) => void,
+  user?: ChildUser,
+  meter?: UseMeter,
+): TokenAdapter {
   return createTokenAdapter({
+    meter,
     config,
     ledger: new FakeLedger(),
     pipelining: PIPELINING + 2,
