@@ -28,8 +28,9 @@ import type { LastmileConfig } from './config/config.ts';
 import { checkGovernedSettings } from './config/governed-settings.ts';
 import { processUsers } from './config/process-users.ts';
 import { sharedText } from './policy/cluster/policy-compression.ts';
-import { policyHash, readPolicyFile } from './policy/history.ts';
-import { type CompiledPolicy, compileActivePolicy } from './policy/policy-holder.ts';
+import { PolicyHistory, policyHash } from './policy/history.ts';
+import { type CompiledPolicy, compileActivePolicy, fileUnlessHeld } from './policy/policy-holder.ts';
+import { RecoveryHold } from './policy/recovery-hold.ts';
 import { IssuerReloader } from './reload/issuer-reloader.ts';
 import { TlsReloader } from './reload/tls-reloader.ts';
 import type { ProcessContext } from './serving.ts';
@@ -210,6 +211,12 @@ async function readLog(
   }
 }
 
+async function ownPolicy({ state, policy: file }: LastmileConfig, active: string): Promise<Uint8Array> {
+  const directory = join(state, 'policies');
+  const history = { read: (hash: string) => PolicyHistory.read(directory, hash) };
+  return fileUnlessHeld({ file, history, hold: await RecoveryHold.open(directory) }, active);
+}
+
 async function compilePolicy(
   config: LastmileConfig,
   store: StateStore,
@@ -218,7 +225,8 @@ async function compilePolicy(
   const { policy: file, administrators, trustDomain } = config;
   // In a cluster, the replicated policy overrides the file.
   const bytes =
-    (await sharedText(portOf(ActivationRows, store), offer.policyHash)) ?? (await readPolicyFile(file));
+    (await sharedText(portOf(ActivationRows, store), offer.policyHash)) ??
+    (await ownPolicy(config, offer.policyHash));
   if (policyHash(bytes) !== offer.policyHash)
     throw new Error(
       `${file} is not the active policy: fix it, or restore it from the output of ${lastmile`policy show`}`,

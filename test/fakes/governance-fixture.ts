@@ -10,6 +10,7 @@ import { canonicalize } from '../../broker/audit/entry/canonical.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
 import { PolicyHistory, policyHash } from '../../broker/server/policy/history.ts';
 import { PolicyHolder } from '../../broker/server/policy/policy-holder.ts';
+import { RecoveryHold } from '../../broker/server/policy/recovery-hold.ts';
 import { StateStore } from '../../broker/state/sqlite/database.ts';
 import { asPort } from '../../broker/state/sqlite/port.ts';
 import { PolicyRows, type PolicyStore } from '../../broker/state/tables/policy-rows.ts';
@@ -45,7 +46,7 @@ export const UNGOVERNED: string = policy('sign', '');
 export const hashOf = (text: string): string => policyHash(Buffer.from(text));
 
 /** Fake approvers. An approval matches only an identical requirement, ignoring `why`. */
-class People implements ProposalApprovals {
+export class People implements ProposalApprovals {
   readonly asked: ApprovalRequirement[] = [];
   /** Calls of `take`. */
   taken = 0;
@@ -137,6 +138,7 @@ export class GovernanceFixture {
     this.#holder = await PolicyHolder.open({
       file: this.file,
       history: await PolicyHistory.open(join(this.directory, 'policies')),
+      hold: await RecoveryHold.open(join(this.directory, 'policies')),
       administrators: [ALICE, BOB],
       trustDomain: 'example.org',
       audit: this.log,

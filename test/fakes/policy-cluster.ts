@@ -16,6 +16,7 @@ import type { Rollout } from '../../broker/server/policy/cluster/policy-changes.
 import { compressPolicy } from '../../broker/server/policy/cluster/policy-compression.ts';
 import { PolicyHistory } from '../../broker/server/policy/history.ts';
 import { PolicyHolder } from '../../broker/server/policy/policy-holder.ts';
+import { RecoveryHold } from '../../broker/server/policy/recovery-hold.ts';
 import { asPort, portOf } from '../../broker/state/sqlite/port.ts';
 import { type ActivationApproval, ActivationRows } from '../../broker/state/tables/activation-rows.ts';
 import type { ApprovalRow, ApprovalVoteRow } from '../../broker/state/tables/approval-rows.ts';
@@ -181,6 +182,7 @@ export class PolicyBroker {
     const known = asPort(new PolicyRows(store));
     const common = { audit: this.log, approvals: () => all.signers, log: () => undefined };
     const history = await PolicyHistory.open(join(all.directory, this.origin, 'policies'));
+    const hold = await RecoveryHold.open(join(all.directory, this.origin, 'policies'));
     this.history = history;
     const { file, administrators } = this;
     this.policy = await ClusterPolicy.open({
@@ -195,6 +197,7 @@ export class PolicyBroker {
       now: () => all.now,
       openHolder: (shared) =>
         PolicyHolder.open({
+          hold,
           ...common,
           file,
           history,

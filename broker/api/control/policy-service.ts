@@ -16,6 +16,8 @@ import type { OperatorMethods } from './operator-methods.ts';
 
 export interface PolicyVersions {
   readonly current: Pick<PolicySet, 'hash'>;
+  /** True after a recovery, while the policy file cannot bring back an earlier policy. */
+  readonly isHeld?: boolean;
   readonly voidWarning?: string | undefined;
   /** Returns what a policy that was just activated or staged grants beyond the one before it. */
   gainsOf(hash: string): GainsByReader | undefined;
@@ -152,7 +154,13 @@ export function servePolicies(
     if (content === undefined)
       throw new Failure('REQUEST_INVALID', 'no policy with this hash was ever active or proposed here');
     const files = await brokerFiles?.();
-    return { policyHash: wanted, content, inForce: wanted === active, ...(files && { files }) };
+    return {
+      policyHash: wanted,
+      content,
+      inForce: wanted === active,
+      ...(policies().isHeld && { recoveryHold: true }),
+      ...(files && { files }),
+    };
   });
 
   serve('Admin', 'ListPolicies', async ({ limit }) => ({

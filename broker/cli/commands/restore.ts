@@ -10,6 +10,7 @@ import { instanceOption, jsonOption } from '../shared/common-options.ts';
 import type { CliContext } from '../shared/context.ts';
 import { tasks } from '../shared/local-tasks.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
+import { supersededFileField } from '../shared/superseded-file.ts';
 import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
 interface Flags {
@@ -112,15 +113,18 @@ function discardText({ origin, leafIndex, history, dataId, spentPoolKeys }: Disc
   ]);
 }
 
-function reportText({ origin, leafIndex, newLog }: RestoreReport): string {
-  if (newLog === undefined)
+function reportText(report: RestoreReport): string {
+  const { origin, leafIndex, newLog } = report;
+  if (newLog === undefined) {
     return fields([
       ['log', `${origin} continues; the restore is its entry ${leafIndex}`],
+      supersededFileField(report.supersededPolicyFile),
       [
         'next',
         `start the broker: it updates the state from the log, and ${lastmile`status`} shows the changes`,
       ],
     ]);
+  }
   const { knownUntil, gaps } = newLog;
   const summary = fields([
     ['origin', origin],
@@ -138,6 +142,7 @@ function reportText({ origin, leafIndex, newLog }: RestoreReport): string {
     ['plans paused', newLog.pausedPlans],
     ['to be destroyed', newLog.delayedDestructions],
     ['not in the state', newLog.lostVersions],
+    supersededFileField(report.supersededPolicyFile),
   ]);
   const steps = stepsAfter(origin, newLog).map((step, i) => `${i + 1}. ${printable(step)}\n`);
   return `${summary}\nRemaining steps:\n${steps.join('')}`;

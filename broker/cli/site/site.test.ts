@@ -20,10 +20,11 @@ rules:
   - { id: workload.app.a, workloads: ["spiffe://example.org/app"], keys: [a], operations: [verify] }
 `;
 
-function report(files: object): void {
+function report(files: object, recoveryHold = false): void {
   const paths = { config: '/host/lastmile.yaml', policy: '/host/policy.yaml' };
   cli.answers('GetPolicy', {
     content: Buffer.from(POLICY),
+    recoveryHold,
     files: { ...paths, trustDomains: ['example.org'], administrators: [ALICE], ...files },
   });
 }
@@ -140,6 +141,18 @@ it('does not let a stale overlay undo the active policy', async () => {
   makeOverlay();
   writeFileSync(at('policy.yaml'), `${POLICY}# earlier\n`);
   expect((await run('workload remove app')).err).toContain('has an earlier policy');
+});
+
+it("after a recovery, refuses to edit a stale overlay, and sends the operator's choice to the broker", async () => {
+  makeOverlay();
+  report({}, true);
+  writeFileSync(at('policy.yaml'), `${POLICY}# earlier\n`);
+  expect((await run('workload remove app')).err).toContain('has a superseded policy');
+  const activate = vi.fn(() => ({}));
+  cli.broker.answers.set('ActivatePolicy', activate);
+  expect(await run('policy activate --hash sha256:stored --reason keep')).toMatchObject({ code: 0 });
+  expect(activate).toHaveBeenCalledOnce();
+  expect(readFileSync(at('policy.yaml'), 'utf8')).toBe(POLICY);
 });
 
 it('does not copy a private key into the ConfigMap', async () => {

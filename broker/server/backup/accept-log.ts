@@ -11,12 +11,14 @@ import { RESCUED } from '../../audit/write/rescued.ts';
 import { readIfPresent } from '../../audit/write/storage.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { openState } from '../../state/open-state.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { LastSignedTree, LogRows } from '../../state/tables/log-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
-import { loadConfig } from '../config/config.ts';
+import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { describePolicyMismatch, scanLastActivation } from '../policy/activations.ts';
+import { holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { requireWritableLog } from '../recovery/restored.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
 import { requireState } from '../wiring/missing-data.ts';
@@ -105,6 +107,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
     }
     const logged = await scanLastActivation(log.reader);
     const policy = describePolicyMismatch(logged, rows.known());
+    if (policy !== undefined) await holdPolicyFile(config, store, log);
     const { leafIndex } = await log.append({
       kind: 'log',
       subject: 'lastmile',
@@ -122,6 +125,15 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
   } finally {
     store.close();
   }
+}
+
+/** The log's policy becomes the active one. The state's is the later of the two if the log has lost entries. */
+async function holdPolicyFile(config: LastmileConfig, store: StateStore, log: Sequencer): Promise<void> {
+  const logged = await LoggedPolicies.read(log);
+  const ofState = new PolicyRows(store).known().active?.hash ?? logged.last;
+  const isLogOlder = !logged.hashes.has(ofState) || new LogRows(store).progress('state') > log.size;
+  const latest = isLogOlder ? ofState : logged.last;
+  await holdSupersededPolicies(config, store, { logged, active: logged.last, latest });
 }
 
 /** Closes the log and returns its inconsistency, if any. Throws any other failure, which accepting cannot fix. */

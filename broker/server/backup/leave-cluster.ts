@@ -18,16 +18,17 @@ import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { PolicyHistory, readPolicyFile } from '../policy/history.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
+import { clusterPolicyIn, holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
 import { openSignedLog } from '../wiring/signed-log.ts';
-import type { ExhaustedAllowances, LeaveOptions } from './reports.ts';
+import type { ExhaustedAllowances, LeaveOptions, PolicyFileReport } from './reports.ts';
 
 const MAX_REASON_BYTES = 256;
 
 /** The conversion is atomic and audited. */
 export async function leaveCluster(
   options: LeaveOptions,
-): Promise<ExhaustedAllowances & { readonly leafIndex: number }> {
+): Promise<ExhaustedAllowances & PolicyFileReport & { readonly leafIndex: number }> {
   const { configPath, reason, isNothingLost } = options;
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
     throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
@@ -44,6 +45,11 @@ export async function leaveCluster(
   const catalog = await KeyCatalog.open(portOf(KeyRows, store));
   const signedLog = await openSignedLog({ config, store, catalog, log: createLog() });
   opened.defer(() => signedLog.close());
+
+  // Begin the hold first: it has no effect on a member, so a crash before the conversion is harmless.
+  const logged = await LoggedPolicies.read(signedLog.audit);
+  const latest = clusterPolicyIn(store) ?? logged.last;
+  const policyFile = await holdSupersededPolicies(config, store, { logged, active: logged.last, latest });
 
   const replica = new Replica(store);
   const restores = new RestoreRows(store);
@@ -76,7 +82,7 @@ export async function leaveCluster(
     { kind: 'method', subject: 'lastmile', operation: LEAVE_OPERATION, decision: 'allow', detail },
     () => store.transaction(leave),
   );
-  return { ...value, leafIndex };
+  return { ...value, ...policyFile, leafIndex };
 }
 
 /** Returns the rules and key settings of the active policy and of the policy file, which may become active at the next start. */

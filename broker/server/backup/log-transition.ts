@@ -27,6 +27,7 @@ import { GuardRows } from '../../state/tables/guard-rows.ts';
 import { isRolledBack, KeyRows } from '../../state/tables/key-rows.ts';
 import { LogRows } from '../../state/tables/log-rows.ts';
 import { PlanRows } from '../../state/tables/plan-rows.ts';
+import { PolicyCursorRows } from '../../state/tables/policy-cursor-rows.ts';
 import { type KnownPolicy, PolicyRows } from '../../state/tables/policy-rows.ts';
 import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
 import { RotationRows } from '../../state/tables/rotation-rows.ts';
@@ -40,11 +41,12 @@ import {
   planExhaustion,
   ruleOf,
 } from '../recovery/exhaust.ts';
+import { clusterPolicyIn, holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { replayersOf } from '../recovery/state-replay.ts';
 import { BUNDLE_ENTRY } from '../reload/bundle-auditor.ts';
 import { labelsOf } from '../wiring/state-recovery.ts';
 import { type OldEntry, type OldLog, oldEntries } from './old-log.ts';
-import type { RestoreRestrictions } from './reports.ts';
+import type { PolicyFileReport, RestoreRestrictions } from './reports.ts';
 
 export interface LogTransition {
   readonly restricted: RestoreRestrictions;
@@ -54,6 +56,7 @@ export interface LogTransition {
   readonly acceptedGaps: readonly AcceptedGap[];
   /** The active policy for the new log. If undefined, the policy file applies at the first start. */
   readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
+  readonly policyFile: PolicyFileReport;
   /** The `detail` of each fetched bundle's latest entry, by `credential`. Startup compares the bundles with these. */
   readonly bundles: ReadonlyMap<string, NonNullable<Entry['detail']>>;
 }
@@ -81,8 +84,14 @@ export async function transitionToNewLog(
   old: OldLog,
   next: { readonly origin: string; readonly at: string },
 ): Promise<LogTransition> {
-  const { sums, activations, lostVersions, used, ...read } = await replayOldLog(config, store, old);
+  const { sums, activations, logged, lostVersions, used, ...read } = await replayOldLog(config, store, old);
   const { policy, lostPolicy, ...terms } = await policiesOf(config, store, activations);
+  const active = policy?.hash ?? '';
+  const ofCluster = clusterPolicyIn(store);
+  const latest = activations.at(-1)?.hash ?? ofCluster ?? (lostPolicy || active);
+  const policyFile = await holdSupersededPolicies(config, store, { logged, active, latest });
+  // A cluster that is founded from this state would otherwise return to the backup's policy.
+  if (latest !== ofCluster) new PolicyCursorRows(store).forgetCluster();
   // These files are unsigned, so delete any that has no audit entry to check it against.
   for (const name of await new FileStorage(config.state).list('bundles'))
     if (!read.bundles.has(basename(name, '.json'))) await rm(join(config.state, 'bundles', name));
@@ -107,7 +116,7 @@ export async function transitionToNewLog(
     });
     return { ...taken, decryptOnly: restores.keysToRotate(), lostVersions, lostPolicy };
   });
-  return { ...read, restricted, policy };
+  return { ...read, restricted, policy, policyFile };
 }
 
 async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldLog) {
@@ -120,6 +129,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   const lost = new Map<string, unknown>();
   /** Policy activations that the state has not seen. */
   const activations: Activation[] = [];
+  const logged = new LoggedPolicies();
   const bundles = new Map<string, NonNullable<Entry['detail']>>();
   /** Budgets and guards used by entries that the state has not seen. The policy that allowed them may be lost. */
   const used: LifetimeAllowances = { budgets: new Set(), guarded: new Set() };
@@ -156,6 +166,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   async function* looked(fromLeaf: number): AsyncGenerator<OldEntry> {
     for await (const one of oldEntries(old)) {
       poll(one);
+      logged.add(one.entry);
       acceptedGaps.push(...signedAcceptance(one, checkpoint?.treeSize ?? 0));
       if (one.leafIndex >= fromLeaf) yield one;
     }
@@ -175,6 +186,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   return {
     sums: prunedSummary.sums(),
     activations,
+    logged,
     bundles,
     used,
     knownUntil,
@@ -238,10 +250,12 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
   let policy: LogTransition['policy'];
   /** Activations after `policy` whose text is missing. */
   let missing: KnownPolicy[] = [];
+  // The file may supply the text of the state's policy or of the last one. Any in between was superseded.
+  const fromFile = [active?.hash, known.at(-1)?.hash].find((hash) => hash === policyHash(file));
   for (const one of known) {
     // An attacker could add both an unsigned entry and its text, so it must match the operator's policy file.
     const kept = one.isUnsigned === true ? undefined : await history.read(one.hash);
-    const bytes = one.hash === policyHash(file) ? file : kept;
+    const bytes = one.hash === fromFile ? file : kept;
     if (bytes === undefined) {
       missing.push(one);
       continue;

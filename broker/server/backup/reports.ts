@@ -74,7 +74,12 @@ export interface RestoreOptions {
   readonly entries: string | undefined;
 }
 
-export interface RestoreReport {
+export interface PolicyFileReport {
+  /** The policy file's hash, if the broker will not apply the file because its policy was superseded. */
+  readonly supersededPolicyFile?: string | undefined;
+}
+
+export interface RestoreReport extends PolicyFileReport {
   readonly origin: string;
   readonly leafIndex: number;
   /** Absent if the existing log continues. */

@@ -30,6 +30,7 @@ import { KeyRows } from '../../state/tables/key-rows.ts';
 import { LogRows } from '../../state/tables/log-rows.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { RESTORE_ENTRY, requireOwnLog } from '../recovery/restored.ts';
 import { sha256OfFile } from '../recovery/snapshots.ts';
 import { BUNDLE_ENTRY } from '../reload/bundle-auditor.ts';
@@ -173,6 +174,7 @@ async function beginLog(restoreContext: RestoreContext, origin: string): Promise
   return {
     origin,
     leafIndex: first!.leafIndex,
+    ...succession.policyFile,
     newLog: { predecessor: old.origin, verifierKey, knownUntil, gaps, ...restricted },
   };
 }
@@ -274,6 +276,12 @@ async function continueLog(restoreContext: RestoreContext): Promise<RestoreRepor
     };
     for await (const { leafIndex } of log.reader.read(progress, onGap))
       if (leafIndex >= log.reader.prunedBefore) break;
+    const logged = await LoggedPolicies.read(log);
+    const policyFile = await holdSupersededPolicies(config, store, {
+      logged,
+      active: logged.last,
+      latest: logged.last,
+    });
     const detail = backupDetail(restoreContext);
     const { leafIndex } = await log.append({
       kind: 'log',
@@ -282,7 +290,8 @@ async function continueLog(restoreContext: RestoreContext): Promise<RestoreRepor
       decision: 'allow',
       detail,
     });
-    return { origin, leafIndex };
+    // A member's policy file has no effect anyway.
+    return { origin, leafIndex, ...(config.cluster === undefined && policyFile) };
   } finally {
     await log.close();
   }

@@ -11,6 +11,7 @@ import { asPort } from '../../state/sqlite/port.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { PolicyHistory } from './history.ts';
 import { type CompiledPolicy, compileActivePolicy, PolicyHolder } from './policy-holder.ts';
+import { RecoveryHold } from './recovery-hold.ts';
 
 const API = 'spiffe://example.org/ns/payments/sa/api';
 
@@ -37,6 +38,7 @@ async function open(names?: Partial<KnownNames>, compiled?: CompiledPolicy): Pro
   holder = await PolicyHolder.open({
     file,
     history: await PolicyHistory.open(join(directory, 'policies')),
+    hold: await RecoveryHold.open(join(directory, 'policies')),
     administrators: [ALICE],
     trustDomain: 'example.org',
     compiled,

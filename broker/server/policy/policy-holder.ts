@@ -45,10 +45,12 @@ import {
 import { profileFindings } from './profile-check.ts';
 import { exceedsTenantView, findProposal, type PolicyApprovals } from './proposal.ts';
 import { compileInSlices, compileWhileServing, type PolicyReadResult, readPolicy } from './reader.ts';
+import { fallbackWarning, heldFileMessage, nothingToServeError, type RecoveryHold } from './recovery-hold.ts';
 
 interface PolicyHolderOptions {
   readonly file: string;
   readonly history: PolicyHistoryStore;
+  readonly hold: RecoveryHold;
   readonly administrators: readonly string[];
   readonly trustDomain: string;
   readonly audit: PolicyLog;
@@ -104,6 +106,7 @@ const RETRY_MS = 1000;
  * Applies changes one at a time. An invalid file leaves the old policy active, and is audited and shown in `status`.
  * Under `governance` the file is ignored, even across restarts: a replacement must be proposed, approved and
  * activated by hash. A cluster also ignores the file: `cluster/` decides and calls `adopt`.
+ * After a recovery, `RecoveryHold` keeps a file with a superseded policy from being applied.
  */
 export class PolicyHolder {
   #options: PolicyHolderOptions;
@@ -155,7 +158,7 @@ export class PolicyHolder {
     // During an upgrade, leave the file to `startWatching`, so that a recently saved error cannot stop the service.
     const handedOver = compiled && last && (await history.read(last.hash));
     // No requests are being served yet, so compile on the main thread.
-    const bytes = shared?.bytes ?? governed ?? handedOver ?? (await readPolicyFile(file));
+    const bytes = shared?.bytes ?? governed ?? handedOver ?? (await fileUnlessHeld(options, last?.hash));
     const { loaded, policy } =
       compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
     await loadPolicyCode(policy);
@@ -184,6 +187,7 @@ export class PolicyHolder {
       const differences = before === '' ? [] : (await holder.#read(bytes, before)).differences;
       await holder.#record({ before, policy, differences, by: '' });
     }
+    if (shared === undefined && holder.isHeld) await holder.#checkFile();
     return holder;
   }
 
@@ -223,6 +227,26 @@ export class PolicyHolder {
     return this.#refusal;
   }
 
+  /** True from a recovery until the file has the active policy. Meanwhile the file cannot bring back an earlier one. */
+  get isHeld(): boolean {
+    return this.#options.hold.isOn;
+  }
+
+  /** Warns if a recovery could not make the latest policy active, until an operator decides. */
+  async recoveryWarnings(): Promise<readonly string[]> {
+    const { hold, history } = this.#options;
+    const { hash } = this.#policy;
+    const latest = hold.latest(hash);
+    if (latest === hash) return [];
+    const text = await history.read(latest).catch(() => undefined);
+    return [fallbackWarning(hash, latest, text !== undefined)];
+  }
+
+  /** In a cluster, records that an operator has chosen the active policy. */
+  confirm(): Promise<void> {
+    return this.#changes.enqueue(() => this.#options.hold.decide());
+  }
+
   /** Starts watching the policy file. Once this resolves, any kind of change is detected. */
   startWatching(): Promise<void> {
     const { file, log } = this.#options;
@@ -251,6 +275,7 @@ export class PolicyHolder {
         const bytes = await readPolicyFile(this.#options.file);
         hash = policyHash(bytes);
         const policy = await this.#applyFile(bytes, hash);
+        if (hash === policy.hash) await this.#endHold();
         this.#refusal = '';
         this.#seenHash = hash;
         return policy;
@@ -280,8 +305,25 @@ export class PolicyHolder {
       if (!isCurrent && !(await this.#isLeftBehind(hash))) throw new Error(CLUSTER_FILE_MESSAGE);
       return this.#policy;
     }
+    const { hold, history } = this.#options;
+    if (hold.holds(hash, this.#policy.hash)) {
+      // The recovery may have known only the hash, and an activation by hash needs the text.
+      await history.keep(bytes);
+      if (hold.isDismissed(hash)) return this.#policy;
+      throw new Error(heldFileMessage(hash, this.#policy.hash, this.#policy.governance !== undefined));
+    }
     if (quorumForPolicyChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
     return this.#replaceBy(bytes, hash, '', async () => undefined);
+  }
+
+  /** A failure leaves the hold on, which is safe, until the next reload or start. */
+  async #endHold(): Promise<void> {
+    const { hold, log } = this.#options;
+    await hold
+      .end(this.#policy.hash)
+      .catch((error) =>
+        log('warn', 'cannot record that the policy file is current', { error: String(error) }),
+      );
   }
 
   /** True if the file has an earlier policy only because the broker cannot update it, as with a ConfigMap. */
@@ -426,6 +468,7 @@ export class PolicyHolder {
           'no policy with this hash was ever activated or proposed on this broker',
         );
       try {
+        if (this.isHeld) return await this.#activateDuringHold(bytes, hash, by);
         const policy = await this.#replaceBy(bytes, hash, by, () => this.#writeFile(bytes));
         this.#refusal = this.#writeError;
         // If the write failed, the file is unchanged and `#seenHash` still describes it.
@@ -440,6 +483,25 @@ export class PolicyHolder {
     });
   }
 
+  /** The file may be read-only, because the hold keeps it from undoing the activation. */
+  async #activateDuringHold(bytes: Uint8Array, hash: string, by: string): Promise<PolicySet> {
+    const { hold, log } = this.#options;
+    let inFile = policyHash(await this.readFile());
+    const policy = await this.#replaceBy(bytes, hash, by, async () => undefined);
+    try {
+      if (inFile !== hash) await this.#writeFile(bytes);
+      inFile = hash;
+    } catch (error) {
+      log('warn', 'policy activated, but the policy file could not be updated', { error: String(error) });
+    }
+    await hold.decide(inFile);
+    if (inFile === hash) await this.#endHold();
+    else if (!hold.holds(inFile, hash)) return policy;
+    this.#refusal = '';
+    this.#seenHash = inFile;
+    return policy;
+  }
+
   /**
    * Edits, activates and writes the policy in one serialised step, so that concurrent edits cannot undo each other.
    * @throws PolicyError; Failure APPROVAL_REQUIRED, or CONFLICT if the file has an unapplied change
@@ -452,7 +514,9 @@ export class PolicyHolder {
       const bytes = edit(before);
       const policy = await this.#replaceBy(bytes, policyHash(bytes), by, () => this.#writeFile(bytes));
       this.#refusal = this.#writeError;
-      if (this.#writeError === '') this.#seenHash = policy.hash;
+      if (this.#writeError !== '') return policy;
+      this.#seenHash = policy.hash;
+      await this.#endHold();
       return policy;
     });
   }
@@ -622,7 +686,7 @@ export class PolicyHolder {
     return { approvalRequirement, approvals };
   }
 
-  /** Reports a file that differs from the active policy, in a cluster or after a governed startup. */
+  /** Reports a file that differs from the active policy, in a cluster, under governance or after a recovery. */
   async #checkFile(): Promise<void> {
     try {
       await this.reload();
@@ -688,6 +752,22 @@ export class PolicyHolder {
         this.#options.log('warn', 'policy file was not applied', { error: String(error) });
     }
   }
+}
+
+/** Returns the policy file, or the stored policy if a recovery holds the file back. @throws StateError */
+export async function fileUnlessHeld(
+  {
+    file,
+    history,
+    hold,
+  }: Pick<PolicyHolderOptions, 'file' | 'hold'> & { history: Pick<PolicyHistoryStore, 'read'> },
+  active = '',
+): Promise<Uint8Array> {
+  const bytes = await readPolicyFile(file);
+  if (!hold.holds(policyHash(bytes), active)) return bytes;
+  const stored = await history.read(active);
+  if (stored === undefined) throw nothingToServeError(file, hold.latest(active));
+  return stored;
 }
 
 const CANNOT_COMPARE_MESSAGE =

@@ -18,6 +18,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import type { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
 import { PolicyHistory } from '../policy/history.ts';
 import { type CompiledPolicy, PolicyHolder, type SharedStart } from '../policy/policy-holder.ts';
+import { RecoveryHold } from '../policy/recovery-hold.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import { loadClusterCode } from './optional-features.ts';
@@ -76,6 +77,7 @@ async function openHolder(
     compiled,
     shared,
     history,
+    hold: await RecoveryHold.open(join(config.state, 'policies')),
     administrators: config.administrators,
     trustDomain: config.trustDomain,
     audit,

@@ -162,7 +162,7 @@ export class StatusReport {
     const { audit } = this.#parts.signedLog;
     const tokens = this.#parts.tokens.all;
     // Do the asynchronous work first, so that the remaining fields form a consistent snapshot.
-    const ofPolicy = await this.#policyWarnings();
+    const ofPolicy = [...(await policy.recoveryWarnings()), ...(await this.#policyWarnings())];
     const ofFiles = await this.#parts.files.warnings();
     const ofBudgets = await lowBudgetWarnings(this.#parts.budgets);
     const { config } = this.#parts;

@@ -1,6 +1,6 @@
 /** Tests what an operator sees after each kind of restore. The tests run in order. */
 
-import { rename } from 'node:fs/promises';
+import { appendFile, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { loadConfig } from '../../../broker/server/config/config.ts';
@@ -49,4 +49,29 @@ it('reports no lost state in a new log, and names its origin to a holder of the 
   const { code, out } = await lastmile(instance, ['audit', 'verify', '--verifier-key', `@${at('old.vkey')}`]);
   expect(code).toBe(4);
   expect(out).toContain(`different logs, ${origin} and `);
+});
+
+it('keeps a superseded policy file inactive through reloads and an upgrade, until the command that `status` prints', async () => {
+  const status = () => lastmileJson<{ policyHash: string; policyRefusal: string }>(instance, ['status']);
+  const old = await readFile(at('policy.yaml'));
+  await appendFile(at('policy.yaml'), '# later\n');
+  await run('policy', 'reload');
+  const { policyHash } = await status();
+  for (const name of ['backup', 'lost-log', 'lost-everything']) await rm(at(name), { recursive: true });
+  await run('backup', 'create', at('backup'));
+  await instance.end();
+  await writeFile(at('policy.yaml'), old);
+  await restore('everything');
+
+  process.kill(instance.pid, 'SIGHUP');
+  await instance.says(/policy not reloaded/);
+  await run('config', 'reload');
+  await run('upgrade', '--reason', 'test');
+  const added = await lastmile(instance, ['client', 'add', 'backup', '--role', 'backups']);
+  expect(added.err).toContain('has a superseded policy, so nothing was changed');
+  expect(await status()).toMatchObject({ policyHash, policyRefusal: expect.stringContaining('superseded') });
+
+  const [, keep = ''] = /to keep the stored policy, run `lastmile (.*)`/.exec(await run('status')) ?? [];
+  await run(...keep.split(' '));
+  expect(await status()).toMatchObject({ policyHash, policyRefusal: '' });
 });

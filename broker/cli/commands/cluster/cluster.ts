@@ -3,13 +3,14 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
-import type { ExhaustedAllowances } from '../../../server/backup/reports.ts';
+import type { ExhaustedAllowances, PolicyFileReport } from '../../../server/backup/reports.ts';
 import { collect } from '../../input/arguments.ts';
 import { instanceOption, jsonOption } from '../../shared/common-options.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { tasks } from '../../shared/local-tasks.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
+import { supersededFileField } from '../../shared/superseded-file.ts';
 import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { addFinalLog } from './final-log.ts';
 import { addFound } from './found.ts';
@@ -155,12 +156,17 @@ function addLeave(cluster: Command, context: CliContext): void {
     );
 }
 
-function recoveryText(usedUp: ExhaustedAllowances, leafIndex: number | undefined, next: string): string {
+function recoveryText(
+  usedUp: ExhaustedAllowances & PolicyFileReport,
+  leafIndex: number | undefined,
+  next: string,
+): string {
   return fields([
     ['approvals', `${usedUp.voidApprovals} void`],
     ['budgets spent', usedUp.spentRules],
     ['rules frozen', usedUp.frozenRules],
     ['pool keys spent', usedUp.spentPoolKeys],
+    supersededFileField(usedUp.supersededPolicyFile),
     ['log entry', leafIndex],
     ['next', next],
   ]);

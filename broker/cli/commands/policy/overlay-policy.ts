@@ -19,6 +19,8 @@ interface OverlayPolicy {
   readonly apply: string;
   /** False in a cluster and under `governance`. */
   readonly isFileAuthoritative: boolean;
+  /** True after a recovery, while deploying the file cannot bring back an earlier policy. */
+  readonly recoveryHold: boolean;
 }
 
 /** Makes no request unless the instance is an overlay. */
@@ -30,7 +32,7 @@ export async function overlayPolicy(
   return withControlClient(context, flags, async (client) => {
     const site = await askSite(context, flags.instance, client);
     if (site.overlay === undefined) return undefined;
-    const { content: active } = await client.admin('GetPolicy', {});
+    const { content: active, recoveryHold } = await client.admin('GetPolicy', {});
     const file = site.config.policy;
     const isFileAuthoritative = !mustPropose(site, platformDocument(active));
     return {
@@ -38,6 +40,7 @@ export async function overlayPolicy(
       content: await readPolicyFile(file),
       apply: applyCommand(site.overlay),
       isFileAuthoritative,
+      recoveryHold,
     };
   });
 }

@@ -197,7 +197,9 @@ function addActivate(policy: Command, context: CliContext): void {
       const request = { policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) };
       const { overlayPolicy, recordActivation, restoreInOverlay } = await import('./overlay-policy.ts');
       const overlay = await overlayPolicy(context, flags);
-      if (overlay?.isFileAuthoritative) return restoreInOverlay(context, flags, overlay);
+      if (overlay?.isFileAuthoritative && !overlay.recoveryHold) {
+        return restoreInOverlay(context, flags, overlay);
+      }
       // Starting a rollout does not activate the policy, so do not report cluster confirmations for it.
       const callContext = request.stages ? { ...context, onConfirmation: () => undefined } : context;
       const { policyHash, stage, gains, log } = await withControlClient(callContext, flags, (client) =>

@@ -82,10 +82,13 @@ export async function openInstance(
   directory: string,
   client: ControlClient,
 ): Promise<Instance> {
-  const { content: activePolicy, files } = await client.admin('GetPolicy', {});
+  const { content: activePolicy, files, recoveryHold } = await client.admin('GetPolicy', {});
   const site = await locateSite(context, directory, files);
   const isProposed = mustPropose(site, platformDocument(activePolicy));
   const policyFile = site.remote ? draftFile(site, activePolicy) : site.config.policy;
+  if (recoveryHold && !isProposed && !site.remote) {
+    await refuseSupersededFile(client, policyFile, activePolicy);
+  }
   const policy = isProposed ? activePolicy : await policyToEdit(client, site, policyFile, activePolicy);
   if (!policy.equals(activePolicy)) {
     context.warn?.(
@@ -105,6 +108,16 @@ export async function openInstance(
     rules,
     mustPropose: isProposed,
   };
+}
+
+/** After a recovery, neither a reload nor a deployment applies such a file, so the usual advice would not work. */
+async function refuseSupersededFile(client: ControlClient, file: string, active: Buffer): Promise<void> {
+  const content = await readPolicyFile(file);
+  if (content.equals(active)) return;
+  if (!(await isStoredPolicy(client, content))) return;
+  throw new CliError(EXIT.failed, `${file} has a superseded policy, so nothing was changed`, {
+    advice: `to keep the active policy, run ${lastmile`policy show --out ${file}`}; to return to the file's, run ${lastmile`policy activate --hash ${policyHash(content)} --reason '…'`}`,
+  });
 }
 
 /** The name has the active policy's hash, so that a draft is never continued after another change. */

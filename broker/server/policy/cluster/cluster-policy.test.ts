@@ -1,4 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { describe, expect, it, onTestFinished, vi } from 'vitest';
 import { Person } from '../../../../test/fakes/approval-fixture.ts';
 import { hashOf } from '../../../../test/fakes/governance-fixture.ts';
@@ -17,6 +18,7 @@ import { type ActivationApproval, ActivationRows } from '../../../state/tables/a
 import { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../../state/tables/policy-rows.ts';
 import * as history from '../history.ts';
+import { RecoveryHold } from '../recovery-hold.ts';
 import { compressPolicy } from './policy-compression.ts';
 
 const [NONE, ONE, TWO] = [signing([]), signing(['k']), signing(['k', 'l'])];
@@ -122,6 +124,18 @@ describe('the policy of a cluster', () => {
     expect(readFileSync(a.file, 'utf8')).toBe(ONE);
     writeFileSync(a.file, TWO);
     await expect(a.policy.holder.reload()).rejects.toThrow("differs from the cluster's policy");
+  });
+
+  it("keeps a recovery's warning about a lost policy after the founding, until an operator decides", async () => {
+    await using all = new PolicyCluster(ONE);
+    const [a] = all.brokers;
+    const directory = join(all.directory, a.origin, 'policies');
+    await history.PolicyHistory.open(directory);
+    await (await RecoveryHold.open(directory)).begin([], hashOf(ONE), hashOf(NONE));
+    await all.start([a]);
+    expect(await a.policy.holder.recoveryWarnings()).toEqual([expect.stringContaining(hashOf(NONE))]);
+    await a.activate(ONE);
+    expect(await a.policy.holder.recoveryWarnings()).toEqual([]);
   });
 
   it("uses the founding broker's policy, and ignores local files at startup and reload", async () => {

@@ -135,6 +135,7 @@ export class ClusterPolicy implements AsyncDisposable {
         `no policy with this hash was ever activated or proposed: submit one to the cluster with ${commandName('policy propose')}`,
       );
     const { id } = await this.#changing.activate(bytes, by, why, rollout);
+    if (hash === this.holder.current.hash) await this.holder.confirm();
     const stage = this.stage();
     return { hash, stage: stage?.id === id && stage.state !== 'completed' ? stage : undefined };
   }

@@ -7,6 +7,7 @@ export interface GetPolicyResponse {
   'content'?: (Buffer | Uint8Array | string);
   'inForce'?: (boolean);
   'files'?: (_lastmile_v1_BrokerFiles | null);
+  'recoveryHold'?: (boolean);
 }
 
 export interface GetPolicyResponse__Output {
@@ -14,4 +15,5 @@ export interface GetPolicyResponse__Output {
   'content': (Buffer);
   'inForce': (boolean);
   'files': (_lastmile_v1_BrokerFiles__Output | null);
+  'recoveryHold': (boolean);
 }

@@ -1,0 +1,117 @@
+/**
+ * Keeps a stale policy file from undoing policy changes after a recovery. A recovery begins the hold, which lasts until
+ * the file has the active policy. Meanwhile only an activation by hash brings an earlier policy back.
+ */
+
+import { readFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { z } from 'zod';
+import { lastmile } from '../../common/command-hint.ts';
+import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
+import { StateError } from '../../state/sqlite/database.ts';
+
+/** Kept among the stored policies, so that every release's backups include it. */
+const FILE = 'recovery.json';
+
+const RECORD_SCHEMA = z.object({
+  isOn: z.boolean(),
+  /** Every policy that was active before the recovery. The list outlasts the hold, because a new log lacks them. */
+  earlier: z.array(z.string()),
+  /** Set if the recovery could not make the latest policy active. `active` is empty if none is. */
+  fallback: z.object({ active: z.string(), latest: z.string() }).optional(),
+  /** The hash of a file that an operator has decided against, and that the broker cannot overwrite. */
+  dismissed: z.string().optional(),
+});
+type HoldRecord = z.infer<typeof RECORD_SCHEMA>;
+
+/** All policies are named by hash. Changes are durable on return, and must not run concurrently. */
+export class RecoveryHold {
+  readonly #path: string;
+  #record: HoldRecord;
+
+  private constructor(path: string, record: HoldRecord) {
+    this.#path = path;
+    this.#record = record;
+  }
+
+  /** @param directory holds the stored policies @throws StateError if the record is unreadable */
+  static async open(directory: string): Promise<RecoveryHold> {
+    const path = join(directory, FILE);
+    try {
+      return new RecoveryHold(path, RECORD_SCHEMA.parse(JSON.parse(await readFile(path, 'utf8'))));
+    } catch (cause) {
+      if (isFileMissing(cause)) return new RecoveryHold(path, { isOn: false, earlier: [] });
+      throw new StateError(
+        `${path} is damaged or unreadable: make sure that the policy file has the latest policy, and then delete ${FILE}`,
+        { cause },
+      );
+    }
+  }
+
+  get isOn(): boolean {
+    return this.#record.isOn;
+  }
+
+  /** True if a file with the policy `file` must not replace `active`. */
+  holds(file: string, active: string): boolean {
+    if (!this.isOn) return false;
+    if (file === active) return false;
+    if (file === this.latest(active)) return false;
+    return this.#record.earlier.includes(file);
+  }
+
+  isDismissed(file: string): boolean {
+    return file === this.#record.dismissed;
+  }
+
+  /** Returns the policy that should be active, which is `active` itself unless that is a fallback. */
+  latest(active: string): string {
+    const { fallback } = this.#record;
+    return fallback?.active === active ? fallback.latest : active;
+  }
+
+  /** Inherits only `earlier`, which can only restrict, because a backup's copy of the record is unsigned. */
+  begin(found: readonly string[], active: string, latest: string): Promise<void> {
+    const earlier = [...new Set([...this.#record.earlier, ...found])];
+    return this.#store({ isOn: true, earlier, fallback: latest === active ? undefined : { active, latest } });
+  }
+
+  /** Records that an operator has chosen the active policy, although the file may still have `dismissed`. */
+  async decide(dismissed?: string): Promise<void> {
+    if (this.isOn) await this.#store({ isOn: true, earlier: this.#record.earlier, dismissed });
+  }
+
+  /** Call it when the file has `active`. A fallback still awaits its decision. */
+  async end(active: string): Promise<void> {
+    if (!this.isOn) return;
+    if (this.latest(active) !== active) return;
+    await this.#store({ isOn: false, earlier: this.#record.earlier });
+  }
+
+  async #store(record: HoldRecord): Promise<void> {
+    await replaceFile(this.#path, `${JSON.stringify(record)}\n`);
+    this.#record = record;
+  }
+}
+
+const activation = (hash: string): string => lastmile`policy activate --hash ${hash} --reason '…'`;
+
+export function heldFileMessage(file: string, active: string, isGoverned: boolean): string {
+  const approval = isGoverned ? `${lastmile`policy propose --reason '…'`} and, once it is approved, ` : '';
+  return [
+    'the policy file has a policy that was superseded before the recovery: do not edit it, which would bring back its old rules',
+    `to keep the stored policy, run ${activation(active)}`,
+    `to return to the file's policy, run ${approval}${activation(file)}`,
+  ].join('\n');
+}
+
+export function fallbackWarning(active: string, latest: string, isStored: boolean): string {
+  const apply = isStored ? `run ${activation(latest)}` : 'find its text and apply it again';
+  return `policy: the recovery left ${active} active, which is superseded by ${latest}: to keep the active policy, run ${activation(active)}; to use the other, ${apply}`;
+}
+
+export function nothingToServeError(path: string, latest: string): StateError {
+  return new StateError(
+    `${path} has a policy that was superseded before the recovery, and no stored policy is active: put the text of ${latest} into that file (the policies directory of the state or of a backup may have it), or add a comment to the file to activate its old rules deliberately`,
+  );
+}
