@@ -8,8 +8,7 @@ import { fileURLToPath } from 'node:url';
  */
 
 type Reply<T> =
-  | { readonly kind: 'done'; readonly value: T }
-  | { readonly kind: 'failed'; readonly message: string };
+  { readonly kind: 'done'; readonly value: T } | { readonly kind: 'failed'; readonly message: string };
 
 export interface BenchChildOptions {
   readonly cwd?: string;

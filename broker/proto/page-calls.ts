@@ -29,12 +29,7 @@ export interface PageCall {
 
 /** Why a call was refused. The page has a message for each value. */
 export type PageRefusal =
-  | 'signed-out'
-  | 'request-invalid'
-  | 'not-found'
-  | 'refused'
-  | 'too-many-requests'
-  | 'unavailable';
+  'signed-out' | 'request-invalid' | 'not-found' | 'refused' | 'too-many-requests' | 'unavailable';
 
 export type PageResponse =
   | {

@@ -26,15 +26,7 @@ interface ChildArguments {
 }
 
 type PermissionScope =
-  | 'fs'
-  | 'fs.read'
-  | 'fs.write'
-  | 'child'
-  | 'worker'
-  | 'net'
-  | 'addon'
-  | 'wasi'
-  | 'inspector';
+  'fs' | 'fs.read' | 'fs.write' | 'child' | 'worker' | 'net' | 'addon' | 'wasi' | 'inspector';
 
 const PIPE_DESCRIPTOR = 3;
 const LIFELINE_DESCRIPTOR = 4;

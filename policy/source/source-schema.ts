@@ -6,8 +6,7 @@ import { formatPath, type YamlPath, type YamlSource } from './source.ts';
 import { nearestName, quoteSource, type SourceIssue } from './source-issue.ts';
 
 type ReadSource<T> =
-  | { readonly ok: true; readonly value: T }
-  | { readonly ok: false; readonly issues: readonly SourceIssue[] };
+  { readonly ok: true; readonly value: T } | { readonly ok: false; readonly issues: readonly SourceIssue[] };
 
 interface ReadSourceOptions {
   /** Names reserved for later versions. They are rejected as unsupported, never ignored. */

@@ -6,14 +6,7 @@ import {
 } from '../../broker/audit/write/storage.ts';
 
 export type StepKind =
-  | 'create'
-  | 'append'
-  | 'sync'
-  | 'close'
-  | 'rename'
-  | 'remove'
-  | 'makeDirectory'
-  | 'syncDirectory';
+  'create' | 'append' | 'sync' | 'close' | 'rename' | 'remove' | 'makeDirectory' | 'syncDirectory';
 
 export interface Step {
   /** The zero-based position among all mutating operations. */

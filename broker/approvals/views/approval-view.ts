@@ -112,14 +112,7 @@ export function viewOf(
 }
 
 export type ApprovalNotificationKind =
-  | 'opened'
-  | 'reminder'
-  | 'approved'
-  | 'vote-lost'
-  | 'rejected'
-  | 'withdrawn'
-  | 'expired'
-  | 'emergency-used';
+  'opened' | 'reminder' | 'approved' | 'vote-lost' | 'rejected' | 'withdrawn' | 'expired' | 'emergency-used';
 
 /** A notification about an approval. It identifies the request but never includes its content. */
 export interface ApprovalNotification {

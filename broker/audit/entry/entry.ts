@@ -59,11 +59,7 @@ export interface Attempt {
 
 /** A JSON value allowed in an entry. Numbers must be finite integers. */
 export type EntryValue =
-  | string
-  | number
-  | boolean
-  | readonly EntryValue[]
-  | { readonly [name: string]: EntryValue | undefined };
+  string | number | boolean | readonly EntryValue[] | { readonly [name: string]: EntryValue | undefined };
 
 export interface EntryDraft {
   readonly kind: EntryKind;

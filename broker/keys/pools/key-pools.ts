@@ -19,8 +19,7 @@ const SIGNING = operationsReturning('signature');
 
 /** An `unavailable` key has no claim, and cannot be handed out now. */
 type PoolKeyState =
-  | PoolClaim
-  | { readonly key: string; readonly state: 'unclaimed' | 'unavailable' | 'spent' };
+  PoolClaim | { readonly key: string; readonly state: 'unclaimed' | 'unavailable' | 'spent' };
 
 /** The keys of one type in one pool. */
 export interface PoolSummary {

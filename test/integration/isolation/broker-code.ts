@@ -104,13 +104,13 @@ export const OPTIONAL = {
       // sdk-node imports all its exporters. The broker starts none of them.
       ...under(
         '@opentelemetry/',
-        'api configuration context-async-hooks core instrumentation propagator-b3 resources',
+        'api api-config context-async-hooks core instrumentation propagator-b3 resources',
       ),
       ...under(
         '@opentelemetry/',
         'otlp-exporter-base otlp-grpc-exporter-base otlp-transformer semantic-conventions',
       ),
-      ...under('@opentelemetry/sdk-', 'logs metrics node trace'),
+      ...under('@opentelemetry/sdk-', 'config logs metrics node trace'),
       ...under('@opentelemetry/exporter-', 'prometheus zipkin'),
       ...['logs', 'metrics', 'trace'].flatMap((signal) =>
         under(`@opentelemetry/exporter-${signal}-otlp-`, 'grpc http proto'),
@@ -144,7 +144,14 @@ export const OPTIONAL = {
 } as const satisfies Record<string, BrokerCode>;
 
 /** Packages that a build contains because another may require them later, and that the sources never load. */
-export const ONLY_BUNDLED: readonly string[] = ['@grpc/proto-loader', 'lodash.camelcase', 'pgpass', 'split2'];
+export const ONLY_BUNDLED: readonly string[] = [
+  '@grpc/grpc-js',
+  '@grpc/proto-loader',
+  '@js-sdsl/ordered-map',
+  'lodash.camelcase',
+  'pgpass',
+  'split2',
+];
 
 export type Feature = keyof typeof OPTIONAL;
 

@@ -26,13 +26,7 @@ export interface Deployment {
 type Step = readonly [name: string, run: (deployment: Deployment, test: TestContext) => Promise<unknown>];
 
 export type Stage =
-  | 'first use'
-  | 'rotation'
-  | 'crash'
-  | 'upgrade'
-  | 'database restore'
-  | 'backup restore'
-  | 'cluster loss';
+  'first use' | 'rotation' | 'crash' | 'upgrade' | 'database restore' | 'backup restore' | 'cluster loss';
 
 export interface Feature {
   /** Runs before any broker starts. Edit each site's configuration, but only `home`'s policy, which the others copy. */
