@@ -55,10 +55,19 @@ function isId(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) > 0;
 }
 
-/** Call after loading and before accepting work. When the channel closes, `closed` runs and the process exits. */
-export function connectToParent(handlers: FrameHandlers): FrameChannel {
+interface ConnectOptions extends FrameHandlers {
+  /** Set by a role that connects or listens later. A listener drops `net` itself once it listens. */
+  readonly keepsNetwork?: boolean;
+}
+
+/**
+ * Opens the channel, and drops the `net` permission before the first frame can arrive. Call it after loading and after
+ * `startLifeline`, which needs that permission too. When the channel closes, `closed` runs and the process exits.
+ */
+export function connectToParent({ keepsNetwork, ...handlers }: ConnectOptions): FrameChannel {
   collectAfterLoading();
   const socket = new Socket({ fd: PIPE_DESCRIPTOR, readable: true, writable: true });
+  if (!keepsNetwork) dropPermissions(['net']);
   return new FrameChannel(socket, {
     frame: (type, id, payload) => handlers.frame(type, id, payload),
     closed: (error: FrameError | undefined) => {

@@ -114,7 +114,6 @@ describe('child process permissions', () => {
       expect(options.filter((option) => /write|child|wasi|inspect/.test(option))).toEqual([]);
     }
     expect(gatewayFlags(treeRoot())).not.toContain('--allow-addons');
-    expect(workerFlags(treeRoot(), { module: '/m' })).not.toContain('--allow-net');
   });
 
   test('escapes special characters in an entry point’s URL', () => {

@@ -38,6 +38,8 @@ export function entryUrl(pathWithoutExtension: string, root: string = treeRoot()
 // can send signals. Parallel scavenging costs more than it saves on these small young generations.
 const COMMON_FLAGS = [
   '--permission',
+  // From Node 26.11 on, opening the inherited channel and lifeline needs this. `connectToParent` then drops it.
+  '--allow-net',
   '--no-parallel-scavenge',
   '--no-experimental-sqlite',
   '--disable-sigusr1',
@@ -50,30 +52,30 @@ const COMMON_FLAGS = [
 
 /** Flags for the gateway and the control gateway, which drop `net` and `fs.read` once they listen. */
 export function gatewayFlags(root: string): string[] {
-  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, GATEWAY_CODE))];
+  return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, GATEWAY_CODE))];
 }
 
 /** Flags for the fetcher, which keeps network access and drops `fs.read` after loading. */
 export function fetcherFlags(root: string): string[] {
-  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, FETCHER_CODE))];
+  return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, FETCHER_CODE))];
 }
 
 /** Flags for the Workload API client, which keeps network access and drops `fs.read` after loading. */
 export function workloadApiFlags(root: string): string[] {
-  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, WORKLOAD_API_CODE))];
+  return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, WORKLOAD_API_CODE))];
 }
 
 /** Flags for the publication gateway. It drops the same permissions as the other gateways and reads no packages. */
 export function publicationFlags(root: string): string[] {
-  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, PUBLICATION_CODE))];
+  return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, PUBLICATION_CODE))];
 }
 
 /** Flags for the metrics gateway, which drops the same permissions as the publication gateway. */
 export function metricsFlags(root: string): string[] {
-  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, METRICS_CODE))];
+  return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, METRICS_CODE))];
 }
 
-/** Flags for a verifier, which never has network access and drops `fs.read` after loading. */
+/** Flags for a verifier, which drops `net` and `fs.read` before it reads any evidence. */
 export function verifierFlags(root: string, code: RoleCode = VERIFIER_CODE): string[] {
   return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, code))];
 }
@@ -124,7 +126,6 @@ export function egressFlags(
   const written = [...withSymlinkTarget(join(queueDirectory, '/')), ...sinkFiles];
   return [
     ...COMMON_FLAGS,
-    '--allow-net',
     '--no-addons',
     ...(hasHooks ? ['--allow-child-process', '--disable-warning=SecurityWarning'] : []),
     ...reads([...codePaths(root, EGRESS_CODE), ...files.flatMap(withSymlinkTarget), ...written]),

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { freePort } from './free-port.ts';
-import { runAsProcess, tryInProcess } from './run-command.ts';
+import { nodeOf, runAsProcess, tryInProcess } from './run-command.ts';
 
 /**
  * A complete instance: `lastmile init` and `lastmile serve` run as child processes, on ephemeral ports, with SoftHSM2
@@ -137,7 +137,7 @@ export interface ServeSettings {
 /** Starts a broker on an existing instance. @throws Error with its output if it exits before serving */
 export async function serveInstance(settings: ServeSettings): Promise<RunningInstance> {
   const { parent, directory, args = ['serve', '--instance', directory], program = MAIN } = settings;
-  const [command, ...words] = [...(settings.wrapper ?? []), process.execPath, program, ...args];
+  const [command, ...words] = [...(settings.wrapper ?? []), nodeOf(program), program, ...args];
   const child = spawn(command!, words, {
     stdio: ['ignore', 'pipe', 'pipe', ...(settings.inherited ?? [])],
   });

@@ -7,6 +7,8 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { existsSync, realpathSync } from 'node:fs';
+import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
 import { builtCli } from './test-build.ts';
 
@@ -22,10 +24,18 @@ export interface CommandResult {
   readonly printed: string;
 }
 
+/** Returns the Node of the build or checkout of `program`, or else this one. An earlier release may run on no other. */
+export function nodeOf(program: string): string {
+  if (!existsSync(program)) return process.execPath;
+  const root = join(realpathSync(program), '../..');
+  const own = ['runtime/bin/node', 'node_modules/.bin/node'].map((path) => join(root, path));
+  return own.find((path) => existsSync(path)) ?? process.execPath;
+}
+
 /** Runs the command as a child process. */
 export function runAsProcess(program: string, args: readonly string[]): Promise<CommandResult> {
   return capture(async (stdout, stderr) => {
-    const child = spawn(process.execPath, [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(nodeOf(program), [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
     child.stdout.on('data', (chunk) => stdout.write(chunk));
     child.stderr.on('data', (chunk) => stderr.write(chunk));
     const [code] = await once(child, 'close');

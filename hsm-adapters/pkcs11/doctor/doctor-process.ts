@@ -114,5 +114,5 @@ function openToken(order: Exclude<DoctorCommand, { part: 'inventory' }>) {
 
 function isolate(): void {
   dropPrivileges(child.user);
-  dropPermissions(['fs', 'child', 'worker', 'net', 'addon', 'wasi']);
+  dropPermissions(['fs', 'child', 'worker', 'addon', 'wasi']);
 }

@@ -160,7 +160,7 @@ function begin(start: WorkerStart): void {
     const change = start.change && preparePinChange(pin, start.change);
     const moduleSha256 = crypto.createHash('sha256').update(fs.readFileSync(start.module)).digest('hex');
     dropPrivileges(child.user);
-    dropPermissions(['fs', 'child', 'worker', 'net', 'addon', 'wasi']);
+    dropPermissions(['fs', 'child', 'worker', 'addon', 'wasi']);
     const { cryptoki, token } = loadToken(start.module, profile, start);
     const mode = modeOf(cryptoki, token.slot, profile);
     const info = describeToken(cryptoki, token, profile, { sessions: start.sessions, moduleSha256, mode });

@@ -12,6 +12,7 @@ import { readFileSync, readdirSync, writeFileSync } from 'node:fs';
 import { connectToParent, dropPrivileges, readChildArguments } from '../../../../hsm-adapters/processes/child-side.ts';
 const { user } = readChildArguments();
 const channel = connectToParent({
+  keepsNetwork: true,
   frame(type, id, payload) {
     const { targets } = JSON.parse(payload.toString('utf8'));
     dropPrivileges(user);

@@ -56,6 +56,12 @@ function dropsOf(path: string): string[] {
   return JSON.parse((calls[0]?.[1] ?? '').replaceAll("'", '"')) as string[];
 }
 
+function keepsNetwork(path: string): boolean {
+  const source = readFileSync(join(treeRoot(), path), 'utf8');
+  if (/^serve\(/m.test(source)) return keepsNetwork('broker/identity/verifier/child/serve.ts');
+  return source.includes('keepsNetwork');
+}
+
 async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
   const base = mkdtempSync(join(tmpdir(), 'lastmile-intruders-'));
   made.push(base);
@@ -112,6 +118,10 @@ async function letIntrudersIn(shareUserIds: boolean): Promise<BrokerFindings> {
     scratch,
     addOn: createRequire(import.meta.url).resolve('pkcs11js/build/Release/pkcs11.node'),
     unixSocket: join(scratch, 'service.sock'),
+    networkRoles: Object.entries({ ...PROGRAMS, 'control-gateway': PROGRAMS.gateway })
+      .filter(([, path]) => keepsNetwork(path))
+      .map(([role]) => role)
+      .concat('native'),
     drops: {
       gateway: gatewayDrops,
       'control-gateway': gatewayDrops,
@@ -212,6 +222,13 @@ describe.skipIf(!isRoot)(
           ...each(BY_USER_ID, 'EPERM'),
           'become root again': 'EPERM',
         });
+      },
+    );
+
+    test.each(['verifier', 'token-worker'])(
+      'a %s has dropped the network before it handles any input',
+      (role) => {
+        expect(findings.intruders[role]?.['has network at its first frame']).toBe('false');
       },
     );
 

@@ -1,10 +1,11 @@
-/** An earlier release, built from the git history. */
+/** An earlier release, built from the git history, with a Node that it runs on. */
 
 import { execFileSync, spawnSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { cpSync, mkdirSync, realpathSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { oldNode } from '../../fakes/old-node.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 
@@ -21,7 +22,7 @@ export class OldRelease {
     this.isAvailable = spawnSync('git', ['cat-file', '-e', `${commit}^{commit}`], { cwd: ROOT }).status === 0;
   }
 
-  build(): void {
+  async build(): Promise<void> {
     mkdirSync(this.directory);
     this.#shell(`git archive ${this.#commit} | tar -xC "$0"`);
     // Child processes may not follow a symbolic link out of the checkout. Hard links fail across file systems.
@@ -31,6 +32,7 @@ export class OldRelease {
     const build = "await (await import('./deploy/build/build.ts')).buildTree(process.cwd(), process.argv[1])";
     const args = ['--input-type=module', '--eval', build, join(this.directory, 'dist')];
     execFileSync(process.execPath, args, { cwd: this.directory });
+    cpSync(join(await oldNode(), 'bin/node'), join(this.directory, 'dist/runtime/bin/node'));
   }
 
   remove(): void {

@@ -97,7 +97,7 @@ async function startLoad(brokers: readonly ClusterBroker[]): Promise<() => Promi
 describe.runIf(release.isAvailable)('a cluster that release 0.4.0 founded', { timeout: 300_000 }, () => {
   beforeAll(async () => {
     opened.defer(() => release.remove());
-    release.build();
+    await release.build();
     cluster = opened.use(
       await startCluster({
         brokers: 2,

@@ -38,6 +38,7 @@ const SERVICES: readonly ((configuration: EgressProcessConfiguration, isDryRun: 
   [sinkService, openWitnesses, otlpService];
 
 const channel = connectToParent({
+  keepsNetwork: true,
   frame(type, id, payload) {
     switch (type) {
       case EgressFrame.Configure:

@@ -48,6 +48,7 @@ let running: Running | undefined;
 const replyParts: Buffer[] = [];
 
 const channel = connectToParent({
+  keepsNetwork: true,
   frame(type, id, payload) {
     switch (type) {
       case GatewayFrame.Configure:

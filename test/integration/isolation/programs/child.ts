@@ -12,6 +12,7 @@ const child = readChildArguments();
 await startLifeline();
 dropPrivileges(child.user);
 const channel = connectToParent({
+  keepsNetwork: true,
   frame: (type, id, payload) => {
     switch (type) {
       case ChildOrder.Echo:

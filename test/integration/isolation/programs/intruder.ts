@@ -16,8 +16,10 @@ import { readTargets } from './targets.ts';
 const child = readChildArguments();
 const targets = readTargets();
 if (child.role === 'token-worker') await startLifeline();
-connectToParent({ frame: () => undefined, closed: () => undefined });
+const keepsNetwork = targets.networkRoles.includes(child.role);
+connectToParent({ keepsNetwork, frame: () => undefined, closed: () => undefined });
 const results: Record<string, string> = {};
+results['has network at its first frame'] = String(process.permission?.has('net'));
 if (child.role !== 'native') {
   // No privileges are dropped yet, so only the role's initial grants protect these files.
   for (const [name, path] of Object.entries(targets.reads))

@@ -17,6 +17,8 @@ export interface Targets {
   readonly unixSocket: string;
   /** A process of another role. */
   readonly siblingPid: number;
+  /** The roles whose real program keeps `net` when it connects to the broker. */
+  readonly networkRoles: readonly string[];
   /** The permissions that each role's real program drops. */
   readonly drops: Readonly<Record<string, Parameters<typeof dropPermissions>[0]>>;
 }

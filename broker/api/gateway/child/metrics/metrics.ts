@@ -21,6 +21,7 @@ const listener = new HttpListener({
 });
 
 const channel = connectToParent({
+  keepsNetwork: true,
   frame(type, id, payload) {
     switch (type) {
       case GatewayFrame.Configure:

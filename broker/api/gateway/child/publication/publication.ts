@@ -36,6 +36,7 @@ const mayAccept = Promise.withResolvers<void>();
 let listener: HttpsListener | undefined;
 
 const channel = connectToParent({
+  keepsNetwork: true,
   frame(type, id, payload) {
     switch (type) {
       case GatewayFrame.Configure:

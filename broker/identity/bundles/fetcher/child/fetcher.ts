@@ -13,6 +13,7 @@ dropPrivileges(readChildArguments().user);
 dropPermissions(['fs.read']);
 
 const channel = connectToParent({
+  keepsNetwork: true,
   frame(type, id, payload) {
     if (type !== FetchFrame.Get) throw new Error(`unexpected frame of type ${type}`);
     get(JSON.parse(payload.toString('utf8')) as FetchRequest).then(

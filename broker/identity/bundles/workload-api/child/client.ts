@@ -16,6 +16,7 @@ dropPrivileges(readChildArguments().user);
 dropPermissions(['fs.read']);
 
 const channel = connectToParent({
+  keepsNetwork: true,
   frame(type, _id, payload) {
     if (type !== WorkloadApiFrame.Subscribe) throw new Error(`unexpected frame of type ${type}`);
     try {
