@@ -5,6 +5,7 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { oldNode } from '../../fakes/old-node.ts';
 import { IsolatedHost, type Started } from './isolated-host.ts';
 
 /** Replaces the Containerfile's public base image, with the same Debian release. */
@@ -43,9 +44,11 @@ export class Engine extends IsolatedHost {
   async importBase(): Promise<void> {
     const site = join(this.directory, 'site');
     mkdirSync(site);
+    const node = await oldNode();
     await Promise.all([
       runScript('site.sh', SUITE, site),
-      runScript('base.sh', SUITE, this.directory, join(process.execPath, '../..')),
+      // A stale base, whose Node the images must replace.
+      runScript('base.sh', SUITE, this.directory, node),
     ]);
     await this.sh(`docker import ${this.directory}/base.tar ${BASE} && rm ${this.directory}/base.tar`);
   }

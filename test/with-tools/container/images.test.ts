@@ -60,6 +60,14 @@ describe('the images', () => {
     expect(found.split('\n')).toEqual(present);
   });
 
+  test.each(['broker', 'test'])(
+    "the %s image runs the lockfile's Node instead of its base's",
+    async (name) => {
+      expect(await inImage(BASE, 'node --version')).not.toBe(process.version);
+      expect(await inImage(`lastmile:${name}`, 'node --version')).toBe(process.version);
+    },
+  );
+
   test('the test image contains no key, token, configuration or package mirror address', async () => {
     const hosts = ['sources.list', 'npmrc'].map((name) => {
       const text = readFileSync(join(engine.directory, 'site', name), 'utf8');
