@@ -192,6 +192,19 @@ EOF
       expect(await status()).not.toContain('"state": "sealed"');
     });
 
+    test("a PIN command decrypts a credential, but cannot reach systemd's control socket", async () => {
+      const command = `#!/bin/sh
+systemctl show --property Version >/var/lib/lastmile/asked 2>&1
+exec systemd-creds decrypt /etc/lastmile/credentials/token-a -
+`;
+      put(inside('/etc/lastmile/pin.sh'), command, 0o700);
+      await run(`systemctl stop lastmile.socket lastmile.service
+      sed -i 's|pin: { file.*|pin: { command: [/etc/lastmile/pin.sh] }|' /etc/lastmile/lastmile.yaml
+      systemctl start lastmile.socket lastmile.service`);
+      await follow(6);
+      expect(await run('cat /var/lib/lastmile/asked')).toContain('Failed to connect');
+    });
+
     test('stops cleanly', async () => {
       await run('systemctl stop lastmile.socket lastmile.service');
       expect([await shown('Result'), await shown('ExecMainStatus')]).toEqual(['success', '0']);
