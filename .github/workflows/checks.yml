@@ -4,7 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
-  # The full run. An advisory, too, can appear without a commit.
+  # The full run.
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
@@ -88,7 +88,9 @@ jobs:
           # .ci/run prints the seed. Empty selects the fixed default.
           LASTMILE_TEST_SEED: ${{ matrix.run == '--full' && (inputs.seed || github.run_number) || '' }}
 
+  # newest-node.yml repeats this every day.
   audit:
+    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 10
     steps:
