@@ -8,12 +8,15 @@ import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync } from 'n
 import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { VERSION } from '../../broker/common/telemetry/version.ts';
+import { OLD_NODE, RELEASE_0_5_0 } from '../fakes/old-node.ts';
 import { IS_ROOT } from '../with-tools/deploy/own-root.ts';
 import { commandsOf } from '../with-tools/deploy/printed-steps.ts';
 import { repackage } from '../with-tools/deploy/releases.ts';
 import { DebianHost } from './offline-host/debian-host.ts';
-import { npmInstallation } from './offline-host/npm-installation.ts';
+import { installNpm, npmInstall, npmPackage, releasedPackage } from './offline-host/packages.ts';
 
+const RELEASE_0_4_0 = '94853043';
 const TUTORIAL = 'docs/tutorials/go-to-production.md';
 const MODULE = '/usr/lib/softhsm/libsofthsm2.so';
 const INIT = `lastmile init --production --own-ca --for systemd --administrator spiffe://example.org/human/alice --module ${MODULE} --label payments --pin-file token.pin`;
@@ -78,6 +81,17 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     expect(await load.ended, load.printed()).toBe(0);
   }
 
+  /** Checks the serving broker's release and Node, and that it signs. */
+  async function expectServing(release: string, node: string): Promise<void> {
+    const status = await run(`${SIGN}; lastmile status --json`);
+    expect(JSON.parse(status)).toMatchObject({ version: release, node: { version: node } });
+  }
+
+  async function initialise(): Promise<void> {
+    for (const line of commandsOf(await run(INIT), 1)) await run(line);
+    await run(`${ADD_WORKLOAD}; lastmile audit verifier-key --out log.vkey`);
+  }
+
   async function expectValidSignature(file: string, key: string): Promise<void> {
     const message = Buffer.from(await run('cat /etc/os-release'));
     const signature = readFileSync(host.path(`/root/${file}`));
@@ -117,11 +131,11 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
       const pid = await shown('MainPID');
       const original = await installed();
       await underLoad(async () => {
-        const second = await install('0.5.1');
+        const second = await install('0.6.1');
         expect(await run('lastmile upgrade --reason second')).toContain(second);
         expect(await run('lastmile status')).not.toContain('restart needed');
 
-        const third = await install('0.5.2', (tree) => appendFileSync(join(tree, 'runtime/bin/node'), '\0'));
+        const third = await install('0.6.2', (tree) => appendFileSync(join(tree, 'runtime/bin/node'), '\0'));
         expect([original, second].map((build) => existsSync(host.path(build)))).toEqual([true, true]);
         expect(await run('lastmile upgrade --reason third')).toContain(third);
         expect(await run('lastmile status')).toContain('restart needed');
@@ -182,6 +196,18 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
       expect(await run('cat /var/lib/lastmile-backups/seen')).toBe('/etc/lastmile/client/backup_key.pem\n');
     });
 
+    it('runs a PIN command that decrypts a credential, but hides systemd and D-Bus from it', async () => {
+      const ask = 'systemctl show --property Version; busctl --system status';
+      await run(`${ask}
+        systemd-creds encrypt token.pin /etc/lastmile/pin.cred
+        printf '%s\\n' '#!/bin/sh' '(${ask}) >/var/lib/lastmile/asked 2>&1' 'exec systemd-creds decrypt /etc/lastmile/pin.cred -' >/etc/lastmile/pin.sh
+        chmod 0700 /etc/lastmile/pin.sh
+        sed -i 's|pin: {.*|pin: { command: [/etc/lastmile/pin.sh] }|' /etc/lastmile/lastmile.yaml
+        systemctl restart lastmile
+        ${SIGN}`);
+      expect(await run('cat /var/lib/lastmile/asked')).toMatch(/^(Failed to connect.*\n){2}$/);
+    });
+
     it('serves again after a reboot, and its audit log verifies', async () => {
       await host.reboot();
       expect(await shown('ActiveState')).toBe('active');
@@ -230,6 +256,82 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     });
   });
 
+  describe("that has 0.5.0's package", () => {
+    beforeAll(async () => {
+      await createHost('/var/lib/softhsm/tokens');
+      host.copy(await releasedPackage(RELEASE_0_5_0, 'deb'), '/root/old.deb');
+      await run('dpkg -i old.deb');
+      await initialise();
+    }, SET_UP_MS);
+    afterAll(() => host[Symbol.asyncDispose]());
+
+    it('upgrades and rolls back on the old Node, with no failed request', async () => {
+      await underLoad(async () => {
+        expect(await run('dpkg -i lastmile-*.deb; lastmile upgrade --reason new')).toContain(
+          'restart needed',
+        );
+        await expectServing(VERSION, OLD_NODE);
+        await run('lastmile upgrade --back --reason slower');
+        await expectServing('0.5.0', OLD_NODE);
+        await run('lastmile upgrade --reason again');
+      });
+    });
+
+    it('runs the new Node after a restart', async () => {
+      expect(await run('systemctl restart lastmile; lastmile status')).not.toContain('restart needed');
+      await expectServing(VERSION, process.version);
+    });
+
+    it('then refuses a live rollback, and names the restart that goes back', async () => {
+      await underLoad(async () => {
+        await expect(host.run('lastmile upgrade --back --reason slower')).rejects.toThrow(
+          'restart the service',
+        );
+        await expect(host.run('dpkg -i old.deb; lastmile upgrade --reason slower')).rejects.toThrow(
+          /0\.5\.0 does not run on Node.*systemctl restart lastmile/s,
+        );
+      });
+      await run('systemctl restart lastmile');
+      await expectServing('0.5.0', OLD_NODE);
+      expect(await run(VERIFY_LOG)).toMatch(VALID);
+    });
+  });
+
+  describe("that has 0.5.0's npm installation", () => {
+    let old: string;
+    let current: string;
+
+    async function upgradeTo(file: string): Promise<void> {
+      await underLoad(async () => {
+        await npmInstall(host.path('/usr/local'), file);
+        await run('lastmile upgrade --reason npm');
+      });
+    }
+
+    beforeAll(async () => {
+      await createHost('/var/lib/softhsm/tokens');
+      old = await releasedPackage(RELEASE_0_5_0, 'tgz');
+      current = await npmPackage(join(packages, 'npm'));
+      await installNpm(host.path('/usr/local'));
+      await npmInstall(host.path('/usr/local'), old);
+      await run('ldconfig');
+      await initialise();
+    }, SET_UP_MS);
+    afterAll(() => host[Symbol.asyncDispose]());
+
+    it('upgrades with no failed request, onto the Node that npm replaced in place', async () => {
+      await upgradeTo(current);
+      await expectServing(VERSION, process.version);
+    });
+
+    it('rolls back with no failed request even after a restart, because npm puts the old Node back', async () => {
+      await run('systemctl restart lastmile');
+      await upgradeTo(old);
+      await expectServing('0.5.0', OLD_NODE);
+      expect(await run(VERIFY_LOG)).toMatch(VALID);
+    });
+  });
+
   describe("that has 0.4.0's npm installation", () => {
     beforeAll(async () => {
       // That release's unit can write a token only here.
@@ -237,7 +339,8 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
       await run(`install -d -m 0711 /var/lib/lastmile
         mv /var/lib/tokens /var/lib/lastmile/
         echo 'directories.tokendir = /var/lib/lastmile/tokens' >/etc/hsm.conf`);
-      host.copy(await npmInstallation(), '/usr/local');
+      await installNpm(host.path('/usr/local'));
+      await npmInstall(host.path('/usr/local'), await releasedPackage(RELEASE_0_4_0, 'tgz'));
       await run('ldconfig');
     }, SET_UP_MS);
     afterAll(() => host[Symbol.asyncDispose]());

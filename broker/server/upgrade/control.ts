@@ -13,6 +13,7 @@ import { exactly, type ResponseOf } from '../../proto/message-types.ts';
 import { nodeRestartReason } from './installed-node.ts';
 import { isLogCompressed } from './log-format.ts';
 import type { Offer, Upgrade } from './messages.ts';
+import { nodeMismatch, restartRollbackHint } from './node-support.ts';
 import { checkProgram, holdProgram } from './program.ts';
 
 interface ControlOptions {
@@ -69,6 +70,8 @@ export class UpgradeControl implements BrokerControl {
         );
       },
     );
+    const mismatch = await nodeMismatch(program);
+    if (mismatch !== undefined) throw this.#conflict(mismatch);
     this.#requireNoUpgrade();
     if (this.#isDraining)
       throw this.#conflict('it is being drained: start the new build after it has exited');
@@ -192,7 +195,7 @@ export class UpgradeControl implements BrokerControl {
     if (blocker !== '') throw this.#conflict(blocker);
     if (this.#previous === '') {
       throw this.#conflict(
-        `it has not replaced another build: install the one you want as ${this.#options.installed}, then ${lastmile`upgrade --reason '…'`}`,
+        `it has not replaced another build: install the one you want as ${this.#options.installed}, then ${lastmile`upgrade --reason '…'`}${restartRollbackHint()}`,
       );
     }
     const unreadable = await this.#unreadableByPrevious();

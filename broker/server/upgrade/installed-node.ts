@@ -7,13 +7,16 @@ import { join } from 'node:path';
 const HEAD_BYTES = 4096;
 const BUNDLED_NODE = '/runtime/bin/node';
 
+/** Returns where a release keeps the Node for its `broker/main.js`. An npm installation has no such file. */
+export const bundledNodeOf = (program: string): string => join(program, '../..', BUNDLED_NODE);
+
 /**
  * Returns why the service needs a restart, or an empty string.
  * @param installed the `broker/main.js` that a restart runs
  * @param running stays readable after its file is replaced or deleted
  */
 export function nodeRestartReason(installed: string, running = '/proc/self/exe'): string {
-  const bundled = join(installed, '../..', BUNDLED_NODE);
+  const bundled = bundledNodeOf(installed);
   // npm and system packages replace Node in place.
   const next = existsSync(bundled) ? bundled : process.execPath;
   const own = fingerprint(running);
