@@ -9,7 +9,7 @@
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <project.build.outputTimestamp>2026-01-01T00:00:00Z</project.build.outputTimestamp>
-    <grpc.version>1.84.2</grpc.version>
+    <grpc.version>1.86.0</grpc.version>
     <!-- No newer than gRPC's own protobuf-java, so that the stubs run on protobuf 3.25 and on 4. -->
     <protoc.version>3.25.8</protoc.version>
   </properties>
@@ -32,7 +32,7 @@
     <dependency>
       <groupId>com.google.code.gson</groupId>
       <artifactId>gson</artifactId>
-      <version>2.13.2</version>
+      <version>2.15.0</version>
     </dependency>
     <dependency>
       <groupId>org.bouncycastle</groupId>
@@ -55,7 +55,7 @@
     <dependency>
       <groupId>io.spiffe</groupId>
       <artifactId>java-spiffe-core</artifactId>
-      <version>0.8.15</version>
+      <version>0.8.17</version>
       <optional>true</optional>
       <exclusions>
         <exclusion>
@@ -67,7 +67,7 @@
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter</artifactId>
-      <version>5.14.2</version>
+      <version>6.1.3</version>
       <scope>test</scope>
     </dependency>
   </dependencies>

@@ -22,12 +22,12 @@
     <dependency>
       <groupId>io.spiffe</groupId>
       <artifactId>java-spiffe-core</artifactId>
-      <version>0.8.15</version>
+      <version>0.8.17</version>
     </dependency>
     <dependency>
       <groupId>io.spiffe</groupId>
       <artifactId>grpc-netty-linux</artifactId>
-      <version>0.8.15</version>
+      <version>0.8.17</version>
     </dependency>
   </dependencies>
   <build>
