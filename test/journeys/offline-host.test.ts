@@ -84,7 +84,7 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
   /** Checks the serving broker's release and Node, and that it signs. */
   async function expectServing(release: string, node: string): Promise<void> {
     const status = await run(`${SIGN}; lastmile status --json`);
-    expect(JSON.parse(status)).toMatchObject({ version: release, node: { version: node } });
+    expect(JSON.parse(status)).toMatchObject({ version: release, node: { version: node.slice(1) } });
   }
 
   async function initialise(): Promise<void> {
