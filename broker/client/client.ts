@@ -6,7 +6,7 @@ import type { SignRequest } from '../proto/gen/lastmile/v1/SignRequest.ts';
 import type { SignResponse__Output } from '../proto/gen/lastmile/v1/SignResponse.ts';
 import type { VerifyRequest } from '../proto/gen/lastmile/v1/VerifyRequest.ts';
 import { type ProfileOptions, withProfile } from './connect-options.ts';
-import { DataKeys } from './data-keys.ts';
+import { DataKeys, envelopeSettings } from './data-keys.ts';
 import { DataKeyCache } from './envelope/data-key-cache.ts';
 import { type EscrowInput, escrowRequest, joinRecord, type RecoverInput, recoverRequest } from './escrow.ts';
 import { checkFields, type OnUnknownField } from './field-check.ts';
@@ -198,9 +198,11 @@ const DEFAULT_MAX_IN_FLIGHT = 256;
 export async function connect(options: ConnectOptions | ProfileOptions): Promise<LastmileClient> {
   const onUnknownField = checkedOptions(options).strict ? 'refuse' : 'warn';
   checkFields('connect', options, optionsOf('connect'), onUnknownField);
+  const settings = envelopeSettings(options);
   const transport = await openTransport(withProfile(options));
   const cache = options.dataKeyCache ? new DataKeyCache(options.dataKeyCache) : undefined;
-  return new LastmileClient(transport, { onUnknownField, dataKeys: new DataKeys(transport, cache) });
+  const dataKeys = new DataKeys(transport, cache, settings);
+  return new LastmileClient(transport, { onUnknownField, dataKeys });
 }
 
 /** The members of `LastmileClient` as an interface. Depend on it, or on a `Pick` of it, to substitute the client in tests. */
@@ -353,7 +355,10 @@ export class LastmileClient implements AsyncDisposable {
     return { ciphertext: bytes(response.ciphertext), version: response.version, log: position(response.log) };
   }
 
-  /** Encrypts a value of any size locally, under a data key from the broker. `lastmile decrypt` also reads the result. */
+  /**
+   * Encrypts a value of any size locally, under a data key from the broker. `lastmile decrypt` also reads the result.
+   * Connect with `envelopeVersion: 4` unless a reader is older than 0.6.0.
+   */
   async seal(input: SealInput, options: CallOptions = {}): Promise<Sealed> {
     this.#checkCall('seal', input, options);
     return await new EnvelopeCall(this.#dataKeys, input, options).seal(input);
@@ -424,7 +429,10 @@ export class LastmileClient implements AsyncDisposable {
     return { ...verified(response), log: position(response.log) };
   }
 
-  /** Generates a data key for envelope encryption, and returns it both in plaintext and wrapped. */
+  /**
+   * Generates a data key for envelope encryption, and returns it both in plaintext and wrapped. Give it `associatedData`
+   * that no call of `encrypt` uses, or the wrapped key and an encrypted value can stand in for each other.
+   */
   async generateDataKey(input: DataKeyInput, options: CallOptions = {}): Promise<DataKey> {
     this.#checkCall('generateDataKey', input, options);
     const response = await this.#transport.unary(GENERATE_DATA_KEY, input, options);

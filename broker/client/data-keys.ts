@@ -3,13 +3,13 @@
 import { randomUUID } from 'node:crypto';
 import type { EncryptionContext } from '../proto/context-limits.ts';
 import type { DataKeyCache, FetchedKey } from './envelope/data-key-cache.ts';
-import { DATA_KEY_BYTES } from './envelope/envelope.ts';
+import { DATA_KEY_BYTES, isAesV3, type SaltedVersion, wrappingAssociatedData } from './envelope/envelope.ts';
 import { isGuessLimited } from './envelope/guess-limit.ts';
-import { DECRYPT, GENERATE_DATA_KEY, RECOVER } from './key-use-methods.ts';
+import { DECRYPT, GENERATE_DATA_KEY, LIST_KEYS, RECOVER } from './key-use-methods.ts';
 import { clientClosed } from './transport/connection.ts';
-import { LastmileError } from './transport/errors.ts';
-import { cancelled } from './transport/retry.ts';
-import type { CallOptions, Transport } from './transport/transport.ts';
+import { invalidRequest, LastmileError } from './transport/errors.ts';
+import { type CallContext, cancelled } from './transport/retry.ts';
+import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
 
 /** What the broker's rules see of a data key. */
 export interface KeyScope {
@@ -19,8 +19,24 @@ export interface KeyScope {
 
 type Fetch = (isShared: boolean, options: CallOptions) => Promise<FetchedKey>;
 
+type EnvelopeSettings = Pick<ConnectOptions, 'envelopeVersion' | 'refuseAesEnvelopeV3'>;
+
+/** Copies the settings from the options of `connect`. @throws LastmileError REQUEST_INVALID */
+export function envelopeSettings({
+  envelopeVersion,
+  refuseAesEnvelopeV3,
+}: EnvelopeSettings): EnvelopeSettings {
+  if (refuseAesEnvelopeV3 === true && envelopeVersion !== 4) {
+    throw invalidRequest(
+      '`refuseAesEnvelopeV3` needs `envelopeVersion: 4`, or the client could not open what it seals',
+    );
+  }
+  return { envelopeVersion, refuseAesEnvelopeV3 };
+}
+
 /** Each method returns a key that the caller wipes. */
 export class DataKeys {
+  readonly settings: EnvelopeSettings;
   readonly #transport: Transport;
   readonly #cache: DataKeyCache | undefined;
   readonly #ownsCache: boolean;
@@ -28,43 +44,109 @@ export class DataKeys {
   readonly #prefix = randomUUID();
   /** An approval is for one use, so these keys are never cached again. */
   readonly #needApproval = new Set<string>();
+  /** The newest envelope version that each key supported when it was looked up. */
+  readonly #newest: Map<string, SaltedVersion>;
   #isClosed = false;
 
-  constructor(transport: Transport, cache: DataKeyCache | undefined, ownsCache = true) {
+  constructor(
+    transport: Transport,
+    cache: DataKeyCache | undefined,
+    settings: EnvelopeSettings = {},
+    parent?: DataKeys,
+  ) {
+    this.settings = settings;
     this.#transport = transport;
     this.#cache = cache;
-    this.#ownsCache = ownsCache;
+    this.#ownsCache = parent === undefined;
+    this.#newest = parent === undefined ? new Map() : parent.#newest;
   }
 
   forSubject(transport: Transport): DataKeys {
-    return new DataKeys(transport, this.#cache, false);
+    return new DataKeys(transport, this.#cache, this.settings, this);
   }
 
-  /** Returns a data key for an envelope of version 3. */
+  /** Returns a data key, and the envelope version for which it is wrapped. */
   generate(scope: KeyScope, options: CallOptions): Promise<FetchedKey> {
-    return this.#cached('seal', scope, options, async (shared, call) => {
-      const request = { ...scope, length: DATA_KEY_BYTES, shared };
-      const response = await this.#transport.unary(GENERATE_DATA_KEY, request, call);
-      const { plaintext, wrapped, version } = response;
-      const problem = problemWith(response);
-      // A broker that has not logged the key as shared would count its envelopes wrongly.
-      if (problem === undefined) return { plaintext, wrapped, version, isShared: shared && response.shared };
+    return this.#cached('seal', scope, options, (shared, call) =>
+      this.settings.envelopeVersion === 4
+        ? this.#generateNewest(scope, shared, call)
+        : this.#generateFor(3, scope, shared, call),
+    );
+  }
+
+  /** Looks the key's type up first, because the broker would audit a label for an RSA key as a refusal. */
+  async #generateNewest(scope: KeyScope, shared: boolean, options: CallOptions): Promise<FetchedKey> {
+    const context = this.#transport.callContext(options);
+    const call = () => withTimeLeft(options, context);
+    const expected = this.#newest.get(scope.key) ?? (await this.#lookUpNewest(scope.key, call()));
+    try {
+      return await this.#generateFor(expected, scope, shared, call());
+    } catch (error) {
+      // An imported key version can have another type than the one before it.
+      if (!mayBeOtherKeyType(error)) throw error;
+      const current = await this.#lookUpNewest(scope.key, call());
+      if (current === expected) throw error;
+      return await this.#generateFor(current, scope, shared, call());
+    }
+  }
+
+  async #lookUpNewest(name: string, options: CallOptions): Promise<SaltedVersion> {
+    const { waitForApproval: _wait, emergency: _emergency, ...call } = options;
+    const { keys } = await this.#transport.unary(LIST_KEYS, { keys: [name] }, call);
+    const listed = keys.find(({ key }) => key === name);
+    // The request for the data key reports why the key is missing.
+    if (listed === undefined) return 4;
+    const newest = listed.algorithms.includes('RSA-OAEP-256') ? 3 : 4;
+    this.#newest.set(name, newest);
+    return newest;
+  }
+
+  async #generateFor(
+    envelopeVersion: SaltedVersion,
+    scope: KeyScope,
+    shared: boolean,
+    options: CallOptions,
+  ): Promise<FetchedKey> {
+    const associatedData = wrappingAssociatedData(envelopeVersion);
+    const request = { ...scope, length: DATA_KEY_BYTES, associatedData, shared };
+    const response = await this.#transport.unary(GENERATE_DATA_KEY, request, options);
+    const { plaintext, wrapped, version } = response;
+    const problem = problemWith(response) ?? this.#missingLabel(envelopeVersion, wrapped);
+    if (problem !== undefined) {
       plaintext.fill(0);
       throw problem;
-    });
+    }
+    // A broker that has not logged the key as shared would count its envelopes wrongly.
+    return { plaintext, wrapped, version, envelopeVersion, isShared: shared && response.shared };
+  }
+
+  #missingLabel(envelopeVersion: SaltedVersion, wrapped: Uint8Array): LastmileError | undefined {
+    if (this.settings.envelopeVersion !== 4) return undefined;
+    if (!isAesV3(envelopeVersion, wrapped)) return undefined;
+    const text = 'the key changed from RSA to AES during the call: seal the value again';
+    return new LastmileError('KEY_UNUSABLE', text, { code: 'FAILED_PRECONDITION', performed: 'yes' });
   }
 
   /**
-   * Unwraps the data key of an envelope of version 3. The keys of `generate` are not used for this, because the
-   * permission to encrypt is not one to decrypt.
+   * Unwraps a data key that envelopes may share. The keys of `generate` are not used for this, because the permission to
+   * encrypt is not one to decrypt.
    */
-  unwrap(scope: KeyScope, wrapped: Buffer, options: CallOptions): Promise<FetchedKey> {
-    return this.#cached(`open ${wrapped.toString('base64')}`, scope, options, async (isShared, call) => {
-      const { plaintext, version } = await this.decrypt(scope, wrapped, new Uint8Array(), call);
+  unwrap(
+    scope: KeyScope,
+    envelopeVersion: SaltedVersion,
+    wrapped: Buffer,
+    options: CallOptions,
+  ): Promise<FetchedKey> {
+    // Only the broker checks the label, so a key that it unwrapped for one version must not open another.
+    const use = `open ${envelopeVersion} ${wrapped.toString('base64')}`;
+    return this.#cached(use, scope, options, async (isShared, call) => {
+      const label = wrappingAssociatedData(envelopeVersion);
+      const { plaintext, version } = await this.decrypt(scope, wrapped, label, call);
       return {
         plaintext,
         wrapped: new Uint8Array(),
         version,
+        envelopeVersion,
         isShared: isShared && plaintext.length === DATA_KEY_BYTES,
       };
     });
@@ -99,10 +181,7 @@ export class DataKeys {
     const context = this.#transport.callContext(options);
     try {
       return await cache.get(id, context, (isShared) =>
-        fetch(isShared && !this.#isClosed, {
-          ...options,
-          deadlineMs: context.deadlineAt - performance.now(),
-        }),
+        fetch(isShared && !this.#isClosed, withTimeLeft(options, context)),
       );
     } catch (error) {
       if (error instanceof LastmileError && error.reason === 'APPROVAL_REQUIRED') {
@@ -111,6 +190,15 @@ export class DataKeys {
       throw error;
     }
   }
+}
+
+function withTimeLeft(options: CallOptions, { deadlineAt }: CallContext): CallOptions {
+  return { ...options, deadlineMs: deadlineAt - performance.now() };
+}
+
+/** The broker refuses a label for an RSA key with REQUEST_INVALID, and `#generateFor` an AES key without one. */
+function mayBeOtherKeyType(error: unknown): boolean {
+  return error instanceof LastmileError && ['REQUEST_INVALID', 'KEY_UNUSABLE'].includes(error.reason);
 }
 
 function problemWith({

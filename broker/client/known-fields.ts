@@ -192,6 +192,8 @@ const OPTIONS = {
     strict: true,
     maxInFlight: true,
     dataKeyCache: { maxAgeMs: true, maxUses: true },
+    envelopeVersion: true,
+    refuseAesEnvelopeV3: true,
   } satisfies FieldsOf<ProfileOptions>,
   onBehalfOf: JWT_SOURCE,
   signStream: { maxInFlight: true },

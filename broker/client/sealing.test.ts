@@ -6,20 +6,23 @@ import { connect, LastmileClient, LastmileError } from './client.ts';
 import { DataKeys } from './data-keys.ts';
 import { DataKeyCache, MAX_CACHED_KEYS } from './envelope/data-key-cache.ts';
 import { FRAME_BYTES } from './envelope/frames.ts';
+import { invalidRequest } from './transport/errors.ts';
 import { Transport } from './transport/transport.ts';
 
 const key = 'k';
 const HOUR = 3_600_000;
 const GUESS_LIMITED = Buffer.from([...Buffer.from('LMc1'), 0, 6, 3]);
+const RSA = Buffer.from([...Buffer.from('LMc1'), 0, 6, 2]);
 const text = ({ plaintext }) => Buffer.from(plaintext).toString();
 const times = (count, call) => Promise.all(Array.from({ length: count }, (_, index) => call(index)));
 
 /** A client whose broker "wraps" a key by putting `prefix` before it. */
-function setUp(limits?) {
+function setUp(limits?, settings = {}) {
   const clock = { now: 0, wall: 0 };
   const broker = {
     prefix: Buffer.from('wrapped'),
     knowsShared: true,
+    lookUps: 0,
     before: undefined,
     requests: [],
     keys: [],
@@ -27,8 +30,14 @@ function setUp(limits?) {
   const unused = { close: () => undefined };
   const transport = new Transport({ target: 'a:1', deadlineMs: HOUR }, unused, unused, {});
   transport.unary = async (method, request, options) => {
+    const isRsa = broker.prefix === RSA;
+    if (method.path.endsWith('ListKeys')) {
+      broker.lookUps++;
+      return { keys: [{ key, algorithms: [isRsa ? 'RSA-OAEP-256' : 'A256GCM'] }] };
+    }
     broker.requests.push({ ...request, chargesRetries: method.chargesRetries });
     await broker.before?.(options);
+    if (isRsa && request.associatedData.length > 0) throw invalidRequest('RSA has no associated data');
     const plaintext = request.ciphertext ? Buffer.from(request.ciphertext.subarray(7)) : randomBytes(32);
     broker.keys.push(plaintext);
     const wrapped = Buffer.concat([broker.prefix, plaintext]);
@@ -43,7 +52,7 @@ function setUp(limits?) {
     );
   const client = new LastmileClient(transport, {
     onUnknownField: 'refuse',
-    dataKeys: new DataKeys(transport, cache),
+    dataKeys: new DataKeys(transport, cache, settings),
   });
   const seal = (input = {}, options = {}) => client.seal({ key, plaintext: 'x', ...input }, options);
   const wiped = () => broker.keys.map((bytes) => bytes.every((byte) => byte === 0));
@@ -77,6 +86,8 @@ describe('without the cache', () => {
     const direct = (length) => ({ key, ciphertext: Buffer.concat([broker.prefix, Buffer.alloc(length, 1)]) });
     await expect(client.open(direct(32))).rejects.toMatchObject({ reason: 'CIPHERTEXT_REJECTED' });
     expect(wiped()).toEqual([true]);
+    for (const associatedData of ['lastmile-envelope-v4\0', 'lastmile-envelope-v2\0row 1'])
+      await expect(client.open({ ...direct(32), associatedData })).rejects.toThrow('may be the data key');
     expect((await client.open(direct(31))).plaintext).toHaveLength(31);
     expect((await client.open({ ...direct(32), associatedData: 'row 1' })).plaintext).toHaveLength(32);
   });
@@ -125,6 +136,9 @@ describe('without the cache', () => {
       () => connect({ dataKeyCache: { maxAgeMs: Number.POSITIVE_INFINITY, maxUses: 1 } }),
     ],
     ['`maxAgeMs` and `maxUses`', () => connect({ dataKeyCache: { maxAgeMs: 1, maxUses: 0 } })],
+    ['3 or 4', () => connect({ envelopeVersion: '4' })],
+    ['true or false', () => connect({ envelopeVersion: 4, refuseAesEnvelopeV3: 'true' })],
+    ['needs `envelopeVersion: 4`', () => connect({ refuseAesEnvelopeV3: true })],
   ])('refuses bad input before it calls the broker: %s (case %#)', async (message, call) => {
     const { client, broker } = setUp();
     await expect(call(client)).rejects.toMatchObject({
@@ -262,5 +276,57 @@ describe('with the cache', () => {
     const ciphertext = Buffer.concat([GUESS_LIMITED, Buffer.alloc(16, 1)]);
     await times(2, () => client.open({ key, ciphertext }));
     expect(broker.requests.slice(1).map(({ chargesRetries }) => chargesRetries)).toEqual([true, true]);
+  });
+});
+
+describe('with `envelopeVersion: 4`', () => {
+  const SETTINGS = { envelopeVersion: 4, refuseAesEnvelopeV3: true };
+  const versionOf = ({ ciphertext }) => Number(String.fromCharCode(ciphertext[19]));
+
+  it('labels the keys of values and streams, also for a subject, and looks the key up once', async () => {
+    const { client, broker, seal } = setUp(undefined, SETTINGS);
+    const sealed = [
+      await seal({ associatedData: 'row 1' }),
+      await client.onBehalfOf('alice').seal({ key, plaintext: 'x' }),
+      { ciphertext: await buffer(client.sealStream({ key, plaintext: Readable.from(['x']) })) },
+    ];
+    expect([sealed.map(versionOf), broker.lookUps]).toEqual([[4, 4, 4], 1]);
+    expect(broker.requests.map(({ associatedData }) => String(associatedData))).toEqual(
+      Array(3).fill('lastmile-envelope-v4\0'),
+    );
+  });
+
+  it('follows a key from RSA to AES and back, and never writes version 3 under AES', async () => {
+    const { client, broker, seal, wiped } = setUp(undefined, SETTINGS);
+    for (const [prefix, version] of [
+      [RSA, 3],
+      [broker.prefix, 4],
+      [RSA, 3],
+    ]) {
+      broker.prefix = prefix;
+      const sealed = await seal();
+      expect([versionOf(sealed), text(await client.open({ key, ...sealed }))]).toEqual([version, 'x']);
+    }
+    expect(wiped()).not.toContain(false);
+  });
+
+  it('refuses version 3 under AES before it calls the broker, also for a stream and a subject', async () => {
+    const { ciphertext } = await setUp().seal();
+    const { client, broker } = setUp({}, SETTINGS);
+    const refused = { reason: 'CIPHERTEXT_REJECTED', performed: 'no' };
+    for (const reader of [client, client.onBehalfOf('alice')]) {
+      await expect(reader.open({ key, ciphertext })).rejects.toMatchObject(refused);
+      await expect(
+        buffer(reader.openStream({ key, ciphertext: Readable.from([ciphertext]) })),
+      ).rejects.toMatchObject(refused);
+    }
+    expect(broker.requests).toEqual([]);
+  });
+
+  it('seals nothing under a guess-limited key, and asks only once', async () => {
+    const { broker, seal, wiped } = setUp({}, SETTINGS);
+    broker.prefix = GUESS_LIMITED;
+    await expect(seal()).rejects.toMatchObject({ reason: 'KEY_UNUSABLE' });
+    expect(wiped()).toEqual([true]);
   });
 });

@@ -3,7 +3,14 @@
 import type { DataKeys, KeyScope } from './data-keys.ts';
 import { ByteSource } from './envelope/byte-source.ts';
 import type { FetchedKey } from './envelope/data-key-cache.ts';
-import { DATA_KEY_BYTES, openCiphertext, sealEnvelope, sealInMemory } from './envelope/envelope.ts';
+import {
+  DATA_KEY_BYTES,
+  isSalted,
+  isWrappingAssociatedData,
+  openCiphertext,
+  sealEnvelope,
+  sealInMemory,
+} from './envelope/envelope.ts';
 import { EnvelopeError } from './envelope/frames.ts';
 import {
   checkedBytes,
@@ -138,21 +145,21 @@ export class EnvelopeCall {
     await plaintext.peek(1);
     const dataKey = await this.#keys.generate(this.#scope, this.#options);
     try {
-      yield* sealEnvelope({ ...dataKey, envelopeVersion: 3 }, this.#associatedData, plaintext);
+      yield* sealEnvelope(dataKey, this.#associatedData, plaintext);
     } finally {
       dataKey.plaintext.fill(0);
     }
   }
 
   async *#opened(ciphertext: ByteSource): AsyncGenerator<Buffer> {
+    const { settings } = this.#keys;
     try {
-      yield* openCiphertext(ciphertext, this.#associatedData, async (wrapped, associatedData, holds) => {
-        const { plaintext, version } =
-          holds === 'sharable-key'
-            ? await this.#keys.unwrap(this.#scope, wrapped, this.#options)
-            : await this.#keys.decrypt(this.#scope, wrapped, associatedData, this.#options);
+      yield* openCiphertext(ciphertext, this.#associatedData, settings, async (wrapped, bound, holds) => {
+        const { plaintext, version } = isSalted(holds)
+          ? await this.#keys.unwrap(this.#scope, holds, wrapped, this.#options)
+          : await this.#keys.decrypt(this.#scope, wrapped, bound, this.#options);
         this.#version = version;
-        if (holds === 'value' && associatedData.length === 0) refuseDataKey(plaintext);
+        if (holds === 'value' && isWrappingAssociatedData(bound)) refuseDataKey(plaintext);
         return plaintext;
       });
     } catch (cause) {

@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import type { DecryptInput, LastmileClient } from '../../client/client.ts';
 import type { ByteSource } from '../../client/envelope/byte-source.ts';
-import { MAX_CIPHERTEXT_BYTES, openCiphertext } from '../../client/envelope/envelope.ts';
+import { MAX_CIPHERTEXT_BYTES, openCiphertext, type ReaderSettings } from '../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../client/envelope/frames.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -25,7 +25,7 @@ import { type ConnectionFlags, withConnection, withWorkloadClient } from '../sha
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
-interface Flags extends ConnectionFlags, KeyUseRequestFlags, EncryptionFlags, RawFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags, EncryptionFlags, RawFlags, ReaderSettings {
   readonly out?: string;
 }
 
@@ -41,6 +41,10 @@ export function addDecrypt(program: Command, context: CliContext): void {
     .argument('[file]', 'file to decrypt (default or -: standard input)')
     .option('--associated-data <text>', 'associated data that was used for encryption')
     .addOption(encryptionContextOption('pair that was used for encryption'))
+    .option(
+      '--refuse-aes-envelope-v3',
+      'reject an envelope of version 3 under an AES key, which may be forged',
+    )
     .option('--out <file>', 'output file, readable only by its owner (default: standard output)')
     .addHelpText(
       'after',
@@ -79,7 +83,7 @@ async function* decrypted(
     return;
   }
   try {
-    yield* openCiphertext(source, fields.associatedData, (ciphertext, associatedData) =>
+    yield* openCiphertext(source, fields.associatedData, flags, (ciphertext, associatedData) =>
       opened({ key, ciphertext, associatedData }),
     );
   } catch (error) {

@@ -2,8 +2,14 @@
 
 import { createHash } from 'node:crypto';
 import type { CallOptions, DataKey, DataKeyInput, LastmileClient } from '../../client/client.ts';
-import { DATA_KEY_BYTES, type EnvelopeKey, wrappingAssociatedData } from '../../client/envelope/envelope.ts';
+import {
+  DATA_KEY_BYTES,
+  type EnvelopeKey,
+  isAesV3,
+  wrappingAssociatedData,
+} from '../../client/envelope/envelope.ts';
 import { LastmileError } from '../../client/transport/errors.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { deniedAs } from '../shared/denied-request.ts';
 import type { KeyVersions } from './data-key-versions.ts';
 
@@ -18,17 +24,25 @@ export function followUp(options: CallOptions, step: string): CallOptions {
   return { ...options, requestId: createHash('sha256').update(step).update(options.requestId!).digest() };
 }
 
-/** Generates the data key of one envelope: version 3 for an RSA key, and otherwise 2. The caller wipes its plaintext. */
+/**
+ * Generates the data key of one envelope. The caller wipes its plaintext.
+ * @param aesVersion the envelope version for an AES key. An RSA key always gets version 3.
+ */
 export async function generateEnvelopeKey(
   client: LastmileClient,
   versions: KeyVersions,
   input: DataKeyInput & { readonly associatedData: Uint8Array },
   options: CallOptions,
+  aesVersion: 2 | 4 = 2,
 ): Promise<DataKey & EnvelopeKey> {
-  const envelopeVersion = (await versions.isRsa(input.key, input.version)) ? 3 : 2;
+  const envelopeVersion = (await versions.isRsa(input.key, input.version)) ? 3 : aesVersion;
   const associatedData = wrappingAssociatedData(envelopeVersion, input.associatedData);
   const dataKey = await client
     .generateDataKey({ ...input, length: DATA_KEY_BYTES, associatedData }, options)
     .catch(deniedAs({ operation: 'generate-data-key' }));
+  if (isAesV3(envelopeVersion, dataKey.wrapped)) {
+    dataKey.plaintext.fill(0);
+    throw new CliError(EXIT.failed, 'the key changed from RSA to AES during the command: run it again');
+  }
   return { ...dataKey, envelopeVersion };
 }

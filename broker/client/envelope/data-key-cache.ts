@@ -4,11 +4,14 @@ import { LastmileError } from '../transport/errors.ts';
 import { type CallContext, withinDeadline } from '../transport/retry.ts';
 import { CLOCKS, type SvidClocks } from '../transport/svid.ts';
 import type { DataKeyCacheOptions } from '../transport/transport.ts';
+import type { SaltedVersion } from './envelope.ts';
 
 export interface FetchedKey {
   readonly plaintext: Uint8Array;
   readonly wrapped: Uint8Array;
   readonly version: number;
+  /** The only envelope version that the key may seal or open. */
+  readonly envelopeVersion: SaltedVersion;
   /** False if the key may serve only the call that fetched it. */
   readonly isShared: boolean;
 }

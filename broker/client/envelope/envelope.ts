@@ -5,7 +5,7 @@ import { type ByteReader, EnvelopeError, openFrames, sealAllFrames, sealFrames }
 import { isGuessLimited } from './guess-limit.ts';
 
 export const DATA_KEY_BYTES = 32;
-const VERSIONS = [1, 2, 3] as const;
+const VERSIONS = [1, 2, 3, 4] as const;
 const MAGIC_BYTES = 21;
 const SALT_BYTES = 32;
 const COMMITMENT_BYTES = 32;
@@ -14,10 +14,13 @@ const MAX_WRAPPED_BYTES = 65_536;
 export const MAX_CIPHERTEXT_BYTES = 128 * 1024;
 const EMPTY = Buffer.alloc(0);
 
-const MAGICS = { 1: magicOf(1), 2: magicOf(2), 3: magicOf(3) };
-const V3_MAGIC_DIGEST = sha256(MAGICS[3]);
+const MAGICS = { 1: magicOf(1), 2: magicOf(2), 3: magicOf(3), 4: magicOf(4) };
+const MAGIC_DIGESTS = { 3: sha256(MAGICS[3]), 4: sha256(MAGICS[4]) };
+const LABELS = { 1: labelOf(1), 2: labelOf(2), 4: labelOf(4) };
 
 type EnvelopeVersion = (typeof VERSIONS)[number];
+/** These versions derive each envelope's frame key from a salt, so envelopes can share a data key. */
+export type SaltedVersion = 3 | 4;
 
 export interface EnvelopeHeader {
   readonly version: EnvelopeVersion;
@@ -30,8 +33,8 @@ export interface EnvelopeHeader {
 }
 
 export interface EnvelopeKey {
-  /** A data key may protect many envelopes of version 3, but only one of version 2. */
-  readonly envelopeVersion: 2 | 3;
+  /** A data key may protect many envelopes of version 3 or 4, but only one of version 2. */
+  readonly envelopeVersion: 2 | SaltedVersion;
   readonly plaintext: Uint8Array;
   /** Wrapped with `wrappingAssociatedData`. */
   readonly wrapped: Uint8Array;
@@ -40,10 +43,41 @@ export interface EnvelopeKey {
 /** Decrypts or re-encrypts a wrapped key at the broker. */
 type WrappedKeyCall = (wrapped: Uint8Array, associatedData: Uint8Array) => Promise<Uint8Array>;
 
-/** Version 3 wraps without associated data, because RSA has none and ReEncrypt cannot change it. */
-export function wrappingAssociatedData(version: EnvelopeVersion, callers: Uint8Array): Uint8Array {
+/**
+ * Returns the label that keeps a wrapped key apart from the key's other ciphertexts. Version 3 has none, because RSA has
+ * no associated data. Version 4 leaves out the caller's data, which differs between the envelopes that share a key.
+ */
+export function wrappingAssociatedData(version: EnvelopeVersion, callers: Uint8Array = EMPTY): Uint8Array {
   if (version === 3) return EMPTY;
-  return Buffer.concat([MAGICS[version].subarray(0, -1), Buffer.of(0), callers]);
+  if (version === 4) return LABELS[4];
+  return Buffer.concat([LABELS[version], callers]);
+}
+
+/** True if some envelope version wraps its data key with this associated data. */
+export function isWrappingAssociatedData(associatedData: Uint8Array): boolean {
+  if (associatedData.length === 0) return true;
+  return Object.values(LABELS).some((label) => label.equals(associatedData.subarray(0, label.length)));
+}
+
+/**
+ * True for version 3 under anything but an RSA key. A forger gains nothing by changing the algorithm byte: the broker
+ * decrypts with the algorithm that it names, and only if the key version has that algorithm.
+ */
+export function isAesV3(version: EnvelopeVersion, wrapped: Uint8Array): boolean {
+  return version === 3 && !isRsaCiphertext(wrapped);
+}
+
+export interface ReaderSettings {
+  readonly refuseAesEnvelopeV3?: boolean | undefined;
+}
+
+/** Call it before the wrapped key goes to the broker or the cache. @throws EnvelopeError */
+export function assertAccepted(header: EnvelopeHeader, { refuseAesEnvelopeV3 }: ReaderSettings): void {
+  if (refuseAesEnvelopeV3 !== true) return;
+  if (!isAesV3(header.version, header.wrapped)) return;
+  throw new EnvelopeError(
+    'this reader refuses envelopes of version 3 under an AES key: this one was not converted, or is forged',
+  );
 }
 
 /** Returns undefined, and consumes nothing, if the input is not an envelope. @throws EnvelopeError */
@@ -55,8 +89,8 @@ export async function readHeader(source: ByteReader): Promise<EnvelopeHeader | u
   const wrappedBytes = start.length === MAGIC_BYTES + 4 ? start.readUInt32BE(MAGIC_BYTES) : 0;
   if (wrappedBytes < 1 || wrappedBytes > MAX_WRAPPED_BYTES) throw new EnvelopeError('the header is damaged');
   const wrapped = await readField(source, wrappedBytes);
-  const salt = version === 3 ? await readField(source, SALT_BYTES) : EMPTY;
-  const commitment = version === 3 ? await readField(source, COMMITMENT_BYTES) : EMPTY;
+  const salt = isSalted(version) ? await readField(source, SALT_BYTES) : EMPTY;
+  const commitment = isSalted(version) ? await readField(source, COMMITMENT_BYTES) : EMPTY;
   assertMayWrap(version, wrapped);
   return { version, wrapped, salt, commitment, bytes: Buffer.concat([start, wrapped, salt, commitment]) };
 }
@@ -78,7 +112,7 @@ export async function rewrappedHeader(
 
 /**
  * Leaves the data key for the caller to wipe or reuse.
- * @param salt for version 3. Pass one only to reproduce a test vector: a repeated salt repeats the nonces.
+ * @param salt for versions 3 and 4. Pass one only to reproduce a test vector: a repeated salt repeats the nonces.
  * @throws EnvelopeError
  */
 export async function* sealEnvelope(
@@ -90,7 +124,7 @@ export async function* sealEnvelope(
   if (salt.length !== SALT_BYTES) throw new EnvelopeError('the salt is not 32 bytes long');
   const { frameKey, commitment } = deriveKeys(version, dataKey, salt, associatedData);
   try {
-    yield headerBytes(version, wrapped, version === 3 ? salt : EMPTY, commitment);
+    yield headerBytes(version, wrapped, isSalted(version) ? salt : EMPTY, commitment);
     yield* sealFrames(frameKey, sha256(MAGICS[version]), plaintext);
   } finally {
     frameKey.fill(0);
@@ -98,21 +132,21 @@ export async function* sealEnvelope(
 }
 
 /**
- * Like `sealEnvelope` with version 3, for a plaintext in memory. Returns the envelope's parts. For a short value,
+ * Like `sealEnvelope` with version 3 or 4, for a plaintext in memory. Returns the envelope's parts. For a short value,
  * generators would cost as much as the cryptography.
  * @throws EnvelopeError
  */
 export function sealInMemory(
-  { plaintext: dataKey, wrapped }: Omit<EnvelopeKey, 'envelopeVersion'>,
+  { envelopeVersion: version, plaintext: dataKey, wrapped }: EnvelopeKey & { envelopeVersion: SaltedVersion },
   associatedData: Uint8Array,
   plaintext: Uint8Array,
 ): Buffer[] {
   const salt = randomBytes(SALT_BYTES);
-  const { frameKey, commitment } = deriveKeys(3, dataKey, salt, associatedData);
+  const { frameKey, commitment } = deriveKeys(version, dataKey, salt, associatedData);
   try {
     return [
-      headerBytes(3, wrapped, salt, commitment),
-      ...sealAllFrames(frameKey, V3_MAGIC_DIGEST, plaintext),
+      headerBytes(version, wrapped, salt, commitment),
+      ...sealAllFrames(frameKey, MAGIC_DIGESTS[version], plaintext),
     ];
   } finally {
     frameKey.fill(0);
@@ -149,8 +183,8 @@ export async function* openEnvelope(
   }
 }
 
-/** What a ciphertext holds. A `sharable-key` may protect other envelopes too. */
-type Holds = 'value' | 'data-key' | 'sharable-key';
+/** What a ciphertext holds: a value, or the data key of an envelope of this version. */
+type Holds = 'value' | EnvelopeVersion;
 
 /**
  * Like `openEnvelope`, but reads the header itself, and also opens a direct ciphertext.
@@ -160,12 +194,14 @@ type Holds = 'value' | 'data-key' | 'sharable-key';
 export async function* openCiphertext(
   source: ByteReader,
   associatedData: Uint8Array,
+  settings: ReaderSettings,
   decrypt: (ciphertext: Buffer, associatedData: Uint8Array, holds: Holds) => Promise<Uint8Array>,
 ): AsyncGenerator<Buffer> {
   const header = await readHeader(source);
   if (header !== undefined) {
+    assertAccepted(header, settings);
     yield* openEnvelope(header, associatedData, source, (_, wrapping) =>
-      decrypt(header.wrapped, wrapping, header.version === 3 ? 'sharable-key' : 'data-key'),
+      decrypt(header.wrapped, wrapping, header.version),
     );
     return;
   }
@@ -189,7 +225,7 @@ function deriveKeys(
   associatedData: Uint8Array,
 ): DerivedKeys {
   if (dataKey.length !== DATA_KEY_BYTES) throw new EnvelopeError('the data key is not 32 bytes long');
-  if (version !== 3) return { frameKey: Buffer.from(dataKey), commitment: EMPTY };
+  if (!isSalted(version)) return { frameKey: Buffer.from(dataKey), commitment: EMPTY };
   // Hashed, because common HKDF implementations limit `info` to 1 KiB.
   const info = Buffer.concat([MAGICS[version], sha256(associatedData)]);
   const output = Buffer.from(hkdfSync('sha256', dataKey, salt, info, DATA_KEY_BYTES + COMMITMENT_BYTES));
@@ -208,11 +244,20 @@ function headerBytes(
   return Buffer.concat([MAGICS[version], length, wrapped, salt, commitment]);
 }
 
-/** After one unwrap, guesses at version 3's associated data can be tested without the broker counting them. */
 function assertMayWrap(version: EnvelopeVersion, wrapped: Uint8Array): void {
-  if (version === 3 && isGuessLimited(wrapped)) {
-    throw new EnvelopeError('a key with `maxDecryptions` cannot protect an envelope of version 3');
+  // After one unwrap, guesses at the associated data could be tested without the broker counting them.
+  if (isSalted(version) && isGuessLimited(wrapped)) {
+    throw new EnvelopeError(`a key with \`maxDecryptions\` cannot protect an envelope of version ${version}`);
   }
+}
+
+export function isSalted(version: Holds): version is SaltedVersion {
+  return version === 3 || version === 4;
+}
+
+/** Reads the magic and the header's algorithm byte. */
+function isRsaCiphertext(ciphertext: Uint8Array): boolean {
+  return Buffer.from('LMc1').equals(ciphertext.subarray(0, 4)) && ciphertext[6] === 2;
 }
 
 async function readField(source: ByteReader, size: number): Promise<Buffer> {
@@ -223,6 +268,10 @@ async function readField(source: ByteReader, size: number): Promise<Buffer> {
 
 function magicOf(version: EnvelopeVersion): Buffer {
   return Buffer.from(`lastmile-envelope-v${version}\n`, 'ascii');
+}
+
+function labelOf(version: EnvelopeVersion): Buffer {
+  return Buffer.from(`lastmile-envelope-v${version}\0`, 'ascii');
 }
 
 function sha256(bytes: Uint8Array): Buffer {

@@ -158,6 +158,8 @@ const OPTION_RULES = Object.entries<OptionRule>({
     'an object with `maxAgeMs` and `maxUses`, both integers of 1 or more',
     (value) => value === false || ['maxAgeMs', 'maxUses'].every((name) => isCount(Object(value)[name])),
   ],
+  envelopeVersion: ['3 or 4', (value) => value === 3 || value === 4],
+  refuseAesEnvelopeV3: BOOLEAN,
   onRetry: FUNCTION,
   onEvidence: FUNCTION,
   svid: OBJECT,

@@ -49,6 +49,13 @@ export interface ConnectOptions extends IdentityOptions {
   readonly maxInFlight?: number;
   /** Lets `seal` and `open` reuse data keys. Such uses are not audited, and a freeze reaches them up to `maxAgeMs` late. */
   readonly dataKeyCache?: DataKeyCacheOptions | undefined;
+  /**
+   * What `seal` writes with an AES key. Version 4 keeps wrapped data keys apart from the results of `encrypt`, and needs
+   * readers of 0.6.0 or later. Defaults to 3, which an RSA key always uses.
+   */
+  readonly envelopeVersion?: 3 | 4 | undefined;
+  /** Makes `open` reject version 3 under an AES key, which a result of `encrypt` can forge. Needs `envelopeVersion: 4`. */
+  readonly refuseAesEnvelopeV3?: boolean | undefined;
 }
 
 /** The limits of each cached data key. Both are required. */

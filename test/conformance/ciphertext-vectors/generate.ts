@@ -125,7 +125,7 @@ async function recoveryVectors(product: Product): Promise<Vector[]> {
 }
 
 /** Returns a function that writes envelopes with one data key and salt. Only test vectors may do that. */
-async function envelopeWriter(product: Product, version: 1 | 2 | 3, key: string, inputs: Inputs) {
+async function envelopeWriter(product: Product, version: 1 | 2 | 3 | 4, key: string, inputs: Inputs) {
   const dataKey = randomBytes(32);
   const salt = randomBytes(32);
   const data = fromHex(inputs.associatedData);
@@ -146,7 +146,7 @@ async function envelopeWriter(product: Product, version: 1 | 2 | 3, key: string,
 }
 
 /** Encrypts the key stream, so that full frames consist of zeros and a tag, and the file stays small. */
-async function longEnvelope(product: Product, version: 2 | 3, name: string, bytes: number) {
+async function longEnvelope(product: Product, version: 2 | 3 | 4, name: string, bytes: number) {
   const { write } = await envelopeWriter(product, version, AES, {});
   const zeros = await write(Buffer.alloc(bytes));
   const start = zeros.length - bytes - TAG_BYTES * Math.ceil(bytes / FRAME_BYTES);
@@ -162,7 +162,7 @@ async function longEnvelope(product: Product, version: 2 | 3, name: string, byte
   };
 }
 
-async function frameVectors(product: Product, version: 2 | 3): Promise<Vector[]> {
+async function frameVectors(product: Product, version: 2 | 3 | 4): Promise<Vector[]> {
   const full = await longEnvelope(product, version, 'one full frame', FRAME_BYTES);
   const { vector, withFrames } = await longEnvelope(product, version, 'three frames', 2 * FRAME_BYTES + 5);
   return [
@@ -178,21 +178,21 @@ async function frameVectors(product: Product, version: 2 | 3): Promise<Vector[]>
   ];
 }
 
-async function shortEnvelope(product: Product, version: 1 | 2 | 3, key: string, inputs: Inputs) {
+async function shortEnvelope(product: Product, version: 1 | 2 | 3 | 4, key: string, inputs: Inputs) {
   const { write, dataKey } = await envelopeWriter(product, version, key, inputs);
   const name = `envelope ${version}${key === RSA ? ', RSA' : ''}`;
   const vector = valid(name, 'envelope', await write(TEXT), TEXT, inputs);
   const callers = wrappingAssociatedData(version, fromHex(inputs.associatedData));
   /** Wraps the same data key again, and keeps everything after it. */
-  const rewrappedFor = async (other: string): Promise<Buffer> => {
+  const rewrappedFor = async (other: string, label = callers): Promise<Buffer> => {
     const input = inputOf(vector);
-    const wrapped = await product.encrypt(other, dataKey, callers, inputs.context);
+    const wrapped = await product.encrypt(other, dataKey, label, inputs.context);
     return join(headerOf(version, wrapped), input.subarray(wrappedEnd(input)));
   };
   return { vector, rewrappedFor };
 }
 
-async function envelopeVectors(product: Product, version: 2 | 3): Promise<Vector[]> {
+async function envelopeVectors(product: Product, version: 2 | 3 | 4): Promise<Vector[]> {
   const { vector, rewrappedFor } = await shortEnvelope(product, version, AES, BOUND);
   const empty = await envelopeWriter(product, version, AES, {});
   const otherVersions = [1, 2, 3, 4].filter((other) => other !== version);
@@ -246,6 +246,39 @@ async function versionSpecificVectors(product: Product): Promise<Vector[]> {
   ];
 }
 
+/** The rewrapped envelopes have correct frames, so only the check of the wrapped key rejects them. */
+async function labelVectors(product: Product): Promise<Vector[]> {
+  const inputs = { associatedData: BOUND.associatedData };
+  const fourth = await shortEnvelope(product, 4, AES, inputs);
+  const third = await shortEnvelope(product, 3, AES, inputs);
+  const rewrapped = async (base: typeof fourth, why: string, key: string, label?: Uint8Array) => {
+    const input = await base.rewrappedFor(key, label);
+    return invalid(base.vector, why, () => input);
+  };
+  const refusing = ({ vector }: typeof fourth): Vector => ({
+    ...vector,
+    name: `${vector.name}, with refuseAesEnvelopeV3`,
+    refuseAesEnvelopeV3: true,
+  });
+  const { vector } = fourth;
+  const asValue: Vector = { ...vector, format: 'direct', associatedData: undefined };
+  return [
+    await rewrapped(fourth, 'data key without a label', AES, NONE),
+    await rewrapped(fourth, 'label of version 2', AES, wrappingAssociatedData(2)),
+    await rewrapped(fourth, 'RSA key', RSA, NONE),
+    await rewrapped(fourth, 'rewrapped under maxDecryptions', LIMITED),
+    await rewrapped(third, 'label of version 4', AES, wrappingAssociatedData(4)),
+    invalid(asValue, 'wrapped key as a value', (input) => input.subarray(WRAPPED_AT, wrappedEnd(input))),
+    invalid(vector, 'changed salt', (input) => flip(wrappedEnd(input))(input)),
+    invalid(vector, 'changed commitment', (input) => flip(wrappedEnd(input) + 63)(input)),
+    refusing(await shortEnvelope(product, 2, AES, inputs)),
+    refusing(await shortEnvelope(product, 3, RSA, inputs)),
+    refusing(fourth),
+    invalid(refusing(third), 'AES key', {}),
+    invalid(refusing(third), 'algorithm 2 instead of 1', put(WRAPPED_AT + 6, Buffer.of(2))),
+  ];
+}
+
 export async function generateVectors(keys: readonly VectorKey[]): Promise<Vector[]> {
   await using product = await Product.withKeys(keys);
   return [
@@ -254,5 +287,7 @@ export async function generateVectors(keys: readonly VectorKey[]): Promise<Vecto
     ...(await envelopeVectors(product, 2)),
     ...(await envelopeVectors(product, 3)),
     ...(await versionSpecificVectors(product)),
+    ...(await envelopeVectors(product, 4)),
+    ...(await labelVectors(product)),
   ];
 }

@@ -5,7 +5,7 @@ import { Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { Parameters } from '../../../broker/client/agent/transit/parameters.ts';
 import { ByteSource } from '../../../broker/client/envelope/byte-source.ts';
-import { openEnvelope, readHeader } from '../../../broker/client/envelope/envelope.ts';
+import { assertAccepted, openEnvelope, readHeader } from '../../../broker/client/envelope/envelope.ts';
 import { EnvelopeError } from '../../../broker/client/envelope/frames.ts';
 import { recoverRequest } from '../../../broker/client/escrow.ts';
 import { parseCiphertext } from '../../../broker/keys/ciphertext.ts';
@@ -91,6 +91,7 @@ export class Product implements AsyncDisposable {
     const source = sourceOf(input);
     const header = await readHeader(source);
     if (header === undefined) throw new EnvelopeError('not an envelope');
+    assertAccepted(header, vector);
     const unwrap = (wrapped: Uint8Array, callers: Uint8Array) => this.decrypt(wrapped, callers, context);
     return await buffer(openEnvelope(header, associatedData, source, unwrap));
   }

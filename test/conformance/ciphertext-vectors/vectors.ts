@@ -21,6 +21,7 @@ export interface Vector {
   readonly context?: Readonly<Record<string, string>> | undefined;
   readonly associatedData?: string | undefined;
   readonly passcode?: string | undefined;
+  readonly refuseAesEnvelopeV3?: boolean | undefined;
   readonly plaintext?: string | undefined;
   readonly plaintextSha256?: string | undefined;
   readonly invalid?: string | undefined;

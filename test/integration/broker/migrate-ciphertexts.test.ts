@@ -201,6 +201,13 @@ it('the documented recovery program decrypts every AES ciphertext format through
     }).toString();
   expect(decrypt(`vault:v2:${readFileSync(at('cards/3'), 'base64')}`)).toBe('card 3');
   expect(decrypt(readFileSync(at('large')), { CONTEXT: '{"customer":"Zoë","table":"cards"}' })).toBe(large);
+  writeFileSync(
+    at('sealed'),
+    (await client.seal({ key, plaintext: large, associatedData: 'row' })).ciphertext,
+  );
+  expect(decrypt(readFileSync(at('sealed')), { ASSOCIATED_DATA: 'row' })).toBe(large);
+  await run('re-encrypt sealed --new-data-key --envelope-version 4 --associated-data row --as payments');
+  expect(decrypt(readFileSync(at('sealed')), { ASSOCIATED_DATA: 'row' })).toBe(large);
   const header = `\0\x11\x01\0\0\0\x01${key}`;
   const ciphertext = Buffer.concat([
     Buffer.from(`LMc2${header}\x10`),

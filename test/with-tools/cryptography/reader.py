@@ -29,6 +29,7 @@ A256GCM, RSA_OAEP_256, A256GCM_COUNTED = 1, 2, 3
 ENVELOPE_V1 = b"lastmile-envelope-v1\n"
 ENVELOPE_V2 = b"lastmile-envelope-v2\n"
 ENVELOPE_V3 = b"lastmile-envelope-v3\n"
+ENVELOPE_V4 = b"lastmile-envelope-v4\n"
 TAG_BYTES = 16
 MAX_PLAINTEXT_BYTES = 65536
 FRAME_BYTES = 65552
@@ -159,28 +160,32 @@ def open_frames(key: bytes, frames: bytes, associated_data: bytes) -> bytes:
     return plaintext
 
 
-def derive_frame_key(data_key: bytes, salt: bytes, commitment: bytes, associated_data: bytes) -> bytes:
-    info = ENVELOPE_V3 + hashlib.sha256(associated_data).digest()
+def derive_frame_key(magic: bytes, data_key: bytes, salt: bytes, commitment: bytes, associated_data: bytes) -> bytes:
+    info = magic + hashlib.sha256(associated_data).digest()
     output = HKDF(hashes.SHA256(), length=64, salt=salt, info=info).derive(data_key)
     require(hmac.compare_digest(output[32:], commitment), "wrong commitment")
     return output[:32]
 
 
-def open_envelope(data: bytes, inputs: Inputs) -> bytes:
+def open_envelope(data: bytes, inputs: Inputs, refuses_aes_v3: bool) -> bytes:
     stream = io.BytesIO(data)
     magic = take(stream, 21)
-    require(magic in (ENVELOPE_V1, ENVELOPE_V2, ENVELOPE_V3), "unknown magic")
+    require(magic in (ENVELOPE_V1, ENVELOPE_V2, ENVELOPE_V3, ENVELOPE_V4), "unknown magic")
     length = take_integer(stream, 4)
     require(1 <= length <= 65536, "wrong length of the wrapped key")
     wrapped = parse_direct(take(stream, length))
     callers_data = magic[:-1] + b"\0" + inputs.associated_data
     if magic == ENVELOPE_V3:
         require(wrapped.algorithm != A256GCM_COUNTED, "version 3 under maxDecryptions")
+        require(wrapped.algorithm == RSA_OAEP_256 or not refuses_aes_v3, "version 3 under an AES key")
         callers_data = b""
+    if magic == ENVELOPE_V4:
+        require(wrapped.algorithm == A256GCM, "version 4 needs algorithm 1")
+        callers_data = b"lastmile-envelope-v4\0"
     key = open_direct(wrapped, inputs, callers_data)
     require(len(key) == 32, "wrong length of the data key")
-    if magic == ENVELOPE_V3:
-        key = derive_frame_key(key, take(stream, 32), take(stream, 32), inputs.associated_data)
+    if magic in (ENVELOPE_V3, ENVELOPE_V4):
+        key = derive_frame_key(magic, key, take(stream, 32), take(stream, 32), inputs.associated_data)
     authenticated = data[: stream.tell()] if magic == ENVELOPE_V1 else magic
     return open_frames(key, stream.read(), hashlib.sha256(authenticated).digest())
 
@@ -189,7 +194,7 @@ def open_vector(vector: dict[str, Any], keys: Keys) -> bytes:
     data = b"".join(bytes(part) if isinstance(part, int) else bytes.fromhex(part) for part in vector["input"])
     inputs = Inputs(keys, vector.get("context", {}), bytes.fromhex(vector.get("associatedData", "")))
     if vector["format"] == "envelope":
-        return open_envelope(data, inputs)
+        return open_envelope(data, inputs, vector.get("refuseAesEnvelopeV3", False))
     if vector["format"] == "transit":
         return open_transit(data, inputs)
     if vector["format"] == "recovery-record":

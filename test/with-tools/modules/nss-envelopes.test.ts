@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { parseDocument } from 'yaml';
+import { connect } from '../../../broker/client/client.ts';
 import { ByteSource } from '../../../broker/client/envelope/byte-source.ts';
 import { sealEnvelope, wrappingAssociatedData } from '../../../broker/client/envelope/envelope.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
@@ -117,6 +118,7 @@ it.each([
 it.each([
   [2, '', true],
   [3, '', true],
+  [4, '', true],
   [3, '--new-data-key ', false],
 ] as const)(
   'adds a context to version %d under an AES key with "%s"',
@@ -140,3 +142,23 @@ it.each([
     expect(await run(`keys outstanding ${key}@1`)).toContain('\n1 in total');
   },
 );
+
+it('keeps version 3 for an RSA key in a service that has moved to version 4, without a refusal', async () => {
+  await using client = await connect({
+    profile: 'payments',
+    instance: instance.directory,
+    deadlineMs: 60_000,
+    envelopeVersion: 4,
+    refuseAesEnvelopeV3: true,
+  });
+  const field = { key: 'files/box', associatedData: 'orders' };
+  writeFileSync(
+    at('field'),
+    (await client.seal({ ...field, plaintext: 'x' }, { waitForApproval: true })).ciphertext,
+  );
+  await run(`re-encrypt field --new-data-key --envelope-version 4 --refuse-aes-envelope-v3 ${BOUND}`);
+  const { plaintext } = await client.open({ ...field, ciphertext: readFileSync(at('field')) });
+  expect([formatOf('field'), String(Buffer.from(plaintext))]).toEqual(['lastmile-envelope-v3', 'x']);
+  await using admin = await operator(instance);
+  expect(await entries(admin, { key: 'files/box', decision: 'deny' })).toEqual([]);
+});

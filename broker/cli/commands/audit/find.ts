@@ -20,7 +20,7 @@ import {
   labelOf,
   uncheckedText,
 } from '../../investigation/find/findings-text.ts';
-import { type Finding, isMade, lookUp, VERDICTS } from '../../investigation/find/lookup.ts';
+import { type Finding, isMade, isPartial, lookUp, VERDICTS } from '../../investigation/find/lookup.ts';
 import {
   readSearchItems,
   type SearchItem,
@@ -49,7 +49,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     .command('find')
     .summary('trace a signature or signed file to its entry')
     .description(
-      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if --file finds only a signature inside the file.',
+      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, approvers, commit, evidence and software involved. The content of a JAR, APK, Authenticode, CMS or rpm file is not checked. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive, as when a broker of the cluster was not read, or if --file finds only a signature or a wrapped data key inside the file.',
     )
     .option(
       '--signature <files...>',
@@ -107,8 +107,9 @@ async function search(
     findings.push({ ...finding, ...judge(finding, sought[i], isWholeLog), attributions });
   }
   gaps.push(...unreadGaps(missed.flatMap(({ doubt }) => doubt ?? [])));
-  for (const { name } of findings.filter(({ verdict }) => verdict === 'signature-only')) {
-    gaps.push(...unreadGaps([`${name} has a signature from this broker, but its content was not checked`]));
+  for (const { name, verdict } of findings.filter((finding) => isPartial(finding.verdict))) {
+    const part = verdict === 'data-key-only' ? 'a data key' : 'a signature';
+    gaps.push(...unreadGaps([`${name} has ${part} from this broker, but its content was not checked`]));
   }
   return { ...found, findings, gaps, generations: await generationsOf(log, findings) };
 }
@@ -121,7 +122,7 @@ function judge(
   const { doubt, isSignature, verifyWith } = item ?? {};
   const unchecked = verifyWith === undefined ? {} : { uncheckedContent: { verifyWith } };
   if (verdict === 'not-found') return { isConclusive: isWholeLog && doubt === undefined };
-  if (verdict === 'signature-only') return { isConclusive: false, ...unchecked };
+  if (isPartial(verdict)) return { isConclusive: false, ...unchecked };
   // A file that matches by its own digest needs no further check.
   return { isConclusive: verdict !== 'attempted', ...(isSignature && unchecked) };
 }
@@ -166,7 +167,7 @@ function requireAllFound(
   gaps: readonly Gap[],
   since: string | undefined,
 ): void {
-  const open = findings.filter(({ verdict }) => !isMade(verdict) && verdict !== 'signature-only');
+  const open = findings.filter(({ verdict }) => !isMade(verdict) && !isPartial(verdict));
   // A missing broker may have signed the same content for another workload.
   if (open.length === 0) {
     const relevant = gaps.filter(({ cause, accepted }) => cause === 'unread' || accepted !== undefined);

@@ -31,7 +31,7 @@ interface Flags extends ConnectionFlags, KeyUseRequestFlags, EncryptionFlags {
 const MAX_DIRECT_BYTES = 65_536;
 
 interface Sealed {
-  readonly format: 'lastmile-ciphertext' | `lastmile-envelope-v${2 | 3}`;
+  readonly format: 'lastmile-ciphertext' | `lastmile-envelope-v${number}`;
   readonly version: number;
   readonly log: LogPosition;
   readonly bytes: number;

@@ -37,7 +37,7 @@ export class NewDataKey {
       this.#decrypt({ ...this.#input, ciphertext, associatedData }),
     );
     try {
-      yield* this.#seal(new ByteSource(plaintext));
+      yield* this.#seal(new ByteSource(plaintext), header);
     } finally {
       await plaintext.return(undefined);
     }
@@ -81,7 +81,7 @@ export class NewDataKey {
     return plaintext;
   }
 
-  async *#seal(plaintext: ByteSource): AsyncGenerator<Buffer> {
+  async *#seal(plaintext: ByteSource, old?: EnvelopeHeader): AsyncGenerator<Buffer> {
     const { context, client, flags, versions } = this.#run;
     const { ciphertext: _old, raw: _raw, ...input } = this.#input;
     // Reads first, because an unused data key would stay in `keys outstanding`.
@@ -89,7 +89,7 @@ export class NewDataKey {
     const dataKey = await callWithApproval(
       context,
       flags,
-      (options) => generateEnvelopeKey(client, versions, input, options),
+      (options) => generateEnvelopeKey(client, versions, input, options, this.#run.aesVersionAfter(old)),
       { generatesSecret: true },
     );
     try {

@@ -1,6 +1,7 @@
 /** Sends the requests of `re-encrypt`, and checks or adds the encryption context of Lastmile's own ciphertexts. */
 
 import type { LastmileClient, ReEncryptInput } from '../../../client/client.ts';
+import type { ReaderSettings } from '../../../client/envelope/envelope.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { nonEmptyContext } from '../../../proto/context-limits.ts';
@@ -9,10 +10,11 @@ import type { EncryptionFlags, RawFlags } from '../../input/encryption-options.t
 import { callWithApproval, type KeyUseRequestFlags } from '../../input/request-options.ts';
 import type { CliContext } from '../../shared/context.ts';
 
-export interface ReEncryptFlags extends KeyUseRequestFlags, EncryptionFlags, RawFlags {
+export interface ReEncryptFlags extends KeyUseRequestFlags, EncryptionFlags, RawFlags, ReaderSettings {
   readonly key?: string;
   readonly addContext?: boolean;
   readonly newDataKey?: boolean;
+  readonly envelopeVersion?: '4';
 }
 
 /** True if the command promises that each ciphertext ends up with the context. Only the broker can tell if one has it. */

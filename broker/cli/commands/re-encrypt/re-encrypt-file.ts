@@ -2,7 +2,12 @@
 
 import { type FileHandle, open } from 'node:fs/promises';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
-import { type EnvelopeHeader, readHeader, rewrappedHeader } from '../../../client/envelope/envelope.ts';
+import {
+  assertAccepted,
+  type EnvelopeHeader,
+  readHeader,
+  rewrappedHeader,
+} from '../../../client/envelope/envelope.ts';
 import { parseCiphertext } from '../../../keys/ciphertext.ts';
 import { ignoreTooLong } from '../../input/data-key.ts';
 import { authenticatedFields, rawFields } from '../../input/encryption-options.ts';
@@ -81,6 +86,7 @@ async function readStored(
   const { key, version } = parsed;
   if ((flags.key ?? key) !== key) return undefined;
   if (length > MAX_CIPHERTEXT_BYTES) return undefined;
+  if (header !== undefined) assertAccepted(header, flags);
   return { input: { key, ...fields, ciphertext }, header, isActive: version === active.get(key), length };
 }
 
@@ -99,7 +105,7 @@ async function newBeginning(
     return ciphertext;
   };
   if (header !== undefined) {
-    await run.warnIfExposed(header);
+    await run.checkRewrap(header);
     const bytes = await rewrappedHeader(header, input.associatedData, (ciphertext, associatedData) =>
       again({ ...input, ciphertext, associatedData }),
     );
@@ -125,7 +131,8 @@ async function replaceDataKey(files: FileRun, path: string): Promise<Outcome> {
   const stored = await readStored(files, file);
   if (stored?.header === undefined) return 'others';
   const { input, header, isActive, length } = stored;
-  const isDone = isActive && progress?.has(header.wrapped) === true;
+  const needsVersion4 = header.version === 2 && run.aesVersionAfter(header) === 4;
+  const isDone = isActive && !needsVersion4 && progress?.has(header.wrapped) === true;
   if (isDone && !promisesContext(run.flags, input)) return 'upToDate';
   const replacement = new NewDataKey(run, itemName(path, header.wrapped), input);
   const content = replacement.fromEnvelope(header, new ByteSource(chunksFrom(file, length)));

@@ -4,7 +4,7 @@ import { Readable } from 'node:stream';
 import { buffer as toBuffer } from 'node:stream/consumers';
 import type { DecryptInput } from '../../../client/client.ts';
 import { ByteSource } from '../../../client/envelope/byte-source.ts';
-import { readHeader, rewrappedHeader } from '../../../client/envelope/envelope.ts';
+import { assertAccepted, readHeader, rewrappedHeader } from '../../../client/envelope/envelope.ts';
 import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { splitLines } from '../../../common/text/read-lines.ts';
@@ -103,13 +103,14 @@ async function reEncryptRecord(
     await run.warnIfDataKey(input.ciphertext);
     return await reEncryptItem(context, client, flags, item, input);
   }
+  assertAccepted(header, flags);
   if (flags.newDataKey === true) {
     const replacement = new NewDataKey(run, item, input);
     const ciphertext = await toBuffer(replacement.fromEnvelope(header, frames));
     const { version } = await replacement.discardOld();
     return { ciphertext, version };
   }
-  await run.warnIfExposed(header);
+  await run.checkRewrap(header);
   let version = 0;
   const start = await rewrappedHeader(header, input.associatedData, async (_wrapped, associatedData) => {
     const result = await reEncryptItem(context, client, flags, item, { ...input, associatedData });

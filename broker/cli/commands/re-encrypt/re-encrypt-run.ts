@@ -2,6 +2,7 @@
 
 import type { DecryptInput, LastmileClient } from '../../../client/client.ts';
 import { DATA_KEY_BYTES, type EnvelopeHeader } from '../../../client/envelope/envelope.ts';
+import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { type Ciphertext, parseCiphertext, TAG_BYTES } from '../../../keys/ciphertext.ts';
 import { KeyVersions } from '../../input/data-key-versions.ts';
@@ -25,10 +26,18 @@ export class ReEncryptRun<Flags extends ReEncryptFlags = ReEncryptFlags> {
     this.versions = new KeyVersions(client);
   }
 
-  /** Call it before an envelope's rewrap. */
-  warnIfExposed({ wrapped }: EnvelopeHeader): Promise<void> {
-    return this.#warnOnce(
-      parseCiphertext(wrapped),
+  /** Returns the version for a new data key under an AES key. Both have a label, and readers before 0.6.0 know only 2. */
+  aesVersionAfter(old: EnvelopeHeader | undefined): 2 | 4 {
+    if (old?.version === 4) return 4;
+    return this.flags.envelopeVersion === '4' ? 4 : 2;
+  }
+
+  /** Call it before an envelope's rewrap. @throws EnvelopeError */
+  async checkRewrap({ wrapped }: EnvelopeHeader): Promise<void> {
+    const parsed = parseCiphertext(wrapped);
+    if (parsed?.algorithm === 'RSA-OAEP-256') await this.#checkStillRsa(parsed.key);
+    await this.#warnIfCompromised(
+      parsed,
       'a rewrapped envelope keeps its exposed data key, which still reads and forges it: repeat the command with --new-data-key',
     );
   }
@@ -39,20 +48,32 @@ export class ReEncryptRun<Flags extends ReEncryptFlags = ReEncryptFlags> {
     const mayBeDataKey =
       parsed?.algorithm === 'RSA-OAEP-256' || parsed?.sealed.length === DATA_KEY_BYTES + TAG_BYTES;
     if (!mayBeDataKey) return;
-    await this.#warnOnce(
+    await this.#warnIfCompromised(
       parsed,
       "a ciphertext that holds a program's data key keeps that exposed key: have the program replace it",
     );
   }
 
-  /** Warns once for each compromised version and problem. */
-  async #warnOnce(parsed: Ciphertext | undefined, problem: string): Promise<void> {
+  /** ReEncrypt cannot add a label, so a rewrap from RSA to AES gives what `refuseAesEnvelopeV3` rejects. */
+  async #checkStillRsa(key: string): Promise<void> {
+    if (await this.versions.isRsa(key)) return;
+    const problem = `${printable(key)} has no active RSA version, and a rewrap leaves an envelope of version 3 under an AES key: repeat the command with --new-data-key`;
+    if (this.flags.refuseAesEnvelopeV3 === true) throw new EnvelopeError(problem);
+    await this.#warnOnce(problem);
+  }
+
+  async #warnIfCompromised(parsed: Ciphertext | undefined, problem: string): Promise<void> {
     if (parsed === undefined) return;
     if (!(await this.versions.isCompromised(parsed.key, parsed.version))) return;
     const id = `${parsed.key}@${parsed.version}`;
-    const warning = `warning: ${printable(id)} is compromised, and ${problem}, then check ${lastmile`keys outstanding ${id}`}\n`;
+    await this.#warnOnce(
+      `${printable(id)} is compromised, and ${problem}, then check ${lastmile`keys outstanding ${id}`}`,
+    );
+  }
+
+  async #warnOnce(warning: string): Promise<void> {
     if (this.#warned.has(warning)) return;
     this.#warned.add(warning);
-    await write(this.context.stderr, warning);
+    await write(this.context.stderr, `warning: ${warning}\n`);
   }
 }

@@ -16,6 +16,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
 import { refusal } from '../../../../test/fakes/fake-broker.ts';
+import { sealInMemory } from '../../../client/envelope/envelope.ts';
 import { ciphertextHeader, joinCiphertext, parseCiphertext } from '../../../keys/ciphertext.ts';
 
 const LOG = { origin: 'log.example.org', leafIndex: 17 };
@@ -340,6 +341,43 @@ describe('re-encrypt --new-data-key', () => {
     const before = read(name);
     expect(await replace(name)).toMatchObject({ code: 1, err: expect.stringContaining(message) });
     expect([read(name).equals(before), discarded, temporaries()]).toEqual([true, [], []]);
+  });
+
+  it('converts to version 4 even if the progress file lists the version 2 of an earlier run', async () => {
+    await encrypt('app/box', 'twice', LARGE);
+    await replace('twice --progress-file runs');
+    const line = 'twice --progress-file runs --envelope-version 4';
+    expect((await replace(line)).out).toMatch(/^1 re-encrypted/);
+    expect((await replace(line)).out).toMatch(/^0 re-encrypted, 1 already/);
+    expect(await shell.run('re-encrypt twice --envelope-version 4 --as payments'.split(' '))).toMatchObject({
+      code: 2,
+    });
+  });
+
+  it('writes no version 3 if the key was RSA when it was looked up, but is AES now', async () => {
+    await encrypt('app/box', 'switched', LARGE);
+    const versions = [{ version: 1, state: 'active', jwks: ['{"kty":"RSA","n":"AQAB"}'] }];
+    shell.answers('WatchKeys', { cursor: 'c', keys: [{ key: 'app/box', versions }] });
+    expect(await replace('switched')).toMatchObject({
+      code: 1,
+      err: expect.stringContaining('from RSA to AES'),
+    });
+    expect(discarded).toEqual([]);
+  });
+
+  it('without it, a rewrap from RSA to AES warns, or fails with --refuse-aes-envelope-v3', async () => {
+    const none = Buffer.alloc(0);
+    const wrapped = joinCiphertext(ciphertextHeader('RSA-OAEP-256', 'app/box', 1), none, Buffer.alloc(48));
+    const before = Buffer.concat(
+      sealInMemory({ envelopeVersion: 3, plaintext: Buffer.alloc(32), wrapped }, none, none),
+    );
+    writeFileSync(shell.path('rsa'), before);
+    active = 2;
+    const line = ['re-encrypt', 'rsa', '--as', 'payments'];
+    const err = expect.stringContaining('version 3 under an AES key: repeat the command with --new-data-key');
+    expect(await shell.run([...line, '--refuse-aes-envelope-v3'])).toMatchObject({ code: 1, err });
+    expect(read('rsa')).toEqual(before);
+    expect(await shell.run(line)).toMatchObject({ code: 0, err });
   });
 
   it("keeps another process's change", async () => {

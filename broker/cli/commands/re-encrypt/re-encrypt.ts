@@ -63,6 +63,16 @@ export function addReEncrypt(program: Command, context: CliContext): void {
       '--new-data-key',
       'give each envelope a new data key, even if its key version is active; also needs decrypt and generate-data-key',
     )
+    .addOption(
+      new Option(
+        '--envelope-version <n>',
+        'with --new-data-key and an AES key, write this version, which readers before 0.6.0 cannot open; default: version 4 stays, and the rest becomes version 2',
+      ).choices(['4']),
+    )
+    .option(
+      '--refuse-aes-envelope-v3',
+      'neither read nor write an envelope of version 3 under an AES key, which may be forged',
+    )
     .option(
       '--progress-file <file>',
       'with --new-data-key, record the finished files here, and skip those of an earlier run',
@@ -233,6 +243,12 @@ function checkModes(flags: Flags, paths: readonly string[]): void {
   }
   if ((flags.records === true) === paths.length > 0) {
     throw new CliError(EXIT.usage, 'give either paths or --records');
+  }
+  if (flags.envelopeVersion !== undefined && flags.newDataKey !== true) {
+    throw new CliError(
+      EXIT.usage,
+      '--envelope-version needs --new-data-key, because a rewrap keeps the version',
+    );
   }
   if (flags.progressFile !== undefined && (flags.newDataKey !== true || flags.records === true)) {
     throw new CliError(EXIT.usage, '--progress-file needs --new-data-key and paths');

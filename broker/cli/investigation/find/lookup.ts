@@ -13,6 +13,7 @@ export const VERDICTS = [
   'made',
   'claimed',
   'signature-only',
+  'data-key-only',
   'other-content',
   'attempted',
   'not-found',
@@ -72,7 +73,8 @@ export async function lookUp(
 }
 
 function digestsIn(item: SearchItem, name: (typeof SEARCHED)[number]): readonly string[] {
-  return name === 'output' ? [...item.output, ...(item.embedded ?? [])] : item[name];
+  if (name !== 'output') return item[name];
+  return [item.output, item.embedded ?? [], item.wrappedKey ?? []].flat();
 }
 
 function* batchesOf<T extends { readonly item: SearchItem }>(all: readonly T[]): Generator<T[]> {
@@ -95,6 +97,11 @@ export function isMade(verdict: Verdict): boolean {
   return verdict === 'made' || verdict === 'claimed';
 }
 
+/** True if the broker produced a part of the file, which anyone could have copied into it. */
+export function isPartial(verdict: Verdict): boolean {
+  return verdict === 'signature-only' || verdict === 'data-key-only';
+}
+
 function verdictOf(sought: SearchItem, entry: Entry): Verdict {
   if (entry.kind !== 'key-use') return 'not-found';
   const output = entry.output?.sha256 ?? '';
@@ -106,6 +113,7 @@ function verdictOf(sought: SearchItem, entry: Entry): Verdict {
   if (hasInput || valuesOf(entry, 'artifact').some((digest) => sought.artifact.includes(digest))) {
     return contentVerdict(sought, entry, hasInput);
   }
+  if (sought.wrappedKey === output) return 'data-key-only';
   return sought.embedded?.includes(output) ? 'signature-only' : 'not-found';
 }
 
@@ -123,9 +131,9 @@ function contentVerdict(sought: SearchItem, entry: Entry, hasInput: boolean): Ve
 
 function addMatch(finding: Finding, verdict: Verdict, entry: Entry): void {
   if (verdict === 'not-found') return;
-  // Whoever made a signature inside the file must not be listed as a signer of the whole file.
-  if (verdict === 'signature-only' && isMade(finding.verdict)) return;
-  if (isMade(verdict) && finding.verdict === 'signature-only') {
+  // Whoever made a signature or data key inside the file must not be listed as a signer of the whole file.
+  if (isPartial(verdict) && isMade(finding.verdict)) return;
+  if (isMade(verdict) && isPartial(finding.verdict)) {
     finding.count = 0;
     finding.entries.length = 0;
   }

@@ -1,6 +1,9 @@
 /** Converts the arguments of `audit find` to the digests that the audit log records. */
 
 import { createHash, hash } from 'node:crypto';
+import { ByteSource } from '../../../client/envelope/byte-source.ts';
+import { MAX_CIPHERTEXT_BYTES, readHeader } from '../../../client/envelope/envelope.ts';
+import { EnvelopeError } from '../../../client/envelope/frames.ts';
 import { lastmileLine } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { InputFileError } from '../../../common/text/decode.ts';
@@ -33,6 +36,8 @@ export interface SearchItem {
   readonly isUnreadable?: boolean;
   /** For a file: the `output` values of the signatures inside it, which say nothing about its content. */
   readonly embedded?: readonly string[];
+  /** For an envelope: the `output` value of its wrapped key, which is the only part that the broker sees. */
+  readonly wrappedKey?: string;
   /** The command that checks the content, if the item's signatures were taken out of a signed file. */
   readonly verifyWith?: string;
   readonly input: readonly string[];
@@ -166,6 +171,7 @@ async function ofFile(context: CliContext, file: string): Promise<SearchItem> {
   const isRegular = await isRegularFile(context, file);
   const kept = new KeptStream(isRegular ? MAX_SIGNATURE_FILE_BYTES : MAX_PIPE_BYTES);
   const source = openInput(context, file);
+  const wrappedKey = await wrappedKeyDigest(await source.peek(MAX_CIPHERTEXT_BYTES));
   const hashes = HASHES.map((name) => createHash(name));
   for (let chunk = await source.read(MIB); chunk.length > 0; chunk = await source.read(MIB)) {
     for (const one of hashes) one.update(chunk);
@@ -175,6 +181,7 @@ async function ofFile(context: CliContext, file: string): Promise<SearchItem> {
     file,
     hashes.map((one) => one.digest()),
   );
+  if (wrappedKey !== undefined) return { ...item, wrappedKey };
   const signed = isRegular ? await signedFileAt(context, file) : signedFileIn(kept);
   if (signed === undefined) return { ...item, ...documentSignatures(kept, file) };
   const [first] = signed.signatures;
@@ -184,6 +191,17 @@ async function ofFile(context: CliContext, file: string): Promise<SearchItem> {
     ...(first && { verifyWith: verifyCommand(first, file) }),
     ...(signed.problem !== undefined && unreadable(signed, file)),
   };
+}
+
+/** Returns undefined unless `start` has an envelope's whole header. */
+async function wrappedKeyDigest(start: Buffer): Promise<string | undefined> {
+  try {
+    const header = await readHeader(ByteSource.of(start));
+    return header && sha256Text(header.wrapped);
+  } catch (error) {
+    if (error instanceof EnvelopeError) return undefined;
+    throw error;
+  }
 }
 
 /** Covers the documents whose content `--signature` checks: JWS, DSSE, certificates, CRLs and clear-signed text. */
