@@ -14,9 +14,8 @@ function problemOf(bundled) {
     .map(({ version }) => version)
     .filter((version) => major(version) === major(bundled))
     .filter((version) => version.localeCompare(bundled, 'en', { numeric: true }) > 0);
-  if (missed.length > 0)
-    return `lacks the security fixes of ${missed.join(', ')}: update it, and publish a release`;
-  return undefined;
+  if (missed.length === 0) return undefined;
+  return `lacks the security fixes of ${missed.join(', ')}: update it, and publish a release`;
 }
 
 for (const [name, version] of Object.entries(optionalDependencies)) {
