@@ -22,7 +22,7 @@ export const ALWAYS: BrokerCode = {
     ...under('broker/', 'approvals/ audit/ common/ identity/ keys/ keyuse/ proto/ state/'),
     ...under('broker/cli/', 'command-list program commands/serve'),
     ...under('broker/cli/shared/', 'common-options confirmations denied-request lazy local-tasks'),
-    ...under('broker/cli/shared/', 'output progress unused-options'),
+    ...under('broker/cli/shared/', 'output progress secret-options unused-options'),
     'broker/client/default-instance',
     ...under('broker/incident/', 'anomaly/ findings/ reconciliation/'),
     ...under(
