@@ -115,7 +115,7 @@ export function refusedPeer(
   const sentence = why.slice(0, MAX_WHY);
   if (leaf === undefined) return { reason, why: sentence, peer };
   const certificate = createHash('sha256').update(leaf.raw).digest('hex');
-  const claimedSpiffeId = spiffeIdIn(leaf.subjectAltName);
+  const claimedSpiffeId = spiffeIdIn(alternativeNamesOf(leaf));
   return {
     reason,
     why: sentence,
@@ -123,6 +123,15 @@ export function refusedPeer(
     certificate,
     ...(claimedSpiffeId === undefined ? {} : { claimedSpiffeId }),
   };
+}
+
+/** Node's getter throws for a malformed extension, which any client can send. */
+function alternativeNamesOf(leaf: X509Certificate): string | undefined {
+  try {
+    return leaf.subjectAltName;
+  } catch {
+    return undefined;
+  }
 }
 
 function spiffeIdIn(names: string | undefined): string | undefined {

@@ -36,8 +36,7 @@ export function verifyX509Svid(
     throw new IdentityError('SVID_INVALID', `chain is longer than ${MAX_CHAIN}`, { rule: 'path-length' });
   const x509 = parseWithOpenSsl(chain[0]!);
   // Fast path: skip the second parser for the self-signed certificate of a workload that is about to attest.
-  if (x509.subjectAltName === undefined && x509.subject === x509.issuer && !x509.ca)
-    throw invalid('a leaf must have one URI name, this one has 0');
+  if (isNamelessSelfIssued(x509)) throw invalid('a leaf must have one URI name, this one has 0');
   const leaf = parseCertificate(chain[0]!, x509);
   const spiffeId = checkLeaf(leaf);
   const bundle = bundleFor(bundles, spiffeId.trustDomain);
@@ -282,4 +281,13 @@ function invalid(message: string, details?: Details): IdentityError {
 
 function untrusted(message: string, details?: Details): IdentityError {
   return new IdentityError('SVID_UNTRUSTED', message, details);
+}
+
+/** Node's getters throw if OpenSSL cannot format a name. */
+function isNamelessSelfIssued(x509: ReturnType<typeof parseWithOpenSsl>): boolean {
+  try {
+    return x509.subjectAltName === undefined && x509.subject === x509.issuer && !x509.ca;
+  } catch (cause) {
+    throw invalid("the leaf's names cannot be read", cause);
+  }
 }
