@@ -288,6 +288,6 @@ function isNamelessSelfIssued(x509: ReturnType<typeof parseWithOpenSsl>): boolea
   try {
     return x509.subjectAltName === undefined && x509.subject === x509.issuer && !x509.ca;
   } catch (cause) {
-    throw invalid("the leaf's names cannot be read", cause);
+    throw invalid("the leaf's names cannot be read", { cause });
   }
 }
