@@ -4,7 +4,7 @@
 # Ubuntu packages. Without the rights to install those, it prints the commands and stops.
 #
 # Usage: bash deploy/bootstrap.sh [--all] [--tools] [--hsm] [--opensc] [--pyjwt] [--postgresql] [--tpm] [--fresh] [--build] [-- COMMAND ...]
-#   --all         for `npm run test:all`, add OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose,
+#   --all         for `npm run test:with-tools`, add OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose,
 #                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
 #                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
 #   --tools       for `npm run test:counterparts`, add the programs that use lastmile-agent (p11tool, OpenSSL's PKCS#11

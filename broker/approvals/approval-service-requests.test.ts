@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import {

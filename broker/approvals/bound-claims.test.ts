@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { Quorum } from '../../policy/quorum.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { startApprovalCluster } from '../../test/fakes/approval-cluster.ts';
 import {

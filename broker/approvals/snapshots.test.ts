@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { ApprovalFixture, approvalRequirement, Person } from '../../test/fakes/approval-fixture.ts';
 import { AuditLogFixture } from '../../test/fakes/audit-log-fixture.ts';

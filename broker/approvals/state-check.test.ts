@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ApprovalFixture, approvalRequirement } from '../../test/fakes/approval-fixture.ts';
 import { Failure } from '../common/errors/failure.ts';

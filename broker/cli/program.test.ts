@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // This file is long because it lists every CLI command.
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';

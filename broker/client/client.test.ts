@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { createSign, generateKeyPairSync, scryptSync } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import type { CallKind, TokenFault } from '../../test/fakes/fake-token.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { AdapterReason } from '../../hsm-adapters/adapter.ts';
 import type { FakeToken, TokenFault } from '../../test/fakes/fake-token.ts';

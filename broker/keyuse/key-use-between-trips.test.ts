@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { CallKind } from '../../test/fakes/fake-token.ts';
 import {

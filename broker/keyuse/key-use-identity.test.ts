@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { decodeJwt } from 'jose';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { buildExplainQuery } from '../../policy/decide/explain-query.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // This file is long because denials leak nothing only if they are all identical, so they are tested together.
 
 import { randomBytes } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { createHash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import {

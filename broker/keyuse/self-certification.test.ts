@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // Tests what a prepared version signs, and under which rules.
 
 import { createPublicKey, hash, verify } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { DENY_ALL, onboardedRules } from '../../test/fakes/onboarded-rules.ts';

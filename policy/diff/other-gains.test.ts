@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { expect, it } from 'vitest';
 import { ruleOf, withTenants } from '../../test/fakes/tenant-policy.ts';
 import { readPolicyText } from '../load/policy-text.ts';

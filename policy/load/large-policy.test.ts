@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { expect, it } from 'vitest';
 import { file } from '../../test/fakes/quorum-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';

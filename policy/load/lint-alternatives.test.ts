@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { describe, expect, it } from 'vitest';
 import { ANNA, BEN, DAN, file, load, person, warnings } from '../../test/fakes/quorum-policy.ts';
 import { id, ruleOf, withTenants } from '../../test/fakes/tenant-policy.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { expect, it } from 'vitest';
 import { quorumOf } from '../../test/fakes/combined-rules.ts';
 import { policyBytes, rules } from '../../test/fakes/rule-lines.ts';

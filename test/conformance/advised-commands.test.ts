@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Follows "Add a rule term" of docs/contributing/extending.md in a copy of the policy engine. */
 
 import { spawnSync } from 'node:child_process';

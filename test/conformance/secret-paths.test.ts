@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { inspect } from 'node:util';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Moves an expired GnuPG key and its signing subkey into a token as the guides say, and maintains its certificate. */
 
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs the manual's lines for Vault's auto-unseal, OpenTofu's state encryption, jsign and attestable keys. */
 
 import { spawn } from 'node:child_process';

@@ -1,3 +1,5 @@
+// @module-tag starts-first
+
 /** Runs the guides of the PKCS#11 tools as written, with EC and RSA keys, against one broker. */
 
 import { spawn } from 'node:child_process';

@@ -90,7 +90,7 @@ clone() {
 }
 
 demonstrate() { inside sh -c 'cd /root/lastmile && npm start -- --once'; }
-smoke_tests() { inside sh -c 'cd /root/lastmile && bash deploy/bootstrap.sh -- vitest run --project smoke --project integration-smoke --reporter=dot'; }
+smoke_tests() { inside sh -c 'cd /root/lastmile && bash deploy/bootstrap.sh -- vitest run --project "smoke:*" --project "acceptance:*" --reporter=dot'; }
 pack() { inside sh -c 'git clone -q /root/lastmile /root/packed && cd /root/packed && npm pack'; }
 # Runs a command in a new, empty project.
 in_project() { inside sh -c "cd \"\$(mktemp -d)\" && echo '{}' >package.json && $1"; }

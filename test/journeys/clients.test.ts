@@ -1,3 +1,5 @@
+// @module-tag long
+
 /**
  * The conformance suite of the client libraries. Each is installed outside the checkout, as its users would install it,
  * and driven against a production cluster of two brokers. See clients/driver.ts.

@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 /** A security team investigates a stolen identity in a cluster of three production brokers, through one client profile. */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';

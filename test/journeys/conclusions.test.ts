@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** A security team relies on the approvers' diff, the posture check and the impact report of a policy with 300 rules. */
 
 import { randomBytes } from 'node:crypto';

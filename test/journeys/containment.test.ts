@@ -1,3 +1,5 @@
+// @module-tag starts-first
+
 /**
  * The compromise runbook contains every kind of stolen credential in a cluster of two production brokers.
  * The journey skips the runbook's waits, so it misses a stolen token that no broker has seen.

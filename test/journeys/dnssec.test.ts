@@ -1,3 +1,5 @@
+// @module-tag long
+
 /**
  * A DNS operator signs a zone as docs/integrations/dnssec-and-rpki.md says, and ldns validates it. With ldns the key
  * rolls by hand. Knot takes its keys from a cluster's pool, through a lost broker and a restore.

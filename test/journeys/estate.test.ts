@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 /**
  * An operator maintains two HSMs with 1,000 key versions while a workload uses 100 keys. No request may fail, and the
  * SDK's retries are off. For a smaller estate, set LASTMILE_ESTATE_VERSIONS=100.

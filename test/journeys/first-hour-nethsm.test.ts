@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 import { expect, it, onTestFinished } from 'vitest';
 import { NetHsm } from './devices/nethsm.ts';
 import { CURVES, firstHour, RSA } from './first-hour.ts';

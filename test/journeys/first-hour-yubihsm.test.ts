@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 import { expect, it } from 'vitest';
 import { YubiHsm } from './devices/yubihsm.ts';
 import { CURVES, firstHour, HMAC, RSA } from './first-hour.ts';

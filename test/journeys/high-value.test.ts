@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 /**
  * Takes the features for high-value keys through the life of one production cluster.
  * To run only some, name them: LASTMILE_HIGH_VALUE_ONLY=custody,snp.

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /**
  * An AES key and an RSA key are stolen, and their owner follows docs/runbooks/key-compromised.md. The journey keeps
  * what the thief would have (old files, their data keys, the RSA public key and a signature), and tries it all at the end.

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** The team of "Sign a release in CI" releases before, during and after a rotation of its packages key. */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';

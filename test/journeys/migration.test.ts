@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 /**
  * A team moves its encrypted records, a sops file and a running Kubernetes cluster to Lastmile, following the manual.
  * After each later event, everything that was ever written must be readable and every token must be accepted.

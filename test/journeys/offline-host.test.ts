@@ -1,3 +1,5 @@
+// @module-tag long
+
 /**
  * An operator's life with the .deb, on Debian hosts that boot systemd and have no network, compiler or Node. Each test
  * builds on those before it on the same host.

@@ -1,3 +1,5 @@
+// @module-tag starts-first
+
 /** From the npm package to a production signature, and the operator's first weeks. Each test builds on those before it. */
 
 import { X509Certificate } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /**
  * One production broker runs the jobs of docs/guides/scheduled-jobs.md for twelve months. The operator follows only the
  * printed advice. The jobs run after each event instead of nightly. Each test builds on those before it.

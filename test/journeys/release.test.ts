@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 /** A team follows "Sign a release in CI" on two production brokers, with GitHub Actions and with GitLab. */
 
 import { createPublicKey, hash, verify } from 'node:crypto';

@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag alone
+
 /**
  * Runs every consumer at once through one sequence of events. No request may fail, except during a suspension.
  * To run a part, name consumers, events or both: LASTMILE_ROTATION_ONLY=nginx,planned,roll-back.

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /**
  * A security team writes three ordinary rules for a production cluster: one approval from each of two teams, a monthly
  * budget that two rules share, and business hours in two zones. They hold through next March, in which both zones change

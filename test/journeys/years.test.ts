@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 /**
  * A production cluster of two runs for three years, with an accident of the clock or the disk at one broker at a time.
  * Only the brokers' clocks shift, and no alert about rates is exercised.

@@ -10,6 +10,7 @@ export default defineConfig({
   root: join(import.meta.dirname, '../..'),
   test: {
     include: paths.map((path) => (path.endsWith('.ts') ? path : join(path, '**/*.test.ts'))),
+    strictTags: false,
     isolate: false,
     setupFiles: ['test/fakes/reset-between-files.ts'],
     testTimeout: 60_000,

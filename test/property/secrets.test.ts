@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';

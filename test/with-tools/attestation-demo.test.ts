@@ -1,3 +1,5 @@
+// @module-tag demos
+
 import { expect, it } from 'vitest';
 import { ROOT, run } from '../counterparts/support.ts';
 

@@ -1,3 +1,5 @@
+// @module-tag long
+
 import { expect, it } from 'vitest';
 import { soak } from '../demos/soak/soak.ts';
 import { SEED } from '../fakes/seed.ts';

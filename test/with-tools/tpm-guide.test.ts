@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs docs/guides/attest-a-tpm.md against a real broker and swtpm, then uses its set-up from the SDK and the agent. */
 
 import { hash } from 'node:crypto';

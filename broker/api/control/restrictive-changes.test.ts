@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
 import { failureOf } from '../../../test/fakes/key-use-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readFile, writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { GovernanceFixture } from '../../../test/fakes/governance-fixture.ts';

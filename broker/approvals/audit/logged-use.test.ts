@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // This file is long because one function verifies an entry against its approval, and each field is tampered with
 // separately.
 

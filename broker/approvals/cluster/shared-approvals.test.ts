@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Approvals in a cluster: requests and votes at any broker, leader tasks, restarts and differing policies. */
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';

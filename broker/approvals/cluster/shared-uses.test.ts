@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Uses of one approval across a cluster: the budget, cancellation and audit verification. */
 
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
 import { AgedLog, DAY_MS, signatureDraft } from '../../../test/fakes/aged-log.ts';
 import { draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';

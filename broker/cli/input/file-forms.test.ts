@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { hash, randomBytes, X509Certificate } from 'node:crypto';
 import {
   mkdirSync,

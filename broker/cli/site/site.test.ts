@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import fs, { globSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { afterAll, beforeEach, expect, it, onTestFinished, vi } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { expect, it, onTestFinished } from 'vitest';
 import { startAgent } from '../../../test/fakes/agent.ts';
 import { CommandLine } from '../../../test/fakes/command-line.ts';

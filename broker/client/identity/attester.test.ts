@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { FakeAttestation, unsignedJwt } from '../../../test/fakes/fake-attestation.ts';
 import { refusal } from '../../../test/fakes/fake-broker.ts';

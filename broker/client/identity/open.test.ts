@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';

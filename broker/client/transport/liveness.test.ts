@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { NetworkPath } from '../../../test/fakes/network-path.ts';
 import { SvidIssuer } from '../../../test/fakes/svid-files.ts';

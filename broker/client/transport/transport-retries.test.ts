@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { FakeBroker, refusal } from '../../../test/fakes/fake-broker.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { createECDH, createPublicKey, hash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { p256, p384, p521 } from '@noble/curves/nist.js';

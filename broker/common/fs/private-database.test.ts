@@ -1,3 +1,5 @@
+// @module-tag isolated
+
 import {
   chmodSync,
   copyFileSync,

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // This file is long because the attestation, credential and attack tests share one router.
 
 import { hash, randomBytes } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { existsSync, readFileSync } from 'node:fs';
 import { isBrowser } from '@phala/dcap-qvl';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';

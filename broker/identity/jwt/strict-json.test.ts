@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { Failure } from '../../common/errors/failure.ts';

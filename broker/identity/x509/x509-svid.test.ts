@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import 'reflect-metadata';
 import { generateKeyPairSync, hash, X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { hash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
 import { draftOf } from '../../../test/fakes/audit-log-fixture.ts';

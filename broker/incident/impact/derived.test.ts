@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';

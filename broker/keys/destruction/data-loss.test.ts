@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { ABSENCE } from '../../../test/fakes/absences.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';

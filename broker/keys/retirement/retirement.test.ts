@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { People } from '../../../test/fakes/approvers.ts';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // This file is long because it tests every event that can interfere with a rotation against the same plan.
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Runs random lifecycle commands against a model of the versions' states. */
 
 import fc from 'fast-check';

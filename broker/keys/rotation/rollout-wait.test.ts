@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { ANNA, actingFor, withCredential } from '../../../test/fakes/attested.ts';
 import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';

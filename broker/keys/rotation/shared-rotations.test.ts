@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { planOfKeys } from '../../../test/conformance/state/rotation-store.ts';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';

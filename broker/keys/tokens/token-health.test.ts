@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { AdapterError, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { FakeToken } from '../../../test/fakes/fake-token.ts';

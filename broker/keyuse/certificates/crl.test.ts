@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterAll, afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { formatEntry } from '../../../test/fakes/entry-text.ts';
 import { IssuingFixture, issuingPolicy } from '../../../test/fakes/issuing-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import 'reflect-metadata';
 import { X509Certificate } from 'node:crypto';
 import { Extension } from '@peculiar/x509';

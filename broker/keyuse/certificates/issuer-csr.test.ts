@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { X509Certificate } from 'node:crypto';
 import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
 import { ROOT, spkiOf } from '../../../test/fakes/certificate-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
 import { IssuingFixture } from '../../../test/fakes/issuing-fixture.ts';
 import { cutOff } from '../../../test/fakes/keys-cluster.ts';

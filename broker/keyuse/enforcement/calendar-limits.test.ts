@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Tests calendar and shared limits through the enforcer, with clocks that jump, disagree and start with a wrong date. */
 
 import { randomBytes } from 'node:crypto';

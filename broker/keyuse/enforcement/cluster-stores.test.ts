@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Tests budgets, guards and retries at three brokers that share a journal. */
 
 import { randomBytes } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // This file is long because it retries the same requests after every point at which a response can be lost.
 
 import { generateKeyPairSync, randomBytes } from 'node:crypto';

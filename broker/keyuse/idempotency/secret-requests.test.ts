@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { randomBytes } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import {
   API,

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** What the brokers count, and what waits, after a member has left. */
 
 import { createPublicKey, hash } from 'node:crypto';

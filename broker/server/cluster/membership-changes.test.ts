@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** The switch-over, additions and removals, on three brokers with an in-memory database and real approver signatures. */
 
 import { generateKeyPairSync, randomUUID } from 'node:crypto';

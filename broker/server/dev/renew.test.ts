@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { execFileSync } from 'node:child_process';
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import {

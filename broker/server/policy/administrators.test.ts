@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { writeFile } from 'node:fs/promises';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { ALICE, BOB, GovernanceFixture, policy, UNGOVERNED } from '../../../test/fakes/governance-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // This file is long because all row types are recovered from one audit log into one state, and must not interfere with
 // each other.
 

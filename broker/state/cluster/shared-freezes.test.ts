@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { appraised } from '../../../test/fakes/attested.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';

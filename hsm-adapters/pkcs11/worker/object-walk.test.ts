@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, expect, it, vi } from 'vitest';
 import type { ObjectPage } from '../../adapter.ts';
 import { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Runs each port's suite against local SQLite, SQLite behind an unreliable network, and a cluster journal. */
 
 import { expect, test } from 'vitest';

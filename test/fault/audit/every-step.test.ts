@@ -1,3 +1,6 @@
+// @module-tag sweeps
+// @module-tag starts-first
+
 import { describe, expect, it } from 'vitest';
 import type { Sequencer } from '../../../broker/audit/sequencer.ts';
 import { FakeStorage, type Fault, type Step, type Survival } from '../../fakes/fake-storage.ts';

@@ -1,3 +1,6 @@
+// @module-tag sweeps
+// @module-tag starts-first
+
 import { readdirSync, readFileSync } from 'node:fs';
 import { appendFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,3 +1,6 @@
+// @module-tag sweeps
+// @module-tag starts-first
+
 import type { KeyObject } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';

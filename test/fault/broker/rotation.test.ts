@@ -1,3 +1,5 @@
+// @module-tag sweeps
+
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import type { Step } from '../../../broker/keys/rotation/rotation-state.ts';

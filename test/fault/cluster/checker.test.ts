@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 /**
  * Runs real brokers and PostgreSQL under load and random faults. history.ts has the invariants, and
  * docs/contributing/testing.md explains longer runs.

@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { RETURN_CODES } from '../../../hsm-adapters/profiles/return-codes.ts';

@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 import { readFileSync, renameSync } from 'node:fs';
 import { join } from 'node:path';
 import { setFlagsFromString } from 'node:v8';

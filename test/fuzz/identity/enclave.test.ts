@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Fuzzes the Nitro, DCAP and SEV-SNP parsers: every input yields the signed measurements or a printable `EVIDENCE_*` failure. */
 
 import { encode } from 'cborg';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Fuzzes JWTs and JWK Sets, signed or not. Every input yields a result or a typed refusal. */
 
 import fc from 'fast-check';

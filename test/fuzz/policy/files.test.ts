@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ConfigError, parseConfig } from '../../../broker/server/config/config.ts';

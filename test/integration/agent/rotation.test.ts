@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Tests the ssh, transit and kubernetes services through rotations and rollbacks at a real broker. */
 
 import { once } from 'node:events';

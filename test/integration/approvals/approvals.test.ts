@@ -1,3 +1,7 @@
+// @module-tag acceptance
+// @module-tag from-sources
+// @module-tag starts-first
+
 import { execFileSync } from 'node:child_process';
 import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** A seeded thief with a stolen SVID works among honest callers. Each report must find exactly what the thief received. */
 
 import { createCipheriv, generateKeyPairSync, hash } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs auditors' queries against a broker and against its log directory. */
 
 import { hash } from 'node:crypto';

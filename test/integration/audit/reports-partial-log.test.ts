@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs the three reports on one broker whose log is first pruned, and then replaced by a restore. */
 
 import { cpSync, existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';

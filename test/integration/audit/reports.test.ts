@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs docs/guides/reports.md, and the incident and periodic reports in each role, against one broker. */
 
 import { readFileSync, statSync, writeFileSync } from 'node:fs';

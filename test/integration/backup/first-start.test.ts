@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Tests what an operator sees after each kind of restore. The tests run in order. */
 
 import { appendFile, readFile, rename, rm, writeFile } from 'node:fs/promises';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** docs/guides/backup-restore.md and docs/runbooks/machine-lost.md, each command as it is written: a backup under load, a loss, a restore. */
 
 import { execFileSync } from 'node:child_process';

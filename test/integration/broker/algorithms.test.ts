@@ -1,3 +1,6 @@
+// @module-tag smoke
+// @module-tag from-sources
+
 import { execFileSync } from 'node:child_process';
 import { createHash, createPublicKey, constants as crypto, verify as verifySignature } from 'node:crypto';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

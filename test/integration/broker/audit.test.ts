@@ -1,3 +1,6 @@
+// @module-tag acceptance
+// @module-tag from-sources
+
 import { createHash } from 'node:crypto';
 import { readFileSync, statSync } from 'node:fs';
 import { join } from 'node:path';

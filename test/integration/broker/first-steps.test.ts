@@ -1,3 +1,5 @@
+// @module-tag long
+
 // A newcomer's first commands, against a development instance.
 
 import { execFileSync } from 'node:child_process';

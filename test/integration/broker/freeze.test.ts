@@ -1,3 +1,6 @@
+// @module-tag acceptance
+// @module-tag from-sources
+
 import { createHash } from 'node:crypto';
 import type { Client } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

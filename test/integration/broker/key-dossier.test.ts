@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Compiles key dossiers on a real broker, and verifies their receipts after it has stopped. */
 
 import { appendFile, readFile, writeFile } from 'node:fs/promises';

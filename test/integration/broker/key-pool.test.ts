@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** A key pool on a real broker: filling, claiming, the reports, a restart and a restore. */
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';

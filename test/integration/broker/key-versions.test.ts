@@ -1,3 +1,6 @@
+// @module-tag acceptance
+// @module-tag from-sources
+
 import { createPublicKey, verify } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';

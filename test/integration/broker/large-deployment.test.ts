@@ -1,3 +1,5 @@
+// @module-tag long
+
 import { appendFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { exportJWK, generateKeyPair, SignJWT } from 'jose';

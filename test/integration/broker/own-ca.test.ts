@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs `init --production --own-ca`, the commands that it prints, and `lastmile ca`, on SoftHSM2. */
 
 import { execFileSync } from 'node:child_process';

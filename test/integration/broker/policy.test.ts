@@ -1,3 +1,6 @@
+// @module-tag acceptance
+// @module-tag from-sources
+
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { mkdir, readFile, rename, rm, symlink, writeFile } from 'node:fs/promises';

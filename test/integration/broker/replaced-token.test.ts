@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';

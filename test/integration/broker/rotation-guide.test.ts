@@ -1,3 +1,5 @@
+// @module-tag long
+
 /**
  * Runs the commands of the rotation and maintenance guides. Each block assumes version 1, so each gets its own keys:
  * `payments/` in their names becomes `guide/N/`.

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Administers a production broker whose files exist only in its own mount namespace. */
 
 import { execFileSync } from 'node:child_process';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs .ci/run with stub commands. Its last lines matter, because long output is truncated to them. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -7,7 +9,8 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
-const DEFAULT = ['test', 'test:integration', 'test:all', 'test:journeys'];
+const BASIC = ['test', 'test:heavy', 'test:integration'];
+const DEFAULT = [...BASIC, 'test:with-tools', 'test:journeys'];
 const SLOW = ['test:demos', 'test:drills', 'test:sweeps', 'test:containers', 'test:long'];
 
 let clone: string;
@@ -101,14 +104,14 @@ function scripts(): string[] {
 
 describe('.ci/run', () => {
   test.each([
-    [['--basic'], ['test', 'test:integration']],
+    [['--basic'], BASIC],
     [[], DEFAULT],
     [['--slow'], ['site', ...SLOW, 'test:counterparts', 'test:fresh']],
     [['--full'], ['site', ...DEFAULT, ...SLOW, 'test:counterparts:all', 'test:fresh']],
     [['--slow', 'drills'], ['test:drills']],
     [
-      ['unit', 'all'],
-      ['test', 'test:all'],
+      ['unit', 'with-tools'],
+      ['test', 'test:with-tools'],
     ],
   ])('with the arguments %j, runs each selected suite once', async (args, expected) => {
     expect((await run({}, args)).code).toBe(0);
@@ -158,7 +161,7 @@ describe('.ci/run', () => {
     expect(last.at(-1)).toBe('9 passed, 0 failed');
     expect(code).toBe(0);
     const times = last.slice(last.indexOf('ci: it took') + 1, -1).join('\n');
-    expect(times).toMatch(/ s {2}test:all, of 11 min\n/);
+    expect(times).toMatch(/ s {2}test:with-tools, of 11 min\n/);
     expect(times).toMatch(/^ +7 s {2}audit, of 4 min$/m);
     expect(times).toMatch(/ s {2}everything, of 50 min$/);
   });
@@ -193,7 +196,7 @@ describe('.ci/run', () => {
   test('warns but passes when a test area exceeds its time budget, summing its time over all CI steps', async () => {
     const half = { file: 'test/with-tools/audit/a.test.ts', seconds: 181, passed: ['one'] };
     report('test', [half]);
-    report('test:all', [half]);
+    report('test:with-tools', [half]);
     const { code, last } = await run();
     expect(last.slice(-2)).toEqual([
       'ci: warning: audit took 362 s, over its budget of 4 min',
@@ -217,7 +220,7 @@ describe('.ci/run', () => {
   });
 
   test('terminating the CI script also stops the running step', async () => {
-    program('bin/npm', 'if [ "$3" = test:all ]; then echo $$ >pid; exec sleep 300; fi');
+    program('bin/npm', 'if [ "$3" = test:with-tools ]; then echo $$ >pid; exec sleep 300; fi');
     const env = { ...process.env, PATH: `${join(clone, 'bin')}:${process.env['PATH']}` };
     // Every descendant inherits descriptor 3, so `close` waits for the last one.
     const child = spawn(join(clone, '.ci/run'), { env, stdio: ['ignore', 'ignore', 'ignore', 'pipe'] });
@@ -229,7 +232,7 @@ describe('.ci/run', () => {
   test('prints a summary and fails the remaining steps when its time limit is reached', async () => {
     const { last } = await run({ LASTMILE_CI_SECONDS: '0' });
     expect(last.at(-1)).toBe('0 passed, 5 failed');
-    const named = await run({ LASTMILE_CI_SECONDS: '0' }, ['unit', 'all']);
+    const named = await run({ LASTMILE_CI_SECONDS: '0' }, ['unit', 'with-tools']);
     expect(named.last.at(-1)).toBe('0 passed, 2 failed');
     expect(scripts()).toEqual([]);
   });

@@ -4,7 +4,6 @@ import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import { join, matchesGlob, relative } from 'node:path';
 import { expect, test } from 'vitest';
-import { SLOW } from '../../../vitest.config.ts';
 
 const ROOT = join(import.meta.dirname, '../../..');
 const output = (program: string, ...args: string[]): string =>
@@ -39,9 +38,4 @@ test('each test file except the slow counterparts is in either the default or th
 
 test('the full run has each test file once', () => {
   expect(suitesOf('--full').flatMap(filesOf).sort()).toEqual(everyFile);
-});
-
-test.each(Object.entries(SLOW))('the slow suite %s runs exactly the files listed for it', (suite, files) => {
-  expect(suitesOf('--slow')).toContain(suite);
-  expect(filesOf(suite).sort()).toEqual(files.toSorted());
 });

@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 /** Follows docs/hsm/ and the steps that `init --production` prints, on each simulated device. */
 
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

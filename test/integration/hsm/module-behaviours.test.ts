@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs key administration and a real worker against the behaviours in Google's, Yubico's and Nitrokey's sources. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs the OpenSSL section of docs/guides/certificates-without-spire.md, as written, against a real broker. */
 
 import { symlinkSync, writeFileSync } from 'node:fs';

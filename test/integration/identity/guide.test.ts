@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs docs/guides/workload-identity.md against a real broker. SPIRE, GitHub, GitLab and the cluster are fakes. */
 
 import { execFile } from 'node:child_process';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Contains a theft on a real broker with `freeze` and `unfreeze --new-credentials`. */
 
 import { createPrivateKey } from 'node:crypto';

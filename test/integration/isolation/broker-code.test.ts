@@ -1,3 +1,5 @@
+// @module-tag from-sources
+
 import { once } from 'node:events';
 import { chmodSync, cpSync, existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';

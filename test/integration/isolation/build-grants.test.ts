@@ -1,3 +1,6 @@
+// @module-tag acceptance
+// @module-tag from-sources
+
 // Checks which files the children of a built broker may read, and which files its software digest covers.
 
 import { createHash } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag from-sources
+
 import { closeSync, openSync, readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { chmod, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

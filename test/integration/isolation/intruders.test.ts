@@ -1,3 +1,6 @@
+// @module-tag acceptance
+// @module-tag from-sources
+
 import { execFile } from 'node:child_process';
 import {
   chmodSync,

@@ -1,3 +1,5 @@
+// @module-tag from-sources
+
 import { execFileSync } from 'node:child_process';
 import { expect, test } from 'vitest';
 import { entryUrl, gatewayFlags, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';

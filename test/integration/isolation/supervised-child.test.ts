@@ -1,3 +1,5 @@
+// @module-tag from-sources
+
 import { spawn } from 'node:child_process';
 import type { Duplex } from 'node:stream';
 import { afterEach, describe, expect, test } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag from-sources
+
 import { spawn } from 'node:child_process';
 import { createHash, createPublicKey, verify } from 'node:crypto';
 import { once } from 'node:events';

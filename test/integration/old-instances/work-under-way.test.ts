@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** The current code completes the work that each release left in progress. */
 
 import { readFileSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs docs/runbooks/approver-keys-lost.md under governance: first one key is lost, then too many for a quorum. */
 
 import { execFileSync } from 'node:child_process';

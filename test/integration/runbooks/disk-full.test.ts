@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** docs/runbooks/disk-full.md, with state and log on a small file system that really fills up. */
 
 import { execFileSync, spawnSync } from 'node:child_process';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Reverts a real broker's data while its tokens keep their objects, and follows the runbook. */
 
 import { execFileSync } from 'node:child_process';

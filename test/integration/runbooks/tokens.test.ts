@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Injects each token fault and runs its runbook. The tests share one broker and run in order, without a restart. */
 
 import { execFileSync } from 'node:child_process';

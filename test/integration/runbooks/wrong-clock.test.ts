@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs docs/runbooks/wrong-clock.md on a broker that last ran a month ago. */
 
 import { writeFileSync } from 'node:fs';

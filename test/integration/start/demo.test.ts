@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs `lastmile demo` on an instance from `lastmile init`, and types the commands that it prints. */
 
 import { type ChildProcess, spawn } from 'node:child_process';

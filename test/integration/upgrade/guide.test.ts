@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs every command of docs/guides/upgrade.md as written, under load. */
 
 import { readFileSync, symlinkSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { createHash } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { Failure } from '../../../broker/common/errors/failure.ts';

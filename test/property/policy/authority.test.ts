@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { generateKeyPairSync } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';

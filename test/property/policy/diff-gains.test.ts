@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /**
  * Checks that the policy diff reports every request that a change newly allows, or allows on easier terms. The oracle
  * shares no code with the diff: it asks the evaluator, and then plays the broker in concrete situations.

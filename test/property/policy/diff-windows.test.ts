@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /**
  * Compares the diff's verdict on time windows with brute force. The oracle shares no code with the policy engine: it
  * reads each written window against the wall clock, hour by hour, around a year's end and the daylight saving changes.

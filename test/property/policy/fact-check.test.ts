@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { expect, it } from 'vitest';
 import { Activation, compileExpression } from '../../../policy/condition/expression.ts';
 import { type Shape, typedShapes } from '../../../policy/condition/fact-shapes.ts';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Follows the approvals guide's walkthrough on a development instance, in Chromium at a phone's width. */
 
 import { createHash, X509Certificate } from 'node:crypto';

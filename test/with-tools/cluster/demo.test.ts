@@ -1,3 +1,6 @@
+// @module-tag demos
+// @module-tag starts-first
+
 import { expect, it } from 'vitest';
 import { ROOT, run } from '../../counterparts/support.ts';
 

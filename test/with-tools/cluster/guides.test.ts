@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Runs docs/guides/cluster.md and the cluster runbooks as written, on three brokers and two PostgreSQL servers. The tests run in order. */
 
 import { mkdtempSync, rmSync } from 'node:fs';

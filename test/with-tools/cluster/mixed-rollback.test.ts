@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Rolls back rotations in a cluster of this build and release 0.2.0, which comes from the git history. */
 
 import { afterAll, beforeAll, expect, it } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** The current code reads the PostgreSQL journal of each release. test/integration/old-instances has the fixtures. */
 
 import { readFile, rm } from 'node:fs/promises';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** CI jobs that wait for approval, are cancelled and are retried, in a cluster of two. */
 
 import { spawn } from 'node:child_process';

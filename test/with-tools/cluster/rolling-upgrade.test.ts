@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Upgrades a cluster of release 0.4.0 under load, rolls a member back, and switches over. The tests run in order. */
 
 import { appendFileSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 import { hash } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,3 +1,5 @@
+// @module-tag containers
+
 /**
  * Builds and runs the images on a real engine, following docs/guides/install-container.md. The tests share one build
  * and run in order.

@@ -1,3 +1,5 @@
+// @module-tag containers
+
 // Runs pods from deploy/kubernetes and from the output of `lastmile init --production --for kubernetes`.
 
 import {

@@ -1,3 +1,5 @@
+// @module-tag long
+
 // Installs the .rpm into a root that has only glibc 2.28, GCC 8's libstdc++ and libgcc, bash and coreutils, and runs it.
 
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,3 +1,6 @@
+// @module-tag long
+// @module-tag starts-first
+
 // Follows docs/guides/verify-a-release.md in a clone. minimal-host.test.ts installs the result.
 
 import { execFileSync } from 'node:child_process';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { examineAndCleanUp } from '../../../broker/cli/commands/doctor/phases.ts';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';

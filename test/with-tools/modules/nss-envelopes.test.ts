@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Takes files of an RSA key through rotations. The tests share one broker and run in order. */
 
 import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /**
  * Tests deploy/prometheus, deploy/grafana, docs/guides/monitoring.md and docs/runbooks/alerts.md with Debian's
  * Prometheus, which scrapes an instance that has run the demo. The tests run in order.

@@ -1,3 +1,5 @@
+// @module-tag drills
+
 import { expect, it } from 'vitest';
 import { advisory } from '../../demos/rotation/advisory.ts';
 

@@ -1,3 +1,5 @@
+// @module-tag drills
+
 import { expect, it } from 'vitest';
 import { incident } from '../../demos/rotation/incident.ts';
 import { faultsOf } from '../../demos/rotation/table.ts';

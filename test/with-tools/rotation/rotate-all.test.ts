@@ -1,3 +1,5 @@
+// @module-tag drills
+
 import { expect, it } from 'vitest';
 import { rotateAll } from '../../demos/rotation/rotate-all.ts';
 import { faultsOf } from '../../demos/rotation/table.ts';

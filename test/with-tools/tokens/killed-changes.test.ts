@@ -1,3 +1,6 @@
+// @module-tag sweeps
+// @module-tag starts-first
+
 /** Kills a real broker at each step of a PIN change or module swap, on tokens that enforce lockout. */
 
 import { copyFileSync, readFileSync, symlinkSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 import { chmodSync, existsSync, readFileSync, rmSync } from 'node:fs';
 import net from 'node:net';
 import { join } from 'node:path';

@@ -1,3 +1,5 @@
+// @module-tag sweeps
+
 import { afterEach, expect, it } from 'vitest';
 import { randomFrom, SEED } from '../../fakes/seed.ts';
 import { becomes, FaultyTokens } from '../../fault/tokens/harness.ts';

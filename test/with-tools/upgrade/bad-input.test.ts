@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Tests upgrades to broken builds, and faults and concurrent changes during an upgrade. */
 
 import { execFileSync, spawnSync } from 'node:child_process';

@@ -1,3 +1,6 @@
+// @module-tag sweeps
+// @module-tag starts-first
+
 /** Sends SIGKILL to the old broker, the new broker or the supervisor process at each upgrade step. */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';

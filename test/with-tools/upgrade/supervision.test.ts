@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** The shipped unit under systemd as PID 1: the watchdog, rejected files, journal priorities and missing add-ons. */
 
 import { cpSync, readFileSync, realpathSync } from 'node:fs';

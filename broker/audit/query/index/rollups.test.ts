@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { DatabaseSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { hash } from 'node:crypto';
 import { DatabaseSync } from 'node:sqlite';
 import fc from 'fast-check';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // Applies each kind of damage to the same published log, and checks that verification tells them apart.
 
 import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';

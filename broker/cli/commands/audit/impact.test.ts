@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { cpSync, mkdirSync, readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';

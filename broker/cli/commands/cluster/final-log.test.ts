@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** `cluster final-log` and the audit commands, with the disk of a member that crashed. */
 
 import { createHash } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, expect, it, onTestFinished } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeEach, describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../../policy/decide/compile.ts';

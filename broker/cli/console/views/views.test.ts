@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { execFileSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { afterEach, beforeEach, expect, it } from 'vitest';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Replays incidents into a cluster's logs, and compares every report's verdict with what the thief can still do. */
 
 import { hash } from 'node:crypto';

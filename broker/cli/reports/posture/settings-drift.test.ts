@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Changes every key of the configuration schema, and compares posture's verdict with an oracle that shares no rule. */
 
 import { hash } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { RotatingFixture } from '../../../../test/fakes/rotating-fixture.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Three brokers share one device. Each has its own token name and PIN files. */
 
 import { writeFileSync } from 'node:fs';

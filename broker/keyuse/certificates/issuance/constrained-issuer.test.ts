@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Compares issuance under name constraints with `openssl verify`. */
 
 import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';

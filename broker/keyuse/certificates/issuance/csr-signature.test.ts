@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { byCsr, CertificateFixture, issue, openssl } from '../../../../test/fakes/certificate-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import {

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { X509Certificate } from 'node:crypto';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import {

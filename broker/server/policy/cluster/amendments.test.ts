@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { expect, it, vi } from 'vitest';
 import { PolicyError } from '../../../../policy/source/source-issue.ts';
 import { hashOf } from '../../../../test/fakes/governance-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag long
+
 /** Old policy texts leave the shared state, and stay available. */
 
 import { rmSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { readFileSync } from 'node:fs';
 import { describe, expect, it } from 'vitest';
 import { ABSENCE } from '../../../../test/fakes/absences.ts';

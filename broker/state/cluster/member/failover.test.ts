@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** A database failover while a member is absent or stopped, and that member's return. */
 
 import { mkdtempDisposable } from 'node:fs/promises';

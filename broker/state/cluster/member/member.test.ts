@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Tests brokers that share a journal: in normal operation, during an outage, after data loss, and with forged records. */
 
 import { generateKeyPairSync } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /**
  * Combined failures: a start or join during divergence, an audit log ahead of the database, and late or altered
  * records.

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Membership that is recorded in the journal, and lists that differ between brokers. */
 
 import { generateKeyPairSync } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Snapshots that are large, replaced, tampered with or signed by a removed member. */
 
 import { randomBytes } from 'node:crypto';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 // Uses a real audit log and queue. The pipe and the receiver are stubbed.
 
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { writeFileSync } from 'node:fs';
 import { afterAll, expect, it } from 'vitest';
 import { CommandLine } from '../../../../../test/fakes/command-line.ts';

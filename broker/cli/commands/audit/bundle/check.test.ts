@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { describe, expect, it, vi } from 'vitest';
 import { describeBundleVerifier, ownVerifier } from '../../../../../test/conformance/bundle-verifier.ts';
 import { jwsVoter } from '../../../../../test/fakes/bundle-voters.ts';

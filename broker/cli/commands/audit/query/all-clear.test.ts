@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../../test/fakes/audit-log-fixture.ts';

@@ -1,3 +1,5 @@
+// @module-tag heavy
+
 /** Tests rate limit windows across three brokers with skewed clocks, in simulated time. */
 
 import fc from 'fast-check';

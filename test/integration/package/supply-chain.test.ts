@@ -2,8 +2,8 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, onTestFinished, test } from 'vitest';
-import { licences } from '../../deploy/build/licences.ts';
-import { MAIN } from '../fakes/instance.ts';
+import { licences } from '../../../deploy/build/licences.ts';
+import { MAIN } from '../../fakes/instance.ts';
 
 const built = (file) => readFileSync(join(MAIN, '../..', file), 'utf8');
 const sections = () => built('THIRD-PARTY-LICENSES').split(/^== /m).slice(1);
