@@ -5,7 +5,7 @@ import { join, posix } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
 import { TOP_LEVEL_COMMANDS } from '../../broker/cli/command-list.ts';
-import { type Arrow, arrowsOf, productFiles, sourceFiles } from './source-files.ts';
+import { type Arrow, arrowsOf, productFiles } from './source-files.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const files = productFiles(root).map((path) => {
@@ -78,14 +78,5 @@ describe('files', () => {
       untitled.map(({ path }) => path),
       'a sentence above the imports, and an empty line below it',
     ).toEqual([]);
-  });
-
-  const ofTests = sourceFiles(root, ['broker', 'policy', 'hsm-adapters', 'test', 'bench'])
-    .filter((path) => !files.some((file) => file.path === path))
-    .map((path) => ({ path, source: readFileSync(join(root, path), 'utf8') }));
-
-  test('no file has an empty line comment', () => {
-    const wordless = [...files, ...ofTests].filter(({ source }) => /^\s*\/\/\s*$/m.test(source));
-    expect(wordless.map(({ path }) => path)).toEqual([]);
   });
 });

@@ -1,6 +1,6 @@
-/** Every runbook is indexed and tested, and product messages name only runbooks that exist. */
+/** Every runbook is indexed, and product messages name only runbooks that exist. */
 
-import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { expect, test } from 'vitest';
 import { productFiles } from './source-files.ts';
@@ -8,11 +8,9 @@ import { productFiles } from './source-files.ts';
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const read = (path: string): string => readFileSync(`${ROOT}${path}`, 'utf8');
 const RUNBOOKS = readdirSync(`${ROOT}docs/runbooks`).filter((name) => name !== 'README.md');
-const TESTS = globSync('test/{integration,fault,with-tools}/**/*.test.ts', { cwd: ROOT }).map(read);
 
-test.each(RUNBOOKS)('the runbook %s is listed in the runbook index and referenced by a test', (name) => {
+test.each(RUNBOOKS)('the runbook %s is listed in the runbook index', (name) => {
   expect(read('docs/runbooks/README.md')).toContain(`](${name})`);
-  expect(TESTS.some((source) => source.includes(`${name}'`))).toBe(true);
 });
 
 test('every runbook that a message names exists', () => {

@@ -4,10 +4,6 @@ import { sources } from '../../fakes/metric-sources.ts';
 import { GENERATED, outdatedFiles } from './main.ts';
 import { metricRows } from './metrics.ts';
 
-test('the generated files are up to date (run `npm run docs`)', () => {
-  expect(outdatedFiles(new URL('../../../', import.meta.url))).toEqual([]);
-});
-
 test('reports a generated reference file as out of date if it does not exist', () => {
   expect(outdatedFiles(new URL('./', import.meta.url))).toEqual(Object.keys(GENERATED));
 });

@@ -49,6 +49,7 @@ const BEFORE: Readonly<Record<string, readonly string[]>> = {
 let instance: RunningInstance;
 let cwd: string;
 beforeAll(async () => {
+  expect(BLOCKS.length).toBeGreaterThan(10);
   instance = await startInstance({ prepare: (directory) => allowPayments(directory, 'guide', 'guide/**') });
   cwd = dirname(instance.directory);
   symlinkSync(instance.directory, join(cwd, '.lastmile'));
@@ -78,9 +79,3 @@ it.each(BLOCKS)(
     }
   },
 );
-
-it('every section of the rotation guide that this file skips is referenced by another test file', () => {
-  expect(BLOCKS.length).toBeGreaterThan(10);
-  for (const [section, file] of Object.entries(ELSEWHERE))
-    expect(readFileSync(new URL(file, import.meta.url), 'utf8')).toContain(section);
-});

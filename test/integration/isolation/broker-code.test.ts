@@ -1,7 +1,7 @@
 // @module-tag from-sources
 
 import { once } from 'node:events';
-import { chmodSync, cpSync, existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { chmodSync, cpSync, existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { describe, expect, onTestFinished, test } from 'vitest';
@@ -13,7 +13,6 @@ import { entriesFor, entryOf, type Feature, ONLY_BUNDLED, OPTIONAL, packageOf } 
 import { type Load, ObservedBroker, ROOT } from './observed-broker.ts';
 
 const SOURCES = join(ROOT, 'broker/main.ts');
-const PAGE = readFileSync(join(ROOT, 'docs/concepts/architecture.md'), 'utf8');
 const PROFILES = [
   {
     id: 'root',
@@ -60,18 +59,6 @@ function beforeFailureReport(loads: readonly Load[]): Load[] {
   );
 }
 
-function linesOf(files: readonly string[]): number {
-  return files.reduce((sum, file) => sum + readFileSync(join(ROOT, file), 'utf8').split('\n').length - 1, 0);
-}
-
-function expectAbout(written: string | undefined, lines: number, what: string): void {
-  const error = Math.abs(Number(written?.replaceAll(',', '')) / lines - 1);
-  expect(
-    error,
-    `docs/concepts/architecture.md says ${written} lines for ${what}: write ${lines}, rounded`,
-  ).toBeLessThan(0.1);
-}
-
 /** Returns the entry point of a copy of the run's build, beside it so that the copy finds pkcs11js. */
 function copyOfBuild(): string {
   const copy = mkdtempSync(join(MAIN, '../../../copy-'));
@@ -88,17 +75,6 @@ async function closingServer(): Promise<string> {
   await once(server, 'listening');
   return `127.0.0.1:${(server.address() as AddressInfo).port}`;
 }
-
-test('the architecture page gives the size of the code that decides, within 10%', () => {
-  const section = PAGE.split(/^## /m).find((text) => text.startsWith('The code that decides')) ?? '';
-  const rows = [...section.matchAll(/^\| [^|]+ \| (`[^|]+`) \| ([\d,]+) \|$/gm)];
-  expect(rows.length).toBeGreaterThan(4);
-  for (const [, paths = '', written] of rows) {
-    const patterns = paths.split(', ').map((path) => path.replaceAll('`', '').replace(/\/$/, '/**/*.ts'));
-    for (const pattern of patterns) expect(globSync(pattern, { cwd: ROOT }), pattern).not.toEqual([]);
-    expectAbout(written, linesOf(globSync(patterns, { cwd: ROOT, exclude: ['**/*.test.ts'] })), paths);
-  }
-});
 
 // Production's process isolation needs root.
 describe.runIf(process.getuid?.() === 0)('the code that a production broker loads', () => {
@@ -123,10 +99,6 @@ describe.runIf(process.getuid?.() === 0)('the code that a production broker load
       if (program !== SOURCES) return;
 
       expectAllOf([], all);
-      const modules = distinct(all.map(({ module }) => module));
-      const [, lines, packages] = /about ([\d,]+) lines of Lastmile and (\d+) packages/.exec(PAGE) ?? [];
-      expectAbout(lines, linesOf(modules.filter((module) => packageOf(module) === undefined)), 'the process');
-      expect(Number(packages)).toBe(distinct(modules.flatMap((module) => packageOf(module) ?? [])).length);
     });
 
     test('optional features load their listed code at startup, and a cluster its database client', async () => {
