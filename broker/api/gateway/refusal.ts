@@ -3,6 +3,7 @@
 import { createHash, type X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
+import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import type { IdentityError, IdentityReason } from '../../identity/identity.ts';
 import type { Refusal, RefusedPeer } from './protocol.ts';
 
@@ -123,15 +124,6 @@ export function refusedPeer(
     certificate,
     ...(claimedSpiffeId === undefined ? {} : { claimedSpiffeId }),
   };
-}
-
-/** Node's getter throws for a malformed extension, which any client can send. */
-function alternativeNamesOf(leaf: X509Certificate): string | undefined {
-  try {
-    return leaf.subjectAltName;
-  } catch {
-    return undefined;
-  }
 }
 
 function spiffeIdIn(names: string | undefined): string | undefined {

@@ -1,5 +1,6 @@
 /** Manages the connection to a broker: certificate renewal, failover between targets, and diagnosis of failures. */
 
+import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import { Channel, waitUntilConnected } from './channel.ts';
 import { ChannelRotator } from './channel-rotator.ts';
 import { LastmileError, Retryable } from './errors.ts';
@@ -101,7 +102,7 @@ export class Connection implements Routes {
   get svid(): SvidState {
     const { svid } = this.#channels.current;
     return {
-      spiffeId: uriNames(svid.chain[0]?.subjectAltName)?.[0] ?? '',
+      spiffeId: uriNames(alternativeNamesOf(svid.chain[0]))?.[0] ?? '',
       notAfter: new Date(svid.notAfter),
       refusal: this.#source.refusal ?? this.#channels.refusal,
     };

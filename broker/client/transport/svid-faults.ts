@@ -1,6 +1,7 @@
 /** Checks the client's own SVID, to explain a handshake that the broker rejected without a reason. */
 
 import type { X509Certificate } from 'node:crypto';
+import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { extensionsOf } from './extensions.ts';
 import { trustDomainOf, uriNames } from './names.ts';
@@ -45,7 +46,7 @@ function checkValidity(chain: readonly X509Certificate[], now: number): Fault | 
 }
 
 function checkNames(leaf: X509Certificate, brokerId: string): Fault | undefined {
-  const names = uriNames(leaf.subjectAltName);
+  const names = uriNames(alternativeNamesOf(leaf));
   const trustDomain = names?.length === 1 ? trustDomainOf(names[0]!) : undefined;
   if (trustDomain === undefined)
     return ['SVID_INVALID', 'our certificate does not have exactly one SPIFFE ID'];

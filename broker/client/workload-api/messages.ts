@@ -2,6 +2,7 @@
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import type protobuf from 'protobufjs';
+import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import { loadDefinitions } from './definitions.ts';
 
 export interface WorkloadSvid {
@@ -47,8 +48,9 @@ export function readX509Context(bytes: Buffer): X509Context {
     const leaf = new X509Certificate(certificate);
     const key = createPrivateKey({ key: Buffer.from(x509SvidKey), format: 'der', type: 'pkcs8' });
     if (!leaf.checkPrivateKey(key)) throw new Error('an X.509-SVID does not match its private key');
-    if (leaf.subjectAltName?.split(', ').includes(`URI:${spiffeId}`) !== true)
+    if (alternativeNamesOf(leaf)?.split(', ').includes(`URI:${spiffeId}`) !== true) {
       throw new Error('an X.509-SVID is listed under a SPIFFE ID that it does not have');
+    }
     bundles.set(trustDomainName(spiffeId), pemOf(bundle));
     return { spiffeId, certificate, key: key.export({ format: 'pem', type: 'pkcs8' }).toString() };
   });

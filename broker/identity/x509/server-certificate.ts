@@ -2,6 +2,7 @@
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
+import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import { pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 
 /** The certificate and key are unusable. The message is written for the operator. */
@@ -55,7 +56,7 @@ export function readServerCertificate(certificate: string, key: string): ServerC
     throw new ServerCertificateError(`TLS cannot use it: ${openSslReason(cause)}`, { cause });
   }
   const soonest = chain.reduce((first, other) => (end(other) < end(first) ? other : first));
-  const uris = (leaf.subjectAltName ?? '').split(', ').filter((name) => name.startsWith('URI:'));
+  const uris = (alternativeNamesOf(leaf) ?? '').split(', ').filter((name) => name.startsWith('URI:'));
   return {
     certificate,
     key,

@@ -2,6 +2,7 @@
 
 import { createHash, hash, type X509Certificate } from 'node:crypto';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
+import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import { credentialKeyOf } from '../credential-key.ts';
 import { IdentityError, type Lineage, type WorkloadIdentity } from '../identity.ts';
 import { type ParsedCertificate, parseCertificate, parseWithOpenSsl } from './certificate.ts';
@@ -36,7 +37,9 @@ export function verifyX509Svid(
     throw new IdentityError('SVID_INVALID', `chain is longer than ${MAX_CHAIN}`, { rule: 'path-length' });
   const x509 = parseWithOpenSsl(chain[0]!);
   // Fast path: skip the second parser for the self-signed certificate of a workload that is about to attest.
-  if (isNamelessSelfIssued(x509)) throw invalid('a leaf must have one URI name, this one has 0');
+  if (alternativeNamesOf(x509) === undefined && x509.subject === x509.issuer && !x509.ca) {
+    throw invalid('a leaf must have one URI name, this one has 0');
+  }
   const leaf = parseCertificate(chain[0]!, x509);
   const spiffeId = checkLeaf(leaf);
   const bundle = bundleFor(bundles, spiffeId.trustDomain);
@@ -195,7 +198,7 @@ function checkLeaf(leaf: ParsedCertificate): SpiffeId {
   const spiffeId = parse(uris[0]!);
   if (spiffeId.segments.length === 0) throw invalid('SPIFFE ID of a workload must have a path');
   // OpenSSL must see the same single URI. A parser differential would let one certificate carry two identities.
-  const seen = (leaf.x509.subjectAltName ?? '').split(', ').filter((name) => name.startsWith('URI:'));
+  const seen = (alternativeNamesOf(leaf.x509) ?? '').split(', ').filter((name) => name.startsWith('URI:'));
   if (seen.length !== 1 || seen[0] !== `URI:${spiffeId.id}`) throw invalid('alternative names are ambiguous');
   return spiffeId;
 }
@@ -281,13 +284,4 @@ function invalid(message: string, details?: Details): IdentityError {
 
 function untrusted(message: string, details?: Details): IdentityError {
   return new IdentityError('SVID_UNTRUSTED', message, details);
-}
-
-/** Node's getters throw if OpenSSL cannot format a name. */
-function isNamelessSelfIssued(x509: ReturnType<typeof parseWithOpenSsl>): boolean {
-  try {
-    return x509.subjectAltName === undefined && x509.subject === x509.issuer && !x509.ca;
-  } catch (cause) {
-    throw invalid("the leaf's names cannot be read", { cause });
-  }
 }

@@ -3,6 +3,7 @@
 import { X509Certificate } from 'node:crypto';
 import { AsnConvert } from '@peculiar/asn1-schema';
 import { Certificate } from '@peculiar/asn1-x509';
+import { alternativeNamesOf } from '../../common/text/alternative-names.ts';
 import type {
   CertificateRow,
   CertificateStore,
@@ -79,7 +80,7 @@ function adopt(
     authorityKeyId: Buffer.from(issuer.keyIdentifier).toString('hex'),
     issuerName: issuer.nameDigest,
     profile: '',
-    name: certificateDisplayName(x509.subjectAltName ?? x509.subject ?? ''),
+    name: certificateDisplayName(alternativeNamesOf(x509) ?? x509.subject ?? ''),
     notBefore,
     notAfter: x509.validToDate.getTime(),
     key: version.name,

@@ -3,6 +3,7 @@
 import { createPublicKey, X509Certificate } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
 import { pemSourceExists, readPemSourceSync, shownPath } from '../../../common/text/secret-path.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type Files, nameTaken } from '../../shared/write-files.ts';
@@ -10,8 +11,8 @@ import { type CaFlags, isIssuedBy, type OwnCa, openCa, parsed } from './own-ca.t
 
 type Paths = { readonly certificate: string; readonly key: string };
 
-export const spiffeIdIn = ({ subjectAltName }: X509Certificate): string =>
-  /(?:^|, )URI:([^,]+)/.exec(subjectAltName ?? '')?.[1] ?? '';
+export const spiffeIdIn = (certificate: X509Certificate): string =>
+  /(?:^|, )URI:([^,]+)/.exec(alternativeNamesOf(certificate) ?? '')?.[1] ?? '';
 
 export const readCertificate = (file: string): X509Certificate =>
   parsed(

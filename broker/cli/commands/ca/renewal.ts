@@ -6,6 +6,7 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
 import { pemCertificates } from '../../../common/text/pem.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import { messageOf } from '../../../common/unknown.ts';
@@ -96,14 +97,16 @@ export async function signExported(
     ),
   );
   const expired = due.filter((old) => old.validToDate < new Date()).map(spiffeIdIn);
-  if (expired.length > 0 && !flags.allowExpired)
+  if (expired.length > 0 && !flags.allowExpired) {
     throw new CliError(EXIT.failed, `${file} has expired certificates: ${expired.join(', ')}`, {
       advice: 'if their holders should regain access, add --allow-expired',
     });
+  }
   const ca = await openCa(context, flags);
   const renewed = await Promise.all(due.map((old) => ca.renew(old, flags.days, { dnsName: addedName(old) })));
-  for (const old of due.filter((_, i) => !renewed[i]))
-    context.warn?.(`skipping ${old.subjectAltName}: this CA did not issue it`);
+  for (const old of due.filter((_, i) => !renewed[i])) {
+    context.warn?.(`skipping ${alternativeNamesOf(old)}: this CA did not issue it`);
+  }
   if (!renewed.some(Boolean)) throw new CliError(EXIT.failed, 'no certificate was renewed');
   return renewed.join('');
 }
@@ -337,9 +340,12 @@ async function importer(
   return async (holder) => {
     const { old } = holder;
     const dnsName = missingDnsName(config, holder);
-    const names = [old.subjectAltName, ...(dnsName ? [`${old.subjectAltName}, DNS:${dnsName}`] : [])];
+    const names = [
+      alternativeNamesOf(old),
+      ...(dnsName ? [`${alternativeNamesOf(old)}, DNS:${dnsName}`] : []),
+    ];
     const renewal = offered.find((next) => {
-      if (!names.includes(next.subjectAltName)) return false;
+      if (!names.includes(alternativeNamesOf(next))) return false;
       if (!next.publicKey.equals(old.publicKey)) return false;
       if (next.serialNumber === old.serialNumber) return false;
       if (!isValidNow(next)) return false;

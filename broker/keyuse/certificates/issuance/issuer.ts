@@ -164,6 +164,8 @@ function parseIssuer(der: Buffer): Issuer {
   let certificate: Certificate;
   try {
     x509 = new X509Certificate(der);
+    // OpenSSL parses the key lazily, so force it here.
+    void x509.publicKey;
     certificate = AsnConvert.parse(x509.raw, Certificate);
   } catch (cause) {
     throw unusable('a certificate of the issuer cannot be read', cause);

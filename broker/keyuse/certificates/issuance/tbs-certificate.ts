@@ -25,6 +25,7 @@ import {
   TBSCertificate,
   Validity,
 } from '@peculiar/asn1-x509';
+import { alternativeNamesOf } from '../../../common/text/alternative-names.ts';
 import { ORIGIN_OID, UTF8_STRING } from '../../../identity/x509/lineage.ts';
 import type { BuiltContent } from '../../typed-request.ts';
 import { extendedKeyUsages } from './certificate-lint.ts';
@@ -199,7 +200,7 @@ function verifyEncoding(plan: CertificatePlan, tbs: Uint8Array): void {
 }
 
 function namesOf(read: X509Certificate): readonly string[] {
-  return read.subjectAltName === undefined ? [] : read.subjectAltName.split(', ').map(normaliseName).sort();
+  return alternativeNamesOf(read)?.split(', ').map(normaliseName).sort() ?? [];
 }
 
 function plannedNames({ dns, uri, email, ip }: RequestedNames): readonly string[] {
