@@ -252,9 +252,7 @@ export class FaultCheck implements Operations {
       // Another token may accept the lengths of an AES-GCM input. For RSA, a failover would reveal the code.
       return call === 'A256GCM' ? verdict : new RepeatedRejection(verdict, true);
     }
-    // A library that computes in the worker's process has no device to overload.
-    const isBadInputCode = this.#profile.transport.kind === 'in process' && this.#isListed(verdict, call);
-    return new RepeatedRejection(verdict, mayMeanOverload(verdict.ckr) && !isBadInputCode);
+    return new RepeatedRejection(verdict, mayMeanOverload(verdict.ckr));
   }
 
   /** True if the worker decrypts a known-good ciphertext after this code. */

@@ -58,7 +58,9 @@ export class AsyncCryptoki {
 
   async openSession(access: Access): Promise<SessionHandle> {
     const session = Buffer.alloc(WORD_BYTES) as SessionHandle;
-    await this.#module.call('C_OpenSession', [word(this.#slot), SESSION_FLAGS[access], 0, 0, session]);
+    await repeatRead(() =>
+      this.#module.call('C_OpenSession', [word(this.#slot), SESSION_FLAGS[access], 0, 0, session]),
+    );
     return session;
   }
 

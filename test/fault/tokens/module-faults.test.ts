@@ -306,7 +306,15 @@ async function serves(index: number): Promise<void> {
 }
 
 describe("a flipped bit in a token's output", () => {
-  it.each(['C_Sign', 'C_Encrypt', 'C_Decrypt'] as const)(
+  it('withholds a corrupt ciphertext, whose generic code quarantines no token', async () => {
+    const { module, adapter } = all.tokens[0]!;
+    const before = module.fired('C_Encrypt');
+    module.corrupt('C_Encrypt');
+    await untilFired('C_Encrypt', before);
+    expect(adapter.state).not.toBe('blocked');
+  });
+
+  it.each(['C_Sign', 'C_Decrypt'] as const)(
     'withholds corrupt %s output and quarantines the token',
     async (call) => {
       const { module, adapter } = all.tokens[0]!;

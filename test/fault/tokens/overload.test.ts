@@ -25,6 +25,8 @@ const CODES = [
   0x8000_0004,
 ];
 const CALLS = [
+  'C_OpenSession',
+  'C_CloseSession',
   'C_SignInit',
   'C_Sign',
   'C_EncryptInit',
@@ -114,7 +116,7 @@ async function start(
       source: { label },
     });
   }
-  return { broker, token, device, algorithms, meter: meter.of(token.info!.serial) };
+  return { broker, token, device, algorithms, pinFile: path, meter: meter.of(token.info!.serial) };
 }
 
 async function startWithAesKey(profile: string, switches?: Switches) {
@@ -205,6 +207,7 @@ it('counts every repeated encryption against its key, and reconciles the repeats
   expect(account.compareEntries(0, 0)).toBe(0);
   expect(account.compareToken(counted, { before: tally, after: tally, now: 0, delayMs: 0 })).toBe(0);
 
+  module.fail('C_OpenSession', 'CKR_FUNCTION_FAILED', 5);
   module.fail('C_GenerateKey', 'CKR_FUNCTION_FAILED', 5);
   module.fail('C_Encrypt', 'CKR_FUNCTION_FAILED', 2, 'after');
   await broker.begin([['app/new', 'A256GCM']]);
@@ -248,11 +251,70 @@ it.each(['softhsm2', 'generic'])('a busy %s token keeps its worker and finds its
   expect([token.state, token.loginGeneration]).toEqual(['ready', 1]);
 });
 
+it.each(['softhsm2', 'cloudhsm', 'nethsm'])(
+  'a %s token that refuses sessions needs no operator',
+  async (profile) => {
+    const module = new FaultyCryptoki(MODULE);
+    module.fail('C_OpenSession', 'CKR_FUNCTION_FAILED', 2);
+    const { broker, token } = await start(profile, ['ES256'], module);
+    expect(module.fired('C_OpenSession')).toBe(2);
+
+    module.fail('C_OpenSession', 'CKR_FUNCTION_FAILED', 3);
+    const version = broker.version('app/ec');
+    expect(await broker.keys.selfTestNow(version, version.objects[0]!)).toBe(true);
+
+    const [sign] = await requestsFor(broker, 'ES256');
+    module.fail('C_OpenSession', 'CKR_GENERAL_ERROR', ALWAYS);
+    // Each failure closes its session, until the pool has none.
+    module.fail('C_Sign', 'CKR_SESSION_HANDLE_INVALID', ALWAYS);
+    for (let i = 0; i < 6; i++)
+      await expect(sign()).rejects.toMatchObject({
+        reason: expect.stringMatching(/^(BUSY|TOKEN_UNREACHABLE)$/),
+      });
+    expect(token.state).not.toBe('blocked');
+    module.heal();
+    await vi.waitFor(() => broker.tick().then(sign), { timeout: 30_000 });
+  },
+);
+
+it.each([
+  ['softhsm2', '123456', 'ready', 2],
+  ['softhsm2', '654321', 'blocked', 1],
+  ['cloudhsm', '123456', 'blocked', 1],
+])(
+  'repeats a refused login only if reliable flags show no wrong PIN: %s with %s is %s',
+  async (profile, pin, state, logins) => {
+    const module = new FaultyCryptoki(MODULE);
+    const { token, pinFile } = await start(profile, [], module);
+    const before = module.calls('C_Login');
+    writeFileSync(pinFile, pin);
+    module.fail('C_Login', 'CKR_FUNCTION_FAILED', 1, 'after');
+    await token.reconnect();
+    await vi.waitUntil(() => token.state === 'blocked' || token.loginGeneration > 1, { timeout: 30_000 });
+    expect([token.state, module.calls('C_Login') - before]).toEqual([state, logins]);
+  },
+);
+
 it('logs in to Cloud KMS after a refused login, because that checks no PIN', async () => {
   const module = new FaultyCryptoki(MODULE);
   module.fail('C_Login', 'CKR_DEVICE_ERROR');
   const { token } = await start('kmsp11', [], module);
   expect([token.state, module.fired('C_Login')]).toEqual(['ready', 1]);
+});
+
+it.each([
+  ['CKR_ENCRYPTED_DATA_INVALID', 2],
+  ['CKR_FUNCTION_FAILED', 14],
+  ['CKR_DEVICE_ERROR', 27],
+])('a bad ciphertext that gets %s costs %i decryptions', async (code, decryptions) => {
+  const { broker, module, encrypt } = await startWithAesKey('cloudhsm', { badTagCode: ckr(code) });
+  const { ciphertext } = await encrypt();
+  const before = module.calls('C_Decrypt');
+  const request = { key: 'app/aes', ciphertext, associatedData: message };
+  await expect(broker.keyUse.encryption.decrypt(callerOf(), callFor(), request)).rejects.toMatchObject({
+    reason: 'CIPHERTEXT_REJECTED',
+  });
+  expect(module.calls('C_Decrypt') - before).toBe(decryptions);
 });
 
 it("keeps the time that a bad ciphertext takes out of the token's latency", async () => {
@@ -272,7 +334,7 @@ it("keeps the time that a bad ciphertext takes out of the token's latency", asyn
 it.each([
   ['cloudhsm', 'C_Decrypt', 'CKR_FUNCTION_FAILED', 'blocked'],
   ['cloudhsm', 'C_Encrypt', 'CKR_ENCRYPTED_DATA_INVALID', 'blocked'],
-  ['softhsm2', 'C_Encrypt', 'CKR_GENERAL_ERROR', 'blocked'],
+  ['softhsm2', 'C_Encrypt', 'CKR_GENERAL_ERROR', 'ready'],
   ['cloudhsm', 'C_Encrypt', 'CKR_FUNCTION_FAILED', 'ready'],
 ] as const)(
   'withholds the result if a %s token corrupts %s and reports bad tags as %s, and the token is then %s',
