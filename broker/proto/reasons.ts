@@ -80,7 +80,7 @@ export const REASONS = [
   'AUDIT_UNAVAILABLE',
   /** The audit log is shorter than its signed checkpoint. The broker serves nothing until an operator acts. */
   'AUDIT_INCONSISTENT',
-  /** A cluster's replicated state cannot be changed now, or this broker's replica is too stale for the rule. */
+  /** A cluster's state cannot change now, its replica is too stale for the rule, or a recovery left a superseded policy. */
   'STATE_UNAVAILABLE',
   /** The caller's deadline passed. */
   'DEADLINE_EXCEEDED',

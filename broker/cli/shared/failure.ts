@@ -173,6 +173,7 @@ function adviceFor({ reason, metadata }: LastmileError, callerType: CliCallerTyp
   }
   if (metadata['approvers'] === 'too-few')
     return `retrying this job cannot help unless the policy gains an approver; approvers see the request with ${lastmile`approvals show ${metadata['approval'] ?? 'ID'}`}`;
+  if (metadata['policy'] === 'superseded') return `an operator finds the commands with ${lastmile`status`}`;
   if (metadata['ended_early'] !== undefined) return EARLY_TIMEOUT_HINT;
   return SIGNATURE_ADVICE[metadata['signature_fault'] ?? ''] ?? advise(reason, callerType, metadata);
 }

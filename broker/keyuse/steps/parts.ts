@@ -21,6 +21,8 @@ import type { TokenRegionFilter } from '../token-region-filter.ts';
 
 export interface StepOptions {
   readonly policy: () => PolicySet;
+  /** True while a recovery has left a superseded policy active. That never begins on a running broker. */
+  readonly isPolicySuperseded?: () => boolean;
   readonly callerValidator: CallerValidator;
   readonly catalog: KeyCatalog;
   readonly minDecrypt: Pick<MinDecryptVersions, 'rejectionReason'>;

@@ -32,6 +32,7 @@ export function validateRequest(
   const identity = parts.callerValidator.rejectionReason(use.caller);
   if (identity !== undefined) onRefusal(new Refused(use, identity));
   if (parts.freshness?.isBeyondGrace() === true) onRefusal(new Refused(use, staleReplicaFailure()));
+  if (parts.isPolicySuperseded?.() === true) onRefusal(new Refused(use, supersededPolicyFailure()));
   const dating = checkDates(parts, use);
   if (dating !== undefined) onRefusal(new Refused(use, dating));
   const { failure } = parts.audit;
@@ -52,6 +53,14 @@ export function checkDates({ clock }: StepParts, use: Use, isReleased = false): 
     return new Failure('REQUEST_INVALID', `${problem}: send it with a new request_id`);
   }
   return new Failure('BUSY', `${problem}: send it again`, { metadata: { clock: 'corrected' } });
+}
+
+function supersededPolicyFailure(): Failure {
+  return new Failure(
+    'STATE_UNAVAILABLE',
+    'this broker was recovered, and waits for an operator to choose its policy',
+    { metadata: { policy: 'superseded' } },
+  );
 }
 
 function keyNameProblem({ key, operation, recordedAs }: Use): string | undefined {

@@ -232,6 +232,14 @@ export class PolicyHolder {
     return this.#options.hold.isOn;
   }
 
+  /** True if a recovery could not make the latest policy active. No workload is served until an operator decides. */
+  get isSuperseded(): boolean {
+    // A member follows its cluster's policy, whatever it recovered.
+    if (this.#clusterHash !== undefined) return false;
+    const { hash } = this.#policy;
+    return this.#options.hold.latest(hash) !== hash;
+  }
+
   /** Warns if a recovery could not make the latest policy active, until an operator decides. */
   async recoveryWarnings(): Promise<readonly string[]> {
     const { hold, history } = this.#options;
@@ -239,7 +247,8 @@ export class PolicyHolder {
     const latest = hold.latest(hash);
     if (latest === hash) return [];
     const text = await history.read(latest).catch(() => undefined);
-    return [fallbackWarning(hash, latest, text !== undefined)];
+    const effect = this.isSuperseded ? '; until then, every workload is refused' : '';
+    return [fallbackWarning(hash, latest, text !== undefined) + effect];
   }
 
   /** In a cluster, records that an operator has chosen the active policy. */

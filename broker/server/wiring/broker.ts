@@ -375,6 +375,7 @@ async function openKeyUse(
     needsOrigin: (planned) => needsOrigin(planned, tls.bundles, tls.peoplePrefix),
     onIssued: (certificate) => certificates().issued(certificate),
     policy: () => policy.current,
+    isPolicySuperseded: () => policy.isSuperseded,
     administrators: { has: (id) => configuration.current.administrators.includes(id) },
     catalog,
     keyPools: new KeyPools({ store, catalog, freezes, cluster }),

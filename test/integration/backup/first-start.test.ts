@@ -19,13 +19,13 @@ async function run(...args: string[]): Promise<string> {
   return out;
 }
 
-async function restore(lost: 'state' | 'everything'): Promise<string> {
+async function restore(lost: 'state' | 'everything', ...more: string[]): Promise<string> {
   await instance.end();
   const { state, audit } = loadConfig(at('lastmile.yaml'));
   if (lost === 'everything') await rename(audit.directory, at('lost-log'));
   await rename(state, at(`lost-${lost}`));
   const args = ['restore', at('backup'), '--reason', 'test', ...(lost === 'state' ? ['--keep-log'] : [])];
-  const { origin } = await lastmileJson<{ origin: string }>(instance, args);
+  const { origin } = await lastmileJson<{ origin: string }>(instance, [...args, ...more]);
   await editYaml(instance, (yaml) => yaml.setIn(['audit', 'origin'], origin));
   instance = await instance.serveAgain();
   return origin;
@@ -76,4 +76,24 @@ it('keeps a superseded policy file inactive through reloads and an upgrade, unti
   const [, keep = ''] = /to keep the stored policy, run `lastmile (.*)`/.exec(await run('status')) ?? [];
   await run(...keep.split(' '));
   expect(await status()).toMatchObject({ policyHash, policyRefusal: '' });
+});
+
+it("refuses workloads under the backup's policy if the log shows a later one, until an operator keeps it", async () => {
+  const sign = () => lastmile(instance, ['sign', 'payments/jwt', at('policy.yaml'), '--as', 'payments']);
+  for (const name of ['backup', 'lost-log', 'lost-everything']) await rm(at(name), { recursive: true });
+  await run('backup', 'create', at('backup'));
+  const old = await readFile(at('policy.yaml'));
+  await appendFile(at('policy.yaml'), '# lost\n');
+  await run('policy', 'reload');
+  await instance.end();
+  await writeFile(at('policy.yaml'), old);
+  await restore('everything', '--log', at('lost-log'));
+
+  await run('policy', 'reload');
+  expect((await sign()).err).toMatch(/STATE_UNAVAILABLE.*choose its policy.*finds the commands/s);
+  const status = await run('status');
+  expect(status).toContain('every workload is refused');
+  const [, keep = ''] = /to keep the active policy, run `lastmile (.*?)`/.exec(status) ?? [];
+  await run(...keep.split(' '));
+  expect(await sign()).toMatchObject({ code: 0 });
 });

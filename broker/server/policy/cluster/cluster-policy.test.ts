@@ -136,6 +136,7 @@ describe('the policy of a cluster', () => {
     await (await RecoveryHold.open(directory)).begin([], hashOf(ONE), hashOf(NONE));
     await all.start([a]);
     expect(await a.policy.holder.recoveryWarnings()).toEqual([expect.stringContaining(hashOf(NONE))]);
+    expect(a.policy.holder.isSuperseded).toBe(false);
     await a.activate(ONE);
     expect(await a.policy.holder.recoveryWarnings()).toEqual([]);
   });
