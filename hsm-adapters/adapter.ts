@@ -463,11 +463,19 @@ export interface TokenAdapter {
   close(): Promise<void>;
 }
 
+/**
+ * `mayBeSecret` marks a name that may be the PIN itself. No message quotes it unless a file has that name.
+ */
 export type PinReference =
   /** With `sealed`, custodians create the file after each boot. */
-  | { readonly kind: 'file'; readonly path: string; readonly sealed?: string }
+  | { readonly kind: 'file'; readonly path: string; readonly sealed?: string; readonly mayBeSecret?: true }
   /** systemd LoadCredential=: a file in $CREDENTIALS_DIRECTORY. Outside systemd, the file `encrypted`. */
-  | { readonly kind: 'credential'; readonly name: string; readonly encrypted?: string }
+  | {
+      readonly kind: 'credential';
+      readonly name: string;
+      readonly encrypted?: string;
+      readonly mayBeSecret?: true;
+    }
   /** Runs without a shell. The command's standard output is piped directly to the worker. */
   | { readonly kind: 'command'; readonly argv: readonly string[] };
 

@@ -70,7 +70,7 @@ export interface WorkerStart {
   /** The serial pinned to the label. It breaks the tie if several tokens have the label. */
   readonly known?: string | undefined;
   /** The PIN source: a file, which the worker reads before it drops privileges, or a descriptor. */
-  readonly pin: { readonly file: string } | { readonly descriptor: 5 | 6 };
+  readonly pin: { readonly file: string; readonly mayBeSecret?: true } | { readonly descriptor: 5 | 6 };
   readonly sessions: number;
   readonly change?: { readonly next: WorkerStart['pin']; readonly receipt: string } | undefined;
 }

@@ -31,14 +31,15 @@ export function pinSource(
 ): PinSource {
   switch (reference.kind) {
     case 'file':
-      return fromFile(pinName(reference), reference.path);
+      return fromFile(reference, reference.path);
     case 'credential': {
       if (credentialsDirectory === undefined || credentialsDirectory === '') {
-        const { name, encrypted } = reference;
+        const { encrypted } = reference;
         if (encrypted !== undefined && existsSync(encrypted)) {
           const argv = ['systemd-creds', 'decrypt', encrypted, '-'];
           return { ...pinSource({ kind: 'command', argv }, log), reference: pinName(reference) };
         }
+        const name = shownCredential(reference);
         throw new PinSourceError(
           `PIN \`${name}\`: no systemd credentials are available; add LoadCredential= to the unit, encrypt the PIN with systemd-creds to credentials/${name} beside lastmile.yaml, or set \`pin: { file: FILE }\``,
         );
@@ -46,7 +47,7 @@ export function pinSource(
       if (!/^[\w.-]+$/.test(reference.name) || /^\.+$/.test(reference.name)) {
         throw new PinSourceError(`PIN \`${reference.name}\`: not the name of a systemd credential`);
       }
-      return fromFile(pinName(reference), join(credentialsDirectory, reference.name));
+      return fromFile(reference, join(credentialsDirectory, reference.name));
     }
     case 'command': {
       const { argv } = reference;
@@ -63,14 +64,37 @@ export function pinSource(
   }
 }
 
+function shownCredential({ name, mayBeSecret }: Extract<PinReference, { kind: 'credential' }>): string {
+  return mayBeSecret ? 'NAME' : name;
+}
+
 export function pinName(pin: PinReference | undefined): string {
   if (pin === undefined) return '';
   if (pin.kind === 'command') return redactPinCommand(`command:${JSON.stringify(pin.argv)}`);
   return `${pin.kind}:${pin.kind === 'file' ? pin.path : pin.name}`;
 }
 
-function fromFile(reference: string, file: string): PinSource {
-  return { reference, start: { file }, file, wire: undefined };
+/** True if the name of the source may be the PIN itself, and names nothing. Its `pinName` must not be recorded. */
+export function mayBeMisplacedPin(pin: PinReference | undefined): boolean {
+  if (pin === undefined || pin.kind === 'command') return false;
+  if (!pin.mayBeSecret) return false;
+  if (pin.kind === 'file') return !existsSync(pin.sealed ?? pin.path);
+  const directory = process.env.CREDENTIALS_DIRECTORY;
+  return !existsSync(directory ? join(directory, pin.name) : (pin.encrypted ?? ''));
+}
+
+function fromFile(pin: Exclude<PinReference, { kind: 'command' }>, file: string): PinSource {
+  const { mayBeSecret } = pin;
+  // `workerFlags` refuses these characters too, but quotes the path.
+  if (mayBeSecret && /[*,]/.test(file)) {
+    throw new PinSourceError('the path of a PIN file cannot have `*` or `,`');
+  }
+  return {
+    reference: pinName(pin),
+    start: { file, ...(mayBeSecret && { mayBeSecret }) },
+    file,
+    wire: undefined,
+  };
 }
 
 const PIN_COMMAND_LIMIT_MS = 30_000;

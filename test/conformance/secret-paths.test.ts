@@ -76,6 +76,16 @@ it('reads and creates key files whose names do not look like paths', async () =>
   expect(read('Mine')).toContain('PRIVATE KEY');
 });
 
+it('does not quote the name of a key file that it created for a token', async () => {
+  writeProfile({ ...TOKEN_ONLY, key: 'hunter4' });
+  const created = await random();
+  expect(read('hunter4')).toContain('PRIVATE KEY');
+  await using client = await sdk();
+  expect(dump([created, await random(), await failureOf(client.generateRandom(4))])).not.toContain('hunter4');
+  put('hunter4', 'damaged');
+  expect(String(await failuresOfAll())).not.toContain('hunter4');
+});
+
 it.each(ORDINARY_PATHS)('names the missing file %s', async (key) => {
   writeProfile({ key });
   for (const text of await failuresOfAll()) expect(text).toContain(resolve(instance, key));

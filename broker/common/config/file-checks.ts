@@ -2,14 +2,21 @@
 
 import { X509Certificate } from 'node:crypto';
 import { existsSync, type Stats, statSync } from 'node:fs';
-import { dirname, join } from 'node:path';
-import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import { dirname, join, resolve } from 'node:path';
+import type { PinReference, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
 import { resolvePathStepsSync } from '../fs/path-resolution.ts';
 import { InputFileError } from '../text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../text/pem.ts';
 import { readTextSync } from '../text/read-file.ts';
-import { isDocument, isMisplacedSecret, looksLikeName, NAMES_NO_FILE } from '../text/secret-path.ts';
+import {
+  isDocument,
+  isMisplacedSecret,
+  looksLikeCredential,
+  looksLikeName,
+  NAMES_NO_FILE,
+  NOT_SHOWN,
+} from '../text/secret-path.ts';
 import { messageOf } from '../unknown.ts';
 import { type ConfiguredPath, type ConfiguredPathKind, credentialFile } from './paths.ts';
 
@@ -80,7 +87,8 @@ export interface FileCheckSettings {
 
 /**
  * Finds a secret that was written in place of its path. Messages and the audit log quote the paths of an accepted
- * configuration, so this check comes before all others.
+ * configuration, so this check comes before all others. A missing PIN affects only its token, so it passes, and
+ * `PinReference.mayBeSecret` keeps its name out of messages.
  * @param mayBeAbsent true if the file need not be here now, so that a plain word passes as its name
  */
 export function findMisplacedSecret(
@@ -89,6 +97,8 @@ export function findMisplacedSecret(
   directory: string,
   mayBeAbsent: boolean,
 ): FileFinding {
+  if (kind === 'pin-credential') return undefined;
+  if (kind === 'pin' && canLookUp(resolve(directory, value))) return undefined;
   if (kind.endsWith('-credential')) return mayBeAbsent ? undefined : findSecretAsCredential(value, directory);
   if (!isMisplacedSecret(directory, value)) return undefined;
   if (isDocument(value)) return NAMES_NO_FILE;
@@ -96,9 +106,19 @@ export function findMisplacedSecret(
   return mayBeAbsent && looksLikeName(value) ? undefined : NAMES_NO_FILE;
 }
 
+/** False for a name that is too long, for example. The system's error would quote it. */
+function canLookUp(path: string): boolean {
+  try {
+    status(path);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
 /** A credential is absent outside its unit, so any plain name passes. */
 function findSecretAsCredential(name: string, directory: string): FileFinding {
-  if (looksLikeName(name) && !/^\d{4,}$/.test(name)) return undefined;
+  if (looksLikeCredential(name)) return undefined;
   if ([credentialFile(name), join(directory, 'credentials', name)].some(existsSync)) return undefined;
   return 'names no systemd credential, and is not shown because it may be a secret';
 }
@@ -148,8 +168,15 @@ function findingsAt(place: ConfiguredPath, config: FileCheckSettings): readonly 
   }
   return problems.flatMap((finding) => {
     if (finding === undefined) return [];
-    return [typeof finding === 'string' ? { message: finding } : finding];
+    return [withoutMissingPin(place, typeof finding === 'string' ? { message: finding } : finding)];
   });
+}
+
+/** The name of a missing PIN file may be the PIN. */
+function withoutMissingPin({ kind, path }: ConfiguredPath, finding: PathFinding): PathFinding {
+  if (kind !== 'pin' && kind !== 'pin-credential') return finding;
+  if (existsSync(path)) return finding;
+  return { ...finding, message: finding.message.replace(path, 'the PIN file') };
 }
 
 function findUnsafePermissions(
@@ -176,19 +203,24 @@ function ownersOf(kind: ConfiguredPathKind, { isolation }: FileCheckSettings): O
   return { from: isolation.uidBase + 10, to: isolation.uidBase + 1009 };
 }
 
-function findMissing(path: string): FileFinding {
+function findMissing(path: string, shown = path): FileFinding {
   const found = status(path);
-  if (found === undefined) return `there is no file ${path}`;
+  if (found === undefined) return `there is no file ${shown}`;
   return found.isFile() ? undefined : `${path} is not a file`;
+}
+
+function findMissingPin(pin: PinReference): FileFinding {
+  if (pin.kind === 'credential') return undefined;
+  if (pin.kind === 'command') return findMissing(pin.argv[0]!);
+  if (pin.sealed !== undefined) return findMissing(pin.sealed);
+  return findMissing(pin.path, pin.mayBeSecret ? `for \`pin\`: ${NOT_SHOWN}` : pin.path);
 }
 
 /** If any are missing, startup continues with the other tokens, but a reload is rejected. */
 export function missingFilesOf({ name, module, pin, directory }: TokenConfig): readonly string[] {
   return [
     findMissing(module),
-    pin.kind === 'credential'
-      ? undefined
-      : findMissing(pin.kind === 'file' ? (pin.sealed ?? pin.path) : pin.argv[0]!),
+    findMissingPin(pin),
     status(directory) === undefined ? `there is no directory ${directory}` : undefined,
   ].flatMap((finding) => (finding === undefined ? [] : [`tokens[${name}]: ${finding}`]));
 }

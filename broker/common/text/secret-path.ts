@@ -42,7 +42,7 @@ function looksRandom(text: string): boolean {
 }
 
 /** A PIN or a password can be any word, so a value needs a positive sign of being a path. */
-function looksLikePath(value: string): boolean {
+export function looksLikePath(value: string): boolean {
   if (CONTENT.test(value)) return false;
   if (FILE_EXTENSION.test(value)) return true;
   if (looksRandom(value.slice(value.lastIndexOf('/') + 1))) return false;
@@ -52,6 +52,11 @@ function looksLikePath(value: string): boolean {
 /** True if a message may quote this name of a profile, a variable or a setting. */
 export function looksLikeName(value: string): boolean {
   return !CONTENT.test(value) && !looksRandom(value);
+}
+
+/** True if a message may quote this name of a systemd credential. A number is probably a PIN. */
+export function looksLikeCredential(name: string): boolean {
+  return looksLikeName(name) && !/^\d{4,}$/.test(name);
 }
 
 export function shownName(value: string): string {
@@ -66,12 +71,17 @@ export function isMisplacedSecret(base: string, value: string): boolean {
 /** Makes a path absolute. A secret would then look like a path, so it is marked for `shownPath`. */
 export function resolveSecretPath(base: string, value: string): string {
   if (!isMisplacedSecret(base, value)) return resolve(base, value);
+  return marked(base, value);
+}
+
+function marked(base: string, value: string): string {
   return isAbsolute(value) ? value : `${resolve(base)}${WRITTEN_PART}${value}`;
 }
 
-/** Like `resolveSecretPath`, but keeps PEM text. */
+/** Like `resolveSecretPath`, but keeps PEM text. A client creates its key file, so even a file's name may be a secret. */
 export function resolvePemSource(base: string, value: string): string {
-  return isPemText(value) ? value : resolveSecretPath(base, value);
+  if (isPemText(value)) return value;
+  return looksLikePath(value) ? resolve(base, value) : marked(base, value);
 }
 
 /** Removes the base directory from a path that `resolveSecretPath` has marked. */

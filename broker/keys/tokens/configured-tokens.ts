@@ -82,6 +82,8 @@ export class ConfiguredTokens {
       known: new KnownTokenRows(options.store),
       audit: options.audit,
     });
+    // Otherwise the workers of earlier tokens would keep a broker running that has failed to start.
+    for (const config of options.config.tokens) checkWorkerSettings({ ...config, pin: pins.pinOf(config) });
     return new ConfiguredTokens(
       options,
       store,
@@ -193,12 +195,7 @@ export class ConfiguredTokens {
   /** Runs the startup checks. @throws Error if workers with these settings cannot be started */
   async prepareToStart(tokens: readonly TokenConfig[]): Promise<void> {
     // Fail now instead of at worker start, when other components have already switched configuration.
-    for (const config of tokens)
-      workerSpec(
-        config,
-        pinSource(config.pin, () => undefined),
-        undefined,
-      );
+    for (const config of tokens) checkWorkerSettings(config);
     if ((await recoverSerialsFromLog({ ...this.#options, config: { tokens } })).size > 0)
       throw new Error('cannot read the audit log to find which devices these tokens used before');
   }
@@ -393,4 +390,10 @@ async function recoverSerialsFromLog({
     );
     return new Set(wanted.keys());
   }
+}
+
+/** @throws Error if no worker can start with these settings */
+function checkWorkerSettings(config: TokenConfig): void {
+  const pin = pinSource(config.pin, () => undefined);
+  workerSpec(config, pin, undefined);
 }

@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ClassifiedKey } from '../../common/config/security-rules.ts';
 import type { ListenAddress } from '../../common/config/values.ts';
+import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import type { ConfigDocument } from './schema.ts';
 
 /** A list item that is identified by a field instead of by its position. */
@@ -296,6 +297,13 @@ const NEEDS_RESTART: Readonly<Record<string, string>> = {
 /** These values may contain credentials, so they are never logged or returned to callers. */
 const REDACTED_KEYS = /\.(url|jwks_url|hook|command|environment)$/;
 
+function isRedacted(key: string, values: readonly unknown[]): boolean {
+  const names = values.filter((value) => typeof value === 'string');
+  if (key.endsWith('pin.file')) return !names.every(looksLikePath);
+  if (key.endsWith('pin.credential')) return !names.every(looksLikeCredential);
+  return REDACTED_KEYS.test(key);
+}
+
 /** Returns the reason for a restart, an empty string for a reloadable key, or undefined for a group. */
 export function needsRestart(key: string): string | undefined {
   return NEEDS_RESTART[key];
@@ -323,8 +331,9 @@ export function changesBetween(before: Settings, after: Settings, key = ''): rea
   const general = key.replace(/\[.*?\]/g, '[]');
   const one = (change: string) => [{ key, change, needsRestart: NEEDS_RESTART[general]! }];
   const isList = `${general}[]` in NEEDS_RESTART;
-  if (key !== '' && !isList && !Object.keys(NEEDS_RESTART).some((other) => other.startsWith(`${general}.`)))
-    return one(REDACTED_KEYS.test(key) ? 'changed' : describe(before, after));
+  if (key !== '' && !isList && !Object.keys(NEEDS_RESTART).some((other) => other.startsWith(`${general}.`))) {
+    return one(isRedacted(key, [before.parsed, after.parsed]) ? 'changed' : describe(before, after));
+  }
   if (before.parsed === undefined) return one('added');
   if (after.parsed === undefined) return one('removed');
   const member = ({ parsed, written }: Settings, name: string): Settings => ({

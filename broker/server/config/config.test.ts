@@ -2,7 +2,7 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, onTestFinished } from 'vitest';
 import { PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { ORDINARY_PATHS, SECRETS } from '../../../test/fakes/secret-cases.ts';
 import { ConfigError, type LastmileConfig, loadConfig, parseConfig } from './config.ts';
@@ -406,17 +406,28 @@ describe('a secret in place of its path', () => {
     ).join('\n');
 
   it.each(SECRETS)('is refused without being quoted: $what', ({ value, secret }) => {
-    for (const path of ['pki/broker.key', 'pins/first']) {
-      const said = problems(path, JSON.stringify(value));
-      expect(said).toMatch(/names no file|invisible character/);
-      expect(said).not.toContain(secret);
-    }
+    const said = problems('pki/broker.key', JSON.stringify(value));
+    expect(said).toMatch(/names no file|invisible character/);
+    expect(said).not.toContain(secret);
+    expect(problems('pins/first', JSON.stringify(value))).not.toContain(secret);
   });
+
+  it.each(['hunter2', 'hunter2'.repeat(50)])(
+    'is not quoted by the checks of a PIN’s directory: %#',
+    (pin) => {
+      const directory = mkdtempSync(join(tmpdir(), 'lastmile-config-'));
+      onTestFinished(() => rmSync(directory, { recursive: true }));
+      writeFileSync(join(directory, 'DEVELOPMENT'), '');
+      const text = MINIMAL.replace('pins/first', pin).replace('profile: development', 'profile: production');
+      const said = refusals(() => loadConfig(join(directory, 'lastmile.yaml'), Buffer.from(text))).join('\n');
+      expect(said).toMatch(/the PIN file was made for development|pin.file` names no file/);
+      expect(said).not.toContain('hunter2');
+    },
+  );
 
   it.each([
     '73914628',
     '{ file: 73914628 }',
-    '{ credential: "73914628" }',
     '{ a73914628 }',
     '|x73914628',
     '"\\U73914628"',

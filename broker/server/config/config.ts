@@ -22,6 +22,7 @@ import { type ListenAddress, logOrigin } from '../../common/config/values.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import type { LogLevel } from '../../common/telemetry/log.ts';
 import { readBytesSync, readTextSync } from '../../common/text/read-file.ts';
+import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { AnomalyDetectionConfig } from '../../incident/findings/config.ts';
 import { type ReconciliationConfig, toReconciliation } from '../../incident/reconciliation/config.ts';
@@ -279,8 +280,7 @@ function refuseMisplacedSecrets(
   const findings = new Issues(source);
   for (const { kind, value, yaml } of markedValues(configSchema, document, [])) {
     if (typeof value !== 'string') continue;
-    const isSealed = source.valueAt([...yaml.slice(0, -1), 'sealed']) !== undefined;
-    const problem = findMisplacedSecret(kind, value, directory, isSealed || !expectsFiles);
+    const problem = findMisplacedSecret(kind, value, directory, !expectsFiles);
     if (problem !== undefined) findings.add(yaml, `\`${formatPath(yaml)}\` ${problem}`);
   }
   findings.throwIfAny();
@@ -415,9 +415,21 @@ function pinReference(
   pin: ConfigDocument['tokens'][number]['pin'],
   at: (path: string) => string,
 ): PinReference {
-  if (pin.file !== undefined)
-    return { kind: 'file', path: at(pin.file), ...(pin.sealed && { sealed: at(pin.sealed) }) };
-  if (pin.credential !== undefined)
-    return { kind: 'credential', name: pin.credential, encrypted: at(`credentials/${pin.credential}`) };
+  if (pin.file !== undefined) {
+    return {
+      kind: 'file',
+      path: at(pin.file),
+      ...(pin.sealed && { sealed: at(pin.sealed) }),
+      ...(!looksLikePath(pin.file) && { mayBeSecret: true }),
+    };
+  }
+  if (pin.credential !== undefined) {
+    return {
+      kind: 'credential',
+      name: pin.credential,
+      encrypted: at(`credentials/${pin.credential}`),
+      ...(!looksLikeCredential(pin.credential) && { mayBeSecret: true }),
+    };
+  }
   return { kind: 'command', argv: pin.command ?? [] };
 }

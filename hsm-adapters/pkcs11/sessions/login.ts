@@ -28,7 +28,7 @@ export class Pin {
 
   /** Reads the PIN from a file or descriptor. Strips a byte-order mark and trailing line endings. */
   static read(source: WorkerStart['pin'], warn: (line: string) => void = warnOnStderr): Pin {
-    const descriptor = 'file' in source ? openFile(source.file) : source.descriptor;
+    const descriptor = 'file' in source ? openFile(source.file, source.mayBeSecret) : source.descriptor;
     const buffer = Buffer.allocUnsafeSlow(MAX_PIN_BYTES + 1);
     let length = 0;
     try {
@@ -117,10 +117,16 @@ function warnOnStderr(line: string): void {
   process.stderr.write(`warning: ${line}\n`);
 }
 
-function openFile(path: string): number {
+function openFile(path: string, mayBeSecret = false): number {
   try {
     return fs.openSync(path, fs.constants.O_RDONLY | fs.constants.O_NOCTTY);
   } catch (cause) {
+    // The cause has the path too.
+    if (mayBeSecret) {
+      throw new PinError(
+        `the PIN file cannot be opened: ${errorCode(cause)}; its name is not shown, because it may be the PIN`,
+      );
+    }
     throw new PinError(`the PIN file \`${path}\` cannot be opened: ${errorCode(cause)}`, { cause });
   }
 }

@@ -100,8 +100,8 @@ export function decodeStart(payload: Buffer): WorkerStart {
     throw new FrameError('Start has no valid session count');
   }
   const source = (value: unknown, own: 5 | 6): WorkerStart['pin'] => {
-    const { file, descriptor } = (value ?? {}) as Readonly<Record<string, unknown>>;
-    if (text(file)) return { file };
+    const { file, mayBeSecret, descriptor } = (value ?? {}) as Readonly<Record<string, unknown>>;
+    if (text(file)) return mayBeSecret === true ? { file, mayBeSecret } : { file };
     if (descriptor !== own) throw new FrameError('Start has no PIN source');
     return { descriptor: own };
   };

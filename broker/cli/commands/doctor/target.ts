@@ -8,9 +8,10 @@ import { DEFAULT_UID_BASE, type RoleUsers, roleUsers } from '../../../../hsm-ada
 import type { Profile } from '../../../../hsm-adapters/profiles/profile.ts';
 import { suggestProfile } from '../../../../hsm-adapters/profiles/suggest.ts';
 import { sealedHint } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
-import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import { mayBeMisplacedPin, pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { NAMES_NO_FILE } from '../../../common/text/secret-path.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { readPinStatus } from '../../../keys/tokens/workers/pin-status-file.ts';
 import { loadConfig } from '../../../server/config/config.ts';
@@ -95,6 +96,9 @@ async function targetFromConfig(
     throw new CliError(EXIT.usage, `${path} has no token \`${name}\`; available tokens: ${names}`);
   }
   requireOnlyLogin(config.state, token);
+  if (mayBeMisplacedPin(token.pin)) {
+    throw new CliError(EXIT.failed, `the \`pin\` of token ${name} ${NAMES_NO_FILE}`);
+  }
   const advice = sealedHint(name, token.pin);
   if (advice !== undefined && token.nextPin === undefined)
     throw new CliError(EXIT.failed, `token ${name} is sealed`, { advice });

@@ -1,7 +1,7 @@
 /** Plans a client's profile and certificate. Existing files are never replaced. */
 
 import { existsSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
 import {
@@ -46,7 +46,7 @@ export const fileStep = (file: string | undefined): string | undefined =>
 /** Returns a profile's file for a report, or undefined if the profile has PEM text or may have a secret in its place. */
 export function reportedFile(source: string | undefined): string | undefined {
   if (source === undefined) return undefined;
-  return existsSync(source) || shownPath(source) === source ? source : undefined;
+  return existsSync(source) || shownPath(source) === source ? resolve(source) : undefined;
 }
 
 /** PEM text may also hold its owner's key, which another client must not get. */

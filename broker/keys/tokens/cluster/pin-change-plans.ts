@@ -13,7 +13,7 @@ import type { Log } from '../../../common/telemetry/log.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import { holdsLoginsOf, type PinPlan } from '../../../state/tables/serial-rows.ts';
 import { type ActivePins, hasChanged, releaseHint } from '../workers/active-pins.ts';
-import { conflict, NO_NEXT_PIN, type PinChanges, sealedNextPinProblem } from '../workers/pin-changes.ts';
+import { absentNextPinProblem, conflict, NO_NEXT_PIN, type PinChanges } from '../workers/pin-changes.ts';
 import type { SwappingToken } from '../workers/swapping-token.ts';
 import { type SharedTokenState, unlessDatabaseDown } from './shared-token-state.ts';
 import { brokersWith, type TokenReport } from './token-reports.ts';
@@ -201,7 +201,7 @@ export class PinPlans {
     }
     if (plan.step === 'none') return undefined;
     return plan.changes === this.#sharedState.followed(serial).changes
-      ? (this.#nextPinProblem(token) ?? sealedNextPinProblem(token))
+      ? (this.#nextPinProblem(token) ?? absentNextPinProblem(token))
       : `it has not taken the PIN of an earlier change; ${releaseHint(serial)}`;
   }
 

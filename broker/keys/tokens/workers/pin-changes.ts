@@ -6,12 +6,13 @@ import type { TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import { hasSharedLogin, profileOf } from '../../../../hsm-adapters/profiles/token-profile.ts';
 import { sealedHint } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import { BLANK_RECEIPT, readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
-import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import { mayBeMisplacedPin, pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { replaceFile } from '../../../common/fs/replace-file.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
+import { NAMES_NO_FILE } from '../../../common/text/secret-path.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { isLoggedIn } from '../../token-keys.ts';
 import { type ActivePins, hasChanged, releaseHint, writtenAt } from './active-pins.ts';
@@ -105,8 +106,8 @@ export class PinChanges {
           token,
           `its worker keeps the PIN, and would go on sending the old one: first run ${lastmile`tokens drain ${name} --wait --reason '…'`}`,
         );
-      const sealed = sealedNextPinProblem(token);
-      if (sealed !== undefined) throw conflict(token, sealed);
+      const absent = absentNextPinProblem(token);
+      if (absent !== undefined) throw conflict(token, absent);
       this.#options.check(token.current.config);
       await gather?.(row);
       if (othersHold) await replaceFile(this.#receipt(row), BLANK_RECEIPT);
@@ -134,6 +135,9 @@ export class PinChanges {
       const { pin, nextPin } = token.current.config;
       const [old, next] = use === 'pin' ? ['', pinName(pin)] : [pinName(pin), pinName(nextPin)];
       if (next === '') throw conflict(token, NO_NEXT_PIN);
+      if (mayBeMisplacedPin(use === 'pin' ? pin : nextPin)) {
+        throw conflict(token, `its \`${use}\` ${NAMES_NO_FILE}`);
+      }
       await notifyPeers?.();
       await this.#put(token, { isHeld: false, step: 'changed', old, next, written: '' });
       if (notifyPeers === undefined) await this.#options.ledger(token.name).clear(serial);
@@ -325,7 +329,8 @@ export function conflict({ name }: SwappingToken, why: string): Failure {
   return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`);
 }
 
-export function sealedNextPinProblem({ name, current }: SwappingToken): string | undefined {
+export function absentNextPinProblem({ name, current }: SwappingToken): string | undefined {
+  if (mayBeMisplacedPin(current.config.nextPin)) return `its \`next_pin\` ${NAMES_NO_FILE}`;
   const hint = sealedHint(name, current.config.nextPin);
   return hint && `its \`next_pin\` is sealed: ${hint}`;
 }
