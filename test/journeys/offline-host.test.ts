@@ -210,6 +210,24 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
       expect(await run('cat /var/lib/lastmile/asked')).toMatch(/^(Failed to connect.*\n){2}$/);
     });
 
+    it('warns that re-executing systemd revealed its socket, until a restart hides it', async () => {
+      await run('systemctl daemon-reexec');
+      await expect.poll(() => run('lastmile status'), EVENTUALLY).toContain('recreated its control socket');
+      expect(await run('systemctl restart lastmile; lastmile status')).not.toContain('control socket');
+    });
+
+    it("names the guide's drop-in for a PIN command that needs D-Bus, and signs with it", async () => {
+      await run(`sed -i '2c busctl --system status >/dev/null || exit' /etc/lastmile/pin.sh
+        systemctl restart lastmile`);
+      expect(await run('lastmile status || true')).toContain('see "D-Bus" in docs/guides/install-systemd.md');
+
+      const dropIn = host.guide('docs/guides/install-systemd.md').take('D-Bus');
+      await run(`echo '${dropIn}' >/etc/systemd/system/lastmile.service.d/override.conf
+        systemctl daemon-reload
+        systemctl restart lastmile`);
+      expect(await run(`${SIGN}; lastmile status`)).not.toContain('D-Bus');
+    });
+
     it('serves again after a reboot, and its audit log verifies', async () => {
       await host.reboot();
       expect(await shown('ActiveState')).toBe('active');

@@ -6,6 +6,7 @@ import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import { mayServe, type Replica, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
+import { hiddenBusWarnings } from './unit-sandbox.ts';
 
 interface Sources {
   readonly tokens: readonly TokenAdapter[];
@@ -90,7 +91,7 @@ function warningsForToken(
   }
   for (const serial of info?.namesakes ?? [])
     found.push(`another token has the label of token ${name}, with serial ${serial}: it is not used`);
-  if (!isServing) return found;
+  if (!isServing) return [...found, ...hiddenBusWarnings(token)];
   const unusable = keys.report(token).unusable;
   if (unusable.size > 0)
     found.push(

@@ -10,6 +10,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
+import { revealedSocketWarnings } from '../status/unit-sandbox.ts';
 import { nodeRestartReason } from './installed-node.ts';
 import { isLogCompressed } from './log-format.ts';
 import type { Offer, Upgrade } from './messages.ts';
@@ -164,7 +165,8 @@ export class UpgradeControl implements BrokerControl {
   }
 
   warnings(): readonly string[] {
-    return [...this.#programWarnings(), this.restartReason()].filter((warning) => warning !== '');
+    const found = [...this.#programWarnings(), this.restartReason(), ...revealedSocketWarnings()];
+    return found.filter((warning) => warning !== '');
   }
 
   #programWarnings(): readonly string[] {

@@ -73,7 +73,8 @@ describe.runIf(IS_ROOT)(
       cpSync(release, inside('/root/release'), { recursive: true });
       const reader = { cwd: '/', instead: { '': run } };
       await new Guide('docs/guides/install.md', reader).follow('Install the tarball');
-      guide = new Guide('docs/guides/install-systemd.md', reader);
+      // This machine has no D-Bus. The offline-host journey follows that section.
+      guide = new Guide('docs/guides/install-systemd.md', reader).without('D-Bus');
       issuer = await SvidIssuer.create();
       put(inside('/root/PIN-FILE'), 'the-pin-of-a\n');
       put(inside('/root/FILE'), 'the first');
