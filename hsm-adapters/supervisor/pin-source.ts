@@ -87,7 +87,7 @@ function fromFile(pin: Exclude<PinReference, { kind: 'command' }>, file: string)
   const { mayBeSecret } = pin;
   // `workerFlags` refuses these characters too, but quotes the path.
   if (mayBeSecret && /[*,]/.test(file)) {
-    throw new PinSourceError('the path of a PIN file cannot have `*` or `,`');
+    throw new PinSourceError('a PIN file with `*` or `,` in its path cannot be granted');
   }
   return {
     reference: pinName(pin),
