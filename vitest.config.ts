@@ -9,12 +9,13 @@ import { CHILDREN, THREADS } from './test/fakes/start-from-build.ts';
 
 const ROOT = import.meta.dirname;
 const MINUTE = 60_000;
+const BUILT_CHILDREN = { env: { CHILDREN_FROM: 'build' } };
 
 /** The first match gives a file its settings, and its suite unless a tag names another. */
 const FOLDERS = [
   { suite: 'simulator', path: /^test\/simulator\// },
-  { suite: 'integration', path: /^test\/(integration|fault)\//, plugins: [CHILDREN] },
-  { suite: 'with-tools', path: /^test\/with-tools\//, plugins: [CHILDREN] },
+  { suite: 'integration', path: /^test\/(integration|fault)\//, test: BUILT_CHILDREN },
+  { suite: 'with-tools', path: /^test\/with-tools\//, test: BUILT_CHILDREN },
   {
     suite: 'journeys',
     path: /^test\/journeys\//,
@@ -31,7 +32,6 @@ const FOLDERS = [
 /** All other files are unit tests, which need no build and share a process. */
 const UNIT = {
   suite: 'unit',
-  plugins: [],
   test: { globalSetup: [], isolate: false, setupFiles: ['test/fakes/reset-between-files.ts'] },
 };
 
@@ -55,8 +55,8 @@ function projectOf(file: string) {
   const test: ProjectConfig = { name, globalSetup: 'test/fakes/run-cache.ts', ...folder.test };
   if (tags.includes('isolated')) test.isolate = true;
   if (tags.includes('alone')) test.sequence = { groupOrder: 1 };
-  const plugins = tags.includes('from-sources') ? [] : folder.plugins;
-  return { extends: true as const, plugins: plugins ?? [], test };
+  if (tags.includes('from-sources')) test.env = {};
+  return { extends: true as const, test };
 }
 
 function projects() {
@@ -81,7 +81,7 @@ class LongestFirst extends BaseSequencer {
 }
 
 export default defineConfig({
-  plugins: [THREADS],
+  plugins: [THREADS, CHILDREN],
   test: {
     projects: projects(),
     tags: [...SUITE_TAGS, ...SETTING_TAGS, 'starts-first'].map((name) => ({ name })),

@@ -2,6 +2,9 @@
 import { PassThrough } from 'node:stream';
 import { type Command, CommanderError } from 'commander';
 import { buildProgram } from '../../broker/cli/program.ts';
+import { words } from '../fakes/shell-words.ts';
+
+export { words };
 
 function program(): Promise<Command> {
   const output = new PassThrough().resume();
@@ -39,12 +42,6 @@ export const OPTIONS: ReadonlySet<string> = new Set([
   '--version',
   ...VERBS.flatMap(({ command }) => command.options.flatMap(({ flags }) => flags.match(/--[\w-]+/g) ?? [])),
 ]);
-
-/** Splits a line into plain and quoted words as a shell does, up to the first pipe or redirect. */
-export function words(line: string): readonly string[] {
-  const [own] = line.replaceAll(/\$\([^)]*\)/g, 'X').split(/ [|>] /);
-  return [...own!.matchAll(/(?:'[^']*'|"[^"]*"|[^\s'"])+/g)].map(([word]) => word.replaceAll(/['"]/g, ''));
-}
 
 /** Parses a line as `lastmile` does, without running it. @throws CommanderError if the line is invalid */
 export async function parse(line: string): Promise<string> {

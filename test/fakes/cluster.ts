@@ -13,12 +13,12 @@ import { dirname, join, relative } from 'node:path';
 import { promisify } from 'node:util';
 import type { Document } from 'yaml';
 import { ensureMemberKey } from '../../broker/server/cluster/member-key.ts';
-import { words } from '../conformance/lastmile-program.ts';
 import { fixPorts, MAIN, type RunningInstance, serveInstance, startInstance } from './instance.ts';
 import { operator, type ProfileName, workload } from './instance-clients.ts';
 import { editYaml } from './instance-config.ts';
 import { NetworkPath } from './network-path.ts';
 import { PASSWORD, Postgres, type Standby } from './postgres.ts';
+import { words } from './shell-words.ts';
 import { type Ended, typeIn } from './terminal.ts';
 
 /** A broker that starts later competes with its peers and their load for the processors. */

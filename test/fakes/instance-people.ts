@@ -4,9 +4,8 @@ import { join } from 'node:path';
 import { addClient } from '../../broker/server/dev/add-client.ts';
 import { loopbackConnectionSettings } from '../../broker/server/dev/client-profiles.ts';
 import { ADMINISTRATOR } from '../../broker/server/dev/demo-identities.ts';
-import { MAIN } from './instance.ts';
 import type { At } from './instance-clients.ts';
-import { runAsProcess, tryInProcess } from './run-command.ts';
+import { programFor, runCommand } from './run-command.ts';
 
 /** An approver of a running instance, who uses their own key and the `lastmile` CLI. */
 
@@ -53,7 +52,7 @@ export interface Outcome {
 /** Runs one `lastmile` command on the instance, and accepts any exit code. */
 export async function lastmile(at: At, args: readonly string[]): Promise<Outcome> {
   const argv = [...args, '--instance', at.directory];
-  const { code, out, err } = await (tryInProcess(argv) ?? runAsProcess(MAIN, argv));
+  const { code, out, err } = await runCommand(argv, { program: programFor(argv) });
   return { code, out, err };
 }
 

@@ -1,13 +1,13 @@
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { existsSync } from 'node:fs';
+import { execFileSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
-import { fileURLToPath } from 'node:url';
+import { type BrokerProcess, coldProcess, warmProcess } from './broker-process.ts';
 import { freePort } from './free-port.ts';
-import { nodeOf, runAsProcess, tryInProcess } from './run-command.ts';
+import { MAIN, nodeOf, programFor, runCommand } from './run-command.ts';
+import { startsQuickly, warmPool } from './test-build.ts';
+import { QUICK_START } from './warm-pool.ts';
 
 /**
  * A complete instance: `lastmile init` and `lastmile serve` run as child processes, on ephemeral ports, with SoftHSM2
@@ -42,6 +42,8 @@ export interface RunningInstance {
 export interface InstanceSettings {
   /** The `lastmile` to run; by default the one of this tree. */
   readonly program?: string | undefined;
+  /** Starts each broker exactly as a user does, for a test of the process itself, such as its memory or start time. */
+  readonly cold?: boolean | undefined;
   /** More arguments for `lastmile serve`. */
   readonly serve?: readonly string[];
   /** File descriptors that `lastmile serve` inherits, starting at 3. */
@@ -54,16 +56,12 @@ export interface InstanceSettings {
   readonly prepare?: (directory: string) => Promise<void>;
 }
 
-/** Under vitest, the run's build (run-cache.ts), which starts several times faster than the sources. */
-export const MAIN =
-  process.env['RUN_CACHE'] === undefined
-    ? fileURLToPath(new URL('../../broker/main.ts', import.meta.url))
-    : join(process.env['RUN_CACHE'], 'build/broker/main.js');
+export { MAIN };
 
 /** A broker that is not serving by then is killed, and its output becomes the error. */
 const START_LIMIT_MS = 60_000;
 
-/** @throws Error with the broker's output if it exits before serving */
+/** Creates an instance and starts its broker. @throws Error with the broker's output if it exits before serving */
 export async function startInstance(settings: InstanceSettings = {}): Promise<RunningInstance> {
   const parent = await mkdtemp(join(tmpdir(), 'lastmile-instance-'));
   const directory = join(parent, 'instance');
@@ -76,11 +74,20 @@ export async function startInstance(settings: InstanceSettings = {}): Promise<Ru
     if (settings.fixedPorts) await fixPorts(directory);
     await settings.prepare?.(directory);
     const args = ['serve', '--instance', directory, ...(settings.serve ?? [])];
-    return await serveInstance({ parent, directory, args, program, inherited: settings.inherited });
+    const { inherited, cold } = settings;
+    return await startBroker({ parent, directory, args, program, inherited, cold }, 'new');
   } catch (error) {
     await rm(parent, { recursive: true, force: true });
     throw error;
   }
+}
+
+/** Returns true if the test asks nothing special of the broker's process. */
+function isOrdinary({ cold, program = MAIN, inherited, wrapper, args = ['serve'] }: ServeSettings): boolean {
+  if (args[0] !== 'serve') return false;
+  if (cold || program !== MAIN) return false;
+  if (inherited !== undefined || wrapper !== undefined) return false;
+  return startsQuickly();
 }
 
 /** Replaces port 0 before the first start. Another test could take an ephemeral port while the broker restarts. */
@@ -113,14 +120,13 @@ const initialised = new Map<string, Promise<string>>();
  * Runs one `lastmile` command, in-process where possible. Pass `program` to force a child process.
  * @throws Error with its output if the exit code is not 0
  */
-export async function runLastmile(args: readonly string[], program?: string): Promise<string> {
-  const inProcess = program === undefined ? tryInProcess(args) : undefined;
-  const { code, printed } = await (inProcess ?? runAsProcess(program ?? MAIN, args));
+export async function runLastmile(args: readonly string[], program = programFor(args)): Promise<string> {
+  const { code, printed } = await runCommand(args, { program });
   if (code !== 0) throw new Error(`lastmile ${args.join(' ')} ended with ${code}:\n${printed}`);
   return printed;
 }
 
-export interface ServeSettings {
+export interface ServeSettings extends Pick<InstanceSettings, 'cold'> {
   /** A command that executes the broker, such as `nsenter`. */
   readonly wrapper?: readonly string[];
   /** Removed when the instance is stopped. */
@@ -135,93 +141,102 @@ export interface ServeSettings {
 }
 
 /** Starts a broker on an existing instance. @throws Error with its output if it exits before serving */
-export async function serveInstance(settings: ServeSettings): Promise<RunningInstance> {
-  const { parent, directory, args = ['serve', '--instance', directory], program = MAIN } = settings;
-  const [command, ...words] = [...(settings.wrapper ?? []), nodeOf(program), program, ...args];
-  const child = spawn(command!, words, {
-    stdio: ['ignore', 'pipe', 'pipe', ...(settings.inherited ?? [])],
+export function serveInstance(settings: ServeSettings): Promise<RunningInstance> {
+  return startBroker(settings, 'stopped');
+}
+
+/** The warm processes that this test file has used. A copy or a restore in another directory keeps its CA. */
+const served: { readonly hostId: number; readonly directory: string; readonly ca: string }[] = [];
+
+/** A broker never gets a process that has served its instance before, so nothing survives a restart in memory. */
+async function startBroker(
+  settings: ServeSettings,
+  state: 'new' | 'stopped' | 'crashed',
+): Promise<RunningInstance> {
+  const { directory, args = ['serve', '--instance', directory], program = MAIN, wrapper = [] } = settings;
+  const startCold = (options: readonly string[]): Promise<RunningInstance> => {
+    const command = [...wrapper, nodeOf(program), ...options, program, ...args];
+    return whenServing(coldProcess(command, settings.inherited), settings);
+  };
+  if (!isOrdinary(settings)) return startCold([]);
+  if (state === 'crashed') return startCold(QUICK_START);
+  const pool = warmPool();
+  const caFile = join(directory, 'pki/ca.crt');
+  if (pool === undefined || !existsSync(caFile)) return startCold(QUICK_START);
+
+  const ca = readFileSync(caFile, 'utf8');
+  const related = served.filter((earlier) => earlier.directory === directory || earlier.ca === ca);
+  const avoid = state === 'new' ? [] : related.map(({ hostId }) => hostId);
+  const broker = await warmProcess(pool, { args, avoid });
+  served.push({ hostId: broker.hostId, directory, ca });
+  return whenServing(broker, settings);
+}
+
+/** The line that `lastmile serve` prints when it is ready. */
+const SERVING = /\{"serving":\{.*\n/;
+
+async function whenServing(broker: BrokerProcess, settings: ServeSettings): Promise<RunningInstance> {
+  const { output, events } = broker;
+  let hasStoppedCleanly = false;
+  const ended = broker.ended.then((exitCode) => {
+    hasStoppedCleanly = exitCode === 0;
+    return exitCode;
   });
-  const output = collect(child);
-  const closed = once(child, 'close') as Promise<[number | null]>;
-  const tooLate = setTimeout(() => child.kill('SIGKILL'), settings.startLimitMs ?? START_LIMIT_MS);
-  const ports = await Promise.race([
-    servingPorts(child),
-    closed.then(([code]) => {
-      throw new Error(`lastmile serve ended with ${code} before it served:\n${output()}`);
-    }),
-  ]).finally(() => clearTimeout(tooLate));
-  const ended = closed.then(([code]) => code);
+  const says = (what: RegExp): Promise<void> =>
+    new Promise((resolve) => {
+      const look = (): void => {
+        if (!what.test(output())) return;
+        events.off('output', look);
+        resolve();
+      };
+      events.on('output', look);
+      look();
+    });
   const end = (signal: NodeJS.Signals = 'SIGTERM'): Promise<number | null> => {
-    child.kill(signal);
+    broker.kill(signal);
     return ended;
   };
+  const tooLate = setTimeout(() => broker.kill('SIGKILL'), settings.startLimitMs ?? START_LIMIT_MS);
+  const code = await Promise.race([says(SERVING), ended]).finally(() => clearTimeout(tooLate));
+  const [line] = SERVING.exec(output()) ?? [];
+  if (line === undefined) throw new Error(`lastmile serve ended with ${code} before it served:\n${output()}`);
   return {
-    directory,
-    ...ports,
-    pid: child.pid ?? 0,
+    directory: settings.directory,
+    ...portsOf(JSON.parse(line).serving),
+    get pid() {
+      return broker.pid();
+    },
     output,
-    says: (what) =>
-      new Promise((resolve) => {
-        const look = (): void => {
-          if (!what.test(output())) return;
-          child.stdout?.off('data', look);
-          child.stderr?.off('data', look);
-          resolve();
-        };
-        child.stdout?.on('data', look);
-        child.stderr?.on('data', look);
-        look();
-      }),
+    says,
     ended,
     end,
-    serveAgain: () => serveInstance(settings),
+    serveAgain: () => startBroker(settings, hasStoppedCleanly ? 'stopped' : 'crashed'),
     stop: async () => {
-      const code = await end();
-      await rm(parent, { recursive: true, force: true });
-      return code;
+      await end();
+      await rm(settings.parent, { recursive: true, force: true });
+      return ended;
     },
   };
 }
 
-type Ports = Pick<
-  RunningInstance,
-  'workloadsPort' | 'controlPort' | 'pagesPort' | 'publicationPort' | 'metricsPort'
->;
+interface Addresses {
+  readonly workloads: string;
+  readonly control: string;
+  readonly pages?: string;
+  readonly publication?: string;
+  readonly metrics?: string;
+}
 
-/** Reads the ports from the JSON line that `lastmile serve` prints when it is ready. */
-function servingPorts(child: ChildProcess): Promise<Ports> {
-  return new Promise((resolve) => {
-    if (child.stdout === null) throw new Error('standard output is not a pipe');
-    // Never closed: closing it would stop the stream, and a broker that cannot write its log waits.
-    createInterface({ input: child.stdout }).on('line', (line) => {
-      if (!line.startsWith('{"serving":')) return;
-      const { serving } = JSON.parse(line) as {
-        serving: {
-          workloads: string;
-          control: string;
-          pages?: string;
-          publication?: string;
-          metrics?: string;
-        };
-      };
-      resolve({
-        workloadsPort: portOf(serving.workloads),
-        controlPort: portOf(serving.control),
-        pagesPort: serving.pages === undefined ? undefined : portOf(serving.pages),
-        publicationPort: serving.publication === undefined ? undefined : portOf(serving.publication),
-        metricsPort: serving.metrics === undefined ? undefined : portOf(serving.metrics),
-      });
-    });
-  });
+function portsOf({ workloads, control, pages, publication, metrics }: Addresses) {
+  return {
+    workloadsPort: portOf(workloads),
+    controlPort: portOf(control),
+    pagesPort: pages === undefined ? undefined : portOf(pages),
+    publicationPort: publication === undefined ? undefined : portOf(publication),
+    metricsPort: metrics === undefined ? undefined : portOf(metrics),
+  };
 }
 
 function portOf(address: string): number {
   return Number(address.slice(address.lastIndexOf(':') + 1));
-}
-
-function collect(child: ChildProcess): () => string {
-  const chunks: Buffer[] = [];
-  child.stdout?.on('data', (chunk: Buffer) => chunks.push(chunk));
-  child.stderr?.on('data', (chunk: Buffer) => chunks.push(chunk));
-  return () => Buffer.concat(chunks).toString('utf8');
 }

@@ -9,10 +9,11 @@ import { buildTree } from '../../deploy/build/build.ts';
 import { bundleProgram, COMMAND_DIRECTORY } from '../../deploy/build/bundle.ts';
 import { ensureShim } from '../../deploy/launcher/addon.cjs';
 import { buildKillSafeSoftHsm } from './kill-safe-softhsm.ts';
+import { startWarmPool } from './warm-pool.ts';
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 
-export async function setup(): Promise<() => void> {
+export async function setup(): Promise<() => void | Promise<void>> {
   // Called for each project of the run.
   if (process.env['RUN_CACHE'] !== undefined) return () => undefined;
   const directory = realpathSync(mkdtempSync(join(tmpdir(), 'lastmile-run-')));
@@ -23,10 +24,14 @@ export async function setup(): Promise<() => void> {
   await buildTree(ROOT, join(directory, 'build'), sourceCommit());
   buildKillSafeSoftHsm(directory);
   await bundleAgent(join(directory, 'agent'));
-  // Commands, agents and demos reuse each other's compiled code. Benchmarks must measure what users run.
-  if (process.env['VITEST'] !== undefined) process.env['NODE_COMPILE_CACHE'] = join(directory, 'compiled');
   cpSync(join(ROOT, 'node_modules/pkcs11js'), join(directory, 'node_modules/pkcs11js'), { recursive: true });
-  return () => rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
+  const remove = (): void => rmSync(directory, { recursive: true, force: true, maxRetries: 3 });
+  // Benchmarks must measure what users run.
+  if (process.env['VITEST'] === undefined) return remove;
+  // Commands, agents and demos reuse each other's compiled code.
+  process.env['NODE_COMPILE_CACHE'] = join(directory, 'compiled');
+  const stopPool = await startWarmPool(directory, join(directory, 'build/broker/main.js'));
+  return () => stopPool().finally(remove);
 }
 
 /** Bundles `lastmile-agent` into a tree of its own, because the broker's build does not ship it. */

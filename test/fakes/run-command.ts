@@ -1,20 +1,33 @@
-/**
- * Runs one `lastmile` command to its end, as a child process or inside the test's process.
- *
- * Through `typeIn` and `runLastmile`, integration tests run a `PLAIN_COMMAND` of the bundled CLI in-process. For a real
- * process, call `runLastmile(args, MAIN)`. Spies reach the CLI only in the files under `SPY_ON_CLI` in setup.ts.
- */
+/** Runs one `lastmile` command to its end. `typeIn`, `runLastmile` and the tests' own helpers only add defaults. */
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, realpathSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable, Writable } from 'node:stream';
+import { fileURLToPath } from 'node:url';
 import { builtCli } from './test-build.ts';
+
+/** Under vitest, the run's build (run-cache.ts), which starts several times faster than the sources. */
+export const MAIN =
+  process.env['RUN_CACHE'] === undefined
+    ? fileURLToPath(new URL('../../broker/main.ts', import.meta.url))
+    : join(process.env['RUN_CACHE'], 'build/broker/main.js');
 
 /** Commands that only call the broker or use files. Others may load a PKCS#11 module, set the umask or handle signals. */
 const PLAIN_COMMAND =
-  /^(approvals|audit (bundle|export|search|show|verify)|client|config|decrypt|encrypt|freezes?|keys|policy|public-key|sign|status|tokens list|unfreeze|verify)( |$)/;
+  /^(approvals|audit (bundle|evidence|export|impact|posture|query|search|show|verify)|client|completion|config|decrypt|encrypt|freezes?|keys|policy|public-key|re-encrypt|rotate plan|sign|sign-certificate|sign-files|status|tokens (accept|list|status)|unfreeze|verify)( |$)/;
+
+export interface CommandSettings {
+  /** Runs this `lastmile` as a child process. Without it, the command runs in the test's process. */
+  readonly program?: string | undefined;
+  readonly cwd?: string;
+  /** The whole environment; by default the test's. */
+  readonly env?: NodeJS.ProcessEnv;
+  readonly stdin?: string;
+  /** Of the output. `latin1` keeps binary output intact. */
+  readonly encoding?: 'utf8' | 'latin1';
+}
 
 export interface CommandResult {
   readonly code: number | null;
@@ -32,30 +45,36 @@ export function nodeOf(program: string): string {
   return own.find((path) => existsSync(path)) ?? process.execPath;
 }
 
-/** Runs the command as a child process. */
-export function runAsProcess(program: string, args: readonly string[]): Promise<CommandResult> {
-  return capture(async (stdout, stderr) => {
-    const child = spawn(nodeOf(program), [program, ...args], { stdio: ['ignore', 'pipe', 'pipe'] });
-    child.stdout.on('data', (chunk) => stdout.write(chunk));
-    child.stderr.on('data', (chunk) => stderr.write(chunk));
+/** Returns `MAIN`, unless the command behaves the same in the test's process and the build is there to run it. */
+export function programFor(args: readonly string[]): string | undefined {
+  if (!PLAIN_COMMAND.test(args.join(' '))) return MAIN;
+  // A waiting command installs signal handlers.
+  if (args.some((word) => word.startsWith('--wait'))) return MAIN;
+  return builtCli() === undefined ? MAIN : undefined;
+}
+
+/** Runs the command, and accepts any exit code. */
+export function runCommand(args: readonly string[], settings: CommandSettings = {}): Promise<CommandResult> {
+  const { program, cwd = process.cwd(), env = { ...process.env }, stdin, encoding = 'utf8' } = settings;
+  return capture(encoding, async (stdout, stderr) => {
+    if (program === undefined) {
+      const runCli = builtCli() ?? (await import('../../broker/cli/program.ts')).runCli;
+      const input = Readable.from(stdin === undefined ? [] : [Buffer.from(stdin)]);
+      return runCli({ stdout, stderr, stdin: input, env, cwd }, args);
+    }
+    const input = stdin === undefined ? 'ignore' : 'pipe';
+    const child = spawn(nodeOf(program), [program, ...args], { cwd, env, stdio: [input, 'pipe', 'pipe'] });
+    // The command may exit without reading.
+    child.stdin?.on('error', () => undefined).end(stdin);
+    child.stdout?.pipe(stdout);
+    child.stderr?.pipe(stderr);
     const [code] = await once(child, 'close');
     return code;
   });
 }
 
-/** Runs the command with the environment that a child would inherit. Returns undefined if it needs a process. */
-export function tryInProcess(args: readonly string[]): Promise<CommandResult> | undefined {
-  if (!PLAIN_COMMAND.test(args.join(' '))) return undefined;
-  // A waiting command installs signal handlers.
-  if (args.some((word) => word.startsWith('--wait'))) return undefined;
-  const runCli = builtCli();
-  if (runCli === undefined) return undefined;
-  return capture((stdout, stderr) =>
-    runCli({ stdout, stderr, stdin: Readable.from([]), env: { ...process.env }, cwd: process.cwd() }, args),
-  );
-}
-
 async function capture(
+  encoding: BufferEncoding,
   run: (stdout: Writable, stderr: Writable) => Promise<number | null>,
 ): Promise<CommandResult> {
   const out: Buffer[] = [];
@@ -72,6 +91,6 @@ async function capture(
       },
     });
   const code = await run(into(out), into(err));
-  const text = (chunks: Buffer[]): string => Buffer.concat(chunks).toString('utf8');
+  const text = (chunks: Buffer[]): string => Buffer.concat(chunks).toString(encoding);
   return { code, out: text(out), err: text(err), printed: text(printed) };
 }

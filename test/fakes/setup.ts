@@ -12,8 +12,4 @@ fc.configureGlobal({ seed: SEED });
 const cache = process.env['RUN_CACHE'];
 if (cache !== undefined) preloadKillSafeSoftHsm(cache);
 
-/** Integration tests that spy on a module that the CLI uses, and so need the CLI's sources. */
-const SPY_ON_CLI = ['integration/broker/workload-commands.test.ts'];
-
-const file = relative(join(import.meta.dirname, '..'), expect.getState().testPath ?? '');
-if (file.startsWith('integration/') && !SPY_ON_CLI.includes(file)) useBuild(cache);
+useBuild(cache, relative(join(import.meta.dirname, '..'), expect.getState().testPath ?? ''));

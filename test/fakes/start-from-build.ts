@@ -9,14 +9,14 @@ const ROOT = join(import.meta.dirname, '../..');
  * Makes these modules find their programs in the run's build (test/fakes/run-cache.ts). From the sources, every thread and
  * child process would strip types and load hundreds of files again. A run of only unit tests has no build.
  */
-function startingFromBuild(modules: RegExp): Plugin {
+function startingFromBuild(modules: RegExp, condition = 'true'): Plugin {
   return {
     name: `starting-from-build:${modules.source}`,
     transform(code, id) {
       if (!modules.test(id)) return undefined;
       const built = `/build/${relative(ROOT, id).replace(/\.ts$/, '.js')}`;
       // The module decides when it runs, because vitest caches this transform across runs.
-      const url = `(process.env.RUN_CACHE ? 'file://' + process.env.RUN_CACHE + '${built}' : import.meta.url)`;
+      const url = `(process.env.RUN_CACHE && ${condition} ? 'file://' + process.env.RUN_CACHE + '${built}' : import.meta.url)`;
       return code.replaceAll('import.meta.url', url);
     },
   };
@@ -25,4 +25,8 @@ function startingFromBuild(modules: RegExp): Plugin {
 export const THREADS = startingFromBuild(
   /\/broker\/(server\/policy\/reader|common\/crypto\/verifier-thread-handle)\.ts$/,
 );
-export const CHILDREN = startingFromBuild(/\/hsm-adapters\/processes\/(isolation|role-code)\.ts$/);
+/** A project opts in through its environment. With its own plugins, it would transform every source again. */
+export const CHILDREN = startingFromBuild(
+  /\/hsm-adapters\/processes\/(isolation|role-code)\.ts$/,
+  `process.env.CHILDREN_FROM === 'build'`,
+);

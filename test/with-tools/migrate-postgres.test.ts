@@ -4,14 +4,12 @@ import { execFileSync } from 'node:child_process';
 import { createCipheriv } from 'node:crypto';
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PassThrough, Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { runCli } from '../../broker/cli/program.ts';
 import { type RunningInstance, startInstance } from '../fakes/instance.ts';
 import { workload } from '../fakes/instance-clients.ts';
 import { placeForeign } from '../fakes/instance-tokens.ts';
 import { Postgres, postgresPrograms } from '../fakes/postgres.ts';
+import { runCommand } from '../fakes/run-command.ts';
 
 const GUIDE = readFileSync(new URL('../../docs/guides/migrate-ciphertexts.md', import.meta.url), 'utf8');
 const step = (start) => new RegExp(`^lastmile (${start}.*?)( <.*)?$`, 'm').exec(GUIDE)[1];
@@ -34,15 +32,9 @@ async function read(ciphertext, encryptionContext = {}) {
 }
 
 async function run(line, input = '', expected = 0) {
-  const stdout = new PassThrough();
-  const stderr = new PassThrough();
-  const output = Promise.all([text(stdout), text(stderr)]);
   const words = line.match(/'.*?'|\S+/g).map((word) => word.replaceAll("'", ''));
-  const context = { stdout, stderr, stdin: Readable.from([Buffer.from(input)]), env: {}, cwd: at('.') };
-  const code = await runCli(context, [...words, '--instance', at('.')]);
-  stdout.end();
-  stderr.end();
-  const [out, err] = await output;
+  const settings = { stdin: input, env: {}, cwd: at('.') };
+  const { code, out, err } = await runCommand([...words, '--instance', at('.')], settings);
   expect(code, err).toBe(expected);
   return out;
 }

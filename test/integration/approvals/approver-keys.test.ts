@@ -3,12 +3,12 @@
 import { copyFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { expect, it, onTestFinished } from 'vitest';
-import { words } from '../../conformance/lastmile-program.ts';
 import { Person } from '../../fakes/approval-fixture.ts';
 import { startInstance } from '../../fakes/instance.ts';
 import { PAYMENTS } from '../../fakes/instance-clients.ts';
 import { makePerson } from '../../fakes/instance-people.ts';
 import { endPolicyWith } from '../../fakes/instance-policy.ts';
+import { words } from '../../fakes/shell-words.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
 const [diff, propose, activate, show, approve] = readFileSync(

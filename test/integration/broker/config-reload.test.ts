@@ -6,7 +6,6 @@ import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest';
 import { type Document, parse } from 'yaml';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { words } from '../../conformance/lastmile-program.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {
   allowPayments,
@@ -20,6 +19,7 @@ import {
 } from '../../fakes/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';
 import { addToken, wipe } from '../../fakes/instance-tokens.ts';
+import { words } from '../../fakes/shell-words.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
 const GUIDE = ['reload-configuration', 'maintain-tokens']

@@ -5,9 +5,9 @@ import { appendFileSync, readFileSync, symlinkSync, writeFileSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { words } from '../../conformance/lastmile-program.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { putFile } from '../../fakes/instance-config.ts';
+import { words } from '../../fakes/shell-words.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));

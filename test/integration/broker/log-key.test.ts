@@ -4,9 +4,9 @@ import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { createLocalJWKSet, type JSONWebKeySet, jwtVerify } from 'jose';
 import { expect, it, onTestFinished } from 'vitest';
-import { words } from '../../conformance/lastmile-program.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
+import { words } from '../../fakes/shell-words.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
 const [begin, verify, back, compromised, toEcdsa] = readFileSync(

@@ -4,13 +4,11 @@ import { execFileSync } from 'node:child_process';
 import { createCipheriv } from 'node:crypto';
 import { appendFileSync, cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PassThrough, Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { runCli } from '../../../broker/cli/program.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { entries, operator, status, workload } from '../../fakes/instance-clients.ts';
 import { MODULE, placeForeign } from '../../fakes/instance-tokens.ts';
+import { runCommand } from '../../fakes/run-command.ts';
 
 const page = (path) => readFileSync(new URL(`../../../docs/${path}.md`, import.meta.url), 'utf8');
 const GUIDE = page('guides/migrate-ciphertexts');
@@ -34,14 +32,9 @@ function record(plaintext, associatedData = '', ivBytes = 12) {
 }
 
 async function run(line, input = '', expected = 0) {
-  const [stdout, stderr] = [new PassThrough(), new PassThrough()];
-  const output = Promise.all([text(stdout), text(stderr)]);
   const words = line.match(/'.*?'|\S+/g).map((word) => word.replaceAll("'", ''));
-  const context = { stdout, stderr, stdin: Readable.from([Buffer.from(input)]), env: {}, cwd: at('.') };
-  const code = await runCli(context, [...words, '--instance', at('.')]);
-  stdout.end();
-  stderr.end();
-  const [out, err] = await output;
+  const settings = { stdin: input, env: {}, cwd: at('.') };
+  const { code, out, err } = await runCommand([...words, '--instance', at('.')], settings);
   expect(code, err).toBe(expected);
   return { out, err };
 }

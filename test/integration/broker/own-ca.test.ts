@@ -7,14 +7,15 @@ import { hash, X509Certificate } from 'node:crypto';
 import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PassThrough, Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it, vi } from 'vitest';
 import { doctorTasks } from '../../../broker/cli/commands/doctor/tasks.ts';
-import { runCli } from '../../../broker/cli/program.ts';
 import { freePorts } from '../../fakes/free-port.ts';
 import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
+import { runCommand } from '../../fakes/run-command.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
+import { useSources } from '../../fakes/test-build.ts';
+
+useSources();
 
 const ETC = "it's $(etc) #1";
 const ADMINISTRATOR = 'spiffe://prod.example/human/alice';
@@ -30,14 +31,9 @@ const sh = (script: string) => execFileSync('sh', ['-ec', script], { cwd, encodi
 const words = (line: string) => sh(`printf '%s\\n' ${line}`).trimEnd().split('\n');
 
 async function attempt(line: string) {
-  const [stdout, stderr] = [new PassThrough(), new PassThrough()];
-  const [out, err] = [text(stdout), text(stderr)];
   const env = { HOME: cwd, LASTMILE_INSTANCE: ETC, LASTMILE_CA_PASSPHRASE_FILE: 'passphrase' };
   const patience = /^(init|client|ca (issue|sign))/.test(line) ? '' : ' --timeout 60';
-  const code = await runCli({ stdout, stderr, stdin: Readable.from([]), env, cwd }, words(line + patience));
-  stdout.end();
-  stderr.end();
-  return { code, out: await out, err: await err };
+  return await runCommand(words(line + patience), { env, cwd });
 }
 
 async function run(line: string) {

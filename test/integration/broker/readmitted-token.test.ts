@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { words } from '../../conformance/lastmile-program.ts';
 import { belowReplicaCount, readmit, zeroise } from '../../demos/rotation/zeroised-token.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { entries, operator, status, untilStatus } from '../../fakes/instance-clients.ts';
 import { initialiseAgain, restoreElsewhere } from '../../fakes/instance-tokens.ts';
+import { words } from '../../fakes/shell-words.ts';
 
 /** Runs a series of token maintenance procedures on one live instance. */
 let instance: RunningInstance;

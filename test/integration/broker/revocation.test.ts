@@ -6,12 +6,12 @@ import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:f
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
-import { words } from '../../conformance/lastmile-program.ts';
 import { MAIN, type RunningInstance } from '../../fakes/instance.ts';
 import { operator, status, workload } from '../../fakes/instance-clients.ts';
 import { type IssuingCa, issuingCa } from '../../fakes/issuing-ca.ts';
 import { renewalPathOf } from '../../fakes/parent-ca.ts';
 import { startPublishingInstance, trustInstance } from '../../fakes/publishing-instance.ts';
+import { words } from '../../fakes/shell-words.ts';
 import { until } from '../../fault/broker/harness.ts';
 
 const guide = [

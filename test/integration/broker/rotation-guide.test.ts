@@ -8,10 +8,10 @@
 import { readFileSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, expect, it } from 'vitest';
-import { words } from '../../conformance/lastmile-program.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { allowPayments } from '../../fakes/instance-clients.ts';
 import { placeForeign } from '../../fakes/instance-tokens.ts';
+import { words } from '../../fakes/shell-words.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
 /** Sections that need more than a plain instance, and the tests that run them. */

@@ -12,7 +12,10 @@ import { setYamlValue } from '../../../policy/source/edit.ts';
 import { startGitHubRunner } from '../../fakes/github-runner.ts';
 import { FakeIssuer } from '../../fakes/issuers.ts';
 import { typeIn } from '../../fakes/terminal.ts';
+import { useSources } from '../../fakes/test-build.ts';
 import { startTreasury, type Treasury } from '../approvals/treasury.ts';
+
+useSources();
 
 const CA = '--ca-dir ca --ca-passphrase-file passphrase';
 const GITHUB = '--github acme/payments --owner-id 65 --repository-id 74';

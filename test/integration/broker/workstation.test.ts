@@ -7,13 +7,11 @@ import { generateKeyPairSync, sign, X509Certificate } from 'node:crypto';
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { PassThrough, Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse } from 'yaml';
-import { runCli } from '../../../broker/cli/program.ts';
 import { freePorts } from '../../fakes/free-port.ts';
 import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
+import { runCommand } from '../../fakes/run-command.ts';
 
 const ISSUER = 'https://kubernetes.example.org';
 const cluster = generateKeyPairSync('ec', { namedCurve: 'P-256' });
@@ -26,18 +24,13 @@ const read = (name: string) => readFileSync(at(name), 'utf8');
 const sh = (script: string) => execFileSync('sh', ['-ec', script], { cwd, encoding: 'utf8', stdio: 'pipe' });
 
 async function attempt(line: string, instance = 'overlay') {
-  const [stdout, stderr] = [new PassThrough(), new PassThrough()];
-  const [out, err] = [text(stdout), text(stderr)];
   const env = {
     HOME: cwd,
     LASTMILE_INSTANCE: instance,
     LASTMILE_CA_PASSPHRASE_FILE: 'passphrase',
     LASTMILE_TIMEOUT: '60',
   };
-  const code = await runCli({ stdout, stderr, stdin: Readable.from([]), env, cwd }, line.split(' '));
-  stdout.end();
-  stderr.end();
-  return { code, out: await out, err: await err };
+  return await runCommand(line.split(' '), { env, cwd });
 }
 
 async function run(line: string, instance?: string) {

@@ -6,18 +6,19 @@ import { expect, test } from 'vitest';
 import manifest from '../../../broker/client/package.json' with { type: 'json' };
 import { AGENT, pathWithAgent } from '../../fakes/agent.ts';
 import { MAIN } from '../../fakes/instance.ts';
-import { runAsProcess, tryInProcess } from '../../fakes/run-command.ts';
+import { programFor, runCommand } from '../../fakes/run-command.ts';
 
 test.each(['keys --help', 'policy check missing-é.yaml'])(
   '`%s` gives the same result in-process',
   async (line) => {
     const args = line.split(' ');
-    expect(await tryInProcess(args)).toEqual(await runAsProcess(MAIN, args));
+    expect(programFor(args)).toBeUndefined();
+    expect(await runCommand(args)).toEqual(await runCommand(args, { program: MAIN }));
   },
 );
 
 test.each(['serve', 'audit accept', 'sign --wait-for-approval 1m'])('`%s` needs a process', (line) => {
-  expect(tryInProcess([...line.split(' '), '--help'])).toBeUndefined();
+  expect(programFor(line.split(' '))).toBe(MAIN);
 });
 
 test('the agent on the PATH is the bundled one', () => {

@@ -6,16 +6,14 @@
 import { chmodSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { PassThrough, Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { parse, parseDocument } from 'yaml';
-import { runCli } from '../../../broker/cli/program.ts';
 import type { DoctorReport } from '../../../broker/cli/shared/doctor-report.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { freePorts } from '../../fakes/free-port.ts';
 import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
 import { MODULE } from '../../fakes/instance-tokens.ts';
+import { runCommand } from '../../fakes/run-command.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 import { type Switches, VENDORS, type Vendor, VendorModule } from '../../fakes/vendor-module.ts';
 import { countObjects, createToken, type ExistingKey } from '../../fakes/vendor-token.ts';
@@ -93,15 +91,7 @@ describe.runIf(process.getuid?.() === 0).each(DEVICES)(
     let steps: string;
     const at = (name: string): string => join(parent, name);
 
-    async function attempt(line: string): Promise<{ code: number; out: string; err: string }> {
-      const [stdout, stderr] = [new PassThrough(), new PassThrough()];
-      const [out, err] = [text(stdout), text(stderr)];
-      const context = { stdout, stderr, stdin: Readable.from([]), env: {}, cwd: parent };
-      const code = await runCli(context, line.split(' '));
-      stdout.end();
-      stderr.end();
-      return { code, out: await out, err: await err };
-    }
+    const attempt = (line: string) => runCommand(line.split(' '), { env: {}, cwd: parent });
 
     async function run(line: string): Promise<string> {
       const { code, out, err } = await attempt(line);

@@ -17,6 +17,7 @@ import { openState } from '../../../broker/state/open-state.ts';
 import { STATE_SCHEMA, StateStore } from '../../../broker/state/sqlite/database.ts';
 import { MIGRATIONS } from '../../../broker/state/sqlite/migrations.ts';
 import { MemberRows } from '../../../broker/state/tables/member-rows.ts';
+import { useSources } from '../../fakes/test-build.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { originOf } from './data-since-0-5-0.ts';
 import { unpackInstance } from './stored-instance.ts';
@@ -29,10 +30,7 @@ vi.mock('../../../broker/state/sqlite/migrations.ts', async (original) => ({
   ],
 }));
 // Commands run from the sources, because the bundled build lacks these migrations.
-vi.mock('../../fakes/test-build.ts', async (original) => ({
-  ...(await original()),
-  builtCli: () => undefined,
-}));
+useSources();
 
 // The schema skips 41, which 0.5.0 would open as switched over.
 const UNSWITCHED = {

@@ -8,6 +8,7 @@ import type { LastmileClient } from '../../../broker/client/client.ts';
 import { parseConfig } from '../../../broker/server/config/config.ts';
 import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
 import { operator, refusal, status, tokenOf } from '../../fakes/instance-clients.ts';
+import { bundled } from '../../fakes/run-cache.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { connectJob, ENCRYPTION_CONTEXT, ESCROW, signBound, signListed, trustJobIssuer } from './ci-job.ts';
@@ -19,6 +20,8 @@ import {
   type StoredInstance,
   unpackInstance,
 } from './stored-instance.ts';
+
+const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
 const SINCE_0_3_0 = RELEASES.filter((commit) => !['11ca0926', '143a45c1'].includes(commit));
 
@@ -45,7 +48,7 @@ describe.each(SINCE_0_3_0)('the current code on the data of release %s', (commit
     cpSync(path('unsealed'), tmpfs, { recursive: true });
     await configureSealedPin(stored, tmpfs);
     await trustJobIssuer(stored);
-    broker = await serveInstance({ ...stored, program: join(import.meta.dirname, 'hour-later-lastmile.ts') });
+    broker = await serveInstance({ ...stored, program });
     job = await connectRun();
   });
   afterAll(async () => {

@@ -8,6 +8,7 @@ import { openStoredClock } from '../../../broker/keyuse/enforcement/stored-clock
 import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
 import { lastmile } from '../../fakes/instance-people.ts';
+import { bundled } from '../../fakes/run-cache.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { CHECKS } from './checks-since-0-4-0.ts';
 import { CHECKS_SINCE_0_5_0, expectAcceptedGap, expectFieldsToOpen } from './checks-since-0-5-0.ts';
@@ -22,7 +23,7 @@ import {
   unpackInstance,
 } from './stored-instance.ts';
 
-const program = join(import.meta.dirname, 'hour-later-lastmile.ts');
+const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
 describe.each(SINCE_0_4_0)('the current broker on the data of release %s', (commit) => {
   let stored: StoredInstance<Required<ReleaseRecord>>;

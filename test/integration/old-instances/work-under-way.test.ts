@@ -7,8 +7,11 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { type RunningInstance, serveInstance } from '../../fakes/instance.ts';
 import { BILLING, operator, refusal, workload } from '../../fakes/instance-clients.ts';
+import { bundled } from '../../fakes/run-cache.ts';
 import { lastmileIn } from './audit-checks.ts';
 import { RELEASES, type StoredInstance, transit, unpackInstance } from './stored-instance.ts';
+
+const program = await bundled('test/integration/old-instances/hour-later-lastmile');
 
 describe.each(RELEASES)(
   'the current broker, started on the data that a release %s broker left when it was killed an hour earlier',
@@ -23,7 +26,7 @@ describe.each(RELEASES)(
       stored = await unpackInstance(commit);
       broker = await serveInstance({
         ...stored,
-        program: join(import.meta.dirname, 'hour-later-lastmile.ts'),
+        program,
       });
       payments = await workload(broker, 'payments');
     });

@@ -6,7 +6,6 @@
 import { copyFileSync, readFileSync, symlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { afterAll, afterEach, beforeAll, describe, expect, it, vi } from 'vitest';
-import { words } from '../../conformance/lastmile-program.ts';
 import { PIN_LINES, SWAP_LINES } from '../../fakes/change-steps.ts';
 import {
   configureNextPins,
@@ -21,6 +20,7 @@ import {
 import { FaultyCryptoki } from '../../fakes/faulty-cryptoki.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { allowPayments, operator, status, workload } from '../../fakes/instance-clients.ts';
+import { words } from '../../fakes/shell-words.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 import { edit, verifyAudit } from '../../fault/broker/harness.ts';
 import { MODULE } from '../../integration/pkcs11/soft-token.ts';
