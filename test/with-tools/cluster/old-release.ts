@@ -25,9 +25,8 @@ export class OldRelease {
   async build(): Promise<void> {
     mkdirSync(this.directory);
     this.#shell(`git archive ${this.#commit} | tar -xC "$0"`);
-    // Child processes may not follow a symbolic link out of the checkout. Hard links fail across file systems.
-    this.#shell('cp -al node_modules/ "$0" 2>/dev/null || cp -a node_modules/ "$0"');
-    cpSync(join(ROOT, 'native'), join(this.directory, 'native'), { recursive: true });
+    // Install the release's own dependencies: its build refuses a package that its lockfile lacks.
+    this.#shell('npm_config_prefer_offline=true bash "$0/deploy/bootstrap.sh"');
     // A bundle starts several times faster than the sources. `npm run build` would also compile the types.
     const build = "await (await import('./deploy/build/build.ts')).buildTree(process.cwd(), process.argv[1])";
     const args = ['--input-type=module', '--eval', build, join(this.directory, 'dist')];
