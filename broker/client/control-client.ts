@@ -21,6 +21,9 @@ const MAX_RESPONSE_BYTES = 68 * 1024 * 1024;
 
 const confirmed = codec<never, Confirmed__Output>('lastmile.v1.Confirmed');
 
+/** The part of `Transport` that the control client needs. */
+export type ControlTransport = Pick<Transport, 'unary' | 'close'>;
+
 /** Returns a client for the control listener. Throws the same errors as `connect` in client.ts. */
 export async function connectControl(options: ConnectOptions): Promise<ControlClient> {
   const observed = {
@@ -35,13 +38,13 @@ export async function connectControl(options: ConnectOptions): Promise<ControlCl
 
 /** Calls the control services by method name. Calls reject only with `LastmileError`. */
 export class ControlClient implements AsyncDisposable {
-  readonly #transport: Transport;
+  readonly #transport: ControlTransport;
   /** In a cluster, reports which brokers have applied a change, before the call resolves. Must not throw. */
   onConfirmation: ((confirmation: Confirmation__Output) => void) | undefined;
   /** The DER certificate that the broker presented on the latest connection. */
   brokerCertificate: Buffer | undefined;
 
-  constructor(transport: Transport) {
+  constructor(transport: ControlTransport) {
     this.#transport = transport;
   }
 

@@ -152,8 +152,8 @@ export async function withControlClient<T>(
 
 /** The caller closes the client. */
 export async function openControlClient(context: CliContext, flags: ConnectionFlags): Promise<ControlClient> {
-  const { connectControl } = await import('../../client/control-client.ts');
-  const client = await connectControl(connectOptions(context, flags, 'control'));
+  const connect = context.connectControl ?? (await import('../../client/control-client.ts')).connectControl;
+  const client = await connect(connectOptions(context, flags, 'control'));
   client.onConfirmation = context.onConfirmation;
   return client;
 }

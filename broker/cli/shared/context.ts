@@ -1,6 +1,7 @@
 /** The process environment of a `lastmile` command. */
 
 import type { Readable, Writable } from 'node:stream';
+import type { connectControl } from '../../client/control-client.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 
 export interface CliContext {
@@ -11,6 +12,8 @@ export interface CliContext {
   readonly cwd: string;
   /** True if `stderr` is systemd's journal. */
   readonly isJournal?: boolean;
+  /** Replaces the gRPC connection to a control listener, as the simulator does. */
+  readonly connectControl?: typeof connectControl;
   /** Set by `runCli`. Receives the list of cluster brokers that have applied a change. */
   readonly onConfirmation?: (confirmation: Confirmation__Output) => void;
   /** Set by `runCli`. Prints a warning on standard error, once; with `--json`, under `warnings` when the command ends. */

@@ -47,7 +47,7 @@ interface ConfiguredTokensOptions {
   readonly log: Log;
   /** Overrides the login ledger that a token's workers use. */
   readonly viaLedger?: (name: string, own: LoginLedger) => LoginLedger;
-  readonly supervise?: typeof createTokenAdapter;
+  readonly supervise?: typeof createTokenAdapter | undefined;
 }
 
 /** Call `flushAudit` before closing the audit log and `close` after, because a token signs the last checkpoint. */

@@ -31,7 +31,7 @@ import { MemoryLimits } from './rate-limits/memory-limits.ts';
 import { PeriodSelector } from './rate-limits/period-selector.ts';
 import { RefusalLimiter } from './rate-limits/refusal-limiter.ts';
 import { type LoggedUsage, UsageIndex } from './rate-limits/usage-index.ts';
-import { openStoredClock } from './stored-clock.ts';
+import { type HostClock, openStoredClock } from './stored-clock.ts';
 
 export interface Enforcement {
   readonly clock: BrokerClock;
@@ -59,6 +59,7 @@ export async function openEnforcement(options: {
   readonly store: StateStore;
   readonly cluster?: Cluster | undefined;
   readonly stateDirectory: string;
+  readonly hostClock?: HostClock | undefined;
   /** See `BrokerClockOptions`. */
   readonly isDevelopment?: boolean;
   readonly approvals: Approvals;
@@ -71,7 +72,7 @@ export async function openEnforcement(options: {
   readonly log: Log;
 }): Promise<Enforcement> {
   const { audit, store, cluster, differences, log } = options;
-  const storedClock = await openStoredClock(options);
+  const storedClock = await openStoredClock({ ...options, ...options.hostClock });
   const { clock } = storedClock;
   const startedMs = clock.steadyNow();
   // If this start has a wrong date, the next one still needs the earlier usage.

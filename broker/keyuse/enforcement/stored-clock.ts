@@ -17,8 +17,13 @@ const STORE_EVERY_MS = 600_000;
 const MAX_STARTUP_ENTRIES = 256;
 const NOTHING_UNSEEN = { unseenMs: 0, adoptedMs: 0, pendingMs: 0 };
 
-interface StoredClockOptions
-  extends Pick<BrokerClockOptions, 'isDevelopment' | 'wallMs' | 'monotonicMs' | 'synchronisation'> {
+/** The machine's clock. Each reading defaults to the operating system's. */
+export interface HostClock extends Pick<BrokerClockOptions, 'wallMs' | 'monotonicMs' | 'synchronisation'> {
+  /** Returns how long the broker's process has run. */
+  readonly uptimeMs?: () => number;
+}
+
+interface StoredClockOptions extends HostClock, Pick<BrokerClockOptions, 'isDevelopment'> {
   readonly audit: Pick<AuditLog, 'size' | 'append'> & { readonly reader: Pick<LogReader, 'getEntry'> };
   readonly stateDirectory: string;
   readonly log: Log;
@@ -117,8 +122,9 @@ async function readRecord(file: string, log: Log): Promise<ClockRecord | undefin
 async function recordFromLog({
   audit,
   wallMs = Date.now,
+  uptimeMs = () => process.uptime() * 1000,
 }: StoredClockOptions): Promise<ClockRecord | undefined> {
-  const startedAt = wallMs() - process.uptime() * 1000;
+  const startedAt = wallMs() - uptimeMs();
   const { size } = audit;
   for (let back = 1; back <= MAX_STARTUP_ENTRIES; back++) {
     const seenAt = await timeOfEntry(audit, size - back);

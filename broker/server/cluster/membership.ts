@@ -9,6 +9,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Arrival } from '../../state/cluster/cluster.ts';
+import type { Journal } from '../../state/cluster/journal.ts';
 import { Member } from '../../state/cluster/member/member.ts';
 import { publicKeyOf } from '../../state/cluster/member/roster.ts';
 import { PostgresJournal } from '../../state/cluster/postgres/postgres-journal.ts';
@@ -26,12 +27,18 @@ import { announceMemberList, MembershipChanges } from './membership-changes.ts';
 import { repairsOf } from './repairs.ts';
 import { reviewGapAcceptance } from './shared-gaps.ts';
 
+/** Opens a connection to the shared database. It must reconnect whenever `settings` returns another object. */
+export type ConnectJournal = (settings: () => ClusterConfig['database']) => Journal;
+
+const connectPostgres: ConnectJournal = (settings) => new PostgresJournal(settings);
+
 interface MembershipOptions {
   readonly config: Pick<LastmileConfig, 'state' | 'audit'>;
   readonly cluster: ClusterConfig;
   readonly store: StateStore;
   /** The highest cluster state version that this broker has used, according to its audit log. */
   readonly seenVersion: number;
+  readonly connectJournal?: ConnectJournal | undefined;
   readonly onArrival?: (arrival: Arrival) => Promise<void>;
   readonly log: Log;
 }
@@ -69,7 +76,7 @@ function withRemovalStatus(error: unknown, store: StateStore, origin: string): u
 }
 
 export async function openMembership(options: MembershipOptions): Promise<Membership> {
-  const { config, cluster, store, seenVersion, log } = options;
+  const { config, cluster, store, seenVersion, connectJournal = connectPostgres, log } = options;
   const { origin } = config.audit;
   const privateKey = await requireOwnKey(cluster, origin);
   const keysOf = ({ members }: ClusterConfig) =>
@@ -79,7 +86,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
   const ownText = (hash: string) => PolicyHistory.read(join(config.state, 'policies'), hash);
   const member = await Member.open({
     store,
-    journal: new PostgresJournal(() => database),
+    journal: connectJournal(() => database),
     name: cluster.name,
     origin,
     privateKey,
@@ -125,7 +132,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
       const keys = keysOf(next);
       const isChanged = !isDeepStrictEqual(next.database, database);
       const problem = isChanged
-        ? await member.checkReplacement(new PostgresJournal(() => next.database))
+        ? await member.checkReplacement(connectJournal(() => next.database))
         : undefined;
       if (problem !== undefined) throw new Error(`cluster.database: ${problem}`);
       return {

@@ -44,7 +44,13 @@ import {
 } from './history.ts';
 import { profileFindings } from './profile-check.ts';
 import { exceedsTenantView, findProposal, type PolicyApprovals } from './proposal.ts';
-import { compileInSlices, compileWhileServing, type PolicyReadResult, readPolicy } from './reader.ts';
+import {
+  compileInSlices,
+  compileWhileServing,
+  type PolicyReadResult,
+  type PolicyToRead,
+  readPolicy,
+} from './reader.ts';
 import { fallbackWarning, heldFileMessage, nothingToServeError, type RecoveryHold } from './recovery-hold.ts';
 
 interface PolicyHolderOptions {
@@ -67,6 +73,7 @@ interface PolicyHolderOptions {
   /** A policy precompiled by the new process during an upgrade. Used if it turns out to be the active one. */
   readonly compiled?: CompiledPolicy | undefined;
   readonly shared?: SharedStart | undefined;
+  readonly readPolicy?: typeof readPolicy | undefined;
   readonly log: Log;
 }
 
@@ -407,7 +414,7 @@ export class PolicyHolder {
     const { administrators, trustDomain, evidenceSources, names } = this.#options;
     const options = { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() };
     const several = this.#options.severalKeys?.();
-    const { loaded } = await readPolicy({ bytes, options, before: undefined, several });
+    const { loaded } = await this.#parse({ bytes, options, before: undefined, several });
     return describeCheck(loaded, options);
   }
 
@@ -422,7 +429,7 @@ export class PolicyHolder {
       const { file, administrators, trustDomain } = this.#options;
       const options = { file, administrators, trustDomain, knownKeys };
       const warnings =
-        bytes === undefined ? [] : (await readPolicy({ bytes, options, before: undefined })).loaded.warnings;
+        bytes === undefined ? [] : (await this.#parse({ bytes, options, before: undefined })).loaded.warnings;
       const rules = warnings
         .filter(({ path }) => /\.keys$|^lifecycle.*\.methods$/.test(path))
         .map(({ message }) => message);
@@ -545,7 +552,7 @@ export class PolicyHolder {
     const bytes = await history.read(this.#policy.hash);
     if (bytes === undefined) return { objections: [`administrators: ${CANNOT_COMPARE_MESSAGE}`] };
     const options = { file, administrators, trustDomain, isInForce: true };
-    const { loaded } = await readPolicy({ bytes, options, before: undefined });
+    const { loaded } = await this.#parse({ bytes, options, before: undefined });
     return {
       loaded,
       objections: loaded.issues.map((issue) => `administrators: ${formatSourceIssue(issue)}`),
@@ -708,6 +715,10 @@ export class PolicyHolder {
     return this.#readAgainst(bytes, await this.#options.history.read(before), false);
   }
 
+  #parse(policy: PolicyToRead): Promise<PolicyReadResult> {
+    return (this.#options.readPolicy ?? readPolicy)(policy);
+  }
+
   async #readAgainst(
     bytes: Uint8Array,
     before: Uint8Array | undefined,
@@ -716,7 +727,7 @@ export class PolicyHolder {
     const { file, administrators, trustDomain, evidenceSources, names } = this.#options;
     if (bytes.length > MAX_POLICY_BYTES)
       return { loaded: tooLarge(file), isCompared: false, differences: [] };
-    const reading = await readPolicy({
+    const reading = await this.#parse({
       bytes,
       options: { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() },
       before,

@@ -65,6 +65,7 @@ import { markIfNew, openDataId, requirePinnedData, requireState } from './missin
 import { loadClusterCode } from './optional-features.ts';
 import { openPagesAndEgress } from './pages-and-egress.ts';
 import type { BrokerComponents, PreopenedComponents } from './parts.ts';
+import type { Platform } from './platform.ts';
 import { openPolicy } from './policy.ts';
 import { openPublishing } from './publication.ts';
 import { openReconciliation } from './reconciliation.ts';
@@ -80,8 +81,15 @@ import { StatusReport } from './status-report.ts';
 import { TelemetryExporter } from './telemetry.ts';
 import { LogWitnesses } from './witnesses.ts';
 
+interface CoreOptions {
+  readonly control?: BrokerComponents['control'];
+  readonly prepared?: PreopenedComponents;
+  readonly platform?: Platform;
+}
+
 interface Startup extends Pick<BrokerComponents, 'config' | 'log' | 'control' | 'tls' | 'issuers'> {
   readonly prepared: PreopenedComponents | undefined;
+  readonly platform: Platform;
   readonly opened: AsyncDisposableStack;
   /** Closes after `opened`. */
   readonly workers: AsyncDisposableStack;
@@ -97,10 +105,7 @@ type KeyUseParts = Awaited<ReturnType<typeof openKeyUse>>;
 export async function openCore(
   config: LastmileConfig,
   log: Log,
-  {
-    control,
-    prepared,
-  }: { readonly control?: BrokerComponents['control']; readonly prepared?: PreopenedComponents } = {},
+  { control, prepared, platform = {} }: CoreOptions = {},
 ): Promise<Core> {
   // Load TLS first, so that a certificate without its key fails immediately.
   const tls = prepared?.tls ?? (await TlsReloader.open({ config, log }));
@@ -112,7 +117,17 @@ export async function openCore(
   opened.defer(() => tls.close());
   const issuers = prepared?.issuers ?? (await IssuerReloader.open({ config, tls, log }));
   workers.defer(() => issuers.close());
-  const storage = await openStorage({ config, log, control, prepared, tls, issuers, workers, opened });
+  const storage = await openStorage({
+    config,
+    log,
+    control,
+    prepared,
+    platform,
+    tls,
+    issuers,
+    workers,
+    opened,
+  });
   const services = await openServices(storage);
   const { audit, store, signedLog, writes, policy, onTokens, deciding } = services;
   const { configuration, manifest, pagesAndEgress } = services;
@@ -190,7 +205,7 @@ export async function openCore(
 
 /** Opens the state and the audit log, and recovers the state from the log. */
 async function openStorage(startup: Startup) {
-  const { config, log, prepared, workers, opened } = startup;
+  const { config, log, prepared, platform, workers, opened } = startup;
   // Make all files created by this process and its children owner-only.
   process.umask(0o077);
   await mkdir(config.state, { recursive: true, mode: 0o700 });
@@ -203,17 +218,19 @@ async function openStorage(startup: Startup) {
     ));
   opened.defer(() => store.close());
   await claimLogFormat(config.audit.directory);
-  const verifier = prepared?.verifier ?? new SignatureVerifier({ isIdleInline: true });
+  const verifier = prepared?.verifier ?? platform.verifier ?? new SignatureVerifier({ isIdleInline: true });
   workers.defer(() => verifier.close());
   const catalog = prepared?.catalog ?? (await KeyCatalog.open(portOf(KeyRows, store)));
-  const signedLog = opened.adopt(await openSignedLog({ ...prepared, config, store, catalog, log }), (open) =>
-    open.close(),
+  const signedLog = opened.adopt(
+    await openSignedLog({ ...prepared, config, store, catalog, platform, log }),
+    (open) => open.close(),
   );
   const { audit } = signedLog;
   // The state may be older than the log, so recover it before relying on it or logging in to a token.
   const writes = prepared?.writes ?? new RestrictionWrites();
-  const state = opened.adopt(await StateRecovery.open({ config, store, audit, log, writes }), (open) =>
-    open.close(),
+  const state = opened.adopt(
+    await StateRecovery.open({ config, store, audit, platform, log, writes }),
+    (open) => open.close(),
   );
   const dataId = await openDataId(config, log);
   const { cluster } = state;
@@ -235,8 +252,10 @@ async function openTokens(storage: Storage, policy: BrokerComponents['policy']) 
   const freezes = await openFreezes(opened, base, writes, state.hadUnsent);
   const firstLeaf = audit.size;
   const adopted = await prepared?.adoptTokens(audit, cluster);
+  const supervise = storage.platform.createTokenAdapter;
   const tokens =
-    adopted?.tokens ?? (await ConfiguredTokens.open({ config, users, store, cluster, writes, audit, log }));
+    adopted?.tokens ??
+    (await ConfiguredTokens.open({ config, users, store, cluster, writes, audit, supervise, log }));
   workers.defer(() => tokens.close());
   // Close this before the audit log, because every login must be audited.
   opened.defer(() => tokens.flushAudit());
@@ -274,6 +293,7 @@ async function openServices(storage: Storage) {
     config,
     tls,
     compiled: prepared?.policy,
+    platform: storage.platform,
     approvals: () => approvals,
   });
   opened.use(clusterPolicy);
@@ -296,6 +316,7 @@ async function openServices(storage: Storage) {
     store,
     cluster,
     stateDirectory: config.state,
+    hostClock: storage.platform.clock,
     isDevelopment: config.profile === 'development',
     approvals: {
       take: async (approvalRequirement) => requireApprovals().take(approvalRequirement),

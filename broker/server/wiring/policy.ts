@@ -22,6 +22,7 @@ import { RecoveryHold } from '../policy/recovery-hold.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 import { evidenceSources } from './evidence-sources.ts';
 import { loadClusterCode } from './optional-features.ts';
+import type { Platform } from './platform.ts';
 
 interface PolicyParts {
   readonly config: LastmileConfig;
@@ -33,6 +34,7 @@ interface PolicyParts {
   readonly compiled: CompiledPolicy | undefined;
   /** Returns undefined until the approval service has started. */
   readonly approvals: () => ApprovalService | undefined;
+  readonly platform: Platform;
   readonly log: Log;
 }
 
@@ -76,6 +78,7 @@ async function openHolder(
     file: config.policy,
     compiled,
     shared,
+    readPolicy: parts.platform.readPolicy,
     history,
     hold: await RecoveryHold.open(join(config.state, 'policies')),
     administrators: config.administrators,

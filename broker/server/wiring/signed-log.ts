@@ -2,6 +2,7 @@
 
 import { join } from 'node:path';
 import { openAuditLog, type Sequencer } from '../../audit/sequencer.ts';
+import { systemClock } from '../../audit/write/clock.ts';
 import { lockDirectory } from '../../audit/write/directory-lock.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { RESCUED } from '../../audit/write/rescued.ts';
@@ -16,6 +17,7 @@ import { LastSignedTree } from '../../state/tables/log-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { requireWritableLog } from '../recovery/restored.ts';
 import { requireStateAndLog } from './missing-data.ts';
+import type { Platform } from './platform.ts';
 import { configureRetention } from './retention.ts';
 
 export interface SignedLog {
@@ -45,6 +47,7 @@ export async function openSignedLog(options: {
   readonly store: StateStore;
   readonly catalog: KeyCatalog;
   readonly handedOverSize?: number | undefined;
+  readonly platform?: Platform;
   readonly log: Log;
 }): Promise<SignedLog> {
   const { config, store, catalog, log } = options;
@@ -72,6 +75,7 @@ export async function openSignedLog(options: {
   const audit = await openAuditLog({
     storage: new FileStorage(config.audit.directory),
     origin,
+    clock: { ...systemClock, now: options.platform?.clock?.wallMs ?? systemClock.now },
     // The catalog is authoritative: these keys must never sign a history that none of them signed before.
     verifierKeys,
     signedTree: signedTrees.last,

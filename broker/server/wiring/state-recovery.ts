@@ -20,6 +20,7 @@ import { stateSnapshots } from '../recovery/snapshots.ts';
 import { replayEntry, replayState, StateProgressMark } from '../recovery/state-replay.ts';
 import { checkArrival } from './missing-data.ts';
 import { loadClusterCode } from './optional-features.ts';
+import type { Platform } from './platform.ts';
 
 const MARK_MS = 1000;
 /** How far back to look for a cluster version. Entries written by startup or an offline command do not carry one. */
@@ -29,6 +30,7 @@ interface StateInStepOptions {
   readonly config: Pick<LastmileConfig, 'tokens' | 'state' | 'dataId' | 'audit' | 'cluster'>;
   readonly store: StateStore;
   readonly audit: Sequencer;
+  readonly platform?: Platform;
   readonly log: Log;
   readonly writes: RestrictionWrites;
 }
@@ -86,6 +88,7 @@ export class StateRecovery {
         cluster,
         store,
         seenVersion: seenVersion ?? 0,
+        connectJournal: options.platform?.connectJournal,
         onArrival: (arrival) => checkArrival(config, audit, arrival),
         log,
       });

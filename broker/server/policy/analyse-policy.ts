@@ -1,0 +1,47 @@
+/** Parses and checks a policy, and compares it with the previous one. A broker runs this in a thread: see reader.ts. */
+
+import { anyGain } from '../../../policy/diff/any-gain.ts';
+import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
+import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
+import { anonymousGainsOf, gainsOf } from '../../../policy/diff/gains.ts';
+import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
+import { type PolicyText, readPolicyText } from '../../../policy/load/policy-text.ts';
+import { introducedTerms } from '../../../policy/load/recent-terms.ts';
+import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
+import { profileFindings } from './profile-check.ts';
+import type { PolicyReadResult, PolicyToRead } from './reader.ts';
+
+export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadResult> {
+  const { bytes, options, before, several, asksForGain = false } = policy;
+  const text = readPolicyText(bytes, options);
+  const { loaded } = text;
+  const profiles =
+    loaded.issues.length > 0
+      ? { issues: [], warnings: [] }
+      : await profileFindings(bytes, options.file, loaded, options.now, several);
+  const issues = [...loaded.issues, ...profiles.issues];
+  const checked = { ...loaded, issues, warnings: [...loaded.warnings, ...profiles.warnings] };
+  if (issues.length > 0 || before === undefined)
+    return { loaded: checked, isCompared: false, differences: [] };
+  return { loaded: checked, ...compared(before, text, asksForGain) };
+}
+
+function compared(old: Uint8Array, next: PolicyText, asksForGain: boolean): Omit<PolicyReadResult, 'loaded'> {
+  const active = readPolicyText(old, { isInForce: true });
+  const result = diffPolicyTexts(active, next);
+  if (!result.ok)
+    return { isCompared: false, differences: ['the policy before is not one that this version reads'] };
+  const gain = asksForGain ? anyGain(active, next, result.diff) : undefined;
+  const { voids = [] } = result.diff;
+  const isWithin = isWithinOneTenant(active, next, result.diff);
+  const gains = gainsOf(result.diff);
+  return {
+    isCompared: true,
+    differences: diffLines(result.diff, passkeyFingerprint),
+    isWithinOneTenant: isWithin,
+    introduced: introducedTerms(active.loaded, next.loaded),
+    gains: { operator: gains, tenant: isWithin ? gains : anonymousGainsOf(result.diff) },
+    ...(voids.length > 0 && { voidWarning: voidWarning(voids) }),
+    ...(gain === undefined ? {} : { possibleGain: gain }),
+  };
+}
