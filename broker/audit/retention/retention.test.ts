@@ -185,6 +185,8 @@ describe('state recovery and pruning', () => {
 
 it.each<[string, (log: Sequencer) => unknown, RegExp]>([
   ['are too recent', () => aged.clock.jump(-3 * DAY_MS), /^$/],
+  ['are dated a little ahead', () => aged.clock.jump(-13 * DAY_MS), /^$/],
+  ['are dated far ahead', () => aged.clock.jump(-30 * DAY_MS), /entry 0 is dated .* blocks archiving/],
   [
     'are old only through unseen time',
     (log) =>

@@ -4,6 +4,7 @@ import { hash } from 'node:crypto';
 import { SerialWork } from '../../common/serial-work.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { AuditLog } from '../entry/entry.ts';
+import type { Entry } from '../entry/entry-format.ts';
 import { parseEntry } from '../entry/entry-format.ts';
 import type { HeadsHistory } from '../heads/heads-history.ts';
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
@@ -211,11 +212,11 @@ export class Retention {
       });
       requireBundleOf(await publisher.readTile(0, end / TILE_WIDTH), bundle, path);
       const entries = splitBundle(bundle).map((bytes) => ({ bytes, entry: parseEntry(bytes) }));
-      const ahead = entries.find(
-        ({ entry }) => Date.parse(entry.time) > clock.now() + CLOCK_TOLERANCE_MS,
-      )?.entry;
-      if (ahead !== undefined)
-        this.#blockedReason = `entry ${ahead.leaf} is dated ${ahead.time}, which blocks archiving of all later entries`;
+      this.#blockedReason = futureDateObstacle(
+        entries.map(({ entry }) => entry),
+        firstDay,
+        clock.now(),
+      );
       if (entries.some(({ entry }) => entry.time >= firstDay)) break;
       const hold = holds.find(([, leaf]) => leaf < end + TILE_WIDTH);
       if (hold !== undefined) {
@@ -278,4 +279,18 @@ export class Retention {
   #requireRunning(): void {
     if (this.#isStopped) throw new Error('the audit log is closed');
   }
+}
+
+/** Reports an entry from the future once it holds back a due one, or if it will for longer than the retention period. */
+function futureDateObstacle(
+  entries: readonly Pick<Entry, 'leaf' | 'time'>[],
+  firstDay: string,
+  now: number,
+): string | undefined {
+  const isAnyDue = entries.some(({ time }) => time < firstDay);
+  const toleranceMs = isAnyDue
+    ? CLOCK_TOLERANCE_MS
+    : Math.max(CLOCK_TOLERANCE_MS, now - Date.parse(firstDay));
+  const ahead = entries.find(({ time }) => Date.parse(time) > now + toleranceMs);
+  return ahead && `entry ${ahead.leaf} is dated ${ahead.time}, which blocks archiving of all later entries`;
 }
