@@ -6,6 +6,7 @@
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { deviceText } from '../../../hsm-adapters/firmware.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { isSupersedable } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isDestroyedOrDestroying } from '../key-state.ts';
@@ -37,7 +38,7 @@ export async function recheckToken(keys: TokenKeys, token: TokenAdapter): Promis
  * - `redo`: recreate the rotation's next version, which has lost a replica too.
  * - `hurry`: stop the rotation's wait, because no token has the active version.
  * - `wait`: let the current rotation continue.
- * - `none`: the key is fully replicated, or produces no new output.
+ * - `none`: the key is fully replicated, produces no new output, or is never rotated.
  */
 export function remedyFor(
   { catalog, keys }: Sources,
@@ -45,6 +46,7 @@ export function remedyFor(
   rotation: Rotation | undefined,
 ): 'begin' | 'redo' | 'hurry' | 'wait' | 'none' {
   if (isReservedKeyName(key)) return 'none';
+  if (isPoolKeyName(key)) return 'none';
   const lacksReplica = (version: KeyVersion | undefined): boolean =>
     version !== undefined && tokensMissingVersion(version, keys).length > 0;
   const inUse = catalog.find(key, 0);

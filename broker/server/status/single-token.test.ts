@@ -12,9 +12,10 @@ afterEach(() => fixture.close());
 
 const warnings = (spread?: boolean) => singleTokenWarnings(fixture.catalog, fixture.keys, () => spread);
 
-it('names the keys on a single token, except the log key, although the other token holds a key', async () => {
+it('names the keys on a single token, except the log key and pool keys, although the other token holds a key', async () => {
   await fixture.create('app/both', 'ES256');
   await fixture.create('app/ed', 'Ed25519', { tokens: ['a'] });
+  await fixture.create('app/pool-es256-000001', 'ES256', { tokens: ['a'] });
   await fixture.create('lastmile/log', 'Ed25519');
   expect(warnings()).toEqual([
     expect.stringMatching(/: app\/one; .*keys rotate/),

@@ -2,6 +2,7 @@
 
 import { needsKeyPerToken } from '../../../hsm-adapters/algorithms.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
@@ -21,6 +22,8 @@ export function singleTokenWarnings(
   const perToken: string[] = [];
   for (const name of catalog.names()) {
     if (isReservedKeyName(name)) continue;
+    // A pool key is never rotated, so nothing could end the warning.
+    if (isPoolKeyName(name)) continue;
     const version = catalog.find(name, 0);
     if (version === undefined) continue;
     if (!couldHaveSecondToken(version, keys)) continue;

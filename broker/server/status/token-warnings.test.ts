@@ -54,12 +54,22 @@ describe('token and replica warnings', () => {
 
     await fixture.administration.takeOff('serial-two', []);
     expect(states('app/both')).toEqual(['one live', 'serial-two taken-off']);
-    expect(warnings()).toContain('keys with fewer replicas than they were created with: app/both#1 (1 of 2)');
+    expect(warnings()).toMatch(/keys with fewer replicas .*: app\/both#1 \(1 of 2\); .*`lastmile keys bind /);
     expect(warnings()).toContain('no token can use: app/there#1; ');
     expect(warnings()).toContain(
       'no configured token has serial serial-two, which held replicas of: app/there#1;',
     );
     expect(countReplicaShortages(fixture)).toEqual({ unusable: 1, short: 2 });
+  });
+
+  it('does not advise taking off a device that only waits to be accepted', async () => {
+    const [, two] = fixture.tokens;
+    await fixture.create('app/both', 'ES256');
+    two!.initialiseAgain('serial-new');
+    await two!.accept('serial-new');
+    expect(warnings()).toContain('keys take-off serial-two');
+    two!.initialiseAgain('serial-two');
+    expect(warnings()).not.toContain('keys take-off');
   });
 
   it('warns that keys are unusable after every token that held them is reinitialised', async () => {

@@ -28,7 +28,7 @@ export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly stri
   return [
     ...unusableKeyWarnings(holdings),
     ...tokens.flatMap((token) => warningsForToken(token, holdings, keys)),
-    ...missingTokenWarnings(holdings),
+    ...missingTokenWarnings(holdings, tokens),
     ...underReplicatedWarnings(holdings),
   ];
 }
@@ -101,13 +101,18 @@ function warningsForToken(
   return found;
 }
 
-function missingTokenWarnings(holdings: readonly VersionReplicas[]): readonly string[] {
+function missingTokenWarnings(
+  holdings: readonly VersionReplicas[],
+  tokens: readonly TokenAdapter[],
+): readonly string[] {
   const bySerial = Map.groupBy(
     holdings.flatMap((holding) =>
       holding.replicas.filter(({ state }) => state === 'gone').map(({ serial }) => ({ serial, holding })),
     ),
     ({ serial }) => serial,
   );
+  // Another member has already accepted such a device. It is not gone, and its token's own warning says what to do.
+  for (const { unrecognisedSerial } of tokens) bySerial.delete(unrecognisedSerial ?? '');
   return [...bySerial].map(
     ([serial, found]) =>
       `no configured token has serial ${serial}, which held replicas of: ${names(found.map(({ holding }) => holding))}; if it is permanently gone, ${lastmile`keys take-off ${serial} --reason '…'`}`,
@@ -120,7 +125,10 @@ function underReplicatedWarnings(holdings: readonly VersionReplicas[]): readonly
   const counted = found.map(
     ({ version }) => `${version.id} (${version.objects.length} of ${version.madeWith})`,
   );
-  return [`keys with fewer replicas than they were created with: ${listed(counted)}`];
+  const bind = lastmile`keys bind KEY@VERSION --token TOKEN --reason '…'`;
+  return [
+    `keys with fewer replicas than they were created with: ${listed(counted)}; restore them from the HSM's backup and run ${bind}, or replace and destroy them`,
+  ];
 }
 
 const MAX_LISTED = 16;

@@ -94,6 +94,13 @@ describe('ReadmitToken', () => {
     expect((await failureOf(admin('AcceptToken', { serial: 'serial-two' }))).reason).toBe('CONFLICT');
   });
 
+  it('reports a missing pool key, but does not try to rotate it', async () => {
+    const key = 'app/pool-es256-000001';
+    two.remove((await fixture.create(key, 'ES256')).objects[1]!.ckaId);
+    await admin('ReadmitToken');
+    expect(await admin('GetReadmission')).toMatchObject({ missing: [{ key }], toReplace: [] });
+  });
+
   it('detects missing keys on a live token without logging in again', async () => {
     await fixture.create('app/other', 'ES256');
     two.remove((await fixture.create(KEY, 'ES256')).objects[1]!.ckaId);
