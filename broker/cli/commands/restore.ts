@@ -162,7 +162,7 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
     ...where(done.pausedPlans, `Resume or cancel each plan in ${lastmile`rotate status`}.`),
     ...where(
       done.decryptOnly,
-      `Re-enable encryption: run ${lastmile`rotate start algorithm=A256GCM --reason '…'`}, and repeat it if ${commandName('status')} still lists keys afterwards.`,
+      `Re-enable encryption: run ${lastmile`rotate start algorithm=A256GCM --again --reason '…'`}, and repeat it if ${commandName('status')} still lists keys afterwards.`,
     ),
     ...where(
       done.spentRules.filter(isGuessLimit),

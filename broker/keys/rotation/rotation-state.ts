@@ -19,12 +19,21 @@ export interface Rotation extends RotationRow {
   readonly isOver: boolean;
 }
 
-export function alreadyRotating({ key, plan, step }: RotationRow): Failure {
+function resumeCommands({ key, plan }: Pick<RotationRow, 'key' | 'plan'>): string {
   const ofPlan = plan === '' ? '' : ` (for a paused plan, ${lastmile`rotate resume ${plan} --reason '…'`})`;
+  return `${lastmile`keys rotation resume ${key} --reason '…'`}${ofPlan}`;
+}
+
+/** Every warning that a paused rotation causes must say how to resume it, because a restore pauses it unasked. */
+export function pausedHint(rotation: Pick<RotationRow, 'key' | 'plan'>): string {
+  return `it is paused until you run ${resumeCommands(rotation)}`;
+}
+
+export function alreadyRotating({ key, plan, step }: RotationRow): Failure {
   // At this step only a pause keeps a new rotation from superseding it.
   const way =
     step === 'deactivate'
-      ? `it is paused, and ${lastmile`keys rotation resume ${key} --reason '…'`}${ofPlan} lets the next one start`
+      ? `it is paused, and ${resumeCommands({ key, plan })} lets the next one start`
       : `${lastmile`keys rotation roll-back ${key} --reason '…'`} ends it`;
   return new Failure(
     'CONFLICT',

@@ -4,8 +4,10 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { commandName, lastmile } from '../../common/command-hint.ts';
+import { pausedHint } from '../../keys/rotation/rotation-state.ts';
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
+import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
 /** Exists in the state directory while a restore runs. For a new log, it holds the origin, a newline and the path. */
@@ -53,7 +55,12 @@ export function restoreWarnings(store: StateStore): readonly string[] {
   const keys = restores.last() === undefined ? [] : restores.keysToRotate();
   if (keys.length === 0) return [];
   const more = keys.length > NAMED_KEYS ? ` and ${keys.length - NAMED_KEYS} more` : '';
+  const paused = keys
+    .slice(0, NAMED_KEYS)
+    .flatMap((key) => new RotationRows(store).all(key))
+    .filter(({ isPaused }) => isPaused);
   return [
-    `since the restore, encryption is disabled for ${keys.slice(0, NAMED_KEYS).join(', ')}${more}: ${lastmile`rotate start algorithm=A256GCM --reason '…'`} enables it; first adopt any newer versions that ${lastmile`keys unknown`} lists`,
+    `since the restore, encryption is disabled for ${keys.slice(0, NAMED_KEYS).join(', ')}${more}: ${lastmile`rotate start algorithm=A256GCM --again --reason '…'`} enables it; first adopt any newer versions that ${lastmile`keys unknown`} lists`,
+    ...paused.map((rotation) => `the rotation of ${rotation.key} waits: ${pausedHint(rotation)}`),
   ];
 }

@@ -61,5 +61,5 @@ it.each<[string, Situation]>([
 it('names only the first of many keys', () => {
   const [warning = ''] = stalledScheduleWarnings(sourcesOf({ ageDays: 31, keys: 3000 }));
   expect(warning).toContain('and 2995 more');
-  expect(warning.length).toBeLessThan(600);
+  expect(warning.match(/`lastmile keys rotate /g)).toHaveLength(5);
 });

@@ -8,6 +8,7 @@ import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { isInTheWay } from '../../keys/rotation/automatic-rotation.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import { AUTOMATIC } from '../../keys/rotation/plan-rotation.ts';
+import { pausedHint } from '../../keys/rotation/rotation-state.ts';
 
 /** Allows for polling, and for a change of leader. */
 const GRACE_MS = 300_000;
@@ -46,6 +47,16 @@ export function stalledScheduleWarnings(sources: ScheduleSources): readonly stri
   ];
 }
 
+/** Some obstacles, such as a lost log or a higher count of ciphertexts, end only if the destruction is cancelled. */
+export function destructionWarnings({ destructions, catalog }: ScheduleSources): readonly string[] {
+  const blocked = destructions.list().filter(({ problem }) => problem !== '');
+  return blocked.map(({ key, version, problem }) => {
+    const warning = `${key}#${version} is not destroyed yet: ${problem}`;
+    if (catalog.find(key, version)?.state !== 'destroy-scheduled') return warning;
+    return `${warning}; ${lastmile`keys resume ${key}@${version} --reason '…'`} cancels the destruction`;
+  });
+}
+
 function stalledStep(
   key: string,
   { rotations, enforcement: { clock } }: ScheduleSources,
@@ -57,7 +68,9 @@ function stalledStep(
   if (rotation.by !== AUTOMATIC) return undefined;
   if (clock.now() <= rotation.dueAt + GRACE_MS) return undefined;
   const awaitsWindow = rotation.step === 'activate' && rotation.awaited !== '' && rotation.problem === '';
-  return awaitsWindow ? undefined : `was due to ${rotation.step} a version at ${format(rotation.dueAt)}`;
+  if (awaitsWindow) return undefined;
+  const late = `was due to ${rotation.step} a version at ${format(rotation.dueAt)}`;
+  return rotation.isPaused ? `${late}, but ${pausedHint(rotation)}` : late;
 }
 
 function stalledStart(key: string, sources: ScheduleSources): string | undefined {
@@ -75,7 +88,10 @@ function stalledStart(key: string, sources: ScheduleSources): string | undefined
   if (lateMs <= GRACE_MS) return undefined;
   // Windows repeat every week, so after that one has been missed.
   if (windows !== undefined && lateMs <= 7 * 86_400_000 + GRACE_MS) return undefined;
-  return `was due at ${format(dueAt)}`;
+  const late = `was due at ${format(dueAt)}`;
+  // The schedule itself holds a rotation for a week after a restore.
+  if (rotation === undefined) return `${late} (${lastmile`keys rotate ${key} --reason '…'`} starts it)`;
+  return rotation.isPaused ? `${late}, but ${pausedHint(rotation)}` : late;
 }
 
 const format = (time: number): string => new Date(time).toISOString();

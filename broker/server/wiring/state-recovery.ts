@@ -141,7 +141,10 @@ export class StateRecovery {
   }
 
   warnings(): readonly string[] {
-    return [...this.differences.warnings(), ...restoreWarnings(this.#options.store)];
+    const atStart = this.differences
+      .warnings()
+      .map((warning) => `${warning}; once you have checked this, restart the broker to end the warning`);
+    return [...atStart, ...restoreWarnings(this.#options.store)];
   }
 
   /** Call this before closing the audit log. */

@@ -25,7 +25,7 @@ import { quorumWarnings } from '../status/quorums.ts';
 import { rotationWarnings } from '../status/rotations.ts';
 import { sealedPinWarnings } from '../status/sealed-pins.ts';
 import { singleTokenWarnings } from '../status/single-token.ts';
-import { stalledScheduleWarnings } from '../status/stalled-schedule.ts';
+import { destructionWarnings, stalledScheduleWarnings } from '../status/stalled-schedule.ts';
 import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
 import { unknownVersionWarnings } from '../status/unknown-versions.ts';
 import { versionGrowthWarnings } from '../status/version-growth.ts';
@@ -115,8 +115,7 @@ export class StatusReport {
     );
     found.push(...stalledScheduleWarnings(this.#parts));
     found.push(...rotationWarnings(this.#parts.rotations), ...this.#parts.plans.warnings());
-    for (const { key, version, problem } of this.#parts.destructions.list())
-      if (problem !== '') found.push(`${key}#${version} is not destroyed yet: ${problem}`);
+    found.push(...destructionWarnings(this.#parts));
     found.push(...this.#parts.retiring.schedule.warnings());
     found.push(...egressWarnings(pagesAndEgress.egress?.status()), ...this.#parts.publication.warnings());
     found.push(...this.#parts.issuers.warnings(), ...this.#parts.telemetryExporter.warnings());

@@ -4,6 +4,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
 import type { Rotation } from '../rotation-state.ts';
+import { pausedHint } from '../rotation-state.ts';
 import { estimateCompletion, type KeyGenerationTime } from './estimate.ts';
 import { affectedToken } from './selectors.ts';
 import { type PlanSources, unsuitableReason } from './sources.ts';
@@ -83,15 +84,16 @@ export function isLate({ open, deadline, endsAt }: Progress): boolean {
 export function warningsOf(plan: Progress): readonly string[] {
   const { id, keys, open, deadline } = plan;
   const waiting = keys.filter(({ state }) => state === 'waits');
-  const found = [
-    ...(isLate(plan)
-      ? [
-          `misses its deadline, ${new Date(deadline).toISOString()}: ${open} of ${keys.length} keys are not replaced yet`,
-        ]
-      : []),
-    ...(waiting.length > 0
-      ? [`waits with ${waiting.length} of ${keys.length} keys: ${waiting[0]!.why}`]
-      : []),
-  ];
+  const found: string[] = [];
+  if (isLate(plan)) {
+    found.push(
+      `misses its deadline, ${new Date(deadline).toISOString()}: ${open} of ${keys.length} keys are not replaced yet`,
+    );
+  }
+  const [first] = waiting;
+  if (first !== undefined) {
+    const why = first.rotation?.isPaused ? pausedHint(first.rotation) : first.why;
+    found.push(`waits with ${waiting.length} of ${keys.length} keys: ${why}`);
+  }
   return found.map((text) => `rotation plan ${id} ${text}; ${lastmile`rotate status ${id}`}`);
 }

@@ -1,6 +1,7 @@
 /** The leader publishes snapshots so that the journal can be pruned, and a new or lagging broker installs one. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
+import { lastmile } from '../../../common/command-hint.ts';
 import { StateError } from '../../sqlite/database.ts';
 import type { Journal, JournalPoll, Signed } from '../journal.ts';
 import type { Replica } from '../replica.ts';
@@ -114,7 +115,7 @@ async function download(
 
 /** Brokers often start together, and the founder may serve before it publishes a snapshot. @throws StateError */
 async function waitForSnapshot(
-  { journal, statements, snapshotWaitMs = SNAPSHOT_WAIT_MS }: SnapshotParts,
+  { journal, roster, statements, snapshotWaitMs = SNAPSHOT_WAIT_MS }: SnapshotParts,
   cluster: string,
   leastVersion: number,
 ): Promise<VerifiedSnapshot> {
@@ -127,11 +128,18 @@ async function waitForSnapshot(
     if (peers.list().some(({ isLive, reports }) => isLive && reports[PUBLISHING_REPORT] === true)) continue;
     if (waitedMs >= snapshotWaitMs) {
       throw new StateError(
-        `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found}): start an existing member, which creates one, then start this broker again`,
+        `the shared database has no current snapshot after ${snapshotWaitMs / 1000} s (it ${found}): ${missingSnapshotHint(roster, statements.origin, poll)}`,
       );
     }
     waitedMs += POLL_MS;
   }
+}
+
+function missingSnapshotHint(roster: Roster, origin: string, { snapshot }: JournalPoll): string {
+  const retry = 'start an existing member, which creates one, then start this broker again';
+  if (snapshot === undefined || !roster.isRecorded) return retry;
+  if (roster.members().has(snapshot.statement.origin)) return retry;
+  return `${retry}; if its signer is a member that was added while this broker was away, this broker cannot verify it: run ${lastmile`cluster remove ${origin} --reason '…'`} at another member, and add a new broker (docs/runbooks/broker-lost.md)`;
 }
 
 /** Adds the checks of a broker that installs the snapshot. Its own list of members may predate a removal. */
