@@ -1,91 +1,42 @@
-// @module-tag long
+// @module-tag starts-first
 
 /**
  * The conformance suite of the client libraries. Each is installed outside the checkout, as its users would install it,
- * and driven against a production cluster of two brokers. See clients/driver.ts.
+ * and driven against a production cluster of two brokers. See clients/driver.ts. The long round is clients-endurance.test.ts.
  * LASTMILE_TEST_CLIENTS=go,python selects languages. Only the rotation and the last test depend on earlier ones.
  */
 
-import { createHash, randomUUID, verify, X509Certificate } from 'node:crypto';
-import { mkdirSync, statSync } from 'node:fs';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { createHash, verify, X509Certificate } from 'node:crypto';
+import { statSync } from 'node:fs';
 import { decodeJwt, importSPKI, jwtVerify } from 'jose';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { NetworkPath } from '../fakes/network-path.ts';
 import { SvidIssuer } from '../fakes/svid-files.ts';
 import { FakeWorkloadApi } from '../fakes/workload-api.ts';
-import { CREDENTIAL_LIFETIME_MS, certificateOf, Deployment, POD, targetOf } from './clients/deployment.ts';
-import { Client, Driver, hex } from './clients/driver.ts';
+import { certificateOf, targetOf } from './clients/deployment.ts';
+import { Client, hex } from './clients/driver.ts';
+import {
+  clients,
+  connect,
+  connectApp,
+  deployment,
+  drivers,
+  inEach,
+  LANGUAGES,
+  message,
+  opened,
+  pod,
+  SIGN,
+  startClients,
+  writeToken,
+} from './clients/set-up.ts';
 import { eventually, spiffeId } from './harness/site.ts';
 
-const INSTALLERS = {
-  typescript: () => import('./clients/typescript/install.ts'),
-  go: () => import('./clients/go/install.ts'),
-  java: () => import('./clients/java/install.ts'),
-  python: () => import('./clients/python/install.ts'),
-};
-const LANGUAGES = process.env['LASTMILE_TEST_CLIENTS']?.split(',') ?? Object.keys(INSTALLERS);
 /** The libraries in deploy/clients. */
 const SMALL = LANGUAGES.filter((language) => language !== 'typescript');
 
-const message = hex('order 4711');
 const SECRET = 'card 4111111111111111';
-const SIGN = { key: 'shared/sign', message };
 const BOUND = { key: 'shared/data', associatedData: hex('row 7'), encryptionContext: { tenant: 'äcme' } };
-
-const opened = new AsyncDisposableStack();
-const drivers: Record<string, Driver> = {};
-/** A client of each language with the identity `app/LANGUAGE`. */
-const clients: Record<string, Client> = {};
-let deployment: Deployment;
-
-const inEach = <T>(run: (language: string) => Promise<T>) => Promise.all(LANGUAGES.map(run));
-const connect = (language: string, fields: object) => drivers[language].connect(deployment.profile(fields));
-const connectApp = (language: string, fields: object) =>
-  connect(language, { ...certificateOf(`app/${language}`), ...fields });
-
-/** Writes a new service account token, as the kubelet does, and returns it. */
-function writeToken(file: string, claims: object = {}): string {
-  const token = deployment.kubernetes.mint({ exp: Math.floor(Date.now() / 1000) + 1800, ...claims });
-  deployment.home.write(`.lastmile/${file}`, `${token}\n`);
-  return token;
-}
-
-/** Returns the profile fields of a new pod. */
-function pod(claims?: object) {
-  const path = `tokens/${randomUUID()}`;
-  writeToken(path, claims);
-  // `workload add` writes `spiffeId` as a note.
-  return { evidence: { from: 'file', path }, spiffeId: POD };
-}
-
-/** Signs with several callers at once, until `stop` returns their errors. */
-function keepSigning(client: Client) {
-  const errors: unknown[] = [];
-  let calls = 0;
-  let isStopped = false;
-  const callers = Array.from({ length: 2 }, async () => {
-    while (!isStopped) {
-      const { error } = await client.attempt('sign', SIGN);
-      if (error !== undefined) errors.push(error);
-      calls += 1;
-      await sleep(200);
-    }
-  });
-  return {
-    async more() {
-      const wanted = calls + 6;
-      await eventually(() => expect(calls).toBeGreaterThan(wanted));
-    },
-    async stop() {
-      isStopped = true;
-      await Promise.all(callers);
-      return errors;
-    },
-  };
-}
-
-const until = (time: number) => eventually(() => expect(Date.now()).toBeGreaterThan(time));
 
 async function verifiesLocally(client: Client, { signature, version }, content = message): Promise<boolean> {
   const { pem } = await client.call('getPublicKey', { key: 'shared/sign', version });
@@ -97,16 +48,7 @@ async function verifiesLocally(client: Client, { signature, version }, content =
   );
 }
 
-beforeAll(async () => {
-  deployment = await Deployment.start(opened, LANGUAGES);
-  for (const language of LANGUAGES) {
-    const directory = deployment.home.path(`${language}-service`);
-    mkdirSync(directory);
-    const { install } = await INSTALLERS[language]();
-    drivers[language] = opened.adopt(new Driver(await install(directory)), (driver) => driver.kill());
-    clients[language] = await connectApp(language, {});
-  }
-});
+beforeAll(startClients);
 afterAll(() => opened.disposeAsync());
 
 describe('operations', () => {
@@ -341,48 +283,6 @@ describe("the broker's identity", () => {
 });
 
 describe("the workload's identity", () => {
-  it('no client fails a call when its certificate is renewed, and one that is renewed late recovers', async () => {
-    const expiry = Date.now() + 30_000;
-    await inEach(async (language) => {
-      const name = `renewing/${language}`;
-      const lateName = `${name}-late`;
-      await deployment.home.renewIdentity(name, new Date(expiry));
-      await deployment.home.renewIdentity(lateName, new Date(expiry));
-      const client = await connect(language, certificateOf(name));
-      const late = await connect(language, certificateOf(lateName));
-      await late.call('sign', SIGN);
-      const load = keepSigning(client);
-      await load.more();
-      await deployment.home.renewIdentity(name);
-      await until(expiry + 1000);
-      await load.more();
-      expect(await load.stop(), language).toEqual([]);
-
-      expect(await late.refusal('sign', SIGN), language).toMatchObject({
-        reason: 'SVID_EXPIRED',
-        performed: 'no',
-      });
-      await deployment.home.renewIdentity(lateName);
-      await late.call('sign', SIGN);
-    });
-  });
-
-  it('no client fails a call when its token and its credential expire, once the kubelet has renewed the token', async () => {
-    const expiry = Date.now() + 20_000;
-    await inEach(async (language) => {
-      const profile = pod({ exp: Math.floor(expiry / 1000) });
-      const client = await connect(language, profile);
-      const load = keepSigning(client);
-      await load.more();
-      writeToken(profile.evidence.path);
-      await until(expiry + CREDENTIAL_LIFETIME_MS);
-      await load.more();
-      expect(await load.stop(), language).toEqual([]);
-      await client.call('close');
-    });
-    expect(await deployment.uses(`--workload ${POD}`)).not.toEqual([]);
-  });
-
   it.each(LANGUAGES)(
     '%s reuses its token after a restart only if the profile names a key file',
     async (language) => {
@@ -519,30 +419,6 @@ describe('outages', () => {
       await client.call('close');
     },
   );
-
-  it('every client replaces a connection that the network has forgotten', async () => {
-    await using network = await NetworkPath.to([deployment.ports[0]]);
-    const own = await inEach((language) => connectApp(language, { target: targetOf(network.ports) }));
-    for (const client of own) await client.call('sign', SIGN);
-    network.forget();
-    await Promise.all(own.map((client) => eventually(() => client.call('sign', SIGN))));
-    for (const client of own) await client.call('close');
-  });
-
-  it('no client fails a call while each broker dies in turn, with a certificate or a token', async () => {
-    const pods = await inEach((language) => connect(language, pod()));
-    const loads = [...Object.values(clients), ...pods].map(keepSigning);
-    const more = () => Promise.all(loads.map((load) => load.more()));
-    await more();
-    for (const site of deployment.sites) {
-      await site.stop('SIGKILL');
-      await more();
-      await site.start();
-      await eventually(() => site.as('operator').run('status'));
-    }
-    await more();
-    expect(await Promise.all(loads.map((load) => load.stop()))).toEqual(loads.map(() => []));
-  });
 });
 
 it('after a rotation, every client verifies and decrypts earlier results with the same call, and re-encrypts', async () => {

@@ -1,4 +1,3 @@
-// @module-tag long
 // @module-tag starts-first
 
 /** A team follows "Sign a release in CI" on two production brokers, with GitHub Actions and with GitLab. */

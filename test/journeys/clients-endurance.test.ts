@@ -1,0 +1,127 @@
+// @module-tag long
+
+/** The long round of clients.test.ts: credentials expire, connections are forgotten and brokers die. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { afterAll, beforeAll, expect, it } from 'vitest';
+import { NetworkPath } from '../fakes/network-path.ts';
+import { CREDENTIAL_LIFETIME_MS, certificateOf, POD, targetOf } from './clients/deployment.ts';
+import type { Client } from './clients/driver.ts';
+import {
+  clients,
+  connect,
+  connectApp,
+  deployment,
+  drivers,
+  inEach,
+  LANGUAGES,
+  opened,
+  pod,
+  SIGN,
+  startClients,
+  writeToken,
+} from './clients/set-up.ts';
+import { eventually } from './harness/site.ts';
+
+/** Signs with several callers at once, until `stop` returns their errors. */
+function keepSigning(client: Client) {
+  const errors: unknown[] = [];
+  let calls = 0;
+  let isStopped = false;
+  const callers = Array.from({ length: 2 }, async () => {
+    while (!isStopped) {
+      const { error } = await client.attempt('sign', SIGN);
+      if (error !== undefined) errors.push(error);
+      calls += 1;
+      await sleep(200);
+    }
+  });
+  return {
+    async more() {
+      const wanted = calls + 6;
+      await eventually(() => expect(calls).toBeGreaterThan(wanted));
+    },
+    async stop() {
+      isStopped = true;
+      await Promise.all(callers);
+      return errors;
+    },
+  };
+}
+
+const until = (time: number) => eventually(() => expect(Date.now()).toBeGreaterThan(time));
+
+beforeAll(startClients);
+afterAll(() => opened.disposeAsync());
+
+it('no client fails a call when its certificate is renewed, and one that is renewed late recovers', async () => {
+  const expiry = Date.now() + 30_000;
+  await inEach(async (language) => {
+    const name = `renewing/${language}`;
+    const lateName = `${name}-late`;
+    await deployment.home.renewIdentity(name, new Date(expiry));
+    await deployment.home.renewIdentity(lateName, new Date(expiry));
+    const client = await connect(language, certificateOf(name));
+    const late = await connect(language, certificateOf(lateName));
+    await late.call('sign', SIGN);
+    const load = keepSigning(client);
+    await load.more();
+    await deployment.home.renewIdentity(name);
+    await until(expiry + 1000);
+    await load.more();
+    expect(await load.stop(), language).toEqual([]);
+
+    expect(await late.refusal('sign', SIGN), language).toMatchObject({
+      reason: 'SVID_EXPIRED',
+      performed: 'no',
+    });
+    await deployment.home.renewIdentity(lateName);
+    await late.call('sign', SIGN);
+  });
+});
+
+it('no client fails a call when its token and its credential expire, once the kubelet has renewed the token', async () => {
+  const expiry = Date.now() + 20_000;
+  await inEach(async (language) => {
+    const profile = pod({ exp: Math.floor(expiry / 1000) });
+    const client = await connect(language, profile);
+    const load = keepSigning(client);
+    await load.more();
+    writeToken(profile.evidence.path);
+    await until(expiry + CREDENTIAL_LIFETIME_MS);
+    await load.more();
+    expect(await load.stop(), language).toEqual([]);
+    await client.call('close');
+  });
+  expect(await deployment.uses(`--workload ${POD}`)).not.toEqual([]);
+});
+
+it('every client replaces a connection that the network has forgotten', async () => {
+  await using network = await NetworkPath.to([deployment.ports[0]]);
+  const own = await inEach((language) => connectApp(language, { target: targetOf(network.ports) }));
+  for (const client of own) await client.call('sign', SIGN);
+  network.forget();
+  await Promise.all(own.map((client) => eventually(() => client.call('sign', SIGN))));
+  for (const client of own) await client.call('close');
+});
+
+it('no client fails a call while each broker dies in turn, with a certificate or a token', async () => {
+  const pods = await inEach((language) => connect(language, pod()));
+  const loads = [...Object.values(clients), ...pods].map(keepSigning);
+  const more = () => Promise.all(loads.map((load) => load.more()));
+  await more();
+  for (const site of deployment.sites) {
+    await site.stop('SIGKILL');
+    await more();
+    await site.start();
+    await eventually(() => site.as('operator').run('status'));
+  }
+  await more();
+  expect(await Promise.all(loads.map((load) => load.stop()))).toEqual(loads.map(() => []));
+});
+
+it.each(LANGUAGES)('%s exits by itself afterwards, without having logged anything', async (language) => {
+  await clients[language].call('close');
+  expect(await drivers[language].end()).toBe(0);
+  expect(drivers[language].stderr).toBe('');
+});
