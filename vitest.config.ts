@@ -10,6 +10,7 @@ import { CHILDREN, THREADS } from './test/fakes/start-from-build.ts';
 const ROOT = import.meta.dirname;
 const MINUTE = 60_000;
 const BUILT_CHILDREN = { env: { CHILDREN_FROM: 'build' } };
+const BUILD = 'test/fakes/run-cache.ts';
 
 /** The first match gives a file its settings, and its suite unless a tag names another. */
 const FOLDERS = [
@@ -52,7 +53,8 @@ function projectOf(file: string) {
   const settings = [folder.suite, ...SETTING_TAGS.filter((tag) => tags.includes(tag))];
   const name = `${suites[0] ?? folder.suite}:${settings.join('+')}`;
 
-  const test: ProjectConfig = { name, globalSetup: 'test/fakes/run-cache.ts', ...folder.test };
+  const test: ProjectConfig = { name, globalSetup: BUILD, ...folder.test };
+  if (tags.includes('heavy')) test.globalSetup = BUILD;
   if (tags.includes('isolated')) test.isolate = true;
   if (tags.includes('alone')) test.sequence = { groupOrder: 1 };
   if (tags.includes('from-sources')) test.env = {};
