@@ -2,6 +2,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { mkdirSync } from 'node:fs';
+import { eventually } from '../harness/site.ts';
 import { certificateOf, Deployment, POD } from './deployment.ts';
 import { type Client, Driver, hex } from './driver.ts';
 
@@ -52,5 +53,7 @@ export async function startClients(): Promise<void> {
     const { install } = await INSTALLERS[language]();
     drivers[language] = opened.adopt(new Driver(await install(directory)), (driver) => driver.kill());
     clients[language] = await connectApp(language, {});
+    // A JVM loads its classes during the first call, which can miss its deadline on a busy machine.
+    await eventually(() => clients[language].call('sign', SIGN));
   }
 }
