@@ -21,8 +21,9 @@ export async function analysePolicy(policy: PolicyToRead): Promise<PolicyReadRes
       : await profileFindings(bytes, options.file, loaded, options.now, several);
   const issues = [...loaded.issues, ...profiles.issues];
   const checked = { ...loaded, issues, warnings: [...loaded.warnings, ...profiles.warnings] };
-  if (issues.length > 0 || before === undefined)
+  if (issues.length > 0 || before === undefined) {
     return { loaded: checked, isCompared: false, differences: [] };
+  }
   return { loaded: checked, ...compared(before, text, asksForGain) };
 }
 

@@ -20,10 +20,9 @@ export function singleTokenWarnings(
   if (keys.tokens.length < 2) return [];
   const replicable: string[] = [];
   const perToken: string[] = [];
-  for (const name of catalog.names()) {
-    if (isReservedKeyName(name)) continue;
-    // A pool key is never rotated, so nothing could end the warning.
-    if (isPoolKeyName(name)) continue;
+  // No `keys rotate` could end the warning for the log key or a pool key.
+  const names = catalog.names().filter((name) => !isReservedKeyName(name) && !isPoolKeyName(name));
+  for (const name of names) {
     const version = catalog.find(name, 0);
     if (version === undefined) continue;
     if (!couldHaveSecondToken(version, keys)) continue;

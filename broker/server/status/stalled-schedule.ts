@@ -43,7 +43,7 @@ export function stalledScheduleWarnings(sources: ScheduleSources): readonly stri
   if (stalled.length === 0) return [];
   const more = stalled.length > MAX_LISTED ? `; and ${stalled.length - MAX_LISTED} more` : '';
   return [
-    `the schedule is stalled: ${stalled.slice(0, MAX_LISTED).join('; ')}${more}; check the clock, the other warnings and ${lastmile`keys rotation list`}`,
+    `the schedule is stalled: ${stalled.slice(0, MAX_LISTED).join('; ')}${more}; first check the clock, the other warnings, ${lastmile`keys unknown`} and ${lastmile`keys rotation list`}`,
   ];
 }
 

@@ -38,6 +38,7 @@ describe('token and replica warnings', () => {
     two!.initialiseAgain('serial-new');
     expect(states('app/both')).toEqual(['one live', 'two away']);
     expect(warnings()).toContain('no token can use: app/there#1; ');
+    expect(warnings()).not.toContain('keys destroy');
     expect(warnings()).toMatch(
       /token two is blocked: .*serial-new; keys that are missing a replica: app\/both#1, app\/there#1/,
     );

@@ -4,14 +4,14 @@ import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
-import { mayServe, type Replica, replicasOf } from '../../keys/replicas.ts';
+import { isLost, mayServe, type Replica, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { hiddenBusWarnings } from './unit-sandbox.ts';
 
 interface Sources {
   readonly tokens: readonly TokenAdapter[];
   readonly catalog: Pick<KeyCatalog, 'all'>;
-  readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isUntested'>;
+  readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report' | 'isUntested' | 'isRefuted' | 'tokens'>;
 }
 
 interface VersionReplicas {
@@ -26,7 +26,7 @@ export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly stri
     .filter(({ state }) => !isDestroyedOrDestroying(state))
     .map((version): VersionReplicas => ({ version, replicas: replicasOf(version, keys) }));
   return [
-    ...unusableKeyWarnings(holdings),
+    ...unusableKeyWarnings(holdings, keys),
     ...tokens.flatMap((token) => warningsForToken(token, holdings, keys)),
     ...missingTokenWarnings(holdings, tokens),
     ...underReplicatedWarnings(holdings),
@@ -70,9 +70,16 @@ export function countReplicaShortages({ catalog, keys }: Omit<Sources, 'tokens'>
   return { unusable, short };
 }
 
-function unusableKeyWarnings(holdings: readonly VersionReplicas[]): readonly string[] {
+function unusableKeyWarnings(holdings: readonly VersionReplicas[], keys: Sources['keys']): readonly string[] {
   const found = holdings.filter(({ replicas }) => !replicas.some(mayServe));
-  return found.length === 0 ? [] : [`no token can use: ${names(found)}; ${lastmile`keys list`} says why`];
+  if (found.length === 0) return [];
+  const warning = `no token can use: ${names(found)}; ${lastmile`keys list`} says why`;
+  // Never suggest destroying a version whose token is only out of reach.
+  if (!found.every(({ version }) => isLost(version, keys))) return [warning];
+  const destroy = lastmile`keys destroy KEY@VERSION --reason '…'`;
+  return [
+    `${warning}; restore them from the HSM's backup; only if your records show that one was destroyed after the broker's own backup, deactivate it and repeat ${destroy}`,
+  ];
 }
 
 function warningsForToken(
@@ -127,7 +134,7 @@ function underReplicatedWarnings(holdings: readonly VersionReplicas[]): readonly
   );
   const bind = lastmile`keys bind KEY@VERSION --token TOKEN --reason '…'`;
   return [
-    `keys with fewer replicas than they were created with: ${listed(counted)}; restore them from the HSM's backup and run ${bind}, or replace and destroy them`,
+    `keys with fewer replicas than they were created with: ${listed(counted)}; restore them from the HSM's backup and run ${bind}, or rotate their keys and re-encrypt their data before you destroy them`,
   ];
 }
 

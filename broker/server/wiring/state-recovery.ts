@@ -143,7 +143,10 @@ export class StateRecovery {
   warnings(): readonly string[] {
     const atStart = this.differences
       .warnings()
-      .map((warning) => `${warning}; once you have checked this, restart the broker to end the warning`);
+      .map(
+        (warning) =>
+          `${warning}; once you have repeated any lost freezes and revocations (docs/runbooks/snapshot-reverted.md), restart the broker to end the warning`,
+      );
     return [...atStart, ...restoreWarnings(this.#options.store)];
   }
 
