@@ -76,6 +76,11 @@ export class MemoryDatabase {
     if (timeline === 'new timeline') this.epoch++;
   }
 
+  /** Simulates VACUUM FULL, which changes only the path of the table's file. */
+  vacuum(): void {
+    this.epoch++;
+  }
+
   /** Appends a record without validating it. */
   add({ origin, body, signature }: Signed): void {
     const { version, root } = this.head;

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 
 const BASIC = ['test', 'test:heavy', 'test:integration'];
-const DEFAULT = [...BASIC, 'test:with-tools', 'test:journeys'];
+const DEFAULT = [...BASIC, 'test:simulator', 'test:with-tools', 'test:journeys'];
 const SLOW = ['test:demos', 'test:drills', 'test:sweeps', 'test:containers', 'test:long'];
 
 let clone: string;

@@ -1,0 +1,80 @@
+/** Operators who take access away and give it back. */
+
+import { X509Certificate } from 'node:crypto';
+import type { Host } from '../deployment/host.ts';
+import { idOf, type PolicyChoices } from '../deployment/policy.ts';
+import { activatePolicy, changeBy } from '../model/commands.ts';
+import { DAY, KEYS } from '../model/terms.ts';
+import type { World } from '../world.ts';
+import { type Actions, action } from './action.ts';
+
+const FREEZABLE = [
+  `key ${KEYS.code}`,
+  `key ${KEYS.data}`,
+  `workload ${idOf('app')}`,
+  `workload ${idOf('nightly')}`,
+  'rule office',
+];
+
+/** Edits the file of a single broker, and proposes and activates the policy in a cluster. */
+export async function changePolicy(
+  world: World,
+  host: Host,
+  choices: Partial<PolicyChoices>,
+  rollout = '--at-once',
+): Promise<boolean> {
+  const { text, policyHash } = world.revisePolicy(choices);
+  if (world.deployment.isCluster) {
+    const isProposed = await world.change(
+      host,
+      `policy propose ${world.deployment.write('next.yaml', text)}`,
+    );
+    return isProposed && (await world.change(host, `policy activate --hash ${policyHash} ${rollout}`));
+  }
+  host.write('policy.yaml', text);
+  const { code } = await world.command(host, 'policy reload');
+  activatePolicy(changeBy(world.model, 'operator', code === 0), policyHash);
+  return code === 0;
+}
+
+export const ACCESS: Actions = {
+  freeze: action(2, ({ world, host, pick }) => world.change(host, `freeze ${pick(FREEZABLE)}`)),
+
+  unfreeze: action(3, async ({ world, host, pick }) => {
+    const subject = pick(world.model.restrictions.subjects('freeze'));
+    return subject !== undefined && (await world.change(host, `unfreeze ${subject}`));
+  }),
+
+  'change-policy': action(2, ({ world, host }) =>
+    changePolicy(world, host, { hasContractor: !world.policy.hasContractor }),
+  ),
+
+  'stage-policy': action(1, async ({ world, host, pick }) => {
+    if (!world.deployment.isCluster) return false;
+    const isStaged = await changePolicy(
+      world,
+      host,
+      { hasContractor: true },
+      '--stage 1,all --hold 10m --min-requests 0 --detach',
+    );
+    if (isStaged && pick([true, false])) await world.change(host, 'policy abort');
+    return isStaged;
+  }),
+
+  revoke: action(1, async ({ world, host, pick }) => {
+    const issued = pick(
+      world.model.uses.filter(({ fields, response }) => fields.profile === 'leaf' && response !== undefined),
+    );
+    if (issued === undefined) return false;
+    const serial = new X509Certificate(issued.response.certificate).serialNumber.toLowerCase();
+    return await world.change(host, `certificates revoke --serial ${serial} --yes`);
+  }),
+
+  'expect-findings': action(0.5, ({ world, host }) => {
+    const until = new Date(world.model.now() + DAY).toISOString();
+    return world.change(
+      host,
+      `findings expect unusual-rate --workload ${idOf('app')} --max 1000 --until ${until}`,
+    );
+  }),
+};

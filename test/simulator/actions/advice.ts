@@ -1,0 +1,96 @@
+/** An operator who does what a warning says. */
+
+import type { Host } from '../deployment/host.ts';
+import { adviceIn } from '../model/alarms.ts';
+import type { World } from '../world.ts';
+import { ROTATED_KEYS } from './keys.ts';
+import { removeMember } from './members.ts';
+
+type Procedure = (world: World, host: Host, ...words: string[]) => Promise<unknown>;
+
+/** Advice that needs more than pasting a command. */
+const PROCEDURES: [RegExp, Procedure][] = [
+  [/^open anomaly findings.*`lastmile findings list`/, acknowledgeFindings],
+  [/^replaced versions stay active/, deactivateReplaced],
+  [/restart the broker to end the warning$/, (world, host) => world.stop(host).then(() => world.start(host))],
+  [/^the broker does not start: .*`lastmile audit accept /, acceptLog],
+  [
+    /^the tokens have unknown versions.* lastmile\/log/,
+    (world, host) => world.change(host, 'keys unknown lastmile/log --dismiss'),
+  ],
+  [
+    /^the tokens have unknown versions.*`lastmile keys unknown`/,
+    (world, host) => world.change(host, 'keys unknown --adopt'),
+  ],
+  [
+    /^the broker does not start: .*`lastmile cluster remove/,
+    (world, host) => removeMember(world, host, false),
+  ],
+  [/^no token can use: ([^;]*).*`lastmile keys destroy/, destroyAgain],
+  [
+    /^an interrupted operation .*\(CKA_ID (\w+)\) on the token with serial (\w).*remove it with the token's tools/,
+    async (world, _host, ckaId, token) => world.deployment.hsms[token].device.remove(ckaId),
+  ],
+  [/^keys with fewer replicas.*?: ([^;]*).*`lastmile keys bind/, restoreHsm],
+  // The simulated CA has no parent to certify its next version.
+  [
+    /^the rotation of (\S+) waits: the certificate profile/,
+    (world, host, key) => world.change(host, `keys rotation roll-back ${key}`),
+  ],
+];
+
+export async function follow(world: World, host: Host, warning: string): Promise<void> {
+  const [pattern, procedure] = PROCEDURES.find(([one]) => one.test(warning)) ?? [];
+  if (procedure === undefined) await runPrinted(world, host, warning, new Set(['status']));
+  else await procedure(world, host, ...pattern.exec(warning).slice(1));
+}
+
+/** Runs the commands in a text, and those that they print, up to the first change: any further ones are alternatives. */
+async function runPrinted(world: World, host: Host, text: string, tried: Set<string>): Promise<boolean> {
+  for (const line of adviceIn(text)) {
+    if (tried.has(line)) continue;
+    tried.add(line);
+    const { code, printed } = await world.command(host, line);
+    // A rotation stays paused while its plan is.
+    if (code === 0 && line.includes('--reason') && !printed.includes('"paused": true')) return true;
+    if (await runPrinted(world, host, printed, tried)) return true;
+  }
+  return false;
+}
+
+async function acceptLog(world: World, host: Host): Promise<void> {
+  world.model.mayHaveGaps = true;
+  await world.change(host, `audit accept --config ${host.path('lastmile.yaml')}`);
+}
+
+async function destroyAgain(world: World, host: Host, versions: string): Promise<void> {
+  for (const version of versions.replaceAll('#', '@').split(', ')) {
+    if (!world.model.holdings.destroyedVersions.has(version)) continue;
+    await world.change(host, `keys deactivate ${version}`);
+    const { answer } = await world.command(host, `keys outstanding ${version}`);
+    await world.change(
+      host,
+      `keys destroy ${version}${answer?.total > 0 ? ` --abandon ${answer.total}` : ''}`,
+    );
+  }
+}
+
+async function acknowledgeFindings(world: World, host: Host): Promise<void> {
+  const { answer } = await world.command(host, 'findings list');
+  for (const { id } of answer?.findings ?? []) await world.change(host, `findings acknowledge ${id}`);
+}
+
+async function deactivateReplaced(world: World, host: Host): Promise<void> {
+  for (const key of ROTATED_KEYS) {
+    const active = (await world.versions(host, key)).filter(({ state }) => state === 'active');
+    for (const { name } of active.slice(0, -1)) await world.change(host, `keys deactivate ${name}`);
+  }
+}
+
+/** The vendor's backup turns up after the replacement has been readmitted. */
+async function restoreHsm(world: World, host: Host, versions: string): Promise<void> {
+  const { b } = world.deployment.hsms;
+  for (const former of b.formerDevices.splice(0)) b.device.restore(former);
+  for (const version of versions.match(/\S+#\d+/g))
+    await world.change(host, `keys bind ${version.replace('#', '@')} --token b`);
+}

@@ -1,0 +1,69 @@
+/** What happens to a cluster's database, and to the brokers' links to it. */
+
+import { sleep } from '../deployment/virtual-time.ts';
+import type { Trouble } from '../model/situation.ts';
+import { MINUTE, SECOND } from '../model/terms.ts';
+import { SETTLE_MS } from '../world.ts';
+import { type Action, type Actions, action, type Turn } from './action.ts';
+
+/** The manual gives a majority ten seconds to go on after a failover. */
+const FAILOVER_MS = 10 * SECOND;
+
+/** While every member is in touch, the cluster must recover from these by itself. */
+function databaseEvent(weight: number, trouble: Trouble, happen: (turn: Turn) => void): Action {
+  return action(weight, async (turn) => {
+    const { deployment, model } = turn.world;
+    if (!deployment.isCluster) return false;
+    happen(turn);
+    await sleep(2 * SETTLE_MS);
+    if (model.situation.isHealthy) return true;
+    model.situation.begin(trouble);
+    await sleep(FAILOVER_MS);
+    return true;
+  });
+}
+
+export const DATABASE: Actions = {
+  /** The promoted standby lacks the records of up to three steps. */
+  failover: databaseEvent(2, 'failover', ({ world: { deployment }, pick }) =>
+    deployment.database.promote(pick(deployment.pastDatabases.splice(0).slice(-4))),
+  ),
+  'restore-database': databaseEvent(0.5, 'restored-database', ({ world: { deployment }, pick }) =>
+    deployment.database.restore(pick(deployment.pastDatabases.splice(0))),
+  ),
+  vacuum: databaseEvent(1.5, 'vacuum', ({ world }) => world.deployment.database.vacuum()),
+
+  'rewrite-journal': action(0.3, async ({ world, host }) => {
+    if (!world.deployment.isCluster || !world.model.situation.isHealthy) return false;
+    await sleep(SETTLE_MS);
+    const isRewritten = await world.change(host, 'cluster rewrite-journal');
+    world.deployment.pastDatabases.length = 0;
+    await sleep(2 * SETTLE_MS);
+    return isRewritten;
+  }),
+};
+
+export const PARTITIONS: Actions = {
+  /** One broker, all the others, or every one loses the database. */
+  partition: action(1.5, async ({ world, host, pick }) => {
+    const { hosts, isCluster } = world.deployment;
+    if (!isCluster) return false;
+    for (const cut of pick([[host], hosts.filter((other) => other !== host), hosts])) {
+      cut.isPartitioned = true;
+      world.model.situation.begin('partitioned', cut.name);
+    }
+    return true;
+  }),
+
+  reconnect: action(3, async ({ world }) => {
+    const cut = world.deployment.hosts.filter(({ isPartitioned }) => isPartitioned);
+    if (cut.length === 0) return false;
+    for (const host of cut) host.isPartitioned = false;
+    // A broker that started without the database now logs in to its tokens.
+    await world.pass(2 * MINUTE);
+    await world.pass(2 * MINUTE);
+    const { situation } = world.model;
+    if (situation.troubles.every((trouble) => trouble === 'partitioned')) situation.endTemporary();
+    return true;
+  }),
+};

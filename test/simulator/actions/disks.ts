@@ -1,0 +1,96 @@
+/** Backups, restores and reverted disks. */
+
+import { readFileSync, rmSync } from 'node:fs';
+import { adviceIn } from '../model/alarms.ts';
+import { type Actions, action } from './action.ts';
+import { startAlone } from './members.ts';
+
+export const BACKUPS: Actions = {
+  backup: action(1.5, async ({ world, host }) => {
+    const name = world.uniqueName('backup');
+    const { code } = await world.command(
+      host,
+      `backup create ${name} --config ${host.path('lastmile.yaml')}`,
+    );
+    if (code === 0) world.backup = { name, host, order: world.model.order };
+    return code === 0;
+  }),
+
+  /** Every machine is lost. These are steps 1 and 2 of docs/runbooks/machine-lost.md, and `repair` does the rest. */
+  restore: action(0.8, async ({ world, host: old }) => {
+    const { deployment, model, backup } = world;
+    if (backup === undefined) return false;
+    for (const lost of deployment.hosts) await world.stop(lost, 'crashed');
+    const host = deployment.buildHost(readFileSync(old.path('policy.yaml'), 'utf8'));
+    host.origin = backup.host.origin;
+    host.dataId = old.dataId;
+    host.writeConfiguration();
+    model.lose('restore', (use) => use.order > backup.order || use.host !== backup.host.name);
+    model.rewind(backup.order, 'changesAfterBackup');
+    model.spends.unseenAt = model.order;
+    const { code, answer, printed } = await world.command(
+      host,
+      `restore ${backup.name} --config ${host.path('lastmile.yaml')} --reason simulated`,
+    );
+    if (code !== 0) {
+      model.verdicts.violation('does-not-start', `the restore fails: ${printed}`);
+      return false;
+    }
+    host.origin = answer.origin;
+    await startAlone(world, host);
+    return true;
+  }),
+
+  /** The disk with a single broker's state fails, and its audit log survives. */
+  'restore-state': action(0.6, async ({ world, host }) => {
+    const { deployment, model, backup } = world;
+    if (deployment.isCluster || backup?.host !== host || backup.order < world.branchedAt) return false;
+    await world.stop(host, 'crashed');
+    rmSync(host.path('data/state'), { recursive: true });
+    model.spends.forgetGrants();
+    const isRestored = await world.change(
+      host,
+      `restore ${backup.name} --keep-log --config ${host.path('lastmile.yaml')}`,
+    );
+    model.spends.unseenAt = model.order;
+    model.situation.begin('recovery');
+    await world.start(host);
+    return isRestored;
+  }),
+
+  /** Accepts the gaps that a query reports, with the commands that it prints. */
+  'accept-gap': action(1, async ({ world, host }) => {
+    const { printed } = await world.command(host, 'audit query --kind key-use --count');
+    const line = adviceIn(printed).find((advice) => advice.startsWith('audit accept-gap'));
+    return line !== undefined && (await world.command(host, line)).code === 0;
+  }),
+};
+
+export const SNAPSHOTS: Actions = {
+  snapshot: action(1.5, async ({ world, host }) => {
+    await host.copyData('snapshot');
+    world.snapshots.set(host, { name: 'snapshot', host, order: world.model.order });
+    return true;
+  }),
+
+  /** The platform team brings a machine back from its last snapshot, and tells nobody. */
+  revert: action(1, async ({ world, pick }) => {
+    const { deployment, model, snapshots } = world;
+    const host = pick(deployment.hosts.filter((one) => snapshots.has(one)));
+    if (host === undefined) return false;
+    const { name, order } = snapshots.get(host);
+    snapshots.delete(host);
+    await world.stop(host, 'crashed');
+    host.replaceData(name);
+    world.branchedAt = ++model.order;
+    model.lose(
+      deployment.isCluster ? 'reverted-member' : 'reverted-broker',
+      (use) => use.order > order && use.host === host.name,
+    );
+    if (!deployment.isCluster) model.rewind(order, 'revertedBroker');
+    model.spends.unseenAt = model.order;
+    model.situation.begin('recovery');
+    await world.start(host);
+    return true;
+  }),
+};

@@ -1,0 +1,25 @@
+/** Lists the actions. A run draws from only some of the groups, so that their actions meet often (swarm testing). */
+
+import { ACCESS } from './access.ts';
+import type { Actions } from './action.ts';
+import { DATA, SIGNING } from './data.ts';
+import { DATABASE, PARTITIONS } from './database.ts';
+import { BACKUPS, SNAPSHOTS } from './disks.ts';
+import { LIFECYCLE, RETIREMENT, ROTATIONS } from './keys.ts';
+import { AGEING, CLOCKS, MAINTENANCE, RESTARTS, TIME } from './machines.ts';
+import { MEMBERS } from './members.ts';
+import { QUESTIONS } from './questions.ts';
+import { REPAIRS } from './repair.ts';
+import { APPROVALS, BUDGETS } from './spending.ts';
+import { REPLACEMENTS, TOKENS } from './tokens.ts';
+
+/** The groups, by the share of runs that include each. */
+export const GROUPS: readonly (readonly [share: number, groups: Record<string, Actions>])[] = [
+  [1, { TIME, QUESTIONS, REPAIRS }],
+  [0.55, { DATA, SIGNING, BUDGETS, RETIREMENT }],
+  [0.4, { RESTARTS, MAINTENANCE, DATABASE }],
+  [0.3, { APPROVALS, LIFECYCLE, ROTATIONS, ACCESS }],
+  [0.25, { AGEING, CLOCKS, TOKENS, REPLACEMENTS, PARTITIONS, MEMBERS, BACKUPS, SNAPSHOTS }],
+];
+
+export const ACTIONS: Actions = Object.assign({}, ...GROUPS.flatMap(([, groups]) => Object.values(groups)));

@@ -1,0 +1,100 @@
+/** Ends every accident, follows the advice that the brokers print, and checks that all is well again. */
+
+import type { Host } from '../deployment/host.ts';
+import { warningsOf } from '../model/alarms.ts';
+import { DAY, HOUR, KEYS, MINUTE } from '../model/terms.ts';
+import type { World } from '../world.ts';
+import { type Actions, action } from './action.ts';
+import { follow } from './advice.ts';
+import { produce, readEachVersion, signJwt } from './data.ts';
+import { ROTATED_KEYS } from './keys.ts';
+import { settleFormerMembers } from './members.ts';
+
+/** How long the operator waits after each round of advice. Some of it starts a rotation or a destruction. */
+const PATIENCE_MS = [0, 2 * MINUTE, 2 * MINUTE, 2 * HOUR, 25 * HOUR, 8 * DAY, 2 * HOUR, 0];
+
+async function repairMachines(world: World): Promise<void> {
+  const { hosts, hsms } = world.deployment;
+  for (const hsm of Object.values(hsms)) hsm.condition = 'working';
+  for (const host of hosts) {
+    host.isPartitioned = false;
+    host.clockErrorMs = 0;
+  }
+  for (const host of hosts) await world.start(host);
+  await world.pass(2 * MINUTE);
+  await world.restartExcluded();
+  await world.pass(2 * MINUTE);
+}
+
+async function checkServing(world: World): Promise<void> {
+  for (const host of world.deployment.hosts) {
+    await readEachVersion(world, host);
+    await produce(world, host, 'encrypt');
+    await signJwt(world, host);
+  }
+}
+
+/** Takes back the restrictions that can be taken back, so that none explains a refusal or a warning. */
+async function liftRestrictions(world: World, host: Host): Promise<void> {
+  const { restrictions, holdings } = world.model;
+  for (const subject of restrictions.subjects('freeze')) await world.change(host, `unfreeze ${subject}`);
+  for (const token of restrictions.subjects('drain')) await world.change(host, `tokens undrain ${token}`);
+  if (restrictions.subjects('below-minimum').length > 0)
+    await world.change(host, `keys min-decrypt-version ${KEYS.data}@1 --lower`);
+  for (const key of ROTATED_KEYS) {
+    for (const { name, version, state } of await world.versions(host, key)) {
+      if (state === 'suspended') await world.change(host, `keys resume ${name}`);
+      // The runbooks tell the operator to repeat an activation that a restore or a revert has lost.
+      const wasActive = holdings
+        .of(key, version)
+        .some(({ madeBy }) => ['restore', 'reverted-broker'].includes(madeBy.lostBy));
+      if (state === 'pre-activation' && wasActive) await world.change(host, `keys activate ${name}`);
+    }
+  }
+}
+
+async function complaintsOf(world: World, host: Host): Promise<string[]> {
+  const refusal = await world.start(host);
+  if (refusal !== undefined) return [`the broker does not start: ${refusal}`];
+  const { answer, printed } = await world.command(host, 'status');
+  if (answer === undefined) return [printed];
+  return [...warningsOf(answer), ...(answer.notServing ?? [])];
+}
+
+/** Returns the warnings that remain. */
+async function followAdvice(world: World): Promise<string[]> {
+  let remaining: string[] = [];
+  for (const patienceMs of PATIENCE_MS) {
+    await world.restartExcluded();
+    await settleFormerMembers(world, world.deployment.hosts[0]);
+    await liftRestrictions(world, world.deployment.hosts[0]);
+    remaining = [];
+    for (const host of world.deployment.hosts) {
+      const complaints = await complaintsOf(world, host);
+      for (const complaint of complaints) await follow(world, host, complaint);
+      remaining.push(...complaints);
+    }
+    if (remaining.length === 0) break;
+    await world.pass(patienceMs);
+  }
+  return remaining;
+}
+
+export const REPAIRS: Actions = {
+  repair: action(2.5, async ({ world }) => {
+    const { situation, verdicts } = world.model;
+    const { troubles } = situation;
+    if (troubles.length > 0) {
+      await repairMachines(world);
+      situation.endTemporary();
+      // A temporary state needs no operator afterwards.
+      if (situation.isHealthy) await checkServing(world);
+    }
+    const remaining = await followAdvice(world);
+    for (const warning of new Set(remaining)) verdicts.violation('alarm-stays', warning, troubles);
+    if (remaining.length > 0) return false;
+    situation.endAll();
+    await checkServing(world);
+    return true;
+  }),
+};

@@ -1,0 +1,144 @@
+/** One run of a real broker, from its start to its exit, without the gateways and other child processes. */
+
+import { hash } from 'node:crypto';
+import { loadConfig } from '../../../broker/server/config/config.ts';
+import { analysePolicy } from '../../../broker/server/policy/analyse-policy.ts';
+import { openCore } from '../../../broker/server/wiring/broker.ts';
+import type { Core } from '../../../broker/server/wiring/core.ts';
+import type { Platform } from '../../../broker/server/wiring/platform.ts';
+import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
+import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
+import { inlineVerifier } from '../../fakes/inline-verifier.ts';
+import type { Line } from '../../fakes/memory-journal.ts';
+import type { Host } from './host.ts';
+import { SimulatedWorker } from './token-worker.ts';
+import { type Process, runAs, sleep } from './virtual-time.ts';
+
+const COMMIT_MS = 2;
+
+/** An encoded response or `google.rpc.Status`. Neither is set if the connection broke. */
+export interface Reply {
+  readonly response?: Uint8Array;
+  readonly status?: Uint8Array;
+}
+
+export class BrokerProcess implements Process {
+  hasExited = false;
+  /** A crashed broker's code runs on until it has closed its files, but nothing that it does leaves the process. */
+  hasCrashed = false;
+  readonly #host: Host;
+  readonly #connections = new Map<string, number>();
+  readonly #waiting = new Set<(reply: Reply) => void>();
+  #core: Core;
+  #router: ReturnType<Core['router']>;
+
+  constructor(host: Host) {
+    this.#host = host;
+  }
+
+  wallMs(): number {
+    return this.#host.wallMs();
+  }
+
+  /** Does what `serve` does. `onExcluded` is called when the broker exits because its cluster went on without it. */
+  start(onExcluded: () => void): Promise<void> {
+    return runAs(this, async () => {
+      const log = (level, message, fields) =>
+        this.#host.log(`${level} ${message} ${JSON.stringify(fields ?? {})}`);
+      const core = await openCore(loadConfig(this.#host.path('lastmile.yaml')), log, {
+        platform: this.#platform(),
+      });
+      this.#core = core;
+      await core.announce();
+      this.#router = core.router({ attested: () => undefined, reject: () => undefined });
+      await core.policy.startWatching();
+      core.anomalies.start();
+      await core.configuration.startWatching();
+      void core.state.membership?.member.excluded.then(onExcluded);
+    });
+  }
+
+  async stop(): Promise<void> {
+    await runAs(this, async () => {
+      await Promise.race([this.#router.close(), sleep(5000)]);
+      this.#router.abandon();
+      await this.#core.close();
+    });
+    this.hasExited = true;
+  }
+
+  /** Cuts the process off from its callers, the database and the HSMs. */
+  crash(): void {
+    this.hasCrashed = true;
+    for (const resolve of this.#waiting) resolve({});
+  }
+
+  async handle(spiffeId: string, method: number, payload: Buffer, deadlineMs: number): Promise<Reply> {
+    const { promise, resolve } = Promise.withResolvers<Reply>();
+    const request = {
+      connection: this.#connectionOf(spiffeId),
+      method,
+      payload,
+      deadline: performance.now() + deadlineMs,
+    };
+    const reply = {
+      ok: (response) => resolve({ response }),
+      fail: (_code, _message, status) => resolve({ status }),
+    };
+    this.#waiting.add(resolve);
+    using _deadline = setTimeout(() => {
+      resolve({});
+      runAs(this, () => this.#router.cancel(reply));
+    }, deadlineMs + 1);
+    runAs(this, () => this.#router.handle(request, reply));
+    return await promise.finally(() => this.#waiting.delete(resolve));
+  }
+
+  #connectionOf(spiffeId: string): number {
+    return this.#connections.getOrInsertComputed(spiffeId, () => {
+      const connection = this.#connections.size + 1;
+      const credential = {
+        type: 'x509-svid',
+        sha256: hash('sha256', spiffeId),
+        serialNumber: '01',
+        notBefore: 0,
+        notAfter: 4e12,
+        authority: 'cd'.repeat(32),
+      };
+      this.#router.opened(connection, {
+        peer: '192.0.2.1:1',
+        identity: { spiffeId: parseSpiffeId(spiffeId), credential },
+      });
+      return connection;
+    });
+  }
+
+  #platform(): Platform {
+    const startedAt = performance.now();
+    const { hsms } = this.#host.deployment;
+    const startWorker = (spec, handlers) =>
+      new SimulatedWorker(spec, handlers, hsms[spec.name], () => this.hasCrashed);
+    return {
+      clock: {
+        wallMs: () => this.wallMs(),
+        uptimeMs: () => performance.now() - startedAt,
+        synchronisation: () => 'unknown',
+      },
+      connectJournal: () => this.#connectJournal(),
+      createTokenAdapter: (options) => createTokenAdapter({ ...options, startWorker }),
+      verifier: inlineVerifier(),
+      readPolicy: analysePolicy,
+    };
+  }
+
+  #connectJournal(): Line {
+    const line = this.#host.deployment.database.connect();
+    Object.defineProperty(line, 'isCut', { get: () => this.hasCrashed || this.#host.isPartitioned });
+    return {
+      ...line,
+      // The delay lets a crash fall between a commit and its acknowledgement.
+      append: (request) => line.append(request).finally(() => sleep(COMMIT_MS)),
+      listen: (notify) => line.listen(() => runAs(this, notify)),
+    };
+  }
+}

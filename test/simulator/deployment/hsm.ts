@@ -1,0 +1,43 @@
+/** A network HSM that all brokers share. */
+
+import { hash } from 'node:crypto';
+import { FakeToken } from '../../fakes/fake-token.ts';
+
+/** The content of the file that stands for the vendor's PKCS#11 module. */
+export const MODULE = 'a module that nothing loads';
+
+export class Hsm {
+  readonly name: string;
+  device: FakeToken;
+  /** Replaced devices whose backups have not been restored. */
+  readonly formerDevices: FakeToken[] = [];
+  /** A busy HSM refuses every third operation with CKR_FUNCTION_FAILED. */
+  condition: 'working' | 'busy' | 'unreachable' = 'working';
+  /** When its last open call ends, on the monotonic clock. */
+  busyUntil = 0;
+  corruptsNextSignature = false;
+  #devices = 0;
+  #busyCalls = 0;
+
+  constructor(name: string) {
+    this.name = name;
+    this.replace();
+  }
+
+  /** Puts an empty device with a new serial number in its place. */
+  replace(): void {
+    this.#devices++;
+    const serial = `${this.name}000${this.#devices}`;
+    this.device = new FakeToken(this.name, {
+      serial,
+      custody: 'hardware',
+      moduleSha256: hash('sha256', MODULE),
+    });
+  }
+
+  refusesCall(): boolean {
+    if (this.condition !== 'busy') return false;
+    this.#busyCalls++;
+    return this.#busyCalls % 3 === 0;
+  }
+}

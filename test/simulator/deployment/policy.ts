@@ -1,0 +1,98 @@
+/** The simulated deployment's policy: one workload for each kind of rule. */
+
+import { generateKeyPairSync } from 'node:crypto';
+import { stringify } from 'yaml';
+import { DAILY_MAX, KEYS, LIFETIME_MAX, OFFICE_HOURS, POOL, VOTES_NEEDED } from '../model/terms.ts';
+
+export const APPROVERS = { ann: generateKeyPairSync('ed25519'), ben: generateKeyPairSync('ed25519') };
+
+export function idOf(name: string): string {
+  return `spiffe://example.org/${name}`;
+}
+
+export interface PolicyChoices {
+  /** Makes each policy's text and hash differ from the earlier ones. */
+  readonly revision: number;
+  readonly hasContractor: boolean;
+  /** The PEM certificate of the CA's key, once it has one. */
+  readonly issuer?: string;
+}
+
+export function policyText({ revision, hasContractor, issuer }: PolicyChoices): string {
+  const signs = (workload: string, terms: object) => ({
+    id: workload,
+    workloads: [idOf(workload)],
+    keys: [KEYS.code],
+    operations: ['sign'],
+    ...terms,
+  });
+  const uses = (id: string, key: string, operations: string[], terms = {}) => ({
+    id,
+    workloads: [idOf('app')],
+    keys: [key],
+    operations,
+    ...terms,
+  });
+  const clockTime = (hour: number) => `${String(hour).padStart(2, '0')}:00`;
+  const rules = [
+    uses('data', KEYS.data, ['encrypt', 'decrypt', 're-encrypt', 'generate-data-key']),
+    uses('mac', KEYS.mac, ['mac', 'verify-mac']),
+    uses('code', KEYS.code, ['sign', 'verify']),
+    uses('jwt', KEYS.jwt, ['sign-jwt']),
+    uses('ca', KEYS.ca, ['sign-certificate']),
+    uses('pool', `${POOL}/*`, ['claim-key', 'sign']),
+    { id: 'random', workloads: [idOf('app')], operations: ['random'] },
+    signs('nightly', { limits: [{ max: DAILY_MAX, per: 'day', zone: 'UTC', by: 'key' }] }),
+    signs('trial', { limits: [{ max: LIFETIME_MAX, per: 'life', by: 'key' }] }),
+    signs('release', { quorum: { approvals: VOTES_NEEDED, of: 'security', within: '7d' } }),
+    signs('office', {
+      windows: [{ from: clockTime(OFFICE_HOURS.from), to: clockTime(OFFICE_HOURS.to), zone: 'UTC' }],
+    }),
+    signs('ledger', {
+      keys: [KEYS.jwt],
+      operations: ['sign-jwt'],
+      guards: [{ unique: 'request.jwt.payment' }],
+    }),
+  ];
+  if (hasContractor) rules.push(signs('contractor', {}));
+  const certificate = { subject: { CN: '*' }, validity: { max: '7300d' } };
+  const certificateProfiles: object[] = [
+    {
+      id: 'root',
+      issuer: 'self',
+      ...certificate,
+      keyUsage: ['keyCertSign', 'cRLSign'],
+      ca: { pathLength: 0 },
+    },
+  ];
+  if (issuer !== undefined)
+    certificateProfiles.push({
+      id: 'leaf',
+      issuer,
+      possession: 'none',
+      ...certificate,
+      validity: { max: '2000d' },
+      keyUsage: ['digitalSignature'],
+      extKeyUsage: ['clientAuth'],
+    });
+  const policy = {
+    version: 1,
+    rules,
+    keys: [
+      { id: 'scheduled', keys: [KEYS.jwt], rotation: { every: '90d', keep: '1d' } },
+      {
+        id: 'distributed',
+        keys: [KEYS.code],
+        rotation: { spread: false, needs: 'distribution', confirmedBy: [idOf('app')] },
+      },
+    ],
+    certificateProfiles,
+    groups: { security: Object.keys(APPROVERS) },
+    approvers: Object.entries(APPROVERS).map(([id, { publicKey }]) => ({
+      id,
+      spiffeId: idOf(id),
+      keys: [{ method: 'jws', publicKey: JSON.stringify(publicKey.export({ format: 'jwk' })) }],
+    })),
+  };
+  return `# revision ${revision}\n${stringify(policy, { aliasDuplicateObjects: false })}`;
+}

@@ -1,0 +1,89 @@
+/** Runs the simulator. See docs/contributing/simulator.md. */
+
+import { randomInt } from 'node:crypto';
+import { enableCompileCache } from 'node:module';
+import { Command, InvalidArgumentError, Option } from 'commander';
+import { installVirtualTime } from './deployment/virtual-time.ts';
+
+const USAGE_ERROR = 2;
+
+enableCompileCache();
+installVirtualTime();
+const { formatFailure, Report } = await import('./report.ts');
+const { run, shrink, signatureOf } = await import('./run.ts');
+const { parseScenario, scenarioOf } = await import('./scenario.ts');
+
+function minutes(text: string): number {
+  if (Number(text) > 0) return Number(text);
+  throw new InvalidArgumentError('Give a number above 0.');
+}
+
+function seedList(text: string): number[] {
+  return text.split(',').flatMap((range) => {
+    const [, first, last = first] = /^(\d{1,10})(?:-(\d{1,10}))?$/.exec(range) ?? [];
+    const length = last - first + 1;
+    if (!(length >= 1 && length <= 1e6))
+      throw new InvalidArgumentError('Give seeds or ranges, such as 7,20-29.');
+    return Array.from({ length }, (_, i) => Number(first) + i);
+  });
+}
+
+function scenarioList(text: string, earlier = []) {
+  try {
+    return [...earlier, parseScenario(text)];
+  } catch (error) {
+    throw new InvalidArgumentError(error.message);
+  }
+}
+
+const program = new Command('npm run simulate --')
+  .description('Drive real brokers with random actions, and compare them with a model.')
+  .addOption(new Option('--minutes <number>', 'run new seeds for this long').argParser(minutes).default(1))
+  .addOption(
+    new Option('--seeds <list>', 'run these seeds, such as 7,20-29').argParser(seedList).conflicts('minutes'),
+  )
+  .addOption(
+    new Option('--replay <scenario>', 'run a printed scenario; repeatable')
+      .argParser(scenarioList)
+      .conflicts(['minutes', 'seeds']),
+  )
+  .option('--shrink', 'shrink the failure of a replay too')
+  .option('--no-shrink', 'print failures at their full length')
+  .option('--strict', 'treat known faults as failures')
+  .option('--trace', "print every request, command and line of the brokers' operational logs")
+  .option('--json', 'print the report as JSON, and the rest on standard error')
+  .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : USAGE_ERROR));
+const options = program.parse().opts();
+if (process.getuid() !== 0) program.error('the production profile needs root: run the command with sudo');
+
+const print = (line: string) => void (options.json ? process.stderr : process.stdout).write(`${line}\n`);
+
+function* work() {
+  if (options.replay !== undefined) yield* options.replay.map((scenario, i) => [`replay ${i + 1}`, scenario]);
+  else for (const seed of options.seeds ?? newSeeds()) yield [`seed ${seed}`, scenarioOf(seed)];
+}
+
+function* newSeeds() {
+  do yield randomInt(1e9);
+  while (process.uptime() < options.minutes * 60);
+}
+
+const report = new Report();
+const shrunk = new Set<string>();
+for (const [name, scenario] of work()) {
+  const result = await run(scenario, options.trace ? print : undefined);
+  report.add(scenario, result);
+  const unexpected = result.failures.filter(({ knownFault }) => options.strict || knownFault === undefined);
+  const known = [...new Set(result.failures.map(({ knownFault }) => knownFault))].join(', ');
+  if (unexpected.length === 0) print(`${name} passes${known && `, apart from ${known}`}`);
+  for (const [signature, [failure]] of Map.groupBy(unexpected, signatureOf)) {
+    const shrinks = (options.shrink ?? options.replay === undefined) && !shrunk.has(signature);
+    shrunk.add(signature);
+    if (shrinks) print(`${name} fails at step ${failure.scenario.steps.length}: shrinking`);
+    report.failures.push(formatFailure(name, shrinks ? await shrink(failure) : failure));
+    print(report.failures.at(-1));
+  }
+}
+print(report.format(process.uptime()));
+if (options.json) process.stdout.write(`${JSON.stringify(report)}\n`);
+process.exitCode = report.failures.length === 0 ? 0 : 1;

@@ -1,0 +1,46 @@
+/** Check 5: a healthy deployment raises no alarm. Sorts the warnings of `status`, and finds the advice in them. */
+
+/** These describe the simulated configuration, and are always true. */
+const FACTS = [
+  /^cluster: these rules need the database/,
+  /^broker bypass: not observable/,
+  /^log is not witnessed/,
+];
+
+/** These ask for routine work, or remind operators of what they did. Their advice must end them like any other's. */
+const REMINDERS = [
+  /^the key pool \S+ has \d+ unused/,
+  /^the rotation of \S+ (waits|is paused)/,
+  /^since the restore, encryption is disabled/,
+  /^rotation plan \w+ waits/,
+  /^token \w is draining/,
+  /^the policy \S+ is being staged/,
+  /^replaced versions stay active/,
+  // Random workloads really do behave unusually.
+  /^(cluster: )?open anomaly findings/,
+];
+
+export function warningsOf({ warnings, policyRefusal }): string[] {
+  return [...warnings, policyRefusal].filter((text) => text !== '' && !FACTS.some((fact) => fact.test(text)));
+}
+
+/** Scheduled work that is overdue. */
+const LATE = /^the schedule is stalled|is not destroyed yet/;
+/** The reasons for late work that operators cause, or that the manual states. */
+const DELAYS =
+  /is paused|is frozen|is draining|is suspended|has not seen that much time pass|former member|would be lost/;
+
+export function alarmsOf(status): string[] {
+  const warnings = warningsOf(status);
+  const keysIn = (text: string) => text.match(/app\/\w+/g) ?? [];
+  const delayed = warnings.filter((text) => DELAYS.test(text)).flatMap(keysIn);
+  const isExplained = (text: string) => LATE.test(text) && keysIn(text).every((key) => delayed.includes(key));
+  return warnings.filter((text) => !REMINDERS.some((reminder) => reminder.test(text)) && !isExplained(text));
+}
+
+/** Returns the arguments of each command that the text prints. */
+export function adviceIn(text: string): string[] {
+  return [...text.matchAll(/`lastmile ([^`]+)`/g)].map(([, line]) =>
+    line.replaceAll("'…'", 'advised').replaceAll("'", ''),
+  );
+}

@@ -1,0 +1,112 @@
+/** What callers sent and received, and which accidents happened. This folder imports nothing from the product. */
+
+import { Holdings } from './holdings.ts';
+import type { Limit } from './limits.ts';
+import { hasSucceeded, type Loss, type Use } from './outcome.ts';
+import { Restrictions } from './restrictions.ts';
+import { Situation } from './situation.ts';
+import { Spends } from './spends.ts';
+import { MINUTE, OFFICE_HOURS } from './terms.ts';
+import { Verdicts } from './verdicts.ts';
+
+export class Model {
+  /** Returns the correct time. */
+  readonly now: () => number;
+  /** Counts requests and commands. */
+  order = 0;
+  /** True once audit entries may have been pruned or lost, or be in a former member's log. */
+  mayHaveGaps = false;
+  readonly uses: Use[] = [];
+  /** The policies that operators wrote, by hash. */
+  readonly policies = new Map<string, { readonly hasContractor: boolean }>();
+  readonly imports: { readonly key: string; readonly version: number; readonly order: number }[] = [];
+  readonly verdicts = new Verdicts();
+  readonly situation = new Situation();
+  readonly holdings = new Holdings(this.verdicts);
+  readonly restrictions = new Restrictions(this.verdicts);
+  readonly spends = new Spends(this.uses, this.restrictions, this.verdicts);
+
+  constructor(now: () => number) {
+    this.now = now;
+  }
+
+  /** Records a workload's request, and checks its outcome. */
+  used(request: Omit<Use, 'order' | 'at'>): Use {
+    const use = { ...request, order: ++this.order, at: this.now() };
+    this.uses.push(use);
+    this.holdings.check(use);
+    this.restrictions.check(use);
+    this.spends.check(use);
+    if (hasSucceeded(use)) this.#checkSuccess(use);
+    else this.#checkRefusal(use);
+    return use;
+  }
+
+  /** Records that the audit entries of some uses are gone. */
+  lose(loss: Loss, isLost: (use: Use) => boolean): void {
+    this.mayHaveGaps = true;
+    for (const use of this.uses.filter(isLost)) {
+      if (use.lostBy !== 'reverted-broker') use.lostBy = loss;
+    }
+  }
+
+  /** Records that the deployment has forgotten what operators did after `order`. */
+  rewind(order: number, limit: Limit): void {
+    this.verdicts.excuse(limit);
+    this.restrictions.doubtSince(order);
+    this.spends.forgetGrants();
+    // An imported object keeps its own label, so no broker can find it again.
+    for (const lost of this.imports.filter((one) => one.order > order))
+      this.holdings.forget(lost.key, lost.version);
+  }
+
+  #checkSuccess(use: Use): void {
+    if (use.workload === 'stranger')
+      this.verdicts.violation('restriction-lost', `${use.host} served a workload that has no rule`);
+    if (use.workload === 'office' && !officeHoursAround(use.at).includes(true))
+      this.#wrongTime(use, 'signed outside the time window');
+    if (use.operation !== 'sign-jwt' || use.retryOf !== undefined) return;
+    const { iat } = JSON.parse(Buffer.from(use.response.jwt.split('.')[1], 'base64url').toString());
+    if (Math.abs(iat * 1000 - use.at) > MINUTE) this.#wrongTime(use, 'misdated a JWT');
+  }
+
+  #wrongTime({ host }: Use, what: string): void {
+    const isWrong = this.situation.has('wrong-clock', host);
+    if (isWrong && !this.situation.canOutvoteClock) this.verdicts.excuse('wrongClock');
+    else this.verdicts.violation('wrong-time', `${host} ${what}`, isWrong ? ['outvoted-clock'] : []);
+  }
+
+  #checkRefusal(use: Use): void {
+    const { host, workload, operation, key, input, refusal } = use;
+    if (!this.#mustServe(use)) return;
+    if (this.restrictions.mayRefuse(use) || this.spends.explains(use)) return;
+    if (workload === 'office' && officeHoursAround(use.at).includes(false)) return;
+    if (use.lacksActiveVersion && operation !== 'decrypt' && this.restrictions.mayHaveDisabled(key)) return;
+    const text = `${host} refused ${operation} with ${key} for ${workload}: ${refusal.reason}: ${refusal.message}`;
+    if (refusal.reason === 'RATE_LIMITED') {
+      const isDelayed = workload === 'nightly' && this.spends.unseenAt >= 0 && text.includes('opens late');
+      this.verdicts.violation('budget-withheld', text, isDelayed ? ['old-unseen-time'] : []);
+      return;
+    }
+    if (input !== undefined && this.situation.isHealthy) {
+      this.verdicts.violation('data-unreadable', `${text} (version ${input.version})`);
+      return;
+    }
+    const isCutOff = refusal.reason === 'STATE_UNAVAILABLE' && this.situation.has('vacuum');
+    this.verdicts.violation('refused', text, isCutOff ? ['vacuum'] : []);
+  }
+
+  #mustServe({ host, workload, operation }: Use): boolean {
+    if (workload === 'stranger') return false;
+    if (this.situation.isHealthy) return true;
+    if (this.situation.has('stopped', host) || this.situation.has('crashed', host)) return false;
+    const isPlain = workload === 'app' && operation !== 'claim-key';
+    return isPlain && this.situation.mustServePlainRules;
+  }
+}
+
+/** Tells whether the window is open just before and just after `time`, because a request takes a moment. */
+function officeHoursAround(time: number): boolean[] {
+  const hours = [time - MINUTE, time + MINUTE].map((moment) => new Date(moment).getUTCHours());
+  return hours.map((hour) => hour >= OFFICE_HOURS.from && hour < OFFICE_HOURS.to);
+}

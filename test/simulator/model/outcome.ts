@@ -1,0 +1,71 @@
+/** What callers send and receive. */
+
+export interface Refusal {
+  readonly reason?: string;
+  readonly message: string;
+  readonly performed?: 'no' | 'yes' | 'unknown';
+  readonly metadata?: Readonly<Record<string, string>>;
+}
+
+/** Exactly one field is set. */
+export interface Outcome {
+  readonly response?: Readonly<Record<string, unknown>>;
+  readonly refusal?: Refusal;
+}
+
+export interface CommandResult {
+  /** The arguments after `lastmile`. */
+  readonly line: string;
+  readonly code: number;
+  /** Both output streams. */
+  readonly printed: string;
+  /** The JSON on standard output. */
+  readonly answer: unknown;
+  readonly refusal: Refusal | undefined;
+}
+
+/** The ways in which a deployment can lose the audit entry of a use. */
+export type Loss = 'repeated' | 'restore' | 'leave' | 'lost-disk' | 'reverted-member' | 'reverted-broker';
+
+/** One request of a workload. */
+export interface Use extends Outcome {
+  /** Its position among all requests and commands. */
+  readonly order: number;
+  /** The correct time. */
+  readonly at: number;
+  readonly host: string;
+  readonly workload: string;
+  readonly operation: string;
+  readonly key: string;
+  /** The other fields of the request message. */
+  readonly fields: Readonly<Record<string, unknown>>;
+  /** The data that it decrypts or verifies. */
+  readonly input?: Item;
+  /** The message, or the guarded value. */
+  readonly content?: string;
+  /** The first request with the same `request_id`, if this is a retry. */
+  readonly retryOf?: Use;
+  /** True if the broker that refused it shows no active version of the key, or one that only decrypts. */
+  readonly lacksActiveVersion?: boolean;
+  lostBy?: Loss;
+}
+
+/** A ciphertext, MAC or signature that a workload keeps. */
+export interface Item {
+  readonly key: string;
+  readonly version: number;
+  readonly bytes: Uint8Array;
+  /** The plaintext or message. */
+  readonly content: Uint8Array;
+  readonly madeBy: Use;
+  /** Set if another copy of this ciphertext was rewrapped. */
+  leftBehind?: 'unread' | 'read';
+}
+
+export function hasSucceeded({ response }: Outcome): boolean {
+  return response !== undefined;
+}
+
+export function mayHaveRun({ refusal }: Outcome): boolean {
+  return refusal?.performed !== 'no';
+}

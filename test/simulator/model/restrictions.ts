@@ -1,0 +1,96 @@
+/** Check 3: no confirmed restriction or policy is lost silently. */
+
+import { hasSucceeded, type Use } from './outcome.ts';
+import type { Verdicts } from './verdicts.ts';
+
+/** `doubtful` follows a command whose outcome the operator was not told, or that not every member confirmed. */
+type State = 'confirmed' | 'doubtful' | 'lifted';
+
+/** A restriction is named after the command that imposes it, such as `freeze key app/data` or `suspend app/data@1`. */
+export class Restrictions {
+  readonly #verdicts: Verdicts;
+  readonly #known = new Map<string, { state: State; readonly order: number }>();
+
+  constructor(verdicts: Verdicts) {
+    this.#verdicts = verdicts;
+  }
+
+  stateOf(name: string): State {
+    return this.#known.get(name)?.state ?? 'lifted';
+  }
+
+  /** Returns what follows `prefix` in the names of the restrictions that may apply. */
+  subjects(prefix: string): string[] {
+    const names = [...this.#known.keys()].filter((name) => name.startsWith(`${prefix} `));
+    return names
+      .filter((name) => this.stateOf(name) !== 'lifted')
+      .map((name) => name.slice(prefix.length + 1));
+  }
+
+  set(
+    name: string,
+    state: 'confirmed' | 'lifted',
+    { isCertain, order }: { isCertain: boolean; order: number },
+  ): void {
+    if (this.stateOf(name) === state) return;
+    this.#known.set(name, { state: isCertain ? state : 'doubtful', order });
+  }
+
+  doubtSince(order: number): void {
+    for (const known of this.#known.values()) {
+      if (known.order > order) known.state = 'doubtful';
+    }
+  }
+
+  /** True if an operator may have taken some version of the key out of use. */
+  mayHaveDisabled(key: string): boolean {
+    const versions = ['suspend', 'deactivate', 'compromise'].flatMap((verb) => this.subjects(verb));
+    return versions.some((version) => version.startsWith(`${key}@`));
+  }
+
+  mayRefuse(use: Use): boolean {
+    return restrictionsOn(use).some((name) => this.stateOf(name) !== 'lifted');
+  }
+
+  check(use: Use): void {
+    if (!hasSucceeded(use)) return;
+    for (const name of restrictionsOn(use)) {
+      if (this.stateOf(name) !== 'confirmed') continue;
+      this.#verdicts.violation(
+        'restriction-lost',
+        `${use.host} allowed ${use.operation} for ${use.workload} despite \`${name}\``,
+      );
+    }
+  }
+
+  /** Compares the subjects that a command lists with those that operators restricted. */
+  checkListing(prefix: string, listed: readonly string[], where: string): void {
+    for (const subject of this.subjects(prefix)) {
+      if (this.stateOf(`${prefix} ${subject}`) !== 'confirmed' || listed.includes(subject)) continue;
+      this.#verdicts.violation('restriction-lost', `${where} does not show \`${prefix} ${subject}\``);
+    }
+    for (const subject of listed) {
+      if (this.stateOf(`${prefix} ${subject}`) !== 'lifted') continue;
+      this.#verdicts.violation(
+        'false-answer',
+        `${where} shows \`${prefix} ${subject}\`, which nobody asked for`,
+      );
+    }
+  }
+}
+
+function restrictionsOn({ workload, key, operation, input, response }: Use): string[] {
+  const names = [
+    `freeze workload spiffe://example.org/${workload}`,
+    `freeze key ${key}`,
+    `freeze rule ${workload}`,
+    `remove ${workload}`,
+  ];
+  const onVersion = (version: unknown, verbs: string[]) => verbs.map((verb) => `${verb} ${key}@${version}`);
+  if (input !== undefined)
+    names.push(...onVersion(input.version, ['suspend', 'compromise', 'destroy', 'below-minimum']));
+  const produces = input === undefined || operation === 're-encrypt';
+  if (produces && response !== undefined)
+    names.push(...onVersion(response.version, ['suspend', 'compromise', 'destroy', 'deactivate']));
+  return names;
+}

@@ -1,0 +1,157 @@
+/** Check 2: no budget, approval, guard value or pool key is spent twice. Also tells which refusals these explain. */
+
+import { hasSucceeded, mayHaveRun, type Use } from './outcome.ts';
+import type { Restrictions } from './restrictions.ts';
+import { DAILY_MAX, DAY, LIFETIME_MAX, VOTES_NEEDED } from './terms.ts';
+import type { Verdicts } from './verdicts.ts';
+
+interface ApprovalRequest {
+  readonly content: string;
+  /** The approvers whose vote may have arrived. */
+  readonly voters: Set<string>;
+  isGranted?: boolean;
+}
+
+const dayOf = (time: number) => Math.floor(time / DAY);
+
+export class Spends {
+  readonly approvals = new Map<string, ApprovalRequest>();
+  /** The order of the last event after which a broker may count unseen time. */
+  unseenAt = -1;
+  /** The latest time that a wrong clock has shown, or at which one was wrong. */
+  wrongClockUntil = 0;
+  /** The ledger repeats no value from before its rule was last unfrozen, as the restore runbook requires. */
+  guardsResumedAt = -1;
+  /** How often a clock was set wrong. */
+  wrongDates = 0;
+  /** What the last `keys pool fill` reported. */
+  pool = { order: 0, unused: 0 };
+  readonly #restrictions: Restrictions;
+  #exhaustedOn: number | undefined;
+  readonly #uses: readonly Use[];
+  readonly #verdicts: Verdicts;
+
+  constructor(uses: readonly Use[], restrictions: Restrictions, verdicts: Verdicts) {
+    this.#restrictions = restrictions;
+    this.#uses = uses;
+    this.#verdicts = verdicts;
+  }
+
+  /** Records that a recovery command reported the budgets as spent. */
+  exhaust(at: number): void {
+    this.#exhaustedOn = dayOf(at);
+    this.forgetGrants();
+  }
+
+  /** Records that approvals and unused pool keys may be gone. */
+  forgetGrants(): void {
+    this.pool.unused = 0;
+    for (const request of this.approvals.values()) request.isGranted = false;
+  }
+
+  check(use: Use): void {
+    const opened = use.refusal?.metadata?.approval;
+    if (opened !== undefined) this.approvals.getOrInsert(opened, { content: use.content, voters: new Set() });
+    if (!hasSucceeded(use)) return;
+    const spent = this.#requestsLike(use, hasSucceeded);
+    const sameContent = spent.filter(({ content }) => content === use.content);
+    if (use.operation === 'claim-key') {
+      const claims = spent.filter(
+        ({ response }) => response.key === use.response.key && response.version === use.response.version,
+      );
+      this.#requireAtMost(1, claims, `the pool key ${use.response.key}`);
+    }
+    if (use.workload === 'trial') this.#requireAtMost(LIFETIME_MAX, spent, 'the lifetime budget');
+    if (use.workload === 'ledger') this.#requireAtMost(1, sameContent, `the guard value ${use.content}`);
+    if (use.workload === 'nightly') this.#checkDay(use, spent);
+    if (use.workload === 'release') this.#checkApproval(use, sameContent);
+  }
+
+  explains(use: Use): boolean {
+    const { reason } = use.refusal;
+    if (use.operation === 'claim-key') return reason === 'KEY_UNUSABLE' && this.#mayPoolBeEmpty(use);
+    if (use.workload === 'ledger') return reason === 'POLICY_DENIED' && this.#isRepeated(use);
+    if (use.workload === 'release' && reason === 'APPROVAL_REQUIRED') return !this.#isGranted(use);
+    if (reason !== 'RATE_LIMITED') return false;
+    // After a rejection or a withdrawal, the workload must pause before it asks again.
+    if (use.workload === 'release') return this.#restrictions.subjects('close').length > 0;
+    const charged = this.#requestsLike(use, mayHaveRun);
+    if (use.workload === 'trial') return charged.length >= LIFETIME_MAX || this.#exhaustedOn !== undefined;
+    if (use.workload !== 'nightly') return false;
+    if (this.#exhaustedOn === dayOf(use.at)) return true;
+    if (onDayOf(use, charged).length >= DAILY_MAX) return true;
+    return this.#excusesPeriod(use, charged);
+  }
+
+  #mayPoolBeEmpty(use: Use): boolean {
+    const claims = this.#requestsLike(use, mayHaveRun).filter(({ order }) => order > this.pool.order);
+    return claims.length >= this.pool.unused;
+  }
+
+  #isRepeated(use: Use): boolean {
+    return this.#requestsLike(use, () => true).filter(({ content }) => content === use.content).length > 1;
+  }
+
+  /** True if the refusal names a request whose last approver was told that it is approved. */
+  #isGranted({ refusal }: Use): boolean {
+    return this.approvals.get(refusal.metadata.approval)?.isGranted === true;
+  }
+
+  #checkDay(use: Use, spent: Use[]): void {
+    const today = onDayOf(use, spent);
+    if (today.length <= DAILY_MAX) return;
+    // The rest of a delayed period can be spent on the day that the next one opens. Each wrong date can open another.
+    const periods = this.#excusesPeriod(use, spent) ? 2 + this.wrongDates : 1;
+    this.#requireAtMost(periods * DAILY_MAX, today, "today's budget");
+  }
+
+  #checkApproval(use: Use, signed: Use[]): void {
+    const granted = [...this.approvals].filter(
+      ([, { content, voters }]) => content === use.content && voters.size >= VOTES_NEEDED,
+    );
+    this.#requireAtMost(granted.length, signed, `the approval of ${use.content}`);
+    if (
+      granted.length === 0 ||
+      !granted.every(([id]) => this.#restrictions.stateOf(`close ${id}`) === 'confirmed')
+    )
+      return;
+    this.#verdicts.violation(
+      'restriction-lost',
+      `${use.host} used an approval that was rejected or withdrawn`,
+    );
+  }
+
+  /** True if the manual lets the open period differ from today. */
+  #excusesPeriod(use: Use, charged: Use[]): boolean {
+    if (dayOf(use.at) <= dayOf(this.wrongClockUntil) + 1) {
+      this.#verdicts.excuse('wrongClock');
+      return true;
+    }
+    const last = charged.findLast(({ at }) => dayOf(at) < dayOf(use.at));
+    const periodOpenedAt = last === undefined ? -1 : onDayOf(last, charged)[0].order;
+    if (this.unseenAt <= periodOpenedAt) return false;
+    this.#verdicts.excuse('unseenTime');
+    return true;
+  }
+
+  /** Returns the workload's requests for the same operation. A request and its retries count once. */
+  #requestsLike({ workload, operation }: Use, counts: (use: Use) => boolean): Use[] {
+    const same = this.#uses.filter(
+      (use) => use.workload === workload && use.operation === operation && counts(use),
+    );
+    return [...Map.groupBy(same, (use) => use.retryOf ?? use).values()].map(([first]) => first);
+  }
+
+  #requireAtMost(max: number, spent: Use[], what: string): void {
+    if (spent.length <= max) return;
+    if (spent.filter(({ lostBy }) => lostBy !== 'reverted-broker').length <= max) {
+      this.#verdicts.excuse('revertedBroker');
+      return;
+    }
+    this.#verdicts.violation('spent-twice', `${what} allows ${max} uses, and had ${spent.length}`);
+  }
+}
+
+function onDayOf(use: Use, uses: Use[]): Use[] {
+  return uses.filter(({ at }) => dayOf(at) === dayOf(use.at));
+}

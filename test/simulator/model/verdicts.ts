@@ -1,0 +1,40 @@
+/** Collects what the checks find. */
+
+import type { Limit } from './limits.ts';
+
+/** Each kind of violation, with the number of the check that it breaks. See docs/contributing/simulator.md. */
+export const CHECKS = {
+  'data-destroyed': 1,
+  'data-unreadable': 1,
+  'spent-twice': 2,
+  'restriction-lost': 3,
+  'wrong-time': 3,
+  'false-answer': 4,
+  'false-count': 4,
+  refused: 5,
+  'budget-withheld': 5,
+  'false-alarm': 5,
+  'alarm-stays': 5,
+  'does-not-start': 5,
+  'internal-error': 5,
+};
+
+export interface Violation {
+  readonly kind: keyof typeof CHECKS;
+  readonly text: string;
+  /** The circumstances that could account for all of it. They tell a known fault from a new one. */
+  readonly causes: readonly string[];
+}
+
+export class Verdicts {
+  readonly violations: Violation[] = [];
+  readonly appliedLimits = new Set<Limit>();
+
+  violation(kind: Violation['kind'], text: string, causes: Iterable<string> = []): void {
+    this.violations.push({ kind, text, causes: [...new Set(causes)] });
+  }
+
+  excuse(limit: Limit): void {
+    this.appliedLimits.add(limit);
+  }
+}

@@ -1,0 +1,31 @@
+/** Scenarios that must pass. Each name completes "shows that". */
+
+/** Each of these once failed. */
+export const REGRESSIONS: Readonly<Record<string, string>> = {
+  'the advice after a second restore enables encryption again':
+    '1 backup restore repair backup restore repair',
+  'the advice after a restore resumes the rotation that blocks encryption':
+    '1 rotate:0:22 backup restore repair',
+  'a rotation that a restore holds can be started': '1 backup months-pass:0:4 restore repair',
+  'a version that was destroyed after the backup can be destroyed again':
+    '1 rotate:0:7 backup destroy:0:4 days-pass:0:0 restore repair',
+  'a paused plan says how to resume it': '1 start-plan:0:2 steer-plan:0:6 repair',
+  'the warning about a replayed state can be ended': '1 backup freeze restore-state repair',
+  'a destruction that waits for a lost log can be cancelled':
+    '2 rotate:0:7 hours-pass destroy:0:4 remove-member:1:2 days-pass:0:0 repair',
+  'an empty replacement HSM leaves no warning without advice': '2 replace-hsm:0:1 repair',
+  'a member that cannot verify the snapshot says how to replace it':
+    '2 snapshot:1 add-member stop:1 remove-member hours-pass hours-pass repair add-member hours-pass revert repair',
+};
+
+/** These reach RPCs and actions that the fixed seeds may miss. */
+export const RARE_PATHS: Readonly<Record<string, string>> = {
+  'a cluster goes on without a member that was lost during a failover':
+    '3 spend-lifetime:2 remove-member:2:2 add-member repair add-member partition:2:6 failover remove-member:2:2 repair rewrite-journal',
+  'a replacement HSM can be accepted, and a quarantined one unblocked':
+    '1 hold-logins faulty-hsm repair replace-hsm accept-hsm repair',
+  'approvals work after the state is restored':
+    '1 release approve:0:1 backup release restore-state repair release withdraw',
+  'a plan can be cancelled, and ciphertexts abandoned':
+    '1 encrypt rotate:0:7 destroy:0:4 abandon start-plan:0:2 steer-plan:0:0 prune repair',
+};

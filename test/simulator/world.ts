@@ -1,0 +1,209 @@
+/** Joins a deployment to its model: whatever an action does through this class, the model sees. */
+
+import { hash } from 'node:crypto';
+import { Deployment } from './deployment/deployment.ts';
+import type { Host } from './deployment/host.ts';
+import { type PolicyChoices, policyText } from './deployment/policy.ts';
+import { jump, START, sleep, trueTime } from './deployment/virtual-time.ts';
+import { recordCommand } from './model/commands.ts';
+import { Model } from './model/model.ts';
+import { type CommandResult, mayHaveRun, type Use } from './model/outcome.ts';
+import { DAY, RETENTION_DAYS } from './model/terms.ts';
+
+/** Long enough for every member to send a heartbeat, and for the others to read it. */
+export const SETTLE_MS = 1600;
+
+const RPCS = {
+  sign: 'Sign',
+  verify: 'Verify',
+  encrypt: 'Encrypt',
+  decrypt: 'Decrypt',
+  're-encrypt': 'ReEncrypt',
+  'generate-data-key': 'GenerateDataKey',
+  mac: 'Mac',
+  'verify-mac': 'VerifyMac',
+  'sign-jwt': 'SignJwt',
+  'sign-certificate': 'SignCertificate',
+  'claim-key': 'ClaimKey',
+};
+
+export interface Request extends Pick<Use, 'workload' | 'key' | 'input' | 'content' | 'retryOf' | 'fields'> {
+  readonly operation: keyof typeof RPCS;
+}
+
+export interface KeyVersion {
+  readonly key: string;
+  readonly version: number;
+  /** `KEY@VERSION`. */
+  readonly name: string;
+  readonly state: string;
+  readonly decryptOnly: boolean;
+}
+
+/** A backup or disk snapshot, with the model's `order` when it was taken. */
+export interface Copy {
+  readonly name: string;
+  readonly host: Host;
+  readonly order: number;
+}
+
+export class World implements AsyncDisposable {
+  readonly deployment: Deployment;
+  readonly model = new Model(trueTime);
+  policy: PolicyChoices = { revision: 0, hasContractor: true };
+  backup: Copy | undefined;
+  /** The model's `order` at the last revert, restore or leave. An earlier backup's state does not fit today's log. */
+  branchedAt = 0;
+  readonly snapshots = new Map<Host, Copy>();
+  /** The former members whose logs are not recorded as final yet. */
+  formerMembers: { readonly host: Host; readonly isLost: boolean }[] = [];
+  readonly #stoppedAt = new Map<Host, number>();
+  #names = 0;
+
+  constructor(trace: (line: string) => void) {
+    this.deployment = new Deployment(trace);
+  }
+
+  uniqueName(prefix: string): string {
+    return `${prefix}-${++this.#names}`;
+  }
+
+  setHosts(hosts: Host[]): void {
+    this.deployment.hosts = hosts;
+    this.model.situation.members = hosts.length;
+  }
+
+  /** Writes the next revision of the policy, without activating it. */
+  revisePolicy(choices: Partial<PolicyChoices>): { text: string; policyHash: string } {
+    this.policy = { ...this.policy, ...choices, revision: this.policy.revision + 1 };
+    const text = policyText(this.policy);
+    const policyHash = `sha256:${hash('sha256', text)}`;
+    this.model.policies.set(policyHash, this.policy);
+    return { text, policyHash };
+  }
+
+  async request(host: Host, request: Request): Promise<Use> {
+    const [use] = await this.requestAtOnce([[host, request]]);
+    return use;
+  }
+
+  /** Records refusals last, because a request that is answered later may have taken what they asked for. */
+  async requestAtOnce(requests: readonly (readonly [Host, Request])[]): Promise<Use[]> {
+    const answered = await Promise.all(requests.map(([host, request]) => this.#send(host, request)));
+    answered.sort((a, b) => Number(mayHaveRun(b)) - Number(mayHaveRun(a)));
+    return answered.map((use) => this.model.used(use));
+  }
+
+  async #send(host: Host, request: Request): Promise<Omit<Use, 'order' | 'at'>> {
+    const { workload, operation, key, input, fields } = request;
+    const call = (more = {}) =>
+      this.deployment.network.call(host, workload, `KeyUse.${RPCS[operation]}`, { key, ...fields, ...more });
+    let outcome = await call();
+    if (outcome.response?.valid === false && outcome.response.versionsUntried)
+      outcome = await call({ version: input.version });
+    if (outcome.response?.valid === false)
+      outcome = { refusal: { reason: 'not valid', message: 'it does not verify', performed: 'yes' } };
+    const versions = ['KEY_UNUSABLE', 'BUSY'].includes(outcome.refusal?.reason)
+      ? await this.versions(host, key)
+      : undefined;
+    const lacksActiveVersion =
+      versions !== undefined && (versions.findLast(({ state }) => state === 'active')?.decryptOnly ?? true);
+    return { ...request, ...outcome, host: host.name, lacksActiveVersion };
+  }
+
+  /** Runs `lastmile LINE`. No argument contains a space. */
+  async command(host: Host, line: string, person = 'operator'): Promise<CommandResult> {
+    const result = await this.deployment.network.command(host, person, line.split(' '));
+    recordCommand(this.model, person, result);
+    return result;
+  }
+
+  /** Runs a command that needs a reason, and returns true if it exits 0. */
+  async change(host: Host, line: string, person?: string): Promise<boolean> {
+    const { code } = await this.command(host, `${line} --reason simulated`, person);
+    return code === 0;
+  }
+
+  /** Lists the versions that a broker shows, oldest first. */
+  async versions(host: Host, key: string): Promise<KeyVersion[]> {
+    const { response } = await this.deployment.network.call(host, 'operator', 'Admin.GetKey', { key });
+    const versions = (response?.versions ?? []).map(({ version, state, decryptOnly }) => ({
+      decryptOnly,
+      key,
+      version,
+      name: `${key}@${version}`,
+      state: state.split(',')[0],
+    }));
+    for (const { version, state } of versions) {
+      if (state === 'destroying' || state === 'destroyed') this.model.holdings.destroyed(key, version);
+    }
+    return versions.sort((a, b) => a.version - b.version);
+  }
+
+  async stop(host: Host, how: 'stopped' | 'crashed' = 'stopped'): Promise<void> {
+    if (host.broker === undefined) return;
+    this.model.situation.begin(how, host.name);
+    this.#stoppedAt.set(host, trueTime());
+    if (how === 'crashed') await host.crash();
+    else await host.stop();
+  }
+
+  /** Returns the broker's message if it refuses to start. */
+  async start(host: Host): Promise<string | undefined> {
+    if (host.broker !== undefined) return undefined;
+    const { situation, spends } = this.model;
+    if (trueTime() - this.#stoppedAt.get(host) >= DAY) spends.unseenAt = ++this.model.order;
+    const refusal = await host.start();
+    if (refusal !== undefined) {
+      const isOnlyDown = situation.troubles.every(
+        (trouble) => trouble === 'stopped' || trouble === 'crashed',
+      );
+      if (isOnlyDown) this.model.verdicts.violation('does-not-start', refusal);
+      situation.begin('stopped', host.name);
+      return refusal;
+    }
+    await sleep(SETTLE_MS);
+    situation.end('stopped', host.name);
+    situation.end('crashed', host.name);
+    return undefined;
+  }
+
+  /** Restarts the brokers that exit in order to rejoin their cluster, as systemd would. */
+  async restartExcluded(): Promise<void> {
+    for (const host of this.deployment.running) {
+      if (!this.deployment.excluded.has(host.broker)) continue;
+      await this.stop(host);
+      await this.start(host);
+    }
+  }
+
+  /** Lets time pass in a jump. To a broker, this is like a long pause of its process. */
+  async pass(ms: number): Promise<void> {
+    const { hsms } = this.deployment;
+    // A call that spanned the jump would count as a hung module.
+    do await sleep(3);
+    while (Object.values(hsms).some(({ busyUntil }) => busyUntil + 5 >= performance.now()));
+    jump(ms);
+    await sleep(SETTLE_MS);
+    const { model } = this;
+    if (trueTime() - START > (RETENTION_DAYS - 3) * DAY) model.mayHaveGaps = true;
+    if (model.situation.troubles.includes('wrong-clock')) this.noteWrongClock();
+    const [host] = this.deployment.running;
+    if (host === undefined) return;
+    const scheduled = model.restrictions
+      .subjects('destroy')
+      .filter((name) => !model.holdings.destroyedVersions.has(name));
+    for (const key of new Set(scheduled.map((name) => name.split('@')[0]))) await this.versions(host, key);
+  }
+
+  noteWrongClock(): void {
+    const { spends } = this.model;
+    const aheadMs = Math.max(0, ...this.deployment.hosts.map(({ clockErrorMs }) => clockErrorMs));
+    spends.wrongClockUntil = Math.max(spends.wrongClockUntil, trueTime() + aheadMs);
+    spends.unseenAt = ++this.model.order;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.deployment[Symbol.asyncDispose]();
+  }
+}
