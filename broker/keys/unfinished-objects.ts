@@ -30,6 +30,11 @@ interface Unfinished {
   readonly serial: string;
 }
 
+interface Warning {
+  readonly text: string;
+  readonly ckaId?: string;
+}
+
 interface UnfinishedOptions {
   /** The state directory. */
   readonly directory: string;
@@ -46,7 +51,7 @@ const REF = 0xffff_fffc;
 export class UnfinishedObjects {
   readonly #options: UnfinishedOptions;
   #objects: readonly Unfinished[] | undefined;
-  #warnings: readonly string[] = [];
+  #warnings: readonly Warning[] = [];
 
   constructor(options: UnfinishedOptions) {
     this.#options = options;
@@ -62,9 +67,13 @@ export class UnfinishedObjects {
     return this.#objects?.some((one) => one.ckaId === ckaId && one.version === version) === true;
   }
 
-  /** One line for each object that the last `sweep` had to leave. */
+  /** One line for each object that the last `sweep` had to leave, unless a key has adopted it since. */
   warnings(): readonly string[] {
-    return this.#warnings;
+    const { catalog } = this.#options;
+    const current = this.#warnings.filter(
+      ({ ckaId }) => ckaId === undefined || catalog.withCkaId(ckaId).length === 0,
+    );
+    return current.map(({ text }) => text);
   }
 
   /** Durably records the objects. Call it before any token. @throws Failure */
@@ -92,7 +101,7 @@ export class UnfinishedObjects {
 
   /** Removes the listed objects that the catalog does not have, and reports those it cannot remove. Never rejects. */
   async sweep(): Promise<void> {
-    const warnings: string[] = [];
+    const warnings: Warning[] = [];
     try {
       const listed = await this.#read();
       const left: Unfinished[] = [];
@@ -101,13 +110,16 @@ export class UnfinishedObjects {
         if (obstacle === undefined) continue;
         left.push(object);
         const { key, version, serial, ckaId } = object;
-        warnings.push(
-          `an interrupted operation may have left an unused key ${key}#${version} (CKA_ID ${ckaId}) on the token with serial ${serial}; it is not removed yet: ${obstacle}`,
-        );
+        warnings.push({
+          ckaId,
+          text: `an interrupted operation may have left an unused key ${key}#${version} (CKA_ID ${ckaId}) on the token with serial ${serial}; it is not removed yet: ${obstacle}`,
+        });
       }
       if (left.length < listed.length) await this.#write(left);
     } catch (error) {
-      warnings.push(`${this.#file}, the list of unfinished key creations, cannot be used: ${String(error)}`);
+      warnings.push({
+        text: `${this.#file}, the list of unfinished key creations, cannot be used: ${String(error)}`,
+      });
     }
     this.#warnings = warnings;
   }
