@@ -9,6 +9,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'a rotation that a restore holds can be started': '1 backup months-pass:0:4 restore repair',
   'a version that was destroyed after the backup can be destroyed again':
     '1 rotate:0:7 backup destroy:0:4 days-pass:0:0 restore repair',
+  'no member advises deleting a leftover object that was just adopted':
+    '3 crash:1:63 crash:2:1 crash:2:44 repair:0:34 crash:2:54 repair:0:0',
   'a paused plan says how to resume it': '1 start-plan:0:2 steer-plan:0:6 repair',
   'the warning about a replayed state can be ended': '1 backup freeze restore-state repair',
   'a destruction that waits for a lost log can be cancelled':

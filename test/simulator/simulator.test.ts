@@ -12,7 +12,7 @@ import { RARE_PATHS, REGRESSIONS } from './regressions.ts';
 
 const HERE = import.meta.dirname;
 /** One process runs each list. */
-const SEEDS = ['1-20', '21-40'];
+const SEEDS = ['1-21,50', '22-43'];
 const KEPT = Object.entries({ ...REGRESSIONS, ...RARE_PATHS });
 
 function simulate(...args: string[]) {

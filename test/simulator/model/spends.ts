@@ -46,12 +46,17 @@ export class Spends {
   /** Records that approvals and unused pool keys may be gone. */
   forgetGrants(): void {
     this.pool.unused = 0;
+    this.#forgetApprovals();
+  }
+
+  #forgetApprovals(): void {
     for (const request of this.approvals.values()) request.isGranted = false;
   }
 
   check(use: Use): void {
     const opened = use.refusal?.metadata?.approval;
     if (opened !== undefined) this.approvals.getOrInsert(opened, { content: use.content, voters: new Set() });
+    if (use.workload === 'release' && mayHaveRun(use)) this.#forgetApprovals();
     if (!hasSucceeded(use)) return;
     const spent = this.#requestsLike(use, hasSucceeded);
     const sameContent = spent.filter(({ content }) => content === use.content);
