@@ -22,7 +22,7 @@ const MAX_RESPONSE_BYTES = 68 * 1024 * 1024;
 const confirmed = codec<never, Confirmed__Output>('lastmile.v1.Confirmed');
 
 /** The part of `Transport` that the control client needs. */
-export type ControlTransport = Pick<Transport, 'unary' | 'close'>;
+type ControlTransport = Pick<Transport, 'unary' | 'close'>;
 
 /** Returns a client for the control listener. Throws the same errors as `connect` in client.ts. */
 export async function connectControl(options: ConnectOptions): Promise<ControlClient> {
