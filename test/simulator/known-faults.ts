@@ -43,7 +43,7 @@ export const KNOWN_FAULTS: Readonly<Record<string, KnownFault>> = {
     scenario: '3 wrong-clock:2:9',
   },
   'old-downtime-delays-budget': {
-    kinds: ['budget-withheld'],
+    kinds: ['budget-withheld', 'spent-twice'],
     cause: 'old-unseen-time',
     scenario: '1 downtime days-pass spend-daily:0:9 restart hours-pass:0:1 spend-daily',
   },

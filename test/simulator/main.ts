@@ -6,6 +6,7 @@ import { Command, InvalidArgumentError, Option } from 'commander';
 import { installVirtualTime } from './deployment/virtual-time.ts';
 
 const USAGE_ERROR = 2;
+const INTERRUPTED = 130;
 
 enableCompileCache();
 installVirtualTime();
@@ -69,6 +70,12 @@ function* newSeeds() {
 }
 
 const report = new Report();
+for (const signal of ['SIGINT', 'SIGTERM']) {
+  process.on(signal, () => {
+    print(report.format(process.uptime()));
+    process.exit(INTERRUPTED);
+  });
+}
 const shrunk = new Set<string>();
 for (const [name, scenario] of work()) {
   const result = await run(scenario, options.trace ? print : undefined);

@@ -11,8 +11,8 @@ import { LIMITS } from './model/limits.ts';
 import { RARE_PATHS, REGRESSIONS } from './regressions.ts';
 
 const HERE = import.meta.dirname;
-/** One process runs each list. */
-const SEEDS = ['1-21,50', '22-43'];
+/** One process runs each list. The single seeds find known faults that the ranges miss. */
+const SEEDS = ['1-21,50', '22-42,1045'];
 const KEPT = Object.entries({ ...REGRESSIONS, ...RARE_PATHS });
 
 function simulate(...args: string[]) {

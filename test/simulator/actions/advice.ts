@@ -31,6 +31,7 @@ const PROCEDURES: [RegExp, Procedure][] = [
     /^an interrupted operation .*\(CKA_ID (\w+)\) on the token with serial (\w).*remove it with the token's tools/,
     async (world, _host, ckaId, token) => world.deployment.hsms[token].device.remove(ckaId),
   ],
+  [/^keys on a single token: ([^;]*).*`lastmile keys rotate KEY/, rotateEach],
   [/^keys with fewer replicas.*?: ([^;]*).*`lastmile keys bind/, restoreHsm],
   // The simulated CA has no parent to certify its next version.
   [
@@ -72,6 +73,12 @@ async function destroyAgain(world: World, host: Host, versions: string): Promise
       host,
       `keys destroy ${version}${answer?.total > 0 ? ` --abandon ${answer.total}` : ''}`,
     );
+  }
+}
+
+async function rotateEach(world: World, host: Host, keys: string): Promise<void> {
+  for (const key of ROTATED_KEYS.filter((one) => keys.split(', ').includes(one))) {
+    await world.change(host, `keys rotate ${key}`);
   }
 }
 

@@ -29,6 +29,8 @@ export const TOKENS: Actions = {
     await Promise.all([1, 2, 3, 4].map(() => produce(world, host, 'sign')));
     const wasUsed = !b.corruptsNextSignature;
     b.corruptsNextSignature = false;
+    // If no other token can take over, the withheld signature's caller gets INTERNAL.
+    if (wasUsed) world.deployment.network.internalErrors.shift();
     return wasUsed;
   }),
 

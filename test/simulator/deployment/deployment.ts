@@ -26,10 +26,12 @@ export class Deployment implements AsyncDisposable {
   /** The hosts that are in service, whether or not their brokers run. */
   hosts: Host[] = [];
   #built = 0;
+  readonly #removeFiles = () => rmSync(this.directory, { recursive: true, maxRetries: 3 });
 
   constructor(trace: (line: string) => void) {
     this.trace = trace;
     process.umask(0o077);
+    process.on('exit', this.#removeFiles);
   }
 
   get running(): Host[] {
@@ -70,7 +72,8 @@ export class Deployment implements AsyncDisposable {
       for (const host of this.hosts) await host.stop();
     } finally {
       resetTime();
-      rmSync(this.directory, { recursive: true });
+      process.off('exit', this.#removeFiles);
+      this.#removeFiles();
     }
   }
 }

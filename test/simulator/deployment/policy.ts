@@ -79,7 +79,8 @@ export function policyText({ revision, hasContractor, issuer }: PolicyChoices): 
     version: 1,
     rules,
     keys: [
-      { id: 'scheduled', keys: [KEYS.jwt], rotation: { every: '90d', keep: '1d' } },
+      { id: 'scheduled', keys: [KEYS.jwt], rotation: { every: '90d', keep: '1d', spread: true } },
+      { id: 'spread', keys: [KEYS.data, KEYS.mac], rotation: { spread: true } },
       {
         id: 'distributed',
         keys: [KEYS.code],
