@@ -11,6 +11,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 rotate:0:7 backup destroy:0:4 days-pass:0:0 restore repair',
   'no member advises deleting a leftover object that was just adopted':
     '3 crash:1:63 crash:2:1 crash:2:44 repair:0:34 crash:2:54 repair:0:0',
+  'a refused raise of the minimum says that one member enforces it':
+    '2 encrypt rotate:0:7 hours-pass destroy:0:4 partition:1:6 hours-pass:0:0 set-minimum:1 repair',
   'a paused plan says how to resume it': '1 start-plan:0:2 steer-plan:0:6 repair',
   'the warning about a replayed state can be ended': '1 backup freeze restore-state repair',
   'a destruction that waits for a lost log can be cancelled':

@@ -114,11 +114,24 @@ export class MinDecryptVersions {
       if (stored < wanted) await this.#store.change(key, stored, wanted);
     };
     // A cluster does not retry: a late write could undo a peer's later change.
-    if (to < from || this.#isShared)
-      await this.#writes.allow(about, () => this.#compareAndSet(key, from, to));
+    const storeOnce = () => this.#writes.allow(about, () => this.#compareAndSet(key, from, to));
+    if (to < from) await storeOnce();
+    else if (this.#isShared) await storeOnce().catch((error: unknown) => this.#failUnshared(key, error));
     else await this.#writes.restrict({ about, outcome: `${about} is ${to}`, apply, write });
     if (this.of(key) !== to)
       throw new Failure('CONFLICT', `${about} is ${this.of(key)} by now: run the command again`);
+  }
+
+  /** Adds to a failed write that this broker enforces the raise all the same. The call stays safe to retry. */
+  async #failUnshared(key: string, cause: unknown): Promise<never> {
+    if (!(cause instanceof Failure)) throw cause;
+    const stored = await this.#store.of(key);
+    if (this.of(key) <= stored) throw cause;
+    throw new Failure(
+      cause.reason,
+      `${cause.message}; this broker enforces the new minimum until it restarts, but the others may not: repeat the command, or undo it with ${lowerCommand(key, stored)}`,
+      { performed: cause.performed, metadata: { ...cause.metadata, applied: 'here' }, cause },
+    );
   }
 
   #compareAndSet(key: string, from: number, to: number): Promise<void> {

@@ -35,7 +35,8 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
 
 export function recordCommand(model: Model, person: string, result: CommandResult): void {
   const { line, code, refusal, answer } = result;
-  if (code === 2 || (code !== 0 && code !== 5 && refusal?.performed === 'no')) return;
+  const isRefused = code !== 5 && refusal?.performed === 'no' && refusal.metadata?.applied === undefined;
+  if (code === 2 || isRefused) return;
   const change = changeBy(model, person, code === 0 && !line.includes('--stage'));
   for (const [pattern, apply] of EFFECTS) {
     const match = pattern.exec(line);
