@@ -12,7 +12,10 @@ type Procedure = (world: World, host: Host, ...words: string[]) => Promise<unkno
 const PROCEDURES: [RegExp, Procedure][] = [
   [/^open anomaly findings.*`lastmile findings list`/, acknowledgeFindings],
   [/^replaced versions stay active/, deactivateReplaced],
-  [/restart the broker to end the warning$/, (world, host) => world.stop(host).then(() => world.start(host))],
+  [
+    /restart the broker to (end the warning|load the snapshot)$/,
+    (world, host) => world.stop(host).then(() => world.start(host)),
+  ],
   [/^the broker does not start: .*`lastmile audit accept /, acceptLog],
   [
     /^the tokens have unknown versions.* lastmile\/log/,

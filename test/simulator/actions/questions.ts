@@ -73,6 +73,11 @@ export const QUESTIONS: Actions = {
 
   'ask-report': action(0.3, ({ world }) =>
     askEveryBroker(world, `audit report ${SINCE_THE_START}`, (answer, { refused }) => {
+      // A report ends now, so it misses the entries that a wrong clock has dated later.
+      if (world.model.spends.wrongClockUntil > world.model.now()) {
+        world.model.verdicts.excuse('wrongClock');
+        return;
+      }
       const rows = refused.filter(({ workload }) => workload === idOf('stranger'));
       answer.checkDenials('stranger', sum(rows.map(({ count }) => count)));
     }),

@@ -25,7 +25,12 @@ export class Answer {
     const { verdicts, situation } = this.#model;
     // An accepted gap, or a count that may be higher, exits 0 and still says so.
     if (code === 0)
-      return [answer].flat().every(({ gaps = [], unseen = '' }) => gaps.length === 0 && unseen === '');
+      return [answer]
+        .flat()
+        .every(
+          ({ gaps = [], acceptedGaps = [], unseen = '' }) =>
+            gaps.length + acceptedGaps.length === 0 && unseen === '',
+        );
     const text = `${this.#where} exits ${code}: ${printed.slice(-400)}`;
     if (code === VERIFICATION_FAILED) verdicts.violation('false-answer', text, causes);
     else if (!situation.isHealthy) return false;
