@@ -1,4 +1,4 @@
-/** What happens to brokers' machines and their clocks. */
+/** Restarts, crashes, wrong clocks and the passing of time. */
 
 import { sleep } from '../deployment/virtual-time.ts';
 import { DAY, HOUR, MINUTE } from '../model/terms.ts';

@@ -56,7 +56,7 @@ export async function removeMember(world: World, host: Host, isLost: boolean): P
   return await world.change(survivor, `cluster remove ${host.origin}`);
 }
 
-/** Follows docs/runbooks/broker-lost.md for the members that were stopped for good. */
+/** Follows docs/runbooks/broker-lost.md for the members that were stopped permanently. */
 export async function settleFormerMembers(world: World, at: Host): Promise<void> {
   for (const former of world.formerMembers) {
     const { host, isLost } = former;

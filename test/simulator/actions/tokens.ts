@@ -1,4 +1,4 @@
-/** What happens to the HSMs, and what operators do with them. */
+/** HSM failures, and the operators' token commands. */
 
 import { sleep } from '../deployment/virtual-time.ts';
 import { MINUTE } from '../model/terms.ts';
@@ -50,7 +50,7 @@ export const TOKENS: Actions = {
 };
 
 export const REPLACEMENTS: Actions = {
-  /** The second HSM fails for good. Its successor is empty, or restored from the vendor's backup. */
+  /** The second HSM fails permanently. Its successor is empty, or restored from the vendor's backup. */
   'replace-hsm': action(0.6, async ({ world, pick }) => {
     const { a, b } = world.deployment.hsms;
     const old = b.device;

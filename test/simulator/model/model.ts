@@ -1,4 +1,4 @@
-/** What callers sent and received, and which accidents happened. This folder imports nothing from the product. */
+/** Records callers' requests, the responses and the accidents. This folder imports nothing from the product. */
 
 import { Holdings } from './holdings.ts';
 import type { Limit } from './limits.ts';

@@ -1,4 +1,4 @@
-/** What the operator wrote into the policy, and so what callers may expect. */
+/** The policy's keys and limits, which the model also checks against. */
 
 export const SECOND = 1000;
 export const MINUTE = 60 * SECOND;

@@ -1,4 +1,4 @@
-/** Collects what the checks find. */
+/** Collects the checks' violations. */
 
 import type { Limit } from './limits.ts';
 
