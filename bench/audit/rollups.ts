@@ -5,8 +5,8 @@ import { hash } from 'node:crypto';
 import { mkdtempDisposableSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { startOfLog } from '../../broker/api/control/log-start.ts';
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
+import { OwnHistory } from '../../broker/audit/history/own-history.ts';
 import { BLOCK_ROWS } from '../../broker/audit/query/index/block.ts';
 import { Search } from '../../broker/audit/query/index/search.ts';
 import { type EntrySource, SearchIndex } from '../../broker/audit/query/index/search-index.ts';
@@ -81,7 +81,10 @@ async function indexedLog(opened: DisposableStack, size: number, signal: AbortSi
     prunedBefore: () => 0,
     readBundle: async (index) => bundles.getOrInsertComputed(index, bundleAt),
   };
-  const reader = (index: SearchIndex) => ({ queries: () => new Search(index, source, { signal }) });
+  const reader = (index: SearchIndex) => {
+    const queries = () => new Search(index, source, { signal });
+    return { queries, history: new OwnHistory({ origin: '', queries }) };
+  };
   return { buildMs, rollups: reader(search), scanning: reader(new SearchIndex(search.store, fail, false)) };
 }
 
@@ -91,13 +94,13 @@ function cpuMs(): number {
 }
 
 /** Runs the queries one at a time and times only them, which excludes the client's work. */
-async function overviewAndReport(reader: { queries(): Search }) {
+async function overviewAndReport(reader: { queries(): Search; history: OwnHistory }) {
   let ms = 0;
   let previous: Promise<unknown> = Promise.resolve();
   function timed<T>(query: (search: Search) => Promise<T>): Promise<T> {
     const result = previous.then(async () => {
       const begun = cpuMs();
-      const answer = { ...(await query(reader.queries())), start: await startOfLog(reader) };
+      const answer = { ...(await query(reader.queries())), start: await reader.history.start() };
       ms += cpuMs() - begun;
       return answer;
     });

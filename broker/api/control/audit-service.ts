@@ -18,10 +18,9 @@ import type { MemberAddress__Output } from '../../proto/gen/lastmile/v1/MemberAd
 import { withCallSignal } from '../wire/call-signal.ts';
 import { normalizeTimestamp } from './filter-values.ts';
 import { type FormerMemberServices, formerMembersOf } from './final-log-service.ts';
-import { startOfLog } from './log-start.ts';
 import { type OperatorMethods, truncateForAudit } from './operator-methods.ts';
 
-interface PublishedLog extends Pick<LogReader, 'queries'> {
+interface PublishedLog extends Pick<LogReader, 'history'> {
   readonly size: number;
   readonly keyLists: readonly string[];
   queryPage(filter: EntryFilter, signal: AbortSignal, maxBundles?: number): Promise<EntryPage>;
@@ -74,7 +73,7 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
       continueBefore = 0,
       isFromCreation,
     } = await withCallSignal(call, (signal) => useTotals(services.reader, query, halfTime, signal));
-    const start = continueBefore > 0 || isFromCreation ? undefined : await startOfLog(services.reader);
+    const start = continueBefore > 0 || isFromCreation ? undefined : await services.reader.history.start();
     const otherOrigins = services.otherOrigins?.() ?? [];
     const formerMembers = await formerMembersOf(services);
     return { totals, continueBefore, scoped: scope !== undefined, start, otherOrigins, formerMembers };

@@ -1,7 +1,7 @@
 /** Reads a cluster's membership from what its brokers report, and from runtime manifests, which copies of logs have too. */
 
 import { z } from 'zod';
-import type { Period } from './completeness.ts';
+import type { Period } from '../history/verdict.ts';
 import type { NamedLog } from './multi-log.ts';
 import { allEntries, allPages, type FormerLog, firstEntries, type LogQueries, type Page } from './queries.ts';
 

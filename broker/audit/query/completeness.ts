@@ -1,10 +1,10 @@
 /** Decides whether an audit log covers the period of a query. Every command that answers from the log uses `gapsIn`. */
 
 import type { Entry } from '../entry/entry-format.ts';
+import { type Gap, type Period, unreadGaps } from '../history/verdict.ts';
 import { acceptedGapsIn, coveringGap, EARLIEST, widestGaps } from './accepted-gaps.ts';
 import { logsOf, type NamedLog } from './multi-log.ts';
 import {
-  type Acceptance,
   type AcceptedGap,
   allEntries,
   type Coverage,
@@ -14,22 +14,6 @@ import {
   type LogQueries,
   type LogStart,
 } from './queries.ts';
-
-/** RFC 3339 in UTC with milliseconds, as in entries. An absent or empty bound is open. */
-export interface Period {
-  readonly since?: string | undefined;
-  readonly until?: string | undefined;
-}
-
-export interface Gap {
-  /** `unread` comes from a command that could not read one of its sources, such as a former member's log. */
-  readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
-  readonly message: string;
-  /** The time that is missing. Absent if nobody can accept the gap, as for an unread broker. */
-  readonly interval?: LogInterval;
-  /** Set if an administrator accepted all of the gap that lies in the period. A listing then exits 0; a negative conclusion does not. */
-  readonly accepted?: Acceptance;
-}
 
 /** A copy of the predecessor log that is part of the same answer. */
 interface PredecessorCopy {
@@ -178,10 +162,6 @@ export async function acceptedGapsOf(logs: readonly Pick<NamedLog, 'log'>[]): Pr
 
 export function acceptedGapId({ origin, since, until }: LogInterval): string {
   return `${origin} ${since} ${until}`;
-}
-
-export function unreadGaps(messages: readonly string[] = []): Gap[] {
-  return messages.map((message) => ({ cause: 'unread', message }));
 }
 
 /** Flattens the result of `findGaps`, and names the log that has each gap. */

@@ -1,7 +1,8 @@
 /** Reports the logs of a cluster that an answer lacks, according to the membership that its own logs record. */
 
+import { type Gap, type Period, unreadGaps } from '../history/verdict.ts';
 import { type Membership, recordedMembers } from './cluster-members.ts';
-import { type Gap, intervalOf, type Period, unreadGaps, withAcceptancesOf } from './completeness.ts';
+import { intervalOf, withAcceptancesOf } from './completeness.ts';
 import type { NamedLog } from './multi-log.ts';
 import type { Coverage, FormerLog } from './queries.ts';
 

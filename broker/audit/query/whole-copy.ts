@@ -2,7 +2,8 @@
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { Entry } from '../entry/entry-format.ts';
-import { type Gap, intervalOf } from './completeness.ts';
+import type { Gap } from '../history/verdict.ts';
+import { intervalOf } from './completeness.ts';
 import type { NamedLog } from './multi-log.ts';
 import type { FormerLog } from './queries.ts';
 

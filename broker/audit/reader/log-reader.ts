@@ -2,6 +2,7 @@
 
 import { AuditError } from '../entry/entry.ts';
 import type { VersionUse, VersionUses } from '../entry/version-use.ts';
+import { OwnHistory } from '../history/own-history.ts';
 import { joinSums, type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
 import type { PublishSchedule } from '../publish/publish-schedule.ts';
 import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
@@ -30,6 +31,7 @@ interface Cosigning {
 
 /** Read methods reject with AUDIT_INCONSISTENT if a required file is missing. */
 export class LogReader implements VersionUses {
+  readonly history: OwnHistory = new OwnHistory(this);
   readonly #publisher: Publisher;
   readonly #index: LogIndex;
   readonly #schedule: Pick<PublishSchedule, 'checkpointCovering'>;

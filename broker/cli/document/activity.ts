@@ -1,6 +1,7 @@
 /** Counts key uses and denials over a period, and lists the reasons why such an answer is incomplete. */
 
-import { findGaps, type Period } from '../../audit/query/completeness.ts';
+import type { Period } from '../../audit/history/verdict.ts';
+import { findGaps } from '../../audit/query/completeness.ts';
 import { FAILURE_REASONS, NOT_KEY_USE } from '../../audit/query/denials.ts';
 import { type Dimension, type Field, valuesOf } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';

@@ -1,13 +1,11 @@
 /** Reads the changes, findings and counts that reports list, and says what could not be read. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { type Gap, type Period, unreadGaps } from '../../audit/history/verdict.ts';
 import { recordedMembers } from '../../audit/query/cluster-members.ts';
 import {
   findGaps,
-  type Gap,
   logStartOf,
-  type Period,
-  unreadGaps,
   WITH_ALSO,
   withAcceptancesOf,
   withOrigins,

@@ -3,7 +3,7 @@
 import { termsByKey } from '../../../policy/load/load-keys.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
-import type { Gap } from '../../audit/query/completeness.ts';
+import type { Gap } from '../../audit/history/verdict.ts';
 import { countAcrossLogs } from '../../audit/query/multi-log.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { RELEASED } from '../../incident/impact/log-snapshot.ts';

@@ -1,6 +1,6 @@
 /** Summarizes a period of the audit log, and the equally long period before it. */
 
-import type { Gap } from '../../audit/query/completeness.ts';
+import type { Gap } from '../../audit/history/verdict.ts';
 import { FAILURE_REASONS } from '../../audit/query/denials.ts';
 import { gapAdvice, gapText } from '../../audit/query/gap-advice.ts';
 import { firstEntries } from '../../audit/query/queries.ts';

@@ -4,7 +4,8 @@
  */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { findGaps, type Gap, WITH_ALSO } from '../../audit/query/completeness.ts';
+import type { Gap } from '../../audit/history/verdict.ts';
+import { findGaps, WITH_ALSO } from '../../audit/query/completeness.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { isRejection, REJECTED } from '../../audit/query/rejections.ts';
 import { type Tally, tally } from './activity.ts';

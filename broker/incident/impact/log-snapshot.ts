@@ -2,7 +2,8 @@
 
 import { operationsReturning } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { type Gap, logStartOf } from '../../audit/query/completeness.ts';
+import type { Gap } from '../../audit/history/verdict.ts';
+import { logStartOf } from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { gapText } from '../../audit/query/gap-advice.ts';

@@ -1,7 +1,8 @@
 /** Checks that the logs of an assessment are all that there are, and that none is an outdated copy. */
 
+import type { Gap } from '../../audit/history/verdict.ts';
 import { hasUnnamedPeers, recordedMembers, wasMemberSince } from '../../audit/query/cluster-members.ts';
-import { type Gap, logStartOf, withAcceptancesOf } from '../../audit/query/completeness.ts';
+import { logStartOf, withAcceptancesOf } from '../../audit/query/completeness.ts';
 import { acceptAdvice, gapText } from '../../audit/query/gap-advice.ts';
 import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';

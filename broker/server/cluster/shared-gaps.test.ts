@@ -12,7 +12,6 @@ import {
 } from '../../../test/fakes/operator-services.ts';
 import { OPERATOR, type PolicyBroker, PolicyCluster, signing } from '../../../test/fakes/policy-cluster.ts';
 import { gapRequirement } from '../../api/control/audit/gap-approval.ts';
-import { startOfLog } from '../../api/control/log-start.ts';
 import { acceptedGapsIn } from '../../audit/query/accepted-gaps.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
@@ -40,7 +39,7 @@ function setPolicy(isGoverned: boolean): void {
 }
 
 const openLog = async () => opened.adopt(await new AuditLogFixture().open(), (log) => log.close());
-const known = async (log: Sequencer) => (await startOfLog(log.reader)).acceptedGaps;
+const known = async (log: Sequencer) => (await log.reader.history.start()).acceptedGaps;
 const approve = () => all.signers.approve([...all.signers.acts.keys()].at(-1)!);
 
 function accept(audit: Sequencer, more = {}, sharedGaps?: SharedGaps, who = OPERATOR) {

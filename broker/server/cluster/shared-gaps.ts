@@ -2,7 +2,6 @@
 
 import { shownGap } from '../../api/control/audit/gap-approval.ts';
 import type { GapRecord } from '../../api/control/audit/gap-service.ts';
-import { forgetLosses, includeSharedGaps } from '../../api/control/log-start.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import {
@@ -28,7 +27,7 @@ interface SharedGapsOptions {
   readonly cluster: Pick<Cluster, 'catchUp' | 'isSwitchedOver' | 'watch'>;
   readonly store: StateStore;
   readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
-  readonly audit: Pick<AuditLog, 'append'> & { readonly reader: Pick<LogReader, 'queries'> };
+  readonly audit: Pick<AuditLog, 'append'> & { readonly reader: Pick<LogReader, 'queries' | 'history'> };
 }
 
 export class SharedGaps implements GapRecord, Disposable {
@@ -42,7 +41,7 @@ export class SharedGaps implements GapRecord, Disposable {
   constructor(options: SharedGapsOptions) {
     this.#options = options;
     this.#rows = new GapRows(options.store);
-    includeSharedGaps(options.audit.reader, () => this.#rows.all());
+    options.audit.reader.history.includeSharedGaps(() => this.#rows.all());
     // The next poll repeats a failed attempt, and `status` reports a log that cannot be written.
     this.#watching = options.cluster.watch(() => void this.#logNewGaps().catch(() => undefined));
   }
@@ -81,7 +80,7 @@ export class SharedGaps implements GapRecord, Disposable {
         await audit.append(copiedGapEntry(gap));
         this.#logged = [...this.#logged, gap];
       }
-      forgetLosses(audit.reader);
+      audit.reader.history.refresh();
     } finally {
       this.#isLogging = false;
     }

@@ -1,6 +1,5 @@
 /** Connects the checks for lost data to the tokens, the guess counter and the audit log. */
 
-import { forgetLosses } from '../../api/control/log-start.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -25,7 +24,7 @@ export async function openHistory(parts: HistoryParts): Promise<MissingHistory> 
     recorded: audit.failure === undefined ? await readHistory(audit) : undefined,
     record: async (record) => {
       await appendHistory(audit, record);
-      forgetLosses(audit.reader);
+      audit.reader.history.refresh();
     },
     catalog,
     policy,

@@ -11,7 +11,6 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { parseTrailRequest, type TrailSource, trailPage, trailReadDetail } from '../../wire/trail-page.ts';
 import { requireExactNames } from '../filter-values.ts';
 import { type FormerMemberServices, formerMembersOf } from '../final-log-service.ts';
-import { startOfLog } from '../log-start.ts';
 import {
   type OperatorMethods,
   type OperatorMethodsServices,
@@ -21,7 +20,7 @@ import {
 import type { PolicyVersions } from '../policy-service.ts';
 
 interface ExportServices extends TrailSource, Pick<OperatorMethodsServices, 'policy'> {
-  readonly reader: Pick<LogReader, 'queries'>;
+  readonly reader: Pick<LogReader, 'history'>;
   readonly evidence: Pick<EvidenceStore, 'read'>;
   readonly policies: () => Pick<PolicyVersions, 'read'>;
 }
@@ -47,7 +46,7 @@ export function serveExport(
     const page = await trailPage(services, query, disclosureTo(permission, services), call);
     return {
       ...page,
-      start: await startOfLog(services.reader),
+      start: await services.reader.history.start(),
       formerMembers: await formerMembersOf(services),
     };
   });

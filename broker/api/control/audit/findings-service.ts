@@ -17,7 +17,6 @@ import { type FindingRecord, scopedKeyOf } from '../../../incident/findings/reco
 import type { ExpectFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/ExpectFindingsRequest.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import { type FormerMemberServices, formerMembersOf } from '../final-log-service.ts';
-import { startOfLog } from '../log-start.ts';
 import {
   type OperatorMethods,
   type Permission,
@@ -26,7 +25,7 @@ import {
 } from '../operator-methods.ts';
 
 interface FindingServices extends FormerMemberServices {
-  readonly reader: Pick<LogReader, 'queries'>;
+  readonly reader: Pick<LogReader, 'history'>;
   readonly audit: { readonly origin: string };
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   readonly otherOrigins?: () => readonly string[];
@@ -81,7 +80,7 @@ export function serveFindings(
       scoped: permission.decision.scope !== undefined,
       origin: audit.origin,
       otherOrigins: otherOrigins?.() ?? [],
-      start: await startOfLog(reader),
+      start: await reader.history.start(),
     };
   });
 

@@ -7,7 +7,6 @@ import { ACCEPTED_GAP, contains } from '../../../audit/query/accepted-gaps.ts';
 import type { AcceptedGap } from '../../../audit/query/queries.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { forgetLosses, startOfLog } from '../log-start.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
 import { gapRequirement } from './gap-approval.ts';
 
@@ -22,7 +21,7 @@ export interface GapRecord {
 }
 
 interface GapServices {
-  readonly reader: Pick<LogReader, 'queries'>;
+  readonly reader: Pick<LogReader, 'history'>;
   readonly policy: () => Pick<ApprovalPolicy, 'governance'>;
   readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
   /** Absent on a standalone broker. */
@@ -37,7 +36,7 @@ export function serveGaps({ serve, change, position }: OperatorMethods, services
     const gap = validGap({ origin, since, until, by: operatorOf(permission), at, leaf: 0, reason: why });
     const { value, leafIndex } = await change(permission, { origin, since, until, at, why }, (note, leaf) =>
       accept(services, { ...gap, leaf }, note),
-    ).finally(() => forgetLosses(services.reader));
+    ).finally(() => services.reader.history.refresh());
     return { ...value, log: position(leafIndex) };
   });
 }
@@ -81,7 +80,7 @@ function approvalsOf(services: GapServices): Pick<Approvals, 'take'> {
 
 function ownRecord({ reader, policy }: GapServices): GapRecord {
   return {
-    read: async () => ({ gaps: (await startOfLog(reader)).acceptedGaps ?? [], policy: policy() }),
+    read: async () => ({ gaps: (await reader.history.start()).acceptedGaps ?? [], policy: policy() }),
     add: () => Promise.resolve(),
   };
 }

@@ -17,12 +17,11 @@ import type { MemberAddress__Output } from '../../../proto/gen/lastmile/v1/Membe
 import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
 import { type FormerMemberServices, formerMembersOf } from '../final-log-service.ts';
-import { startOfLog } from '../log-start.ts';
 import { type OperatorMethods, type Permission, truncateForAudit } from '../operator-methods.ts';
 import { explainEntry, type StoredPolicy } from './explain-entry.ts';
 import { recordedFilter, requestedDimension, requestedFilter } from './requested-filter.ts';
 
-export type QueryableLog = Pick<LogReader, 'size' | 'queries' | 'rebuildIndex'>;
+export type QueryableLog = Pick<LogReader, 'size' | 'queries' | 'history' | 'rebuildIndex'>;
 
 const TAIL_POLL_MS = 100;
 
@@ -70,7 +69,7 @@ export function serveAuditQueries(
         entries[0] &&
         (await explainEntry(entries[0].bytes, permission.decision, storedPolicy))),
       origin,
-      start: await startOfLog(log),
+      start: await log.history.start(),
       otherOrigins: otherOrigins(),
       otherAddresses: otherAddresses(),
       formerMembers: await formerMembersOf(cluster),
@@ -102,7 +101,7 @@ export function serveAuditQueries(
     );
     return {
       ...answer,
-      start: await startOfLog(log),
+      start: await log.history.start(),
       otherOrigins: otherOrigins(),
       formerMembers: await formerMembersOf(cluster),
       continueBefore: rest?.before ?? 0,

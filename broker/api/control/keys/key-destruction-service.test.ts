@@ -11,6 +11,7 @@ import {
 } from '../../../../test/fakes/key-use-fixture.ts';
 import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
 import { scheduleClock } from '../../../../test/fakes/schedule-clock.ts';
+import { OwnHistory } from '../../../audit/history/own-history.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { checkDataLoss } from '../../../keys/destruction/data-loss.ts';
 import { Destructions } from '../../../keys/destruction/destructions.ts';
@@ -91,7 +92,10 @@ it.each([
       ...(await queries.page(...asked)),
       start: { prunedBefore: 1, retainedSince },
     });
-    const pruned = { queryPage: reader.queryPage.bind(reader), queries: () => ({ ...queries, page }) };
+    const pruned = {
+      queryPage: reader.queryPage.bind(reader),
+      history: new OwnHistory({ origin: '', queries: () => ({ ...queries, page }) }),
+    };
     const services = operatorServicesOf(fixture, { reader: pruned, catalog });
     expect(await callAdmin(services, 'GetOutstanding', { key: BOX, version: 1 })).toMatchObject({ unseen });
   },

@@ -1,6 +1,5 @@
 /** Implements the Admin RPCs that report outstanding uses of a key version and destroy it. */
 
-import { gapsIn } from '../../../audit/query/completeness.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { uncountedReason } from '../../../keys/cluster/former-uses.ts';
@@ -15,7 +14,6 @@ import {
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import type { KeyCatalog, KeyVersion } from '../../../keys/key-catalog.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
-import { startOfLog } from '../log-start.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
 import { type KeyApprovalServices, versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, type KeyDescriptionServices } from './key-description.ts';
@@ -23,7 +21,7 @@ import { describeVersion, type KeyDescriptionServices } from './key-description.
 export interface DestructionServices extends KeyApprovalServices, KeyDescriptionServices {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
   readonly destructions: Pick<Destructions, 'list' | 'check' | 'begin'>;
-  readonly reader: LoggedUses & Pick<LogReader, 'queries'>;
+  readonly reader: LoggedUses & Pick<LogReader, 'history'>;
   /** Undefined on a standalone broker. */
   readonly sharedUses?: SharedUses | undefined;
 }
@@ -119,7 +117,7 @@ async function exposureOf(
   }
   // Nothing can have been rewrapped before the next version existed.
   const next = catalog.versions(name).find((one) => one.version > version);
-  const gaps = next === undefined ? [] : gapsIn(await startOfLog(reader), { since: next.createdAt }, '');
+  const gaps = next === undefined ? [] : await reader.history.gaps({ since: next.createdAt });
   const isPruned = gaps.some(({ cause }) => cause === 'pruned');
   const unseen = isPruned
     ? 'data keys that were only rewrapped are not counted once their entries are pruned'
@@ -133,7 +131,7 @@ async function lostHistoryOf(
   reader: DestructionServices['reader'],
 ): Promise<string> {
   if (purpose !== 'encrypt') return '';
-  const gaps = gapsIn(await startOfLog(reader), { since: createdAt }, '');
+  const gaps = await reader.history.gaps({ since: createdAt });
   if (gaps.some(({ cause }) => cause === 'lost'))
     return "the audit log has lost entries from this version's lifetime";
   if (gaps.some(({ cause }) => cause === 'restored'))

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { type Gap, unreadGaps } from '../../../audit/query/completeness.ts';
+import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';

@@ -1,7 +1,7 @@
 /** Implements `lastmile audit impact`, which reports the scope of a compromise. */
 
 import type { Command } from 'commander';
-import type { Gap } from '../../../audit/query/completeness.ts';
+import type { Gap } from '../../../audit/history/verdict.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { gapAdvice } from '../../../audit/query/gap-advice.ts';
 import { allPages, type LogQueries } from '../../../audit/query/queries.ts';

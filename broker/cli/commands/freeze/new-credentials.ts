@@ -4,7 +4,7 @@
  * if any step fails, and the command can be repeated.
  */
 
-import type { Gap } from '../../../audit/query/completeness.ts';
+import type { Gap } from '../../../audit/history/verdict.ts';
 import { acceptAdvice, gapText } from '../../../audit/query/gap-advice.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';

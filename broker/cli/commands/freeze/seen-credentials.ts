@@ -1,7 +1,7 @@
 /** Searches audit logs for every credential of one workload. */
 
 import type { Attested } from '../../../../policy/names/attested.ts';
-import { type Gap, unreadGaps } from '../../../audit/query/completeness.ts';
+import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
 import { formerMembersIn, unqueriedOrigins } from '../../../audit/query/multi-log.ts';
 import { allEntries, type Counts, countAll, type Group } from '../../../audit/query/queries.ts';
 import { gapsOfLogs, gapsOfPeers } from '../../investigation/query/completeness.ts';

@@ -2,7 +2,7 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.ts';
-import { unreadGaps } from '../../../audit/query/completeness.ts';
+import { unreadGaps } from '../../../audit/history/verdict.ts';
 import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';

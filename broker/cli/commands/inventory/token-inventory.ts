@@ -1,7 +1,7 @@
 /** Collects the objects on a broker's tokens, and their uses from its audit log. */
 
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
-import type { Gap } from '../../../audit/query/completeness.ts';
+import type { Gap } from '../../../audit/history/verdict.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { countAll, type LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';

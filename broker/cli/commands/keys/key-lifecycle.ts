@@ -1,7 +1,7 @@
 /** Defines `lastmile keys prepare`, `keys uses` and the commands that change a key version's state. */
 
 import type { Command } from 'commander';
-import type { Gap } from '../../../audit/query/completeness.ts';
+import type { Gap } from '../../../audit/history/verdict.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../../proto/methods.ts';

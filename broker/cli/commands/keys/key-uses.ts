@@ -1,7 +1,8 @@
 /** Counts and formats the uses of a key version for `keys uses` and `keys compromise`. */
 
 import { type Command, InvalidArgumentError } from 'commander';
-import { findGaps, type Gap, gapsIn, unreadGaps } from '../../../audit/query/completeness.ts';
+import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
+import { findGaps, gapsIn } from '../../../audit/query/completeness.ts';
 import { gapText } from '../../../audit/query/gap-advice.ts';
 import { formerMembersIn } from '../../../audit/query/multi-log.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';

@@ -4,14 +4,13 @@ import { type Command, Option } from 'commander';
 import { Simulation, type SimulationReport } from '../../../../policy/replay/replay.ts';
 import { SuggestionBuilder } from '../../../../policy/replay/suggest.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
+import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
 import { acceptedGapIn } from '../../../audit/query/accepted-gaps.ts';
 import {
   acceptsLoss,
-  type Gap,
   gapsIn,
   lostHistoryAfter,
   restoreIn,
-  unreadGaps,
   WITH_ALSO,
 } from '../../../audit/query/completeness.ts';
 import { logsOf, mergeByTime } from '../../../audit/query/multi-log.ts';

@@ -1,6 +1,6 @@
 /** Connects to the brokers in a client profile's `controls` and to their peers, so that one read covers the cluster. */
 
-import { type Gap, unreadGaps } from '../../../audit/query/completeness.ts';
+import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
 import { mergedLog, type NamedLog } from '../../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';

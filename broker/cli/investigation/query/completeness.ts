@@ -1,13 +1,7 @@
 /** Fails a command with exit code 5 if the audit log does not cover the queried period. */
 
-import {
-  findGaps,
-  type Gap,
-  type Period,
-  unreadGaps,
-  WITH_ALSO,
-  withOrigins,
-} from '../../../audit/query/completeness.ts';
+import { type Gap, type Period, unreadGaps, verdictOf } from '../../../audit/history/verdict.ts';
+import { findGaps, WITH_ALSO, withOrigins } from '../../../audit/query/completeness.ts';
 import { gapAdvice, gapText } from '../../../audit/query/gap-advice.ts';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import type { Coverage, LogQueries } from '../../../audit/query/queries.ts';
@@ -76,5 +70,5 @@ export function requireCompleteListing(
 
 /** Returns the gaps that make a listing of `found` rows incomplete. */
 export function blockingGaps(gaps: readonly Gap[], found: number): readonly Gap[] {
-  return found === 0 ? gaps : gaps.filter(({ accepted }) => accepted === undefined);
+  return verdictOf(gaps, found === 0 ? 'absence' : 'listing').blocking;
 }

@@ -1,13 +1,8 @@
 /** Finds the cluster members, including former ones, whose entries a command's logs lack. */
 
+import type { Gap, Period } from '../../../audit/history/verdict.ts';
 import { type Membership, recordedMembers, wasMemberSince } from '../../../audit/query/cluster-members.ts';
-import {
-  type Gap,
-  type Period,
-  WITH_ALSO,
-  withAcceptances,
-  withAcceptancesOf,
-} from '../../../audit/query/completeness.ts';
+import { WITH_ALSO, withAcceptances, withAcceptancesOf } from '../../../audit/query/completeness.ts';
 import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { type Coverage, firstEntries } from '../../../audit/query/queries.ts';
 import { gapsOfUnreadMembers } from '../../../audit/query/recorded-peers.ts';

@@ -1,7 +1,7 @@
 /** Collects the facts about one key from the catalog and the audit logs. */
 
 import type { Custody } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
-import type { Gap } from '../../../audit/query/completeness.ts';
+import type { Gap } from '../../../audit/history/verdict.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';

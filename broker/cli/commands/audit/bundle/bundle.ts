@@ -1,7 +1,7 @@
 /** Implements `lastmile audit bundle`, which exports one workload's entries with proofs for offline verification. */
 
 import { type Command, Option } from 'commander';
-import { unreadGaps } from '../../../../audit/query/completeness.ts';
+import { unreadGaps } from '../../../../audit/history/verdict.ts';
 import { formerMembersIn } from '../../../../audit/query/multi-log.ts';
 import type { Coverage, LogStart } from '../../../../audit/query/queries.ts';
 import { commandName, lastmile } from '../../../../common/command-hint.ts';

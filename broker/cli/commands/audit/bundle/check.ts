@@ -2,7 +2,8 @@
 
 import type { CheckedUse } from '../../../../approvals/audit/logged-use.ts';
 import { citedApproval, countingPolicy } from '../../../../approvals/audit/used-approval.ts';
-import { type Gap, gapsIn } from '../../../../audit/query/completeness.ts';
+import type { Gap } from '../../../../audit/history/verdict.ts';
+import { gapsIn } from '../../../../audit/query/completeness.ts';
 import type { LogStart } from '../../../../audit/query/queries.ts';
 import { BundleError, type Chunks } from '../../../../audit/tlog/bundle/records.ts';
 import { membersOf } from '../../../../audit/tlog/bundle/references.ts';

@@ -1,6 +1,6 @@
 /** Builds the `proves`, `lacks`, `notes` and `does not prove` statements for a verified audit bundle. */
 
-import type { Gap } from '../../../../audit/query/completeness.ts';
+import type { Gap } from '../../../../audit/history/verdict.ts';
 import type { BundledLog, ProvenBundle } from '../../../../audit/tlog/bundle/verify-bundle.ts';
 import { commandName } from '../../../../common/command-hint.ts';
 import { formatEntryCount, withheldStatements } from './withheld.ts';

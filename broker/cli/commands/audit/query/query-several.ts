@@ -1,6 +1,6 @@
 /** Implements `lastmile audit query --also`, which merges entries or counts from several logs. */
 
-import { type Gap, type Period, unreadGaps } from '../../../../audit/query/completeness.ts';
+import { type Gap, type Period, unreadGaps } from '../../../../audit/history/verdict.ts';
 import type { Dimension } from '../../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../../audit/query/filter.ts';
 import {

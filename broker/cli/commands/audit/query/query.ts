@@ -1,7 +1,7 @@
 /** Implements `lastmile audit query`, which lists or counts the entries that match a filter. */
 
 import { type Command, Option } from 'commander';
-import type { Gap } from '../../../../audit/query/completeness.ts';
+import type { Gap } from '../../../../audit/history/verdict.ts';
 import type { Filter } from '../../../../audit/query/filter.ts';
 import { logsOf } from '../../../../audit/query/multi-log.ts';
 import {

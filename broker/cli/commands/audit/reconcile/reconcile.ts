@@ -1,7 +1,7 @@
 /** Implements `lastmile audit reconcile` and `audit acknowledge`, which detect and close unaudited key use. */
 
 import type { Command } from 'commander';
-import type { Gap } from '../../../../audit/query/completeness.ts';
+import type { Gap } from '../../../../audit/history/verdict.ts';
 import {
   BROKER_BYPASS,
   FINDINGS,

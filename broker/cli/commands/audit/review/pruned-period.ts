@@ -1,6 +1,6 @@
 /** Checks whether the audit log covers the period of a review. */
 
-import type { Gap, Period } from '../../../../audit/query/completeness.ts';
+import type { Gap, Period } from '../../../../audit/history/verdict.ts';
 import { type Coverage, firstEntries, type LogQueries } from '../../../../audit/query/queries.ts';
 import { gapsOfLog } from '../../../investigation/query/completeness.ts';
 

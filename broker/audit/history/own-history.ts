@@ -1,0 +1,48 @@
+/** Tells a broker what its own audit log lacks. */
+
+import { widestGaps } from '../query/accepted-gaps.ts';
+import { gapsIn, logStartOf, WITH_ALSO } from '../query/completeness.ts';
+import type { AcceptedGap, LogQueries, LogStart } from '../query/queries.ts';
+import type { Gap, Period } from './verdict.ts';
+
+interface OwnLog {
+  readonly origin: string;
+  queries(): LogQueries;
+}
+
+/** Ignores the caller's scope, because every role must learn that a response is incomplete. */
+export class OwnHistory {
+  readonly #log: OwnLog;
+  /** `refresh` replaces the object, so that a search that began earlier cannot store its result. */
+  #searched: { known?: LogStart } = {};
+  #sharedGaps: () => readonly AcceptedGap[] = () => [];
+
+  constructor(log: OwnLog) {
+    this.#log = log;
+  }
+
+  /** Returns the parts of `period` that were pruned, lost or left behind by a restore. Other members' logs are not covered. */
+  async gaps(period: Period): Promise<Gap[]> {
+    return gapsIn(await this.start(), period, WITH_ALSO);
+  }
+
+  /** Returns what a response reports, so that its reader finds the same gaps. */
+  async start(): Promise<LogStart> {
+    const whole = this.#log.queries();
+    const searched = this.#searched;
+    const start = await logStartOf(whole, await whole.page({}, { before: 0 }), searched.known?.losses);
+    searched.known ??= start;
+    const acceptedGaps = widestGaps([...(searched.known.acceptedGaps ?? []), ...this.#sharedGaps()]);
+    return { ...start, origin: this.#log.origin, acceptedGaps };
+  }
+
+  /** Call it after appending an entry that records a loss or accepts a gap. */
+  refresh(): void {
+    this.#searched = {};
+  }
+
+  /** Adds a cluster's accepted gaps, because they reach this broker's log a moment after its replica. */
+  includeSharedGaps(list: () => readonly AcceptedGap[]): void {
+    this.#sharedGaps = list;
+  }
+}

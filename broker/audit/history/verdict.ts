@@ -1,0 +1,42 @@
+/** Defines a gap in the audit history, and decides what an answer with gaps is worth. */
+
+import type { Acceptance, LogInterval } from '../query/queries.ts';
+
+/** RFC 3339 in UTC with milliseconds, as in entries. An absent or empty bound is open. */
+export interface Period {
+  readonly since?: string | undefined;
+  readonly until?: string | undefined;
+}
+
+export interface Gap {
+  /** `unread` comes from a command that could not read one of its sources, such as a former member's log. */
+  readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
+  readonly message: string;
+  /** The time that is missing. Absent if nobody can accept the gap, as for an unread broker. */
+  readonly interval?: LogInterval;
+  /** Set if an administrator accepted all of the gap that lies in the period. A listing then exits 0; a negative conclusion does not. */
+  readonly accepted?: Acceptance;
+}
+
+/** A `listing` only shows what it found. An `absence` concludes from what it did not find: "none", "unused", "contained". */
+export type Claim = 'listing' | 'absence';
+
+export interface Verdict {
+  readonly status: 'complete' | 'accepted' | 'incomplete';
+  /** The gaps that make the answer incomplete. */
+  readonly blocking: readonly Gap[];
+  /** The accepted gaps that the answer only has to mention. */
+  readonly noted: readonly Gap[];
+}
+
+/** Decides for every command, report, console view and check of the broker. An accepted gap never supports an absence. */
+export function verdictOf(gaps: readonly Gap[], claim: Claim): Verdict {
+  const noted = claim === 'listing' ? gaps.filter(({ accepted }) => accepted !== undefined) : [];
+  const blocking = gaps.filter((gap) => !noted.includes(gap));
+  if (blocking.length > 0) return { status: 'incomplete', blocking, noted };
+  return { status: noted.length > 0 ? 'accepted' : 'complete', blocking, noted };
+}
+
+export function unreadGaps(messages: readonly string[] = []): Gap[] {
+  return messages.map((message) => ({ cause: 'unread', message }));
+}
