@@ -11,6 +11,7 @@ import { ApprovalCloser, type ApprovalCloserOptions } from './approval-closer.ts
 import { ApprovalLists, type FrozenWorkloads, type RecentDecisions, type Viewer } from './approval-lists.ts';
 import { ApprovalRequests } from './approval-requests.ts';
 import { type Actor, acceptDraft } from './audit/approval-entries.ts';
+import type { ChangeApprovals } from './governed-change.ts';
 import { type ApprovalUses, type ApprovalUsesOptions, LocalUses } from './local-uses.ts';
 import { LostVotes } from './lost-votes.ts';
 import { type ApprovalPeers, OPEN_STATES, OpenApprovals } from './open-approvals.ts';
@@ -21,7 +22,6 @@ import type {
   Approvals,
   ApprovalUse,
   PriorApprovalUse,
-  ProposalApprovals,
 } from './request/approval-requirement.ts';
 import { ApprovalQuota, type ApprovalQuotaLimits } from './request-quota.ts';
 import { RunActors, type RunActorsOptions } from './run-actors.ts';
@@ -90,7 +90,7 @@ const TICK_MS = 1000;
 const READ_AFTER_CRASH = 50_000;
 const READ_AFTER_CLOSE = 256;
 
-export class ApprovalService implements Approvals, ProposalApprovals {
+export class ApprovalService implements Approvals, ChangeApprovals {
   readonly #options: ApprovalServiceOptions;
   readonly #open: OpenApprovals;
   readonly #actors: RunActors;

@@ -126,6 +126,22 @@ const IMPORTERS: Record<string, string[]> = {
   ],
   // The console, the reports and the shared code stand beside the commands.
   'broker/cli/commands/': ['broker/cli/command-list.ts'],
+  // Only key use handles an approval's uses itself. Every other change goes through `withApproval`.
+  'broker/approvals/request/approval-requirement.ts': ['broker/approvals/', 'broker/keyuse/'],
+  'broker/approvals/approval-service.ts': [
+    'broker/approvals/',
+    'broker/api/approver-pages/server/',
+    'broker/api/control/approvals-service.ts',
+    'broker/api/control/audit/review-service.ts',
+    'broker/api/workload/own-approvals.ts',
+    'broker/server/wiring/',
+  ],
+  // Only the policy pipeline decides which approval a policy needs. Peers verify its document.
+  'policy/decide/governance.ts': ['broker/server/policy/policy-pipeline.ts'],
+  'broker/server/policy/proposal.ts': [
+    'broker/server/policy/policy-pipeline.ts',
+    'broker/server/policy/cluster/approval-check.ts',
+  ],
   // The other side of a process boundary is reached through its pipe.
   'broker/api/gateway/child/': [],
   'broker/api/egress/child/': [],

@@ -1,10 +1,10 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { ChangeApprovals } from '../../broker/approvals/governed-change.ts';
 import type {
   ApprovalRequirement,
   ApprovalUse,
-  ProposalApprovals,
 } from '../../broker/approvals/request/approval-requirement.ts';
 import { canonicalize } from '../../broker/audit/entry/canonical.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
@@ -46,7 +46,7 @@ export const UNGOVERNED: string = policy('sign', '');
 export const hashOf = (text: string): string => policyHash(Buffer.from(text));
 
 /** Fake approvers. An approval matches only an identical requirement, ignoring `why`. */
-export class People implements ProposalApprovals {
+export class People implements ChangeApprovals {
   readonly asked: ApprovalRequirement[] = [];
   /** Calls of `take`. */
   taken = 0;

@@ -4,11 +4,11 @@ import { randomUUID } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import type { ChangeApprovals } from '../../broker/approvals/governed-change.ts';
 import { approvalDocument, approvalId } from '../../broker/approvals/request/approval-request.ts';
 import type {
   ApprovalRequirement,
   ApprovalUse,
-  ProposalApprovals,
 } from '../../broker/approvals/request/approval-requirement.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
 import { ClusterPolicy } from '../../broker/server/policy/cluster/cluster-policy.ts';
@@ -42,7 +42,7 @@ export function signing(keys: readonly string[], isGoverned = false): string {
 }
 
 /** Approvals are looked up by content and are single-use. */
-class Signers implements ProposalApprovals {
+class Signers implements ChangeApprovals {
   readonly acts = new Map<string, string>();
   readonly #ids = new Map<string, string>();
   readonly #votes = new Map<string, ActivationApproval['votes']>();

@@ -10,6 +10,7 @@ import type { ActivatePolicyRequest__Output } from '../../proto/gen/lastmile/v1/
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import type { PolicyStage__Output } from '../../proto/gen/lastmile/v1/PolicyStage.ts';
 import type { Encodable, ResponseOf } from '../../proto/message-types.ts';
+import type { StagePlan } from '../../state/tables/activation-rows.ts';
 import type { KeyUse } from '../workload/key-use.ts';
 import type { OperatorClock } from './clock-service.ts';
 import type { OperatorMethods } from './operator-methods.ts';
@@ -30,31 +31,32 @@ export interface PolicyVersions {
   /** Newest first. */
   activations(limit: number): Promise<ResponseOf<'Admin', 'ListPolicies'>['activations']>;
   /** `content` defaults to the policy file. @throws Failure if the policy is invalid or needs no approval */
-  propose(content: Uint8Array | undefined, by: string, why: string): Promise<Proposal>;
+  propose(content: Uint8Array | undefined, by: string, why: string): Promise<PolicyProposal>;
   /** Edits the active policy and activates the result. @throws PolicyError if it is invalid; Failure */
   amend(edit: (active: Uint8Array) => Uint8Array, by: string): Promise<{ readonly hash: string }>;
   /** @throws Failure if the policy is not stored or can no longer be activated */
   activate(hash: string, by: string): Promise<{ readonly hash: string }>;
 }
 
-interface Proposal {
+export interface PolicyProposal {
   readonly policyHash: string;
+  /** ID of its pending or granted approval. */
   readonly approval: string;
+  /** True if the proposer can now activate it. */
   readonly isApproved: boolean;
   readonly differences: readonly string[];
+  /** In a cluster, why the change needs a staged rollout. Undefined if it grants no new access. */
   readonly possibleGain?: string | undefined;
-}
-
-interface StagePlan {
-  readonly steps: readonly number[];
-  readonly holdMs: number;
-  readonly minRequests: number;
-  readonly expectsDenials: boolean;
 }
 
 /** The cluster's replacements for some `PolicyVersions` methods. Stages are PolicyStage messages (admin.proto). */
 export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read'> {
-  propose(content: Uint8Array | undefined, by: string, why: string, skipStages: boolean): Promise<Proposal>;
+  propose(
+    content: Uint8Array | undefined,
+    by: string,
+    why: string,
+    skipStages: boolean,
+  ): Promise<PolicyProposal>;
   activate(
     hash: string,
     by: string,

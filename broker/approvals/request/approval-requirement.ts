@@ -1,4 +1,4 @@
-/** Defines the interface through which key use, key administration and policy activation request and use approvals. */
+/** Defines the interface through which key use and `withApproval` request and use approvals. */
 
 import type { Allowance } from '../../../policy/decision.ts';
 import type { DigestedContent, EntryValue } from '../../audit/entry/entry.ts';
@@ -65,15 +65,6 @@ export interface ApprovalUse {
 /** A use that an earlier attempt of the request reserved. A retry cannot release it. */
 export type PriorApprovalUse = Pick<ApprovalUse, 'record' | 'rejectionReason' | 'keep'>;
 
-/** The interface for policy activation: a proposal calls `requestApproval`, and the activation calls `take`. */
-export interface ProposalApprovals extends Pick<Approvals, 'take'> {
-  /** Finds or opens the request's approval without reserving a use. @throws Failure BUSY, RATE_LIMITED */
-  requestApproval(
-    approvalRequirement: ApprovalRequirement,
-  ): Promise<{ readonly id: string; readonly isApproved: boolean }>;
-}
-
-/** The interface for key use and key administration. */
 export interface Approvals {
   /**
    * Durably reserves one use of the approval for exactly this request, or opens an approval if there is none. Checks

@@ -12,6 +12,7 @@ import {
   PolicyCluster,
   signing,
 } from '../../../test/fakes/policy-cluster.ts';
+import { governanceRequirement } from '../../approvals/governed-change.ts';
 import { callOf, encodeCall } from '../../state/cluster/call.ts';
 import { announceFeatures } from '../../state/cluster/features.ts';
 import { resendingOf } from '../../state/cluster/lost-calls.ts';
@@ -25,7 +26,7 @@ import { FreezeRows } from '../../state/tables/freeze-rows.ts';
 import { type ListedMember, MemberRows, type MembershipChange } from '../../state/tables/member-rows.ts';
 import { activatedText, compressPolicy } from '../policy/cluster/policy-compression.ts';
 import { publicKeyText } from './member-key.ts';
-import { acceptedPolicy, membershipRequirement, reviewMembershipChange } from './membership-approval.ts';
+import { acceptedPolicy, membershipRequest, reviewMembershipChange } from './membership-approval.ts';
 import { announceMemberList, MembershipChanges } from './membership-changes.ts';
 
 const REQUEST = { by: OPERATOR, why: 'CHG-1', note: () => undefined };
@@ -203,7 +204,8 @@ describe('under governance', () => {
   });
 
   async function approvalOf(change: MembershipChange, cluster = a.member.cluster.id, people = APPROVERS) {
-    const requirement = membershipRequirement((await acceptedPolicy(a.member.store))!, change, cluster)!;
+    const policy = (await acceptedPolicy(a.member.store))!;
+    const requirement = governanceRequirement(policy, membershipRequest(change, cluster))!;
     return all.signers.approve((await all.signers.requestApproval(requirement)).id, people);
   }
 

@@ -6,7 +6,11 @@ import type {
   MembershipRequest,
   RemovedMember,
 } from '../../api/control/cluster/membership-service.ts';
-import type { Approvals } from '../../approvals/request/approval-requirement.ts';
+import {
+  type ChangeApprovals,
+  governanceRequirement,
+  withApproval,
+} from '../../approvals/governed-change.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { requireOfEveryMember } from '../../state/cluster/features.ts';
@@ -23,13 +27,8 @@ import {
   removedBy,
   rowsAfter,
 } from '../../state/tables/member-rows.ts';
-import { signedApproval } from '../policy/cluster/approval-check.ts';
-import {
-  acceptedPolicy,
-  checkMembershipApproval,
-  membershipRequirement,
-  type OwnText,
-} from './membership-approval.ts';
+import { checkShownApproval, signedApproval } from '../policy/cluster/approval-check.ts';
+import { acceptedPolicy, membershipRequest, type OwnText } from './membership-approval.ts';
 
 const REPORT = 'member list';
 
@@ -39,7 +38,7 @@ interface MembershipChangesOptions {
   /** Returns `cluster.members`. */
   readonly listed: () => readonly ListedMember[];
   readonly ownText?: OwnText;
-  readonly approvals: Pick<Approvals, 'take'>;
+  readonly approvals: Pick<ChangeApprovals, 'take'>;
   readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
 }
 
@@ -130,22 +129,15 @@ export class MembershipChanges implements MembershipControl {
     if (firstList.length > 0) this.#requireIdenticalLists(removedBy(change));
     const policy = await acceptedPolicy(store, this.#options.ownText);
     if (policy === undefined) throw new Failure('CONFLICT', 'the cluster has no policy yet');
-    const requirement = membershipRequirement(policy, change, member.id);
-    const use = requirement && (await approvals.take(requirement));
-    if (use !== undefined) note({ approval: use.record });
-    try {
-      const approved = { ...change, approval: use && (await signedApproval(this.#options.votes, use.id)) };
-      const problem = await checkMembershipApproval(policy, approved, member.id);
+    const asked = membershipRequest(change, member.id);
+    const requirement = governanceRequirement(policy, asked);
+    await withApproval({ approvals, requirement, note }, async (clearance) => {
+      const approval = await signedApproval(this.#options.votes, clearance);
+      const problem = await checkShownApproval(policy, approval, () => asked);
       if (problem !== undefined) throw new Failure('CONFLICT', `the change of membership ${problem}`);
-      const rejection = use?.rejectionReason();
-      if (rejection !== undefined) throw rejection;
-      await portOf(MemberRows, store).change(approved);
-    } catch (error) {
-      if (error instanceof Failure && error.performed === 'no') await use?.release();
-      else use?.keep();
-      throw error;
-    }
-    use?.keep();
+      clearance.recheck();
+      await portOf(MemberRows, store).change({ ...change, approval });
+    });
     note({ isChanged: true });
   }
 

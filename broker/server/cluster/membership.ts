@@ -4,7 +4,7 @@ import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Repairs } from '../../api/control/repair-service.ts';
-import type { Approvals } from '../../approvals/request/approval-requirement.ts';
+import type { ChangeApprovals } from '../../approvals/governed-change.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -47,7 +47,7 @@ export interface Membership extends ReloadableComponent {
   readonly member: Member;
   /** Empty while `cluster.members` applies. */
   readonly recordedMembers: () => readonly ListedMember[];
-  readonly changes: (approvals: Pick<Approvals, 'take'>) => MembershipChanges;
+  readonly changes: (approvals: Pick<ChangeApprovals, 'take'>) => MembershipChanges;
   readonly repairs: (policyText: () => Promise<Uint8Array | undefined>) => Repairs;
 }
 

@@ -11,7 +11,8 @@ import {
   operatorServicesOf,
 } from '../../../test/fakes/operator-services.ts';
 import { OPERATOR, type PolicyBroker, PolicyCluster, signing } from '../../../test/fakes/policy-cluster.ts';
-import { gapRequirement } from '../../api/control/audit/gap-approval.ts';
+import { gapRequest } from '../../api/control/audit/gap-approval.ts';
+import { governanceRequirement } from '../../approvals/governed-change.ts';
 import { acceptedGapsIn } from '../../audit/query/accepted-gaps.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
@@ -118,7 +119,7 @@ describe('a cluster', () => {
     setPolicy(true);
     const { store } = await start(all.brokers[0]);
     const gap = { ...ACCEPTED, at: '2020-03-01T00:00:00.000Z', leaf: 1 };
-    await all.signers.requestApproval(gapRequirement(fixture.policy, gap)!);
+    await all.signers.requestApproval(governanceRequirement(fixture.policy, gapRequest(gap))!);
     const approval = await approve();
     const attempts = [
       [{ gap }, 'has no approval'],

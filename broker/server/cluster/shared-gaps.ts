@@ -1,16 +1,10 @@
 /** Replicates accepted gaps, and repeats each in this broker's audit log, so that its copies and backups have it too. */
 
-import { shownGap } from '../../api/control/audit/gap-approval.ts';
+import { gapRequest } from '../../api/control/audit/gap-approval.ts';
 import type { GapRecord } from '../../api/control/audit/gap-service.ts';
-import { canonicalize } from '../../audit/entry/canonical.ts';
+import type { Clearance } from '../../approvals/governed-change.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import {
-  ACCEPT_GAP_ENTRY,
-  ACCEPTED_GAP,
-  acceptedGapsIn,
-  contains,
-  copiedGapEntry,
-} from '../../audit/query/accepted-gaps.ts';
+import { ACCEPTED_GAP, acceptedGapsIn, contains, copiedGapEntry } from '../../audit/query/accepted-gaps.ts';
 import type { AcceptedGap } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -20,7 +14,7 @@ import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import type { ApprovalStore } from '../../state/tables/approval-rows.ts';
 import { type GapAcceptance, GapRows } from '../../state/tables/gap-rows.ts';
-import { checkGovernanceApproval, signedApproval } from '../policy/cluster/approval-check.ts';
+import { checkShownApproval, signedApproval } from '../policy/cluster/approval-check.ts';
 import { acceptedPolicy, type OwnText } from './membership-approval.ts';
 
 interface SharedGapsOptions {
@@ -60,9 +54,9 @@ export class SharedGaps implements GapRecord, Disposable {
     return { gaps: this.#rows.all(), policy };
   }
 
-  async add(gap: AcceptedGap, approvalId: string | undefined): Promise<void> {
+  async add(gap: AcceptedGap, clearance: Clearance): Promise<void> {
     const { store, votes } = this.#options;
-    const approval = approvalId === undefined ? undefined : await signedApproval(votes, approvalId);
+    const approval = await signedApproval(votes, clearance);
     await portOf(GapRows, store).accept({ gap, approval });
   }
 
@@ -99,16 +93,7 @@ export async function reviewGapAcceptance(
 ): Promise<string | undefined> {
   const policy = await acceptedPolicy(store, ownText);
   if (policy === undefined) return "precedes the cluster's first policy";
-  try {
-    const { gap, approval } = acceptance;
-    if (!ACCEPTED_GAP.safeParse(gap).success) return 'is malformed';
-    return await checkGovernanceApproval(policy, approval, ({ requester, operation, content }) => {
-      if (requester !== gap.by || operation !== ACCEPT_GAP_ENTRY.operation) return false;
-      return canonicalize(content) === canonicalize(shownGap(gap));
-    });
-  } catch (error) {
-    // The sender chooses the fields. An error would make every broker retry its record forever.
-    if (error instanceof TypeError || error instanceof SyntaxError) return 'is malformed';
-    throw error;
-  }
+  // The sender chooses the whole argument, which may be null.
+  if (!ACCEPTED_GAP.safeParse(acceptance?.gap).success) return 'is malformed';
+  return checkShownApproval(policy, acceptance.approval, () => gapRequest(acceptance.gap));
 }

@@ -1,7 +1,7 @@
 /** Writes and reads the audit entries for policy activations. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
-import type { ApprovalUse } from '../../approvals/request/approval-requirement.ts';
+import type { Clearance } from '../../approvals/governed-change.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { Appended, AuditError, EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
@@ -65,7 +65,7 @@ export interface ActivationNote {
   readonly differences: readonly string[];
   /** The number of lines already omitted from `differences`. */
   readonly furtherDifferences?: number;
-  readonly approval?: Pick<ApprovalUse, 'record'> | undefined;
+  readonly approval?: Clearance['approval'];
   /** In a cluster: the rollout `way`, the requesting `origin`, the reason (`why`) and the approval ID. */
   readonly cluster?: Readonly<Record<string, string>>;
 }

@@ -4,19 +4,15 @@
  */
 
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
-import { quorumForPolicyChange } from '../../../policy/decide/governance.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { GainsByReader } from '../../../policy/diff/gains.ts';
 import { describeCheck, type PolicyCheck } from '../../../policy/load/check.ts';
 import type { KnownNames } from '../../../policy/load/lint-rules.ts';
 import { type LoadedPolicy, loadPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import type { PolicyProposal } from '../../api/control/policy-service.ts';
 import { loadPolicyCode } from '../../api/wire/certificate-code.ts';
-import type {
-  ApprovalRequirement,
-  ApprovalUse,
-  ProposalApprovals,
-} from '../../approvals/request/approval-requirement.ts';
+import type { ChangeApprovals, Clearance } from '../../approvals/governed-change.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -42,8 +38,15 @@ import {
   requireWritable,
   writePolicyFile,
 } from './history.ts';
+import {
+  activatePolicy,
+  CANNOT_COMPARE_MESSAGE,
+  type PolicyChange,
+  type PolicyTarget,
+  proposePolicy,
+  rethrowAsInvalidRequest,
+} from './policy-pipeline.ts';
 import { profileFindings } from './profile-check.ts';
-import { exceedsTenantView, findProposal, type PolicyApprovals } from './proposal.ts';
 import {
   compileInSlices,
   compileWhileServing,
@@ -69,7 +72,7 @@ interface PolicyHolderOptions {
   /** Keys that have different material on each of their tokens. */
   readonly severalKeys?: (() => readonly PerTokenKeys[]) | undefined;
   /** Provides the approvals that governance requires. Without it, a governed policy cannot change. */
-  readonly approvals?: (() => PolicyApprovals | undefined) | undefined;
+  readonly approvals?: (() => ChangeApprovals | undefined) | undefined;
   /** A policy precompiled by the new process during an upgrade. Used if it turns out to be the active one. */
   readonly compiled?: CompiledPolicy | undefined;
   readonly shared?: SharedStart | undefined;
@@ -94,17 +97,6 @@ export function compileActivePolicy(
 ): CompiledPolicy {
   const loaded = loadPolicy(bytes, { ...names, isInForce: true });
   return { loaded, policy: compileLoadedPolicy(loaded, policyHash(bytes)) };
-}
-
-export interface PolicyProposal {
-  readonly policyHash: string;
-  /** ID of its pending or granted approval. */
-  readonly approval: string;
-  /** True if the proposer can now activate it. */
-  readonly isApproved: boolean;
-  readonly differences: readonly string[];
-  /** In a cluster, why the change needs a staged rollout. Undefined if it grants no new access. */
-  readonly possibleGain?: string | undefined;
 }
 
 const RETRY_MS = 1000;
@@ -328,7 +320,8 @@ export class PolicyHolder {
       if (hold.isDismissed(hash)) return this.#policy;
       throw new Error(heldFileMessage(hash, this.#policy.hash, this.#policy.governance !== undefined));
     }
-    if (quorumForPolicyChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
+    if (hash === this.#policy.hash) return this.#policy;
+    if (this.#policy.governance !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
     return this.#replaceBy(bytes, hash, '', async () => undefined);
   }
 
@@ -452,22 +445,10 @@ export class PolicyHolder {
   propose(content: Uint8Array | undefined, by: string, why = ''): Promise<PolicyProposal> {
     return this.#changes.enqueue(async () => {
       const bytes = content ?? (await this.readFile());
-      const hash = policyHash(bytes);
-      if (hash === this.#policy.hash) throw new Failure('REQUEST_INVALID', 'this policy is already active');
-      if (this.#policy.governance === undefined) {
+      if (this.#policy.governance === undefined && policyHash(bytes) !== this.#policy.hash) {
         throw new Failure('REQUEST_INVALID', 'the active policy has no `governance`: change the policy file');
       }
-      const reading = await this.#read(bytes, this.#policy.hash);
-      const policy = await compileInSlices(reading.loaded, hash).catch(rethrowAsInvalidRequest);
-      const governed = await this.#approvalRequirement(policy, reading, by);
-      // An approval that was already granted is returned without being consumed.
-      const { id, isApproved } =
-        governed === undefined
-          ? { id: '', isApproved: true }
-          : await governed.approvals.requestApproval({ ...governed.approvalRequirement, why });
-      // Store it only now, so that a requester who exceeds the approval quota cannot evict other proposals.
-      await this.#options.history.keepProposed(bytes);
-      return { policyHash: hash, differences: reading.differences, approval: id, isApproved };
+      return proposePolicy(this.#target(), { bytes, by }, why);
     });
   }
 
@@ -602,33 +583,20 @@ export class PolicyHolder {
   ): Promise<PolicySet> {
     if (this.#clusterHash !== undefined)
       throw new Failure('CONFLICT', 'a broker in a cluster cannot change its policy independently');
-    const before = this.#policy.hash;
     this.#writeError = '';
-    if (hash === before) {
+    if (hash === this.#policy.hash) {
       await write();
       return this.#policy;
     }
-    const reading = await this.#read(bytes, before);
-    const { loaded, differences } = reading;
-    const policy = await compileInSlices(loaded, hash);
-    await loadPolicyCode(policy);
-    const governed = await this.#approvalRequirement(policy, reading, by);
-    for (const warning of loaded.warnings)
-      this.#options.log('warn', 'warning in the new policy', { what: formatSourceIssue(warning) });
-    const approval = await governed?.approvals.take(governed.approvalRequirement);
-    // Audit first, so that an unaudited policy never grants access.
-    try {
-      await this.#options.history.keep(bytes);
-      await this.#record({ before, policy, differences, by, approval }, approval);
-      approval?.keep();
-    } catch (error) {
-      await approval?.release();
-      throw error;
-    }
+    const { policy, requirement, voidWarning } = await activatePolicy(
+      this.#target(),
+      { bytes, by },
+      (change) => (clearance) => this.#commit(change, clearance),
+    );
     try {
       await write();
     } catch (error) {
-      if (policy.governance !== undefined && approval !== undefined) {
+      if (policy.governance !== undefined && requirement !== undefined) {
         // Under governance the audit log is authoritative, so a failed file write does not stop the activation.
         this.#enforce(policy);
         this.#writeError = `the policy file cannot be written and differs from the active policy: ${String(error)}`;
@@ -645,9 +613,31 @@ export class PolicyHolder {
     }
     this.#enforce(policy);
     this.#options.log('info', 'policy activated', { hash, rules: policy.ruleCount });
-    this.#voided = { hash, warning: reading.voidWarning };
-    if (reading.voidWarning) this.#options.log('warn', reading.voidWarning, { hash });
+    this.#voided = { hash, warning: voidWarning };
+    if (voidWarning) this.#options.log('warn', voidWarning, { hash });
     return policy;
+  }
+
+  #target(): PolicyTarget {
+    return {
+      active: this.#policy,
+      enforced: this.#policy,
+      approvals: this.#options.approvals?.(),
+      isAtomic: true,
+      read: (bytes) => this.#read(bytes, this.#policy.hash),
+      keepProposed: (bytes) => this.#options.history.keepProposed(bytes),
+    };
+  }
+
+  /** The audit entry is a standalone broker's commit, so that an unaudited policy never grants access. */
+  async #commit(change: PolicyChange, { approval, recheck }: Clearance): Promise<PolicyChange> {
+    const { bytes, by, policy, loaded, differences } = change;
+    for (const warning of loaded.warnings)
+      this.#options.log('warn', 'warning in the new policy', { what: formatSourceIssue(warning) });
+    await loadPolicyCode(policy);
+    await this.#options.history.keep(bytes);
+    await this.#record({ before: this.#policy.hash, policy, differences, by, approval }, recheck);
+    return change;
   }
 
   #enforce(policy: PolicySet, tolerated: readonly SourceIssue[] = []): void {
@@ -658,13 +648,12 @@ export class PolicyHolder {
   }
 
   /** Durably records an activation in the audit log and the state. */
-  async #record(activation: Parameters<typeof activationEntry>[0], approval?: ApprovalUse): Promise<void> {
+  async #record(activation: Parameters<typeof activationEntry>[0], recheck?: () => void): Promise<void> {
     const { audit, store, log } = this.#options;
     const next = { hash: activation.policy.hash, isGoverned: activation.policy.governance !== undefined };
     await store.begin(this.#recorded, next);
     // The approval may have been rejected during the state write. Recheck it in the same tick as the append.
-    const rejectionReason = approval?.rejectionReason();
-    if (rejectionReason !== undefined) throw rejectionReason;
+    recheck?.();
     await audit.append(activationEntry(activation));
     this.#recorded = next;
     try {
@@ -673,33 +662,6 @@ export class PolicyHolder {
       // The next startup recovers this from the pending record and the audit log.
       log('warn', 'cannot record the active policy in the state yet', { error: String(error) });
     }
-  }
-
-  /** @throws Failure BUSY if approvals are unavailable; REQUEST_INVALID if the differences cannot be computed */
-  async #approvalRequirement(
-    policy: PolicySet,
-    reading: PolicyReadResult,
-    by: string,
-  ): Promise<
-    { readonly approvalRequirement: ApprovalRequirement; readonly approvals: ProposalApprovals } | undefined
-  > {
-    const allowance = quorumForPolicyChange(this.#policy, policy);
-    if (allowance === undefined) return undefined;
-    const { isCompared, differences } = reading;
-    if (!isCompared) throw new Failure('REQUEST_INVALID', CANNOT_COMPARE_MESSAGE);
-    const approvals = this.#options.approvals?.();
-    if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
-    const isForApproversOnly = exceedsTenantView(this.#policy, by, reading);
-    const change = {
-      by,
-      before: this.#policy.hash,
-      after: policy.hash,
-      differences,
-      allowance,
-      isForApproversOnly,
-    };
-    const approvalRequirement = await findProposal(change, 'any', approvals);
-    return { approvalRequirement, approvals };
   }
 
   /** Reports a file that differs from the active policy, in a cluster, under governance or after a recovery. */
@@ -790,18 +752,11 @@ export async function fileUnlessHeld(
   return stored;
 }
 
-const CANNOT_COMPARE_MESSAGE =
-  'the active policy is no longer among the stored policies, so the differences cannot be shown: restore the policies directory from a copy';
 const UNAPPLIED_CHANGE_MESSAGE =
   'the policy file has an unapplied change: try again after an operator has activated or reverted it';
 const GOVERNED_FILE_MESSAGE =
   'the policy file differs from the active policy, and `governance` does not allow changes by file: propose it, or revert the file';
 const CLUSTER_FILE_MESSAGE = `the policy file differs from the cluster's policy, which a file cannot change: submit it with ${commandName('policy propose')}, or replace it with the output of ${commandName('policy show')}`;
-
-export function rethrowAsInvalidRequest(cause: unknown): never {
-  if (!(cause instanceof PolicyError)) throw cause;
-  throw new Failure('REQUEST_INVALID', `policy refused: ${cause.message}`, { cause });
-}
 
 function tooLarge(file: string): LoadedPolicy {
   return loadPolicy(new Uint8Array(MAX_POLICY_BYTES + 1), { file });

@@ -2,12 +2,14 @@
 
 import { hash } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
-import { type ApprovalContent, contentProblem } from '../../approvals/request/approval-request.ts';
-import type {
-  ApprovalRequirement,
-  Approvals,
-  ProposalApprovals,
-} from '../../approvals/request/approval-requirement.ts';
+import {
+  type ChangeApprovals,
+  type ChangeRequest,
+  type ChangeRequirement,
+  NO_KEY,
+  shownContent,
+} from '../../approvals/governed-change.ts';
+import { contentProblem } from '../../approvals/request/approval-request.ts';
 import type { PolicyReadResult } from './reader.ts';
 
 /** Size limit as JSON. Longer text becomes an attachment to the approval request. */
@@ -19,13 +21,8 @@ export const AT_ONCE = 'may come into force at all brokers at once, without stag
 const TOO_LONG = 'incomplete: this text is cut at 1 MiB, so compare the two policies with `policy diff`';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
 
-export interface PolicyApprovals extends ProposalApprovals, Pick<Approvals, 'isApproved'> {
-  openWithAnyContent(approvalRequirement: ApprovalRequirement): Promise<ApprovalRequirement[]>;
-}
-
 /** Whether a stored document must have the at-once line, must lack it, or may do either. */
 type ProposedRollout = 'at-once' | 'staged' | 'any';
-type ProposalDocument = Pick<ApprovalRequirement, 'requester' | 'operation' | 'content' | 'attachment'>;
 
 /** True if the proposer is a tenant's owner, and the differences name something outside the tenant's file. */
 export function exceedsTenantView(active: PolicySet, by: string, reading: PolicyReadResult): boolean {
@@ -40,21 +37,13 @@ export function policyApprovalRequirement(change: {
   readonly before: string;
   readonly after: string;
   readonly differences: readonly string[];
-  readonly allowance: ApprovalRequirement['allowance'];
+  readonly allowance: ChangeRequirement['allowance'];
   /** Makes the text an attachment, which approvers can fetch but the proposer cannot. */
   readonly isForApproversOnly?: boolean;
-}): ApprovalRequirement {
+}): ChangeRequirement {
   const { by, before, after, differences, allowance, isForApproversOnly = false } = change;
-  return {
-    requester: by,
-    operation: POLICY_ACTIVATE,
-    key: '',
-    version: 0,
-    algorithm: '',
-    ...showPolicyChange(before, after, differences, isForApproversOnly),
-    allowance,
-    catalogEntry: '',
-  };
+  const shown = showPolicyChange(before, after, differences, isForApproversOnly);
+  return { ...NO_KEY, requester: by, operation: POLICY_ACTIVATE, ...shown, allowance };
 }
 
 /**
@@ -64,8 +53,8 @@ export function policyApprovalRequirement(change: {
 export async function findProposal(
   change: Parameters<typeof policyApprovalRequirement>[0],
   rollout: ProposedRollout,
-  approvals: PolicyApprovals,
-): Promise<ApprovalRequirement> {
+  approvals: ChangeApprovals,
+): Promise<ChangeRequirement> {
   const fresh = policyApprovalRequirement(change);
   const open = await approvals.openWithAnyContent(fresh);
   const staged = open.filter((one) => documentedRollout(one, change) === 'staged');
@@ -80,7 +69,7 @@ export async function findProposal(
  * an approval to this exact change, and void it after any other.
  */
 export function documentedRollout(
-  document: ProposalDocument,
+  document: ChangeRequest,
   { by, before, after }: { readonly by: string; readonly before: string; readonly after: string },
 ): 'staged' | 'at-once' | undefined {
   if (document.operation !== POLICY_ACTIVATE) return undefined;
@@ -91,7 +80,7 @@ export function documentedRollout(
   return text.startsWith(`${heading}${AT_ONCE}\n`) ? 'at-once' : 'staged';
 }
 
-function documentText({ content, attachment }: ProposalDocument): string {
+function documentText({ content, attachment }: ChangeRequest): string {
   if (content.kind === 'shown') return content.text;
   if (content.kind !== 'attached') return '';
   if (contentProblem(content, attachment) !== undefined) return '';
@@ -107,14 +96,9 @@ function showPolicyChange(
   after: string,
   differences: readonly string[],
   isForApproversOnly: boolean,
-): Pick<ApprovalRequirement, 'content' | 'attachment'> {
+): Pick<ChangeRequirement, 'content' | 'attachment'> {
   const text = `${changeHeading(before, after)}${differences.join('\n')}\n`;
-  const content: ApprovalContent = {
-    kind: 'shown',
-    type: 'policy',
-    text,
-    sha256: hash('sha256', Buffer.from(text), 'base64url'),
-  };
+  const content = shownContent('policy', text);
   if (!isForApproversOnly && Buffer.byteLength(JSON.stringify(content)) <= MAX_SHOWN_BYTES)
     return { content };
   let attachment = Buffer.from(text);

@@ -1,14 +1,19 @@
 /** Implements `Admin.AcceptGap`. On a standalone broker, its audit entry is the only record. */
 
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
-import type { Approvals } from '../../../approvals/request/approval-requirement.ts';
+import {
+  type ChangeApprovals,
+  type Clearance,
+  governanceRequirement,
+  withApproval,
+} from '../../../approvals/governed-change.ts';
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
 import { ACCEPTED_GAP, contains } from '../../../audit/query/accepted-gaps.ts';
 import type { AcceptedGap } from '../../../audit/query/queries.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
-import { gapRequirement } from './gap-approval.ts';
+import { gapRequest } from './gap-approval.ts';
 
 /** Where accepted gaps are kept, besides the entry of the request. */
 export interface GapRecord {
@@ -17,13 +22,13 @@ export interface GapRecord {
     readonly gaps: readonly AcceptedGap[];
     readonly policy: Pick<ApprovalPolicy, 'governance'>;
   }>;
-  add(gap: AcceptedGap, approvalId: string | undefined): Promise<void>;
+  add(gap: AcceptedGap, clearance: Clearance): Promise<void>;
 }
 
 interface GapServices {
   readonly reader: Pick<LogReader, 'history'>;
   readonly policy: () => Pick<ApprovalPolicy, 'governance'>;
-  readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
+  readonly approvals?: (() => Pick<ChangeApprovals, 'take'> | undefined) | undefined;
   /** Absent on a standalone broker. */
   readonly sharedGaps?: GapRecord | undefined;
 }
@@ -55,27 +60,11 @@ async function accept(services: GapServices, gap: AcceptedGap, note: AddAuditDet
     note({ isChanged: false });
     return { gap: earlier, isChanged: false };
   }
-  const requirement = gapRequirement(policy, gap);
-  const use = requirement && (await approvalsOf(services).take(requirement));
-  if (use !== undefined) note({ approval: use.record });
-  try {
-    const rejection = use?.rejectionReason();
-    if (rejection !== undefined) throw rejection;
-    await record.add(gap, use?.id);
-  } catch (error) {
-    if (error instanceof Failure && error.performed === 'no') await use?.release();
-    else use?.keep();
-    throw error;
-  }
-  use?.keep();
+  const requirement = governanceRequirement(policy, gapRequest(gap));
+  const approvals = services.approvals?.();
+  await withApproval({ approvals, requirement, note }, (clearance) => record.add(gap, clearance));
   note({ isChanged: true });
   return { gap, isChanged: true };
-}
-
-function approvalsOf(services: GapServices): Pick<Approvals, 'take'> {
-  const approvals = services.approvals?.();
-  if (approvals === undefined) throw new Failure('CONFLICT', 'this broker cannot request approvals');
-  return approvals;
 }
 
 function ownRecord({ reader, policy }: GapServices): GapRecord {

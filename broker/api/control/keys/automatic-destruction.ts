@@ -1,6 +1,6 @@
 /** Schedules the destruction of a retired version with the checks, approvals and audit entries of `keys destroy`. */
 
-import type { ApprovalRequirement, Approvals } from '../../../approvals/request/approval-requirement.ts';
+import type { ChangeApprovals, ChangeRequirement } from '../../../approvals/governed-change.ts';
 import { auditedChange } from '../../../audit/entry/audited-change.ts';
 import type { AuditLog, EntryValue } from '../../../audit/entry/entry.ts';
 import { commandName } from '../../../common/command-hint.ts';
@@ -13,7 +13,7 @@ import { type KeyApprovalServices, withApprovalOf } from './key-approval.ts';
 
 export interface AutomaticDestructionOptions extends Pick<KeyApprovalServices, 'policy'> {
   readonly trustDomain: string;
-  readonly approvals: Pick<Approvals, 'take' | 'isApproved'>;
+  readonly approvals: Pick<ChangeApprovals, 'take' | 'isApproved'>;
   readonly destructions: Pick<Destructions, 'check' | 'begin'>;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: { readonly now: () => number };
@@ -43,7 +43,7 @@ export class AutomaticDestruction {
     const requester = `spiffe://${trustDomain}/lastmile/retirement`;
     const request = { key, version, abandoned: 0, by: AUTOMATIC, reason };
     const entry = { kind: 'method', subject: requester, operation: METHOD, key, decision: 'allow' } as const;
-    const take = (requirement: ApprovalRequirement) => this.#take(id, { ...requirement, why: reason });
+    const take = (requirement: ChangeRequirement) => this.#take(id, { ...requirement, why: reason });
     const approval: Record<string, EntryValue> = {};
     // Audit last, or each retry of a waiting destruction would write entries.
     await withApprovalOf(
@@ -63,7 +63,7 @@ export class AutomaticDestruction {
     this.#askedAt.delete(id);
   }
 
-  async #take(id: string, requirement: ApprovalRequirement): ReturnType<Approvals['take']> {
+  async #take(id: string, requirement: ChangeRequirement): ReturnType<ChangeApprovals['take']> {
     const { approvals, clock } = this.#options;
     const waiting = new Failure(
       'APPROVAL_REQUIRED',

@@ -4,8 +4,13 @@ import { hash } from 'node:crypto';
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { INHERITS_FROM } from '../../../../policy/load/lifecycle-guards.ts';
 import { isIdOf } from '../../../../policy/tenant.ts';
-import type { ApprovalContent } from '../../../approvals/request/approval-request.ts';
-import type { Approvals, ApprovalUse } from '../../../approvals/request/approval-requirement.ts';
+import {
+  type ChangeApprovals,
+  type ChangeRequirement,
+  NO_KEY,
+  shownContent,
+  withApproval,
+} from '../../../approvals/governed-change.ts';
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
 import { canonicalize } from '../../../audit/entry/canonical.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -29,7 +34,7 @@ interface KeyRequest {
 export interface KeyApprovalServices {
   readonly policy: () => PolicySet;
   /** Called to obtain a required approval. If it is undefined or returns undefined, the change is refused. */
-  readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
+  readonly approvals?: (() => Pick<ChangeApprovals, 'take'> | undefined) | undefined;
 }
 
 /** Returns several rules if the method's steps need different approvers. */
@@ -51,13 +56,12 @@ export function requiredApprovalRules(
 
 /**
  * Returns undefined if no approval is required. Rebuilds the request, so only the approved parameters match.
- * @throws Failure APPROVAL_REQUIRED; BUSY if approvals are unavailable; POLICY_DENIED if several rules apply
+ * @throws Failure POLICY_DENIED if several rules apply
  */
-async function reserveApproval(
+function keyRequirement(
   { method, requester, key, wanted }: KeyRequest,
   policy: PolicySet,
-  approvals: Pick<Approvals, 'take'> | undefined,
-): Promise<ApprovalUse | undefined> {
+): ChangeRequirement | undefined {
   const [allowance, other] = requiredApprovalRules(policy, method, key);
   if (allowance === undefined) return undefined;
   // An approval belongs to one rule, and its approvers cannot substitute for those of another rule.
@@ -66,26 +70,10 @@ async function reserveApproval(
       'POLICY_DENIED',
       `the steps of this operation need different approvers: add a lifecycle rule for ${method}`,
     );
-  if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
-  const text = canonicalize({ key, ...wanted });
-  const content: ApprovalContent = {
-    kind: 'shown',
-    type: 'key',
-    text,
-    sha256: hash('sha256', text, 'base64url'),
-  };
+  const content = shownContent('key', canonicalize({ key, ...wanted }));
   if (Buffer.byteLength(JSON.stringify(content)) > MAX_SHOWN_BYTES)
     throw new Failure('REQUEST_INVALID', 'the request is too large to show to approvers');
-  return approvals.take({
-    requester,
-    operation: method,
-    key,
-    version: 0,
-    algorithm: '',
-    content,
-    allowance,
-    catalogEntry: '',
-  });
+  return { ...NO_KEY, requester, operation: method, key, content, allowance };
 }
 
 /** Runs a key change once it has any required approval. Releases the approval if the change was not performed. */
@@ -106,18 +94,8 @@ export async function withApprovalOf<T>(
   note: AddAuditDetail,
   change: () => Promise<T>,
 ): Promise<T> {
-  const approval = await reserveApproval(request, policy(), approvals?.());
-  if (approval === undefined) return change();
-  note({ approval: approval.record });
-  try {
-    const changed = await change();
-    approval.keep();
-    return changed;
-  } catch (error) {
-    if (error instanceof Failure && error.performed === 'no') await approval.release();
-    else approval.keep();
-    throw error;
-  }
+  const requirement = keyRequirement(request, policy());
+  return withApproval({ approvals: approvals?.(), requirement, note }, change);
 }
 
 /** Like `withKeyApproval`, for a change that returns a key version. Records the version's settings in the audit entry. */

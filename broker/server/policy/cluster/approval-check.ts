@@ -6,6 +6,7 @@
 import { governanceQuorum } from '../../../../policy/decide/rule-quorum.ts';
 import { type ApprovalPolicy, type ApproverKey, GOVERNANCE_RULE } from '../../../../policy/quorum.ts';
 import { passkeyOriginOf } from '../../../approvals/audit/logged-use.ts';
+import type { ChangeRequest, Clearance } from '../../../approvals/governed-change.ts';
 import {
   ActError,
   type ApprovalRequest,
@@ -24,6 +25,7 @@ import {
   VoteFormatError,
   verifyVote,
 } from '../../../approvals/signatures/vote-signature.ts';
+import { canonicalize } from '../../../audit/entry/canonical.ts';
 import type { Activation, ActivationApproval } from '../../../state/tables/activation-rows.ts';
 import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { documentedRollout } from '../proposal.ts';
@@ -43,7 +45,23 @@ export function checkActivationApproval(
 }
 
 /** Returns the problem, phrased to follow the name of the change, or undefined if there is none. */
-export async function checkGovernanceApproval(
+export async function checkShownApproval(
+  active: ApprovalPolicy,
+  agreement: ActivationApproval | undefined,
+  request: () => ChangeRequest,
+): Promise<string | undefined> {
+  const signed = ({ requester, operation, content }: ChangeRequest) =>
+    canonicalize([requester, operation, content]);
+  try {
+    return await checkGovernanceApproval(active, agreement, (act) => signed(act) === signed(request()));
+  } catch (error) {
+    // The sender chooses the fields. An error would make every broker retry its record forever.
+    if (error instanceof TypeError || error instanceof SyntaxError) return 'has a malformed approval';
+    throw error;
+  }
+}
+
+async function checkGovernanceApproval(
   active: ApprovalPolicy,
   agreement: ActivationApproval | undefined,
   isForChange: (act: ApprovalRequest) => boolean,
@@ -72,8 +90,10 @@ export async function checkGovernanceApproval(
 /** Returns an approval in the form that `checkGovernanceApproval` verifies. */
 export async function signedApproval(
   rows: Pick<ApprovalStore, 'find' | 'votes'>,
-  id: string,
-): Promise<ActivationApproval> {
+  { approval }: Clearance,
+): Promise<ActivationApproval | undefined> {
+  if (approval === undefined) return undefined;
+  const { id } = approval;
   const act = (await rows.find(id))?.act ?? '';
   const votes = await rows.votes([id]);
   return { id, act, votes: votes.map(({ approver, key, signature }) => ({ approver, key, signature })) };

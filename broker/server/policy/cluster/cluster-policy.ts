@@ -4,15 +4,15 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { PolicyError } from '../../../../policy/source/source-issue.ts';
-import { EditConflict } from '../../../api/control/policy-service.ts';
+import { EditConflict, type PolicyProposal } from '../../../api/control/policy-service.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
 import type { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import type { PolicyStore } from '../../../state/tables/policy-rows.ts';
-import type { PolicyHolder, PolicyProposal, SharedStart } from '../policy-holder.ts';
+import type { PolicyHolder, SharedStart } from '../policy-holder.ts';
+import { rethrowAsInvalidRequest } from '../policy-pipeline.ts';
 import { ActivationChain } from './chain.ts';
 import { ClusterPolicyChanges, type ClusterPolicyChangesOptions, type Rollout } from './policy-changes.ts';
 import { compressPolicy } from './policy-compression.ts';
@@ -134,7 +134,7 @@ export class ClusterPolicy implements AsyncDisposable {
         'REQUEST_INVALID',
         `no policy with this hash was ever activated or proposed: submit one to the cluster with ${commandName('policy propose')}`,
       );
-    const { id } = await this.#changing.activate(bytes, by, why, rollout);
+    const { id } = await this.#changing.activate(bytes, by, why, rollout).catch(rethrowAsInvalidRequest);
     if (hash === this.holder.current.hash) await this.holder.confirm();
     const stage = this.stage();
     return { hash, stage: stage?.id === id && stage.state !== 'completed' ? stage : undefined };
@@ -151,7 +151,6 @@ export class ClusterPolicy implements AsyncDisposable {
       return { hash };
     } catch (cause) {
       if (!(cause instanceof Failure) || cause instanceof EditConflict) throw cause;
-      if (cause.cause instanceof PolicyError) throw cause.cause;
       throw cause.reason === 'CONFLICT' ? new Failure('CONFLICT', TENANT_CONFLICT_MESSAGE, { cause }) : cause;
     }
   }

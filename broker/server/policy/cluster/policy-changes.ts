@@ -1,28 +1,19 @@
-/** Proposes and activates a cluster's policy: as a restrictive change, all at once, or in stages. */
+/** Commits the policy pipeline's changes to a cluster: as a restrictive change, all at once, or in stages. */
 
 import { randomUUID } from 'node:crypto';
-import { quorumForPolicyChange } from '../../../../policy/decide/governance.ts';
-import type {
-  ApprovalRequirement,
-  ApprovalUse,
-  ProposalApprovals,
-} from '../../../approvals/request/approval-requirement.ts';
+import type { PolicyProposal } from '../../../api/control/policy-service.ts';
+import type { ChangeApprovals, Clearance } from '../../../approvals/governed-change.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
 import { requireFeature, requireOfEveryMember } from '../../../state/cluster/features.ts';
-import type {
-  Activation,
-  ActivationApproval,
-  ActivationRecord,
-  StagePlan,
-} from '../../../state/tables/activation-rows.ts';
+import type { Activation, ActivationRecord, StagePlan } from '../../../state/tables/activation-rows.ts';
 import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { firstDifferences } from '../activations.ts';
 import { policyHash } from '../history.ts';
-import { type PolicyProposal, rethrowAsInvalidRequest } from '../policy-holder.ts';
-import { AT_ONCE, exceedsTenantView, findProposal, type PolicyApprovals } from '../proposal.ts';
-import { compileInSlices } from '../reader.ts';
+import { activatePolicy, type PolicyChange, type PolicyTarget, proposePolicy } from '../policy-pipeline.ts';
+import type { PolicyReadResult } from '../reader.ts';
+import { signedApproval } from './approval-check.ts';
 import type { VerifiedActivations } from './chain.ts';
 import { compressPolicy } from './policy-compression.ts';
 import { activeStage, type PolicyFollower, type PolicyFollowerOptions } from './policy-follower.ts';
@@ -30,7 +21,7 @@ import { withNextStage } from './staged-rollout.ts';
 
 export interface ClusterPolicyChangesOptions extends PolicyFollowerOptions {
   /** Returns undefined until the approval service has started. */
-  readonly approvals: () => PolicyApprovals | undefined;
+  readonly approvals: () => ChangeApprovals | undefined;
   readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
 }
 
@@ -53,15 +44,6 @@ interface ActivationRequest {
   readonly isAmendment: boolean;
 }
 
-interface Change {
-  readonly differences: readonly string[];
-  /** Why the change may be permissive, or undefined if it is provably restrictive. */
-  readonly gain: string | undefined;
-  readonly governed:
-    | { readonly approvalRequirement: ApprovalRequirement; readonly approvals: ProposalApprovals }
-    | undefined;
-}
-
 export class ClusterPolicyChanges {
   readonly #options: ClusterPolicyChangesOptions;
   readonly #follower: PolicyFollower;
@@ -75,17 +57,10 @@ export class ClusterPolicyChanges {
   /** @throws Failure REQUEST_INVALID listing every error in the policy; STATE_UNAVAILABLE */
   async propose(bytes: Uint8Array, by: string, why: string, skipStages: boolean): Promise<PolicyProposal> {
     const { active } = await this.#readChain();
-    const hash = policyHash(bytes);
-    if (hash === active.hash) throw new Failure('REQUEST_INVALID', 'this policy is already active');
-    const { differences, gain, governed } = await this.#examine(bytes, active, by, { skipStages });
-    const { id, isApproved } =
-      (await governed?.approvals.requestApproval({ ...governed.approvalRequirement, why })) ??
-      NO_APPROVAL_NEEDED;
-    await this.#options.store.propose(await compressPolicy(bytes));
-    return { policyHash: hash, differences, approval: id, isApproved, possibleGain: gain };
+    return proposePolicy(await this.#target(active), { bytes, by, skipStages }, why);
   }
 
-  /** Resolves once the policy is active here or its staged rollout has started. @throws Failure */
+  /** Resolves once the policy is active here or its staged rollout has started. @throws PolicyError, Failure */
   async activate(bytes: Uint8Array, by: string, why: string, rollout: Rollout): Promise<Activation> {
     return this.#activate(await this.#readChain(), bytes, { by, why, rollout, isAmendment: false });
   }
@@ -131,22 +106,34 @@ export class ClusterPolicyChanges {
   }
 
   async #activate(
-    { latest, active, rejectionReason }: VerifiedActivations,
+    seen: VerifiedActivations,
     bytes: Uint8Array,
     request: ActivationRequest,
   ): Promise<Activation> {
-    const { by, why, rollout, isAmendment } = request;
-    const hash = policyHash(bytes);
-    if (hash === active.hash && rejectionReason === undefined) {
+    const { latest, active, rejectionReason } = seen;
+    const { by, rollout } = request;
+    if (policyHash(bytes) === active.hash && rejectionReason === undefined) {
       refuseDuringStage(latest);
       return active;
     }
-    const countsAsImmediate =
+    const skipStages =
       typeof rollout !== 'object' || rollout.holdMs < LEAST_HOLD_MS || rollout.minRequests === 0;
-    const { differences, gain, governed } = await this.#examine(bytes, active, by, {
-      skipStages: countsAsImmediate,
-      isActivation: true,
+    const activation = await activatePolicy(await this.#target(active), { bytes, by, skipStages }, (change) =>
+      this.#prepare(seen, change, request),
+    );
+    await this.#follower.catchUp().catch((cause: unknown) => {
+      const message = `the cluster has activated the policy, but this broker does not enforce it yet: ${commandName('status')} shows why`;
+      throw new Failure('STATE_UNAVAILABLE', message, { performed: 'yes', cause });
     });
+    return activation;
+  }
+
+  /** Chooses the rollout, and returns its commit. */
+  #prepare(
+    { latest, active }: VerifiedActivations,
+    { bytes, policy, differences, requirement, possibleGain: gain }: PolicyChange,
+    { by, why, rollout, isAmendment }: ActivationRequest,
+  ): (clearance: Clearance) => Promise<Activation> {
     const chosen = rollout ?? (gain === undefined ? 'at-once' : undefined);
     if (chosen === undefined)
       throw new Failure(
@@ -163,28 +150,21 @@ export class ClusterPolicyChanges {
         'no other broker is running to compare a stage with: start one, or pass --at-once',
       );
     const { origin } = this.#options.cluster;
-    const asked = { id: randomUUID(), hash, before: active.hash, way, by, why, origin } as const;
-    const approval = await governed?.approvals.take(governed.approvalRequirement);
-    let activation: Activation;
-    try {
-      const agreement = approval && (await this.#agreement(approval.id, governed!.approvalRequirement));
-      activation = { ...asked, ...firstDifferences(differences), agreement };
+    const asked = { id: randomUUID(), hash: policy.hash, before: active.hash, way, by, why, origin } as const;
+    // Use base64, because truncation may have split a character.
+    const attached = requirement?.attachment && Buffer.from(requirement.attachment).toString('base64');
+    return async (clearance) => {
+      const { approval, recheck } = clearance;
+      const signed = await signedApproval(this.#options.votes, clearance);
+      const agreement = signed && { ...signed, attached };
+      const activation = { ...asked, ...firstDifferences(differences), agreement };
       // Do not publish an activation that the other brokers would reject.
       const lack = await this.#options.chain.rejectionReason(active, activation, latest.number + 1);
       if (lack !== undefined) throw new Failure('CONFLICT', lack);
       if (approval !== undefined) this.#follower.approvals.set(activation.id, approval);
-      await this.#commit(latest.inForce, activation, { plan, overtakes, bytes, approval });
-    } catch (error) {
-      if (error instanceof Failure && error.performed === 'no') await approval?.release();
-      else approval?.keep();
-      throw error;
-    }
-    approval?.keep();
-    await this.#follower.catchUp().catch((cause: unknown) => {
-      const message = `the cluster has activated the policy, but this broker does not enforce it yet: ${commandName('status')} shows why`;
-      throw new Failure('STATE_UNAVAILABLE', message, { performed: 'yes', cause });
-    });
-    return activation;
+      await this.#commit(latest.inForce, activation, { plan, overtakes, bytes, recheck });
+      return activation;
+    };
   }
 
   async #readChain(): Promise<VerifiedActivations> {
@@ -192,16 +172,22 @@ export class ClusterPolicyChanges {
     return this.#options.chain.read();
   }
 
-  async #examine(
-    bytes: Uint8Array,
-    active: Activation,
-    by: string,
-    { skipStages, isActivation }: { readonly skipStages: boolean; readonly isActivation?: true },
-  ): Promise<Change> {
-    const { texts, chain, holder } = this.#options;
-    const hash = policyHash(bytes);
-    const reading = await holder.examine(bytes, await texts.activated(active.hash));
-    await compileInSlices(reading.loaded, hash).catch(rethrowAsInvalidRequest);
+  async #target({ hash }: Activation): Promise<PolicyTarget> {
+    const { chain, holder, approvals, store } = this.#options;
+    return {
+      active: await chain.policy(hash),
+      enforced: holder.current,
+      approvals: approvals(),
+      isAtomic: false,
+      read: (bytes) => this.#read(bytes, hash),
+      keepProposed: async (bytes) => store.propose(await compressPolicy(bytes)),
+    };
+  }
+
+  async #read(bytes: Uint8Array, active: string): Promise<PolicyReadResult> {
+    const { texts, holder } = this.#options;
+    const reading = await holder.examine(bytes, await texts.activated(active));
+    if (reading.loaded.issues.length > 0) return reading;
     // An older broker cannot load a policy with these settings.
     for (const { retire, rotation } of reading.loaded.keys) {
       if (retire !== undefined) requireFeature(this.#options.cluster, 'retire');
@@ -211,38 +197,7 @@ export class ClusterPolicyChanges {
     for (const term of reading.introduced ?? []) requireOfEveryMember(this.#options.cluster, term);
     if (!reading.isCompared)
       throw new Failure('CONFLICT', 'this broker cannot read the active policy: use another broker');
-    const { differences, possibleGain: gain } = reading;
-    const allowance = quorumForPolicyChange(await chain.policy(active.hash), { hash });
-    if (allowance === undefined) return { differences, gain, governed: undefined };
-    const approvals = this.#options.approvals();
-    if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
-    const isAtOnce = gain !== undefined && skipStages;
-    const shown = isAtOnce ? [AT_ONCE, ...differences] : differences;
-    const isForApproversOnly = exceedsTenantView(holder.current, by, reading);
-    const change = {
-      by,
-      before: active.hash,
-      after: hash,
-      differences: shown,
-      allowance,
-      isForApproversOnly,
-    };
-    // Approvers who allow a change without stages also allow its activation with them.
-    const otherwise = isActivation || gain === undefined ? 'any' : 'staged';
-    const approvalRequirement = await findProposal(change, isAtOnce ? 'at-once' : otherwise, approvals);
-    return { differences: shown, gain, governed: { approvalRequirement, approvals } };
-  }
-
-  async #agreement(id: string, { attachment }: ApprovalRequirement): Promise<ActivationApproval> {
-    const { votes: rows } = this.#options;
-    const act = (await rows.find(id))?.act ?? '';
-    const votes = (await rows.votes([id])).map(({ approver, key, signature }) => ({
-      approver,
-      key,
-      signature,
-    }));
-    // Use base64, because truncation may have split a character.
-    return { id, act, votes, attached: attachment && Buffer.from(attachment).toString('base64') };
+    return reading;
   }
 
   /** Commits with compare-and-swap, retrying as long as only the rollout's progress has changed. */
@@ -253,10 +208,10 @@ export class ClusterPolicyChanges {
       readonly plan: StagePlan | undefined;
       readonly overtakes: boolean;
       readonly bytes: Uint8Array;
-      readonly approval: ApprovalUse | undefined;
+      readonly recheck: () => void;
     },
   ): Promise<void> {
-    const { plan, overtakes, bytes, approval } = how;
+    const { plan, overtakes, bytes, recheck } = how;
     const { store } = this.#options;
     const text = await compressPolicy(bytes);
     for (let isDone = false; !isDone; ) {
@@ -269,14 +224,11 @@ export class ClusterPolicyChanges {
         );
       }
       if (!overtakes) refuseDuringStage(latest);
-      const rejectionReason = approval?.rejectionReason();
-      if (rejectionReason !== undefined) throw rejectionReason;
+      recheck();
       isDone = await store.change(changed(latest, activation, plan), text);
     }
   }
 }
-
-const NO_APPROVAL_NEEDED = { id: '', isApproved: true } as const;
 
 function changed(
   latest: ActivationRecord,
