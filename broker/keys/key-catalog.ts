@@ -6,8 +6,8 @@ import { prefixesOf } from '../../policy/rule/pattern.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import type { EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
+import { requireCapability } from '../state/capabilities/members.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
-import { requireFeature } from '../state/cluster/features.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import {
   isRetired,
@@ -275,7 +275,7 @@ export class KeyCatalog {
     if ([...this.#unstored].some(([name]) => name === first.name)) await this.#writes.settle();
     const before = this.#changes;
     const rewritesTime = first.state === 'deactivated' && to === 'deactivated';
-    if (rewritesTime && this.#cluster !== undefined) requireFeature(this.#cluster, 'retire');
+    if (rewritesTime) requireCapability(this.#cluster, 'retire');
     const changes = [
       ...versions.map((one) => ({
         version: one.version,

@@ -14,6 +14,7 @@ import type { Peer } from './upgrade/link.ts';
 import { reportUpgradeStep, type Upgrade } from './upgrade/messages.ts';
 import { findRegressions } from './upgrade/regressions.ts';
 import { serveRelayedCalls } from './upgrade/relay.ts';
+import { OFFERED_CAPABILITIES } from './upgrade/rollback.ts';
 import type { Core } from './wiring/core.ts';
 
 /** The upgrade aborts if the new broker makes no call, such as a login or self-test, for this long. */
@@ -69,10 +70,7 @@ export async function handOver(
       authentication: authenticationSettings(core.config),
       issuerKeys: core.issuers.held,
       indexFormat: INDEX_FORMAT,
-      readsCompressed: true,
-      readsSeats: true,
-      readsSwitchedOver: true,
-      enforcesCutOffs: true,
+      ...OFFERED_CAPABILITIES,
     });
     reportUpgradeStep('offered', log);
     await untilHolding(peer, core, checkPins);

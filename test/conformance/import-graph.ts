@@ -142,6 +142,8 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/server/policy/policy-pipeline.ts',
     'broker/server/policy/cluster/approval-check.ts',
   ],
+  // Callers ask `members.ts` or `RollbackTarget`, so that the row decides who is too old.
+  'broker/state/capabilities/table.ts': ['broker/state/capabilities/', 'broker/server/upgrade/rollback.ts'],
   // The other side of a process boundary is reached through its pipe.
   'broker/api/gateway/child/': [],
   'broker/api/egress/child/': [],

@@ -2,21 +2,19 @@
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { ResponseOf } from '../../proto/message-types.ts';
+import type { StoredData } from '../../state/capabilities/row.ts';
 import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface BrokerControl {
-  /** Queries the stored approval requests before a rollback. Set when the state opens. */
-  hasBoundOrManifest?: () => boolean;
-  hasSeats?: () => boolean;
-  isSwitchedOver?: () => boolean;
-  cutOffWorkloads?: () => readonly string[];
+  /** What a rollback is checked against. Set when the state opens. */
+  storedData: StoredData | undefined;
   readonly isDraining: boolean;
   /** Starts an upgrade or a rollback. @throws Failure CONFLICT */
   replace(by: 'installed' | 'previous'): Promise<{ readonly id: string; readonly program: string }>;
   /** Fails health checks immediately and stops the service after `afterMs`. @throws Failure CONFLICT */
   drain(afterMs: number): void;
   /** Returns a GetUpgradeResponse (admin.proto). */
-  describe(): ResponseOf<'Admin', 'GetUpgrade'>;
+  describe(): Promise<ResponseOf<'Admin', 'GetUpgrade'>>;
   /** Returns why the service needs a restart, or an empty string. */
   restartReason?(): string;
   warnings(): readonly string[];

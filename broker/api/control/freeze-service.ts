@@ -134,7 +134,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     if (what !== 'credential') return { log, warnings };
     for (const origin of services.peersWithoutKeyFreezes?.() ?? [])
       warnings.push(
-        `${origin} runs an earlier version that cannot enforce the freeze of a key, so other certificates for the key still work there: upgrade or stop it, or freeze the workload`,
+        `${origin} runs an earlier version that cannot enforce the freeze of a key, so other certificates for the key still work there: upgrade it, or freeze the workload`,
       );
     const credentialKeys = key === subject ? [key] : services.freezes.keysFrozenWith(subject);
     return { log, warnings, credentialKeys, enforcesKeys: true };

@@ -2,6 +2,7 @@
 
 import { Failure } from '../../common/errors/failure.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
+import { membersWithout } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { type Port, portOf } from '../../state/sqlite/port.ts';
@@ -26,8 +27,6 @@ import { isRowBehindLog, type LoggedActions, readLoggedActions } from './logged-
 import { ApprovalMirror } from './mirror.ts';
 import { SharedUses } from './shared-uses.ts';
 
-/** Brokers that parse `bound` and file lists say so in their heartbeats, before they first report their status. */
-const FORMAT_REPORT = 'approval-format';
 const PRUNE_INTERVAL_RUNS = 600;
 /** Smaller skews are noise in the heartbeat measurement. */
 const MIN_SKEW_MS = 1000;
@@ -61,7 +60,6 @@ export class SharedApprovals implements ClusterApprovals {
   async start(log: ApprovalLog): Promise<void> {
     const { store, approvals, notifier } = this.#parts;
     const cluster = this.#cluster;
-    this.#subscriptions.use(cluster.report(FORMAT_REPORT, () => 2));
     this.#loggedActions = await readLoggedActions(log, await store.progress());
     await this.#mirror.load();
     const refresh = () => this.refresh();
@@ -164,15 +162,12 @@ export class SharedApprovals implements ClusterApprovals {
   /** A 0.2.0 broker stops following approvals at the first row that it cannot parse, even after a policy rollback. */
   requireReadable({ bound, content }: Pick<ApprovalRequest, 'bound' | 'content'>): void {
     if (bound === undefined && content.kind !== 'manifest') return;
-    if (
-      this.#cluster
-        .peers()
-        .some(({ isLive, reports }) => isLive && reports['status'] && !reports[FORMAT_REPORT])
-    )
+    if (membersWithout(this.#cluster, 'bind and manifests').length > 0) {
       throw new Failure(
         'BUSY',
         'a broker of this cluster is too old for rules with `bind` or `covers: manifest`: ask an operator to upgrade it',
       );
+    }
   }
 
   async publish(

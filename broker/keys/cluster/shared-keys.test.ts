@@ -23,10 +23,23 @@ afterEach(() => all[Symbol.asyncDispose]());
 
 const proven = (broker: KeysBroker, id: string) => once(broker, () => broker.keys.bindings(id).length === 1);
 
+/** Makes `b` a serving broker that announces no capability. */
+async function makeOlder(): Promise<void> {
+  b.cluster.report('status', () => ({}));
+  b.cluster.announce();
+  await once(a, () => a.cluster.peers().some(({ reports }) => 'status' in reports));
+}
+
+it.each(['ecdsa-log-key', 'secp256k1'])('answers the query %s of release 0.5.0', async (name) => {
+  await once(a, () => a.cluster.peers().some(({ reports }) => 'keyQuestions' in reports));
+  const topic = { name, words: '', query: z.null(), answer: z.literal(true) };
+  const answers = await a.sharedKeys.peerQueries.query(topic, null, { of: 'live', limitMs: 8000 });
+  expect([...answers.values()]).toEqual([true]);
+});
+
 describe('an ES256 audit log signing key in a cluster', () => {
   it('refuses to create the key, leaving no object, unless all running brokers support it', async () => {
-    const topic = { name: 'ecdsa-log-key', words: '', query: z.null(), answer: z.boolean() };
-    b.sharedKeys.peerQueries.answer(topic, () => false);
+    await makeOlder();
     await expect(a.create('lastmile/log', 'ES256')).rejects.toThrow('upgrade all brokers first');
     expect([a.states('lastmile/log'), all.token.objects]).toEqual([[], []]);
   });
@@ -65,8 +78,7 @@ describe('key creation in a cluster', () => {
   it('creates an ES256K key only if all running brokers support the curve', async () => {
     await a.create('supported', 'ES256K');
     await proven(b, 'supported#1');
-    const topic = { name: 'secp256k1', words: '', query: z.null(), answer: z.boolean() };
-    b.sharedKeys.peerQueries.answer(topic, () => false);
+    await makeOlder();
     await expect(a.create('k', 'ES256K')).rejects.toThrow('upgrade all brokers first');
     expect([a.states('k'), all.token.objects.length]).toEqual([[], 1]);
   });

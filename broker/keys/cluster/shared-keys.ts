@@ -4,9 +4,9 @@ import { z } from 'zod';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { requireCapability } from '../../state/capabilities/members.ts';
 import type { CallOf } from '../../state/cluster/call.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { requireOfEveryMember } from '../../state/cluster/features.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { keysNamedIn } from '../catalog-rows.ts';
 import type { EncryptionCounter } from '../gcm-limits.ts';
@@ -39,18 +39,8 @@ const HAS_TOKEN = {
   query: z.string(),
   answer: z.boolean(),
 };
-const ECDSA_LOG_KEY = {
-  name: 'ecdsa-log-key',
-  words: 'that it supports an ES256 log key (upgrade all brokers first)',
-  query: z.null(),
-  answer: z.literal(true),
-};
-/** An older broker cannot use such a key, so requests would fail at some brokers only. */
-const SECP256K1 = {
-  ...ECDSA_LOG_KEY,
-  name: 'secp256k1',
-  words: 'that it supports ES256K (upgrade all brokers first)',
-};
+/** Releases up to 0.5.0 ask about these capabilities, instead of reading them in the heartbeat. */
+const CAPABILITY_QUERIES = ['ecdsa-log-key', 'secp256k1'];
 
 /** Longer than the time for which a crashed broker still counts as live. */
 const ANSWER_MS = 8000;
@@ -71,8 +61,9 @@ export class SharedKeys implements OtherBrokers, Disposable {
     this.peerQueries = this.#opened.use(new PeerQueries(cluster));
     this.peerQueries.answer(VERSION_STATUS, ({ name, version }) => this.#versionStatus(name, version));
     this.peerQueries.answer(HAS_TOKEN, (serial) => keys.tokenOf(serial) !== undefined);
-    this.peerQueries.answer(ECDSA_LOG_KEY, () => true as const);
-    this.peerQueries.answer(SECP256K1, () => true as const);
+    for (const name of CAPABILITY_QUERIES) {
+      this.peerQueries.answer({ name, words: '', query: z.null(), answer: z.boolean() }, () => true);
+    }
     encryptions.share(cluster);
     catalog.follow((key) => this.#expectEncryptions(key));
     // Also reserve encryption blocks when the database returns. A broker that started without it has none.
@@ -98,7 +89,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
 
   /** An older member would let anyone sign with an unclaimed key. @throws Failure CONFLICT */
   requireKeyPools(): void {
-    requireOfEveryMember(this.#options.cluster, 'claim-key');
+    requireCapability(this.#options.cluster, 'claim-key');
   }
 
   /**
@@ -109,9 +100,8 @@ export class SharedKeys implements OtherBrokers, Disposable {
    */
   async adopt(version: KeyVersion, follows?: number): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
-    if (isReservedKeyName(version.name) && version.spec.type === 'ec') await this.requireEcdsaLogKey();
-    if (version.algorithms.includes('ES256K'))
-      await this.peerQueries.query(SECP256K1, null, { of: 'live', limitMs: ANSWER_MS });
+    if (isReservedKeyName(version.name) && version.spec.type === 'ec') this.requireEcdsaLogKey();
+    if (version.algorithms.includes('ES256K')) requireCapability(this.#options.cluster, 'ES256K');
     for (const object of version.objects) {
       const token = keys.tokenOf(object.tokenSerial);
       if (token === undefined) throw new Error(`token ${object.tokenSerial} is not configured`);
@@ -158,10 +148,10 @@ export class SharedKeys implements OtherBrokers, Disposable {
 
   /**
    * An older broker would misread the key as Ed25519 and hand its log over to a key that does not exist.
-   * @throws Failure CONFLICT if a live peer does not answer, as older ones do not; STATE_UNAVAILABLE
+   * @throws Failure CONFLICT
    */
-  async requireEcdsaLogKey(): Promise<void> {
-    await this.peerQueries.query(ECDSA_LOG_KEY, null, { of: 'live', limitMs: ANSWER_MS });
+  requireEcdsaLogKey(): void {
+    requireCapability(this.#options.cluster, 'ES256 log key');
   }
 
   /** @throws Failure CONFLICT if a live peer still has a token for the key; STATE_UNAVAILABLE */

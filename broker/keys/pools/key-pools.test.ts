@@ -2,8 +2,8 @@ import { expect, it } from 'vitest';
 import { beginAbsence, keyRow, switchedStore } from '../../../test/fakes/absences.ts';
 import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
 import { catalogIn, freezesIn } from '../../../test/fakes/stores.ts';
+import { announceCapabilities, membersWithout } from '../../state/capabilities/members.ts';
 import { callOf } from '../../state/cluster/call.ts';
-import { announceFeatures, membersWithout } from '../../state/cluster/features.ts';
 import { heldCallFailure } from '../../state/cluster/holds.ts';
 import { resendingOf } from '../../state/cluster/lost-calls.ts';
 import { Replica } from '../../state/cluster/replica.ts';
@@ -53,7 +53,7 @@ it('refuses claims until every member announces them', async () => {
   using _ = { [Symbol.dispose]: () => local.close() };
   const pools = new KeyPools({ ...a, catalog: catalogIn(local), freezes: freezesIn(local) });
   expect(() => pools.requireSupport()).toThrow('upgrade and start b');
-  announceFeatures(b.cluster);
+  announceCapabilities(b.cluster);
   b.cluster.announce();
   await once(a, () => membersWithout(a.cluster, 'claim-key').length === 0);
   pools.requireSupport();

@@ -3,8 +3,8 @@
 import { isPoolKeyName, parsePoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { requireOfEveryMember } from '../../state/cluster/features.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { type Port, portOf } from '../../state/sqlite/port.ts';
@@ -106,8 +106,7 @@ export class KeyPools {
 
   /** An older member would stop at the record, and let anyone sign. @throws Failure CONFLICT */
   requireSupport(): void {
-    const { cluster } = this.#options;
-    if (cluster !== undefined) requireOfEveryMember(cluster, 'claim-key');
+    requireCapability(this.#options.cluster, 'claim-key');
   }
 
   /** Atomic across the cluster, and durable when it resolves. Returns false if it lost a race. */

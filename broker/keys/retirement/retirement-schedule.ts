@@ -5,8 +5,8 @@ import { formatDuration } from '../../../policy/names/duration.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
+import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { requireFeature } from '../../state/cluster/features.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
 import { LeaderNotes } from '../cluster/leader-tasks.ts';
 import type { KeyVersion } from '../key-catalog.ts';
@@ -122,7 +122,7 @@ export class RetirementSchedule implements AsyncDisposable {
 
   async #advance(key: string): Promise<void> {
     const { catalog, retirement, cluster } = this.#options;
-    if (cluster !== undefined) requireFeature(cluster, 'retire');
+    if (cluster !== undefined) requireCapability(cluster, 'retire');
     const candidates: KeyVersion[] = [];
     const failures: unknown[] = [];
     for (const version of catalog.versions(key).filter((one) => this.#dueSetting(one))) {

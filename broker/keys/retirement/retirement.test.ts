@@ -6,7 +6,7 @@ import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
 import { once } from '../../../test/fakes/memory-cluster.ts';
 import { openRetirement, type RetirementComponents } from '../../server/wiring/retirement.ts';
-import { announceFeatures } from '../../state/cluster/features.ts';
+import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
 import { isVerifying, publishedKeys } from '../publication/key-set.ts';
@@ -121,7 +121,7 @@ it('waits while an older broker runs', async () => {
   await expect(retiring.retirement.retire(a.catalog.find('k', 1)!)).rejects.toThrow('upgrade all brokers');
   await pass(31);
   expect([published(), a.audit.of('method')]).toEqual([[1], []]);
-  announceFeatures(b.cluster);
+  announceCapabilities(b.cluster);
   b.cluster.announce();
   await once(a, () => a.cluster.peers().some(({ reports }) => 'features' in reports));
   await pass(1);

@@ -5,6 +5,7 @@
 
 import { randomBytes } from 'node:crypto';
 import type { Log } from '../../common/telemetry/log.ts';
+import { membersWithout } from '../../state/capabilities/members.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -91,7 +92,7 @@ export class RetiringSecret implements RequestSecret {
     const peers = this.#options.cluster?.peers() ?? [];
     // An older member may have come and gone before this process started.
     if (peers.some(holdsKeyedDigests)) this.#wasUsed = true;
-    this.hasOlderMember = peers.some(isOlderRelease);
+    this.hasOlderMember = membersWithout(this.#options.cluster, 'unkeyed digests').length > 0;
     if (!this.hasOlderMember) return;
     this.#wasUsed = true;
     this.#mayHoldKeyedDigests = true;
@@ -116,12 +117,6 @@ export class RetiringSecret implements RequestSecret {
     const spare = cluster === undefined ? null : randomBytes(SPARE_SECRET_BYTES);
     await portOf(RequestRows, store).replaceSecret(spare);
   }
-}
-
-/** A broker that is still starting has reported neither its status nor its digests. */
-function isOlderRelease({ reports, hasStopped }: Peer): boolean {
-  if (reports[REPORT] !== undefined) return false;
-  return hasStopped || reports['status'] !== undefined;
 }
 
 function holdsKeyedDigests({ reports, isLive }: Peer): boolean {

@@ -13,8 +13,8 @@ import {
   signing,
 } from '../../../test/fakes/policy-cluster.ts';
 import { governanceRequirement } from '../../approvals/governed-change.ts';
+import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { callOf, encodeCall } from '../../state/cluster/call.ts';
-import { announceFeatures } from '../../state/cluster/features.ts';
 import { resendingOf } from '../../state/cluster/lost-calls.ts';
 import { publicKeyOf } from '../../state/cluster/member/roster.ts';
 import { Statements } from '../../state/cluster/member/statements.ts';
@@ -88,12 +88,12 @@ test('the switch-over waits for every member, also a stopped one, and comes befo
   await start(false, { foundsSwitchedOver: false });
   await expect(at(a).add(entryOf('d'), undefined, REQUEST)).rejects.toThrow('cluster switch-over');
   await expect(at(a).remove('c', REQUEST)).rejects.toThrow('cluster switch-over');
-  announceFeatures(b.member.cluster);
+  announceCapabilities(b.member.cluster);
   await c.stop();
   await a.until(() => reported(a, 'features')[0] !== undefined);
   await expect(at(a).switchOver()).rejects.toThrow('upgrade and start c, or');
   await startBroker(c);
-  announceFeatures(c.member.cluster);
+  announceCapabilities(c.member.cluster);
   await c.stop();
   expect([await at(a).switchOver(), await at(b).switchOver()]).toEqual([true, false]);
 });

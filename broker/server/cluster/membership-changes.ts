@@ -13,7 +13,7 @@ import {
 } from '../../approvals/governed-change.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { requireOfEveryMember } from '../../state/cluster/features.ts';
+import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Member } from '../../state/cluster/member/member.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -63,7 +63,7 @@ export class MembershipChanges implements MembershipControl {
     const { member, store } = this.#options;
     await member.catchUp();
     if (member.isSwitchedOver) return false;
-    requireOfEveryMember(member, 'switch-over');
+    requireCapability(member, 'switch-over');
     await portOf(FormatRows, store).switchOver();
     return true;
   }

@@ -3,8 +3,8 @@
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Repairs } from '../../api/control/repair-service.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
-import { requireFeature } from '../../state/cluster/features.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { AbsenceRows, type UsedWindow } from '../../state/tables/absence-rows.ts';
 import { usedWindowsOf, WindowRows } from '../../state/tables/window-rows.ts';
@@ -75,7 +75,7 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
         reasons,
         approvalsInDoubt(),
       );
-      if (usedUp.spentPoolKeys !== undefined) requireFeature(cluster, 'claim-key');
+      if (usedUp.spentPoolKeys !== undefined) requireCapability(cluster, 'claim-key');
       await cluster.goOnWithout(origins, calls, windowsOf(policy, store));
       return usedUp;
     },

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
-import { peersWithoutKeyFreezes, VersionSkewMonitor } from './version-skew.ts';
+import { VersionSkewMonitor } from './version-skew.ts';
 
 type Sources = ConstructorParameters<typeof VersionSkewMonitor>[1];
 
@@ -49,12 +49,11 @@ it('warns about a peer with a different build or configuration while it is runni
   expect(own.warnings()).toEqual([]);
 });
 
-it('names the peers that cannot enforce the freeze of a key', async () => {
+it('tells release 0.5.0 that it enforces the freeze of a key', async () => {
   await using all = new MemoryCluster();
-  const [a, b, c] = (await all.startAll()) as [MemoryMember, MemoryMember, MemoryMember];
+  const [a, b] = (await all.startAll()) as [MemoryMember, MemoryMember];
   using _current = running(b, 'one', [], {});
-  using _earlier = c.cluster.report('software', () => ({ 'its build': 'old' }));
-  c.cluster.announce();
-  await once(a, () => a.cluster.peers().every(({ reports }) => 'software' in reports));
-  expect(peersWithoutKeyFreezes(a.cluster)).toEqual([c.cluster.origin]);
+  const software = () => a.cluster.peers()[0]?.reports['software'];
+  await once(a, () => software() !== undefined);
+  expect(software()).toHaveProperty(['freezes of public keys']);
 });

@@ -16,14 +16,6 @@ interface SoftwareSources {
 }
 
 const REPORT = 'software';
-const KEY_FREEZES = 'freezes of public keys';
-
-/** Returns the origins of the peers that last ran a version which compares only fingerprints. */
-export function peersWithoutKeyFreezes(cluster: Pick<Cluster, 'peers'> | undefined): string[] {
-  return (cluster?.peers() ?? [])
-    .filter(({ reports }) => reports[REPORT] && !Object.hasOwn(reports[REPORT], KEY_FREEZES))
-    .map(({ origin }) => origin);
-}
 
 export class VersionSkewMonitor implements Disposable {
   readonly #cluster: Pick<Cluster, 'report' | 'peers' | 'hasRecordedMembers'>;
@@ -60,7 +52,8 @@ export class VersionSkewMonitor implements Disposable {
     const { administrators, attestation, limits, cluster } = configuration.current;
     const parts: (readonly [string, unknown])[] = [
       ['its build', [program['build'], program['lockfile']]],
-      [KEY_FREEZES, true],
+      // Releases 0.4.0 and 0.5.0 look for this capability here.
+      ['freezes of public keys', true],
       ['its Node', program['node']],
       ['the trust bundle', tls.bundleSha256],
       ['`administrators`', administrators.toSorted()],

@@ -6,8 +6,8 @@ import { diffLines, voidWarning } from '../../../policy/diff/format-diff.ts';
 import { anonymousGainsOf, gainsOf } from '../../../policy/diff/gains.ts';
 import { isWithinOneTenant } from '../../../policy/diff/tenant-diff.ts';
 import { type PolicyText, readPolicyText } from '../../../policy/load/policy-text.ts';
-import { introducedTerms } from '../../../policy/load/recent-terms.ts';
 import { passkeyFingerprint } from '../../common/text/passkey-fingerprint.ts';
+import { introducedTerms } from '../../state/capabilities/members.ts';
 import { profileFindings } from './profile-check.ts';
 import type { PolicyReadResult, PolicyToRead } from './reader.ts';
 

@@ -9,9 +9,9 @@ import type { GainsByReader } from '../../../policy/diff/gains.ts';
 import { RuleCompactor } from '../../../policy/load/compact-rules.ts';
 import { type LoadedPolicy, loadPolicy, type PolicyOptions } from '../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../policy/load/load-rule.ts';
-import type { RecentTerm } from '../../../policy/load/recent-terms.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { PerTokenKeys } from '../../keys/public-keys.ts';
+import type { introducedTerms } from '../../state/capabilities/members.ts';
 import { policyHash } from './history.ts';
 import { inSlices } from './in-slices.ts';
 
@@ -35,7 +35,7 @@ export interface PolicyReadResult {
   readonly isWithinOneTenant?: boolean;
   readonly voidWarning?: string;
   /** Terms that older releases cannot load, and that the previous policy lacks. Set if `isCompared`. */
-  readonly introduced?: readonly RecentTerm[];
+  readonly introduced?: ReturnType<typeof introducedTerms>;
   /** Set if `isCompared`. */
   readonly gains?: GainsByReader;
   /** Access that the change may grant. With `asksForGain` and `isCompared`, its absence proves that there is none. */

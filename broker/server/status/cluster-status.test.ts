@@ -5,8 +5,8 @@ import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
 import { ANNA, file, person } from '../../../test/fakes/quorum-policy.ts';
 import { ruleOf } from '../../../test/fakes/tenant-policy.ts';
+import { announceCapabilities } from '../../state/capabilities/members.ts';
 import type { Cluster, Peer } from '../../state/cluster/cluster.ts';
-import { announceFeatures } from '../../state/cluster/features.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { ClusterStatus, graceExceededMessage } from './cluster-status.ts';
 
@@ -139,7 +139,7 @@ test('offers the switch-over only while it is possible, and not as a warning', a
   const [first, second] = (await old.startAll({ foundsSwitchedOver: false })) as [MemoryMember, MemoryMember];
   const status = statusOf(first.cluster);
   expect(status.status().canSwitchOver).toBe(false);
-  announceFeatures(second.cluster);
+  announceCapabilities(second.cluster);
   second.cluster.announce();
   await once(first, () => status.status().canSwitchOver);
   expect(status.warnings()).toEqual([]);

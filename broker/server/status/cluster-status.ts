@@ -7,8 +7,8 @@ import { commandName, lastmile } from '../../common/command-hint.ts';
 import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
+import { howToRemove, membersWithout } from '../../state/capabilities/members.ts';
 import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer } from '../../state/cluster/cluster.ts';
-import { howToRemove, membersWithout } from '../../state/cluster/features.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
 import { absenceWarnings, absentOrigins } from './absence-status.ts';
 

@@ -10,12 +10,13 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
+import type { RollbackRule, StoredData } from '../../state/capabilities/row.ts';
 import { revealedSocketWarnings } from '../status/unit-sandbox.ts';
 import { nodeRestartReason } from './installed-node.ts';
-import { isLogCompressed } from './log-format.ts';
-import type { Offer, Upgrade } from './messages.ts';
+import type { Upgrade } from './messages.ts';
 import { nodeMismatch, restartRollbackHint } from './node-support.ts';
 import { checkProgram, holdProgram } from './program.ts';
+import { RollbackTarget } from './rollback.ts';
 
 interface ControlOptions {
   /** The program path that the first process was started with, without resolving symbolic links. */
@@ -29,10 +30,7 @@ interface ControlOptions {
 }
 
 export class UpgradeControl implements BrokerControl {
-  hasBoundOrManifest = (): boolean => false;
-  hasSeats = (): boolean => false;
-  isSwitchedOver = (): boolean => false;
-  cutOffWorkloads = (): readonly string[] => [];
+  storedData: StoredData | undefined;
   readonly #options: ControlOptions;
   #requested = Promise.withResolvers<Upgrade>();
   #last:
@@ -40,11 +38,7 @@ export class UpgradeControl implements BrokerControl {
     | undefined;
   #previous = '';
   #noWayBack = '';
-  /** Set if the replaced build reads only plain entry bundles. Such a build also predates `bind` and checksum lists. */
-  #plainLogDirectory: string | undefined;
-  #previousReadsSeats = true;
-  #previousReadsSwitchedOver = true;
-  #previousEnforcesCutOffs = true;
+  #target: RollbackTarget | undefined;
   #isDraining = false;
 
   constructor(options: ControlOptions) {
@@ -91,23 +85,13 @@ export class UpgradeControl implements BrokerControl {
   }
 
   /** `noWayBack` is the reason why a rollback is impossible, or empty. */
-  markAsNewBroker(
-    upgrade: Upgrade &
-      Pick<
-        Offer,
-        'logDirectory' | 'readsCompressed' | 'readsSeats' | 'readsSwitchedOver' | 'enforcesCutOffs'
-      >,
-    noWayBack: string,
-  ): void {
+  markAsNewBroker(upgrade: Upgrade, noWayBack: string): void {
     this.#last = { upgrade, state: 'running', problem: '' };
     this.#previous = noWayBack === '' ? upgrade.previous : '';
     this.#noWayBack = noWayBack;
     // Also if `--back` is impossible, because a manual rollback needs that build too.
     holdProgram(upgrade.previous);
-    this.#previousReadsSeats = upgrade.readsSeats === true;
-    this.#previousReadsSwitchedOver = upgrade.readsSwitchedOver === true;
-    this.#previousEnforcesCutOffs = upgrade.enforcesCutOffs === true;
-    this.#plainLogDirectory = upgrade.readsCompressed ? undefined : upgrade.logDirectory;
+    this.#target = new RollbackTarget(upgrade);
   }
 
   /** Audits the upgrade's outcome, and allows the next one to start. `problem` is empty on success. */
@@ -141,18 +125,20 @@ export class UpgradeControl implements BrokerControl {
     this.#last = { upgrade, state: isDone ? 'done' : 'failed', problem };
   }
 
-  describe() {
+  async describe() {
+    const noWayBack = await this.#rollbackBlocker();
+    const previous = noWayBack === '' ? this.#previous : '';
+    const rollbackWarnings = previous === '' ? [] : await this.#rollbackProblems('warns');
     const { upgrade, state, problem } = this.#last ?? {};
     const { program, installed } = this.#options;
-    const noWayBack = this.#rollbackBlocker();
     return exactly<ResponseOf<'Admin', 'GetUpgrade'>>()({
       version: VERSION,
       program,
       installed,
       pid: process.pid,
-      previous: noWayBack === '' ? this.#previous : '',
+      previous,
       noWayBack,
-      rollbackWarnings: noWayBack === '' ? this.#rollbackWarnings() : [],
+      rollbackWarnings,
       restartReason: this.restartReason(),
       id: upgrade?.id,
       state,
@@ -178,43 +164,28 @@ export class UpgradeControl implements BrokerControl {
     ];
   }
 
-  #rollbackWarnings(): string[] {
-    if (this.#previous === '' || this.#previousEnforcesCutOffs) return [];
-    return this.cutOffWorkloads().map(
-      (workload) =>
-        `the previous build ignores the cut-off of ${workload}, and accepts its unexpired certificates and JWTs from before the freeze: to refuse them, run ${lastmile`freeze workload ${workload} --reason '…'`}`,
-    );
+  async #rollbackProblems(effect: RollbackRule['effect']): Promise<string[]> {
+    if (this.#target === undefined) return [];
+    if (this.storedData === undefined) throw new Failure('BUSY', 'the state is not open yet');
+    return await this.#target.problems(effect, this.storedData);
   }
 
   /** Returns why a rollback is permanently impossible, or an empty string. */
-  #rollbackBlocker(): string {
-    if (this.#previousReadsSwitchedOver || !this.isSwitchedOver()) return this.#noWayBack;
-    return 'the previous build cannot read the state, because the cluster has switched over: stay on this build or a later one';
+  async #rollbackBlocker(): Promise<string> {
+    const [problem] = await this.#rollbackProblems('ends');
+    return problem ?? this.#noWayBack;
   }
 
   async #requireWayBack(): Promise<void> {
-    const blocker = this.#rollbackBlocker();
+    const blocker = await this.#rollbackBlocker();
     if (blocker !== '') throw this.#conflict(blocker);
     if (this.#previous === '') {
       throw this.#conflict(
         `it has not replaced another build: install the one you want as ${this.#options.installed}, then ${lastmile`upgrade --reason '…'`}${restartRollbackHint()}`,
       );
     }
-    const unreadable = await this.#unreadableByPrevious();
-    if (unreadable === undefined) return;
-    throw this.#conflict(`the previous build cannot read ${unreadable}: stay on this build or a later one`);
-  }
-
-  async #unreadableByPrevious(): Promise<string | undefined> {
-    const requests = (terms: string): string =>
-      `the stored approval requests that use ${terms}, which are kept for 30 days after they close`;
-    if (!this.#previousReadsSeats && this.hasSeats()) return requests('a quorum with `all`');
-    if (this.#plainLogDirectory === undefined) return undefined;
-    if (await isLogCompressed(this.#plainLogDirectory)) {
-      return 'the log, which now has compressed files (audit.compression)';
-    }
-    if (this.hasBoundOrManifest()) return requests('`bind` or `covers: manifest`');
-    return undefined;
+    const problems = await this.#rollbackProblems('blocks');
+    if (problems.length > 0) throw this.#conflict(problems.join('; '));
   }
 
   #requireNoUpgrade(): void {

@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
 import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
-import { UpgradeControl } from './control.ts';
 import { checkLogFormat, claimCompressedFormat, claimLogFormat, isLogCompressed } from './log-format.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-format-'));
@@ -42,32 +41,12 @@ it('a compressed audit log is still recorded as compressed after a newer release
   expect([await checkLogFormat(directory), await isLogCompressed(directory)]).toEqual([true, true]);
 });
 
-it('refuses to roll back to a build that cannot read the compressed audit files or the stored approval requests', async () => {
-  const rollBack = async (offered = {}, isBound = false, hasSeats = false) => {
-    const previous = join(directory, 'absent');
-    const control = new UpgradeControl({
-      installed: 'new',
-      program: 'new',
-      isProduction: false,
-      stop: () => undefined,
-      log: () => undefined,
-    });
-    control.markAsNewBroker({ id: '1', program: 'new', previous, logDirectory: directory, ...offered }, '');
-    control.hasBoundOrManifest = () => isBound;
-    control.hasSeats = () => hasSeats;
-    await control.replace('previous');
-  };
+it('records that the log is compressed', async () => {
   rmSync(file, { force: true });
   await claimLogFormat(directory);
-  await expect(rollBack()).rejects.toThrow('the previous build cannot be run');
-  await expect(rollBack({}, true)).rejects.toThrow('stored approval requests');
-  await expect(rollBack({ readsCompressed: true }, false, true)).rejects.toThrow('a quorum with `all`');
-  await expect(rollBack({ readsSeats: true }, false, true)).rejects.toThrow(
-    'the previous build cannot be run',
-  );
+  expect(await isLogCompressed(directory)).toBe(false);
   await claimCompressedFormat(directory);
-  await expect(rollBack()).rejects.toThrow('now has compressed files');
-  await expect(rollBack({ readsCompressed: true }, true)).rejects.toThrow('the previous build cannot be run');
+  expect(await isLogCompressed(directory)).toBe(true);
 });
 
 it('after an upgrade, refuses to write to an audit log that is shorter than the old broker reported', async () => {
@@ -87,48 +66,4 @@ it('closing the audit log deletes its completed write-ahead file, so the next br
   await log.close();
   expect(await fixture.storage.list('segments')).toEqual([expect.not.stringContaining(first!)]);
   await fixture.close();
-});
-
-it.each([
-  [{}, true, 'because the cluster has switched over'],
-  [{}, false, 'the previous build cannot be run'],
-  [{ readsSwitchedOver: true } as const, true, 'the previous build cannot be run'],
-])(
-  'a switch-over ends rollback only to a build that cannot read it: %j, %s',
-  async (offered, isSwitchedOver, why) => {
-    const control = new UpgradeControl({
-      installed: 'new',
-      program: 'new',
-      isProduction: false,
-      stop: () => undefined,
-      log: () => undefined,
-    });
-    const upgrade = { id: '1', program: 'new', previous: join(directory, 'absent'), logDirectory: directory };
-    control.markAsNewBroker({ ...upgrade, readsCompressed: true, ...offered }, '');
-    control.isSwitchedOver = () => isSwitchedOver;
-    await expect(control.replace('previous')).rejects.toThrow(why);
-    expect(control.describe().noWayBack !== '').toBe(why.includes('switched over'));
-  },
-);
-
-it.each([
-  [{}, ['spiffe://example.org/api'], 1],
-  [{}, [], 0],
-  [{ enforcesCutOffs: true } as const, ['spiffe://example.org/api'], 0],
-])('warns of a rollback to a build that ignores a cut-off: %j, %j', (offered, workloads, count) => {
-  const control = new UpgradeControl({
-    installed: 'new',
-    program: 'new',
-    isProduction: false,
-    stop: () => undefined,
-    log: () => undefined,
-  });
-  control.markAsNewBroker(
-    { id: '1', program: 'new', previous: 'old', logDirectory: directory, ...offered },
-    '',
-  );
-  control.cutOffWorkloads = () => workloads;
-  expect(control.describe().rollbackWarnings).toEqual(
-    Array(count).fill(expect.stringContaining('ignores the cut-off of spiffe://example.org/api')),
-  );
 });

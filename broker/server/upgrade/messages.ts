@@ -33,6 +33,7 @@ export interface Upgrade {
   readonly previous: string;
 }
 
+/** It also carries `OFFERED_CAPABILITIES`, which only `RollbackTarget` reads. */
 export interface Offer extends Upgrade {
   /** A copy of state.db for the new broker to read while the old one holds the lock. */
   readonly stateCopy: string;
@@ -48,14 +49,6 @@ export interface Offer extends Upgrade {
   readonly issuerKeys?: IssuerReloader['held'];
   /** Not sent by earlier versions, which also wrote no snapshots of chain heads. */
   readonly indexFormat?: number;
-  /** Not sent by versions that cannot read compressed entry bundles. */
-  readonly readsCompressed?: true;
-  /** Not sent by versions that cannot read the approval requests of a quorum with `all`. */
-  readonly readsSeats?: true;
-  /** Not sent by versions that cannot read the state of a cluster that has switched over. */
-  readonly readsSwitchedOver?: true;
-  /** Not sent by versions that list a cut-off without enforcing it. */
-  readonly enforcesCutOffs?: true;
 }
 
 export interface TokenReport {

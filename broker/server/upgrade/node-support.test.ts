@@ -60,5 +60,5 @@ it('refuses a live rollback to 0.5.0 on this Node before it starts, and names th
     message: expect.stringContaining('systemctl restart lastmile'),
   });
   await expect(control.replace('previous')).rejects.toThrow('restart the service instead');
-  expect(control.describe().state).toBeUndefined();
+  expect((await control.describe()).state).toBeUndefined();
 });

@@ -1,11 +1,46 @@
 /** Determines whether the previous build can still read the state and the audit log after this one writes them. */
 
+import type { RollbackRule, StoredData } from '../../state/capabilities/row.ts';
+import {
+  CAPABILITIES,
+  CAPABILITY_NAMES,
+  type Capability,
+  isAnnounced,
+} from '../../state/capabilities/table.ts';
 import { stateCopyPath } from '../../state/open-state.ts';
 import { STATE_SCHEMA } from '../../state/sqlite/database.ts';
 import { checkLogFormat } from './log-format.ts';
 import type { Offer } from './messages.ts';
 
 type Offered = Pick<Offer, 'stateSchema' | 'stateDirectory' | 'logDirectory'>;
+
+/** Releases up to 0.5.0 read the flags instead of the list. A new capability needs none. */
+export const OFFERED_CAPABILITIES: object = {
+  features: CAPABILITY_NAMES,
+  readsCompressed: true,
+  readsSeats: true,
+  readsSwitchedOver: true,
+  enforcesCutOffs: true,
+};
+
+/** The build that this one replaced. */
+export class RollbackTarget {
+  readonly #lacking: readonly Capability[];
+
+  constructor(offer: object) {
+    this.#lacking = CAPABILITY_NAMES.filter((name) => !isAnnounced(name, 'offer', { ...offer }));
+  }
+
+  /** Describes the uses of capabilities that the build lacks, and that have this effect on a rollback. */
+  async problems(effect: RollbackRule['effect'], data: StoredData): Promise<string[]> {
+    const rules = this.#lacking
+      .map((name) => CAPABILITIES[name].rollback)
+      .filter((rule) => rule !== 'stores nothing')
+      .filter((rule) => rule.effect === effect);
+    const uses = await Promise.all(rules.map((rule) => rule.uses(data)));
+    return uses.flat().map((use) => `the previous build ${use}`);
+  }
+}
 
 /** Returns the path at which a schema-changing upgrade saves the unmigrated state. */
 export function preMigrationStatePath({ stateDirectory, stateSchema }: Offered): string {

@@ -51,7 +51,7 @@ import { RefusedHandshakeLogger } from '../status/handshake-logger.ts';
 import { unreachableReasons } from '../status/reachability.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
 import { notServingReasons } from '../status/serving.ts';
-import { claimLogFormat } from '../upgrade/log-format.ts';
+import { claimLogFormat, isLogCompressed } from '../upgrade/log-format.ts';
 import { adoptionParts } from './adoption.ts';
 import { openAnomalyMonitor } from './anomalies.ts';
 import { approvalService } from './approvals.ts';
@@ -239,7 +239,6 @@ async function openStorage(startup: Startup) {
   if (cluster !== undefined) clusterCode?.reportLog(cluster, audit.reader);
   catalog.retryWith(writes);
   await catalog.share(cluster);
-  if (startup.control) startup.control.isSwitchedOver = () => store.isSwitchedOver;
   const base = { store, cluster, catalog, audit, log };
   return { ...startup, ...base, base, clusterCode, dataId, verifier, signedLog, writes, state };
 }
@@ -336,9 +335,9 @@ async function openServices(storage: Storage) {
   const { clusterCode } = storage;
   const others = cluster && clusterCode && new clusterCode.SharedApprovals(cluster, store);
   approvals = approvalService({ ...deciding, others, evidence, pagesAndEgress });
-  if (control) control.hasBoundOrManifest = () => new ApprovalRows(store).hasBoundOrManifest();
-  if (control) control.hasSeats = () => new ApprovalRows(store).hasSeats();
-  if (control) control.cutOffWorkloads = () => freezes.cutOffWorkloads();
+  if (control) {
+    control.storedData = { store, freezes, isLogCompressed: () => isLogCompressed(config.audit.directory) };
+  }
   opened.defer(() => requireApprovals().close());
   const { unfounded } = await approvals.start(audit.reader);
   if (unfounded > 0) state.differences.add('approval', 'contradicted by the audit log', undefined, unfounded);

@@ -6,8 +6,8 @@ import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { perTokenKeysIn } from '../../keys/public-keys.ts';
+import { announceCapabilities } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import { announceFeatures } from '../../state/cluster/features.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { asPort, portOf } from '../../state/sqlite/port.ts';
 import { ActivationRows } from '../../state/tables/activation-rows.ts';
@@ -49,7 +49,7 @@ export async function openPolicy(
     followed.forgetCluster();
     return { policy: await openHolder(parts, history, undefined), clusterPolicy: undefined };
   }
-  announceFeatures(cluster);
+  announceCapabilities(cluster);
   const code = await loadClusterCode();
   const clusterPolicy = await code.ClusterPolicy.open({
     cluster,

@@ -9,10 +9,9 @@ import { ownTrailHandler } from '../../api/workload/own-trail.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import { ProofVerifier } from '../../identity/proof/proofs.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
-import { membersWithout } from '../../state/cluster/features.ts';
+import { membersWithout } from '../../state/capabilities/members.ts';
 import { peerAddresses } from '../cluster/control-addresses.ts';
 import { clusterHandlingOf } from '../cluster/replica-wiring.ts';
-import { peersWithoutKeyFreezes } from '../cluster/version-skew.ts';
 import { storedPolicies } from '../policy/reader.ts';
 import { activeSettings } from '../reload/trust-files.ts';
 import { evidenceSources } from './evidence-sources.ts';
@@ -88,8 +87,8 @@ export function createRouter(
         reader: audit.reader,
         otherOrigins: () => parts.cluster?.peers().map(({ origin }) => origin) ?? [],
         otherAddresses: () => peerAddresses(parts.cluster),
-        peersWithoutKeyFreezes: () => peersWithoutKeyFreezes(parts.cluster),
-        membersWithoutCutOffs: () => (parts.cluster ? membersWithout(parts.cluster, 'cut-off') : []),
+        peersWithoutKeyFreezes: () => membersWithout(parts.cluster, 'key freezes'),
+        membersWithoutCutOffs: () => membersWithout(parts.cluster, 'cut-off'),
         heads: audit.heads,
         generation: () => parts.manifest.current,
         logKeyName: config.audit.key,

@@ -13,7 +13,7 @@ import {
   signing,
   WORKLOAD,
 } from '../../../../test/fakes/policy-cluster.ts';
-import { announceFeatures } from '../../../state/cluster/features.ts';
+import { announceCapabilities } from '../../../state/capabilities/members.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 import { portOf } from '../../../state/sqlite/port.ts';
 import { type ActivationApproval, ActivationRows } from '../../../state/tables/activation-rows.ts';
@@ -79,7 +79,7 @@ describe('the policy of a cluster', () => {
     await using all = new PolicyCluster(ONE);
     const [a, b, c] = all.brokers;
     const announce = async ({ member }: PolicyBroker, count: number) => {
-      announceFeatures(member.cluster);
+      announceCapabilities(member.cluster);
       member.cluster.announce();
       await a.until(
         () => a.member.cluster.peers().filter(({ reports }) => 'features' in reports).length === count,

@@ -6,7 +6,7 @@ import type { ChangeApprovals, Clearance } from '../../../approvals/governed-cha
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { SerialWork } from '../../../common/serial-work.ts';
-import { requireFeature, requireOfEveryMember } from '../../../state/cluster/features.ts';
+import { requireCapability } from '../../../state/capabilities/members.ts';
 import type { Activation, ActivationRecord, StagePlan } from '../../../state/tables/activation-rows.ts';
 import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { firstDifferences } from '../activations.ts';
@@ -188,13 +188,8 @@ export class ClusterPolicyChanges {
     const { texts, holder } = this.#options;
     const reading = await holder.examine(bytes, await texts.activated(active));
     if (reading.loaded.issues.length > 0) return reading;
-    // An older broker cannot load a policy with these settings.
-    for (const { retire, rotation } of reading.loaded.keys) {
-      if (retire !== undefined) requireFeature(this.#options.cluster, 'retire');
-      if (rotation.spread !== undefined) requireFeature(this.#options.cluster, 'rotation.spread');
-    }
     // Only for a new term, so that a member that has not started yet never blocks other changes.
-    for (const term of reading.introduced ?? []) requireOfEveryMember(this.#options.cluster, term);
+    for (const term of reading.introduced ?? []) requireCapability(this.#options.cluster, term);
     if (!reading.isCompared)
       throw new Failure('CONFLICT', 'this broker cannot read the active policy: use another broker');
     return reading;

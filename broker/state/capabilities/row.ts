@@ -1,0 +1,35 @@
+/** Defines a row of the table of capabilities. No field is optional, so that an omission does not compile. */
+
+import type { LoadedPolicy } from '../../../policy/load/load.ts';
+import type { Freezes } from '../freezes.ts';
+import type { StateStore } from '../sqlite/database.ts';
+
+/** The reports of a heartbeat, or an upgrade's offer. Any release may have written it. */
+export type Announcement = Readonly<Record<string, unknown>>;
+
+/** A build lists its capabilities by name. A function also recognises a release that has one without listing it. */
+type Announced = 'listed' | ((announcement: Announcement) => boolean);
+
+/** What a rollback would leave to the previous build. */
+export interface StoredData {
+  readonly store: StateStore;
+  readonly freezes: Pick<Freezes, 'cutOffWorkloads'>;
+  isLogCompressed(): Promise<boolean>;
+}
+
+export interface RollbackRule {
+  /** A use `ends` rollback permanently, `blocks` it while the use lasts, or `warns` the operator. */
+  readonly effect: 'ends' | 'blocks' | 'warns';
+  /** Describes each use and what to do about it, completing "the previous build …". */
+  uses(data: StoredData): readonly string[] | Promise<readonly string[]>;
+}
+
+export interface CapabilityRow {
+  readonly heartbeat: Announced;
+  readonly offer: Announced;
+  /** Only `every member` includes one that has not finished starting, and whose release is thus unknown. */
+  readonly neededBy: 'every member' | 'members that have run' | 'running members' | 'no member';
+  /** True if a build without the capability cannot load the policy. */
+  readonly inPolicy: 'never' | ((policy: LoadedPolicy) => boolean);
+  readonly rollback: 'stores nothing' | RollbackRule;
+}

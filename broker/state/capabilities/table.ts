@@ -1,0 +1,180 @@
+/**
+ * The table of capabilities, which decides whether a member or the target of a rollback is too old. Other releases read
+ * the names, so never change or remove one. See docs/contributing/extending.md.
+ */
+
+import type { LoadedPolicy } from '../../../policy/load/load.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { ApprovalRows } from '../tables/approval-rows.ts';
+import type { Announcement, CapabilityRow, RollbackRule, StoredData } from './row.ts';
+
+const REQUESTS = 'the stored approval requests, which are kept for 30 days after they close and use';
+
+const TABLE = {
+  'ES256 log key': {
+    heartbeat: isFromRelease3,
+    offer: indexFormatFrom(6),
+    neededBy: 'running members',
+    inPolicy: 'never',
+    rollback: 'stores nothing',
+  },
+  ES256K: {
+    heartbeat: isFromRelease3,
+    offer: flag('readsCompressed'),
+    neededBy: 'running members',
+    inPolicy: 'never',
+    rollback: 'stores nothing',
+  },
+  'audit.compression': {
+    heartbeat: isFromRelease3,
+    offer: flag('readsCompressed'),
+    neededBy: 'no member',
+    inPolicy: 'never',
+    rollback: unreadable('blocks', 'the log, which now has compressed files (audit.compression)', (data) =>
+      data.isLogCompressed(),
+    ),
+  },
+  'bind and manifests': {
+    heartbeat: isFromRelease3,
+    offer: flag('readsCompressed'),
+    neededBy: 'running members',
+    inPolicy: 'never',
+    rollback: unreadable('blocks', `${REQUESTS} \`bind\` or \`covers: manifest\``, ({ store }) =>
+      new ApprovalRows(store).hasBoundOrManifest(),
+    ),
+  },
+  retire: {
+    ...policyTerm(({ keys }) => keys.some(({ retire }) => retire !== undefined)),
+    offer: indexFormatFrom(8),
+    neededBy: 'running members',
+  },
+  'rotation.spread': {
+    ...policyTerm(({ keys }) => keys.some(({ rotation }) => rotation.spread !== undefined)),
+    offer: indexFormatFrom(8),
+    neededBy: 'running members',
+  },
+  'key freezes': {
+    // The list came with the same release, and is still in a stopped member's heartbeat.
+    heartbeat: (reports) => 'features' in reports,
+    offer: indexFormatFrom(8),
+    neededBy: 'members that have run',
+    inPolicy: 'never',
+    rollback: 'stores nothing',
+  },
+  'quorum.all': {
+    ...policyTerm(hasQuorumWithAll),
+    offer: flag('readsSeats'),
+    rollback: unreadable('blocks', `${REQUESTS} a quorum with \`all\``, ({ store }) =>
+      new ApprovalRows(store).hasSeats(),
+    ),
+  },
+  'limits.zone': {
+    ...policyTerm(({ rules }) =>
+      rules.some(({ dynamic }) => dynamic?.limits.some(({ calendar }) => calendar !== undefined)),
+    ),
+    offer: flag('readsSeats'),
+  },
+  'named limits': { ...policyTerm(({ limitUsers }) => limitUsers.size > 0), offer: flag('readsSeats') },
+  'Admin.ListBudgets': { ...roleMethod('Admin.ListBudgets'), offer: flag('readsSeats') },
+  'switch-over': {
+    heartbeat: 'listed',
+    offer: flag('readsSwitchedOver'),
+    neededBy: 'every member',
+    inPolicy: 'never',
+    rollback: unreadable(
+      'ends',
+      'the state, because the cluster has switched over',
+      ({ store }) => store.isSwitchedOver,
+    ),
+  },
+  'cut-off': {
+    heartbeat: 'listed',
+    offer: flag('enforcesCutOffs'),
+    neededBy: 'every member',
+    inPolicy: 'never',
+    rollback: { effect: 'warns', uses: ({ freezes }) => freezes.cutOffWorkloads().map(ignoredCutOff) },
+  },
+  'claim-key': {
+    ...policyTerm(({ rules }) => rules.some(({ operations }) => operations.includes('claim-key'))),
+    offer: flag('enforcesCutOffs'),
+  },
+  'unkeyed digests': {
+    heartbeat: (reports) => 'keyedDigests' in reports,
+    offer: flag('enforcesCutOffs'),
+    neededBy: 'members that have run',
+    inPolicy: 'never',
+    rollback: 'stores nothing',
+  },
+} satisfies Record<string, CapabilityRow>;
+
+export type Capability = keyof typeof TABLE;
+export const CAPABILITIES: Readonly<Record<Capability, CapabilityRow>> = TABLE;
+export const CAPABILITY_NAMES = Object.keys(TABLE) as readonly Capability[];
+
+export function isAnnounced(
+  name: Capability,
+  where: 'heartbeat' | 'offer',
+  announcement: Announcement,
+): boolean {
+  const { features } = announcement;
+  if (Array.isArray(features) && features.includes(name)) return true;
+  const announced = CAPABILITIES[name][where];
+  return announced !== 'listed' && announced(announcement);
+}
+
+export function isInPolicy(name: Capability, policy: LoadedPolicy): boolean {
+  const { inPolicy } = CAPABILITIES[name];
+  return inPolicy !== 'never' && inPolicy(policy);
+}
+
+/** The whole row of a term that exists only in the policy. */
+function policyTerm(inPolicy: (policy: LoadedPolicy) => boolean): CapabilityRow {
+  return {
+    heartbeat: 'listed',
+    offer: 'listed',
+    neededBy: 'every member',
+    inPolicy,
+    rollback: 'stores nothing',
+  };
+}
+
+/** The whole row of an RPC. A build rejects a role that names a method which it does not have. */
+function roleMethod(method: string): CapabilityRow {
+  return policyTerm(({ roles }) =>
+    roles.some(({ methods, tenant }) => tenant === undefined && methods.includes(method)),
+  );
+}
+
+function unreadable(
+  effect: 'ends' | 'blocks',
+  what: string,
+  isStored: (data: StoredData) => boolean | Promise<boolean>,
+): RollbackRule {
+  const use = `cannot read ${what}: stay on this build or a later one`;
+  return { effect, uses: async (data) => ((await isStored(data)) ? [use] : []) };
+}
+
+/** Release 0.3.0 offers the first flag, and 0.5.0 all four. */
+function flag(name: 'readsCompressed' | 'readsSeats' | 'readsSwitchedOver' | 'enforcesCutOffs') {
+  return (offer: Announcement) => offer[name] === true;
+}
+
+/** Recognises the releases that added no flag: 0.2.0 offers format 6, and 0.4.0 format 8. */
+function indexFormatFrom(first: number) {
+  return (offer: Announcement) => Number(offer['indexFormat']) >= first;
+}
+
+/** Release 0.3.0 reports its approval format, and later ones also list features. */
+function isFromRelease3(reports: Announcement): boolean {
+  return 'approval-format' in reports || 'features' in reports;
+}
+
+function hasQuorumWithAll({ governance, lifecycle, rules }: LoadedPolicy): boolean {
+  if (governance?.all !== undefined) return true;
+  if (lifecycle.some(({ quorum }) => quorum.all !== undefined)) return true;
+  return rules.some(({ dynamic }) => dynamic?.quorum?.all !== undefined);
+}
+
+function ignoredCutOff(workload: string): string {
+  return `ignores the cut-off of ${workload}, and accepts its unexpired certificates and JWTs from before the freeze: to refuse them, run ${lastmile`freeze workload ${workload} --reason '…'`}`;
+}
