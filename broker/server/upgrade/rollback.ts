@@ -6,6 +6,7 @@ import {
   CAPABILITY_NAMES,
   type Capability,
   isAnnounced,
+  isInPolicy,
 } from '../../state/capabilities/table.ts';
 import { stateCopyPath } from '../../state/open-state.ts';
 import { STATE_SCHEMA } from '../../state/sqlite/database.ts';
@@ -38,7 +39,18 @@ export class RollbackTarget {
       .filter((rule) => rule !== 'stores nothing')
       .filter((rule) => rule.effect === effect);
     const uses = await Promise.all(rules.map((rule) => rule.uses(data)));
+    if (effect === 'blocks') uses.push(await this.#unknownTerms(data));
     return uses.flat().map((use) => `the previous build ${use}`);
+  }
+
+  async #unknownTerms(data: StoredData): Promise<string[]> {
+    if (this.#lacking.length === 0) return [];
+    const policy = await data.activePolicy();
+    // The previous build still refuses to take over with a policy that it cannot load.
+    if (policy === undefined) return [];
+    return this.#lacking
+      .filter((name) => isInPolicy(name, policy))
+      .map((name) => `cannot load a policy with \`${name}\`: activate one without it first`);
   }
 }
 

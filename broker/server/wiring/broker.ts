@@ -41,6 +41,7 @@ import { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
+import { compileWhileServing } from '../policy/reader.ts';
 import { mayBeJoining } from '../recovery/data-id.ts';
 import { IssuerReloader } from '../reload/issuer-reloader.ts';
 import { StaleFileDetector } from '../reload/stale-files.ts';
@@ -336,7 +337,16 @@ async function openServices(storage: Storage) {
   const others = cluster && clusterCode && new clusterCode.SharedApprovals(cluster, store);
   approvals = approvalService({ ...deciding, others, evidence, pagesAndEgress });
   if (control) {
-    control.storedData = { store, freezes, isLogCompressed: () => isLogCompressed(config.audit.directory) };
+    control.storedData = {
+      store,
+      freezes,
+      catalog,
+      activePolicy: async () => {
+        const bytes = await policy.read(policy.current.hash);
+        return bytes && (await compileWhileServing(bytes, {})).loaded;
+      },
+      isLogCompressed: () => isLogCompressed(config.audit.directory),
+    };
   }
   opened.defer(() => requireApprovals().close());
   const { unfounded } = await approvals.start(audit.reader);

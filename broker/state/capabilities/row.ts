@@ -3,6 +3,7 @@
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Freezes } from '../freezes.ts';
 import type { StateStore } from '../sqlite/database.ts';
+import type { KeyVersionRow } from '../tables/key-rows.ts';
 
 /** The reports of a heartbeat, or an upgrade's offer. Any release may have written it. */
 export type Announcement = Readonly<Record<string, unknown>>;
@@ -10,10 +11,18 @@ export type Announcement = Readonly<Record<string, unknown>>;
 /** A build lists its capabilities by name. A function also recognises a release that has one without listing it. */
 type Announced = 'listed' | ((announcement: Announcement) => boolean);
 
+interface StoredVersion extends Pick<KeyVersionRow, 'name' | 'state' | 'stateSince'> {
+  readonly algorithms: readonly string[];
+  readonly spec: { readonly type: string };
+}
+
 /** What a rollback would leave to the previous build. */
 export interface StoredData {
   readonly store: StateStore;
-  readonly freezes: Pick<Freezes, 'cutOffWorkloads'>;
+  readonly freezes: Pick<Freezes, 'cutOffWorkloads' | 'list'>;
+  readonly catalog: { all(): readonly StoredVersion[] };
+  /** Parses the policy, which can take seconds. Undefined if its text is missing. */
+  activePolicy(): Promise<LoadedPolicy | undefined>;
   isLogCompressed(): Promise<boolean>;
 }
 
@@ -29,7 +38,7 @@ export interface CapabilityRow {
   readonly offer: Announced;
   /** Only `every member` includes one that has not finished starting, and whose release is thus unknown. */
   readonly neededBy: 'every member' | 'members that have run' | 'running members' | 'no member';
-  /** True if a build without the capability cannot load the policy. */
+  /** True if a build without the capability cannot load the policy. That also blocks a rollback. */
   readonly inPolicy: 'never' | ((policy: LoadedPolicy) => boolean);
   readonly rollback: 'stores nothing' | RollbackRule;
 }

@@ -4,8 +4,11 @@
  */
 
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { ApprovalRows } from '../tables/approval-rows.ts';
+import { isRetired } from '../tables/key-rows.ts';
 import type { Announcement, CapabilityRow, RollbackRule, StoredData } from './row.ts';
 
 const REQUESTS = 'the stored approval requests, which are kept for 30 days after they close and use';
@@ -16,21 +19,25 @@ const TABLE = {
     offer: indexFormatFrom(6),
     neededBy: 'running members',
     inPolicy: 'never',
-    rollback: 'stores nothing',
+    rollback: unreadable('ends', 'the log, which has an ES256 key', ({ catalog }) =>
+      catalog.all().some(({ name, spec }) => isReservedKeyName(name) && spec.type === 'ec'),
+    ),
   },
   ES256K: {
     heartbeat: isFromRelease3,
     offer: flag('readsCompressed'),
     neededBy: 'running members',
     inPolicy: 'never',
-    rollback: 'stores nothing',
+    rollback: warning('cannot use ES256K keys: move their workloads to other keys', ({ catalog }) =>
+      catalog.all().some(({ algorithms }) => algorithms.includes('ES256K')),
+    ),
   },
   'audit.compression': {
     heartbeat: isFromRelease3,
     offer: flag('readsCompressed'),
     neededBy: 'no member',
     inPolicy: 'never',
-    rollback: unreadable('blocks', 'the log, which now has compressed files (audit.compression)', (data) =>
+    rollback: unreadable('ends', 'the log, which now has compressed files (audit.compression)', (data) =>
       data.isLogCompressed(),
     ),
   },
@@ -38,7 +45,10 @@ const TABLE = {
     heartbeat: isFromRelease3,
     offer: flag('readsCompressed'),
     neededBy: 'running members',
-    inPolicy: 'never',
+    inPolicy: ({ rules }) =>
+      rules.some(
+        ({ dynamic }) => dynamic?.quorum?.bind !== undefined || dynamic?.quorum?.covers === 'manifest',
+      ),
     rollback: unreadable('blocks', `${REQUESTS} \`bind\` or \`covers: manifest\``, ({ store }) =>
       new ApprovalRows(store).hasBoundOrManifest(),
     ),
@@ -47,6 +57,10 @@ const TABLE = {
     ...policyTerm(({ keys }) => keys.some(({ retire }) => retire !== undefined)),
     offer: indexFormatFrom(8),
     neededBy: 'running members',
+    rollback: warning(
+      'publishes retired key versions again: to keep them unpublished, stay on this build',
+      ({ catalog }) => catalog.all().some(isRetired),
+    ),
   },
   'rotation.spread': {
     ...policyTerm(({ keys }) => keys.some(({ rotation }) => rotation.spread !== undefined)),
@@ -59,7 +73,10 @@ const TABLE = {
     offer: indexFormatFrom(8),
     neededBy: 'members that have run',
     inPolicy: 'never',
-    rollback: 'stores nothing',
+    rollback: warning(
+      'accepts another certificate for the key of a frozen credential: freeze its workload too',
+      ({ freezes }) => freezes.list().some(({ credentialKeys }) => credentialKeys !== undefined),
+    ),
   },
   'quorum.all': {
     ...policyTerm(hasQuorumWithAll),
@@ -97,13 +114,20 @@ const TABLE = {
   'claim-key': {
     ...policyTerm(({ rules }) => rules.some(({ operations }) => operations.includes('claim-key'))),
     offer: flag('enforcesCutOffs'),
+    rollback: warning(
+      'lets workloads use pool keys that they have not claimed: remove the rules that name a key pool',
+      ({ catalog }) => catalog.all().some(({ name }) => isPoolKeyName(name)),
+    ),
   },
   'unkeyed digests': {
     heartbeat: (reports) => 'keyedDigests' in reports,
     offer: flag('enforcesCutOffs'),
     neededBy: 'members that have run',
     inPolicy: 'never',
-    rollback: 'stores nothing',
+    rollback: warning(
+      'logs digests that confirm guesses at plaintexts: protect its backups like the plaintexts',
+      () => true,
+    ),
   },
 } satisfies Record<string, CapabilityRow>;
 
@@ -152,6 +176,10 @@ function unreadable(
 ): RollbackRule {
   const use = `cannot read ${what}: stay on this build or a later one`;
   return { effect, uses: async (data) => ((await isStored(data)) ? [use] : []) };
+}
+
+function warning(use: string, applies: (data: StoredData) => boolean): RollbackRule {
+  return { effect: 'warns', uses: (data) => (applies(data) ? [use] : []) };
 }
 
 /** Release 0.3.0 offers the first flag, and 0.5.0 all four. */

@@ -1,0 +1,131 @@
+import { afterEach, expect, it, vi } from 'vitest';
+import { loadPolicy } from '../../../policy/load/load.ts';
+import type { StoredData } from '../../state/capabilities/row.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { FormatRows } from '../../state/tables/format-rows.ts';
+import { UpgradeControl } from './control.ts';
+import { OFFERED_CAPABILITIES } from './rollback.ts';
+
+const FLAGS = { readsCompressed: true, readsSeats: true, readsSwitchedOver: true, enforcesCutOffs: true };
+/** What releases 0.1.0 to 0.5.0 offer, and a build that only lists its capabilities. */
+const OFFERS = [
+  {},
+  { indexFormat: 6 },
+  { indexFormat: 7, readsCompressed: true },
+  { indexFormat: 8, readsCompressed: true },
+  { indexFormat: 8, ...FLAGS },
+  { features: Reflect.get(OFFERED_CAPABILITIES, 'features') },
+];
+/** The previous program does not exist, so a permitted rollback fails at the next check. */
+const PERMITTED = 'the previous build cannot be run';
+
+type Use = (data: StoredData) => unknown;
+afterEach(() => vi.restoreAllMocks());
+
+async function rollBack(offer: object, use: Use) {
+  const store = new StateStore(':memory:');
+  const ignore = () => undefined;
+  const control = new UpgradeControl({
+    installed: 'new',
+    program: 'new',
+    isProduction: false,
+    stop: ignore,
+    log: ignore,
+  });
+  control.markAsNewBroker({ id: '1', program: 'new', previous: 'absent', ...offer }, '');
+  control.storedData = {
+    store,
+    freezes: { cutOffWorkloads: () => [], list: () => [] },
+    catalog: { all: () => [] },
+    activePolicy: async () => undefined,
+    isLogCompressed: async () => false,
+  };
+  use(control.storedData);
+  const { noWayBack, rollbackWarnings } = await control.describe();
+  const blocks = await control.replace('previous').catch(String);
+  store.close();
+  return { ends: noWayBack, blocks, warns: rollbackWarnings.join('\n') };
+}
+
+function key(fields: object): Use {
+  const version = {
+    name: 'k',
+    state: 'active',
+    stateSince: '',
+    algorithms: [],
+    spec: { type: 'ec' },
+    ...fields,
+  };
+  return ({ catalog }) => Object.assign(catalog, { all: () => [version] });
+}
+
+function policy(fields: object): Use {
+  const loaded = loadPolicy(Buffer.from(JSON.stringify({ version: 1, rules: [], ...fields })), {});
+  return (data) => Object.assign(data, { activePolicy: async () => loaded });
+}
+
+const rule = (fields: object) =>
+  policy({
+    rules: [
+      { id: 'r', workloads: ['spiffe://example.org/a'], keys: ['k/*'], operations: ['sign'], ...fields },
+    ],
+  });
+const request = (query: 'hasSeats' | 'hasBoundOrManifest') => () =>
+  vi.spyOn(ApprovalRows.prototype, query).mockReturnValue(true);
+
+it.each<[string, 'ends' | 'blocks' | 'warns', number, Use]>([
+  ['an ES256 key', 'ends', 2, key({ name: 'lastmile/log' })],
+  ['compressed files', 'ends', 3, (data) => Object.assign(data, { isLogCompressed: async () => true })],
+  ['switched over', 'ends', 5, ({ store }) => new FormatRows(store).switchOver()],
+  ['`bind`', 'blocks', 3, request('hasBoundOrManifest')],
+  ['a quorum with `all`', 'blocks', 5, request('hasSeats')],
+  ['`retire`', 'blocks', 4, policy({ keys: [{ id: 'k', keys: ['k'], retire: { after: '30d' } }] })],
+  ['`limits.zone`', 'blocks', 5, rule({ limits: [{ max: 1, per: 'month', zone: 'UTC', by: 'key' }] })],
+  ['`claim-key`', 'blocks', 5, rule({ operations: ['claim-key'] })],
+  ['ES256K keys', 'warns', 3, key({ algorithms: ['ES256K'] })],
+  [
+    'retired key versions',
+    'warns',
+    4,
+    key({ state: 'deactivated', stateSince: '2026-01-01T00:00:00-00:00' }),
+  ],
+  [
+    'a frozen credential',
+    'warns',
+    4,
+    ({ freezes }) => Object.assign(freezes, { list: () => [{ credentialKeys: ['ab'] }] }),
+  ],
+  [
+    'the cut-off of api',
+    'warns',
+    5,
+    ({ freezes }) => Object.assign(freezes, { cutOffWorkloads: () => ['api'] }),
+  ],
+  ['pool keys', 'warns', 5, key({ name: 'k/pool-es256-000001' })],
+])(
+  '"%s" %s in a rollback to a release before 0.%i.0, and only if used',
+  async (text, effect, release, use) => {
+    const unused = await rollBack({}, key({}));
+    expect(unused[effect]).not.toContain(text);
+    for (const offer of OFFERS.slice(0, release - 1)) {
+      const outcome = await rollBack(offer, use);
+      expect(outcome[effect]).toContain(text);
+      expect(outcome.blocks).toContain(effect === 'warns' ? PERMITTED : text);
+    }
+    for (const offer of OFFERS.slice(release - 1)) {
+      const outcome = await rollBack(offer, use);
+      expect(outcome[effect]).not.toContain(text);
+      expect(outcome.blocks).toContain(PERMITTED);
+    }
+  },
+);
+
+it('warns that 0.4.0 logs digests of plaintexts, and of nothing in a plain rollback to 0.5.0', async () => {
+  expect((await rollBack(OFFERS[3], key({}))).warns).toContain('guesses at plaintexts');
+  expect((await rollBack(OFFERS[4], key({}))).warns).toBe('');
+});
+
+it('offers the flags that release 0.5.0 reads', () => {
+  expect(OFFERED_CAPABILITIES).toMatchObject(FLAGS);
+});
