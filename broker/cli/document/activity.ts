@@ -2,19 +2,13 @@
 
 import type { Period } from '../../audit/history/verdict.ts';
 import { findGaps } from '../../audit/query/completeness.ts';
-import { FAILURE_REASONS, NOT_KEY_USE } from '../../audit/query/denials.ts';
-import { type Dimension, type Field, valuesOf } from '../../audit/query/dimensions.ts';
+import { NOT_KEY_USE, UNSERVED_REASONS } from '../../audit/query/denials.ts';
+import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { logsOf } from '../../audit/query/multi-log.ts';
-import {
-  type Counts,
-  type Coverage,
-  countAll,
-  firstEntries,
-  type LogQueries,
-} from '../../audit/query/queries.ts';
+import type { Coverage, LogQueries } from '../../audit/query/queries.ts';
 import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
-import { isRejection } from '../../audit/query/rejections.ts';
+import { countRequests, type RequestCounts } from '../../audit/query/request-counts.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
 import type { Timeline } from './document.ts';
 import { searchLink } from './links.ts';
@@ -48,12 +42,6 @@ const SERIES: Timeline['series'] = [
   { name: 'Rejected ciphertexts', tone: 'warning' },
 ];
 
-/** Returns an index of `SERIES`, or -1. */
-function seriesOf([decision = '', reason]: readonly string[]): number {
-  if (decision === 'allow' && isRejection(reason)) return 2;
-  return ['allow', 'deny'].indexOf(decision);
-}
-
 /** Counts only requests to use a key, so queries of the log are not activity. */
 export async function activity(log: LogQueries, filter: Filter, period: ClosedPeriod): Promise<Activity> {
   const [since, until] = [Date.parse(period.since), Date.parse(period.until)];
@@ -63,10 +51,11 @@ export async function activity(log: LogQueries, filter: Filter, period: ClosedPe
     Math.ceil(shortest / DAY_MS) * DAY_MS;
   const requests = await requestFilter(log, { ...filter, ...period });
   const unit = stepMs < DAY_MS ? 'hour' : 'day';
-  const { groups, gaps, scoped } = await countRequests(log, requests, ['decision', 'reason', unit]);
-  const hasRejected = groups.some(({ values }) => seriesOf(values) === 2);
+  const { groups, gaps, scoped } = await countWithGaps(log, requests, [unit]);
+  const hasRejected = groups.some(({ rejected }) => rejected > 0);
   const series = SERIES.slice(0, hasRejected ? 3 : 2);
   const first = since - (since % Math.min(stepMs, DAY_MS));
+  const byInterval = Map.groupBy(groups, ({ firstAt }) => Math.floor((Date.parse(firstAt) - first) / stepMs));
   const intervals = Array.from({ length: Math.ceil((until - first) / stepMs) }, (_, i) => {
     const start = first + i * stepMs;
     const href = searchLink({
@@ -74,30 +63,28 @@ export async function activity(log: LogQueries, filter: Filter, period: ClosedPe
       since: new Date(Math.max(start, since)).toISOString(),
       until: new Date(Math.min(start + stepMs, until)).toISOString(),
     });
-    return { start, values: series.map(() => 0), href };
+    const { uses, denials, rejected } = totalsOf(byInterval.get(i) ?? []);
+    return { start, values: [uses, denials, rejected].slice(0, series.length), href };
   });
-  const totals = [0, 0, 0];
-  for (const { values, count, firstAt } of groups) {
-    const index = seriesOf(values);
-    if (index < 0) continue;
-    totals[index]! += count;
-    const interval = intervals[Math.floor((Date.parse(firstAt) - first) / stepMs)];
-    if (interval !== undefined) interval.values[index]! += count;
-  }
   const timeline: Timeline = { type: 'timeline', series, stepMs, intervals };
-  return { uses: totals[0]!, denials: totals[1]!, rejected: totals[2]!, requests, timeline, scoped, gaps };
+  return { ...totalsOf(groups), requests, timeline, scoped, gaps };
+}
+
+function totalsOf(groups: RequestCounts['groups']): Pick<Activity, 'uses' | 'denials' | 'rejected'> {
+  const sum = (name: 'allowed' | 'denied' | 'rejected') => groups.reduce((all, one) => all + one[name], 0);
+  return { uses: sum('allowed') - sum('rejected'), denials: sum('denied'), rejected: sum('rejected') };
 }
 
 /** Excludes only the failures, waits, operations and `ignored` reasons that occur, which keeps links short. */
 export async function requestFilter(log: LogQueries, filter: Filter, ignored?: RegExp): Promise<Filter> {
   const kinds = ['key-use', 'refusals'];
   const unserved = { ...filter, kind: kinds, allOf: [...(filter.allOf ?? []), { not: USED }] };
-  const { groups } = await countAll(log, unserved, ['kind', 'reason', 'operation', 'decision']);
+  const { groups } = await countForPage(log, unserved, ['kind', 'reason', 'operation', 'decision']);
   const seen = (i: number, decision = 'deny'): string[] => [
     ...new Set(groups.flatMap(({ values }) => (values[3] === decision ? values[i]! : []))),
   ];
   const unperformed = seen(1, 'allow');
-  const reason = seen(1).filter((name) => FAILURE_REASONS.includes(name) || ignored?.test(name));
+  const reason = seen(1).filter((name) => UNSERVED_REASONS.includes(name) || ignored?.test(name));
   const operation = seen(2).filter((name) => NOT_KEY_USE.test(name));
   const anyOf = [
     ...(reason.length > 0 ? [{ decision: 'deny', reason }] : []),
@@ -108,29 +95,24 @@ export async function requestFilter(log: LogQueries, filter: Filter, ignored?: R
   return { ...filter, kind, ...(anyOf.length > 0 && { not: { anyOf } }) };
 }
 
-/** `total` counts entries. `groups` count requests: a `refusals` entry adds a group for its other repeats. */
-export async function countRequests(
+/** Limits the work, so that a page still loads after a long flood of denials. */
+export function countForPage(
   log: LogQueries,
   filter: Filter,
   by: readonly Dimension[],
-): Promise<Counts & { readonly gaps: string[] }> {
-  const counts = await countAll(log, filter, by);
+): Promise<RequestCounts> {
+  return countRequests(log, filter, by, { maxSummaries: MAX_REFUSALS });
+}
+
+export async function countWithGaps(
+  log: LogQueries,
+  filter: Filter,
+  by: readonly Dimension[],
+): Promise<RequestCounts & { readonly gaps: string[] }> {
+  const counts = await countForPage(log, filter, by);
   const gaps = await coverageGaps(log, counts, filter);
-  if (filter.kind === 'key-use') return { ...counts, gaps };
-  const refusals = { ...filter, allOf: [...(filter.allOf ?? []), { kind: 'refusals' }] };
-  const { entries, rest } = await firstEntries(log, refusals, { limit: MAX_REFUSALS });
-  if (rest) gaps.push('the period has too many repeated denials to count them all; choose a shorter one');
-  const repeats = entries.map(({ entry }) => ({
-    values: by.map((name) =>
-      name === 'hour' || name === 'day' ? '' : (valuesOf(entry, name as Field)[0] ?? ''),
-    ),
-    count: (Number(entry.detail?.['count']) || 1) - 1,
-    firstAt: entry.time,
-    lastAt: entry.time,
-    firstLeaf: entry.leaf,
-    lastLeaf: entry.leaf,
-  }));
-  return { ...counts, groups: [...counts.groups, ...repeats], gaps };
+  if (counts.shortfall) gaps.push(counts.shortfall);
+  return { ...counts, gaps };
 }
 
 /** Covers a pruned, restored or truncated log, a scoped role, and the other logs of a cluster. */

@@ -12,9 +12,10 @@ import {
 } from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { countAcrossLogs, type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
+import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { allEntries } from '../../audit/query/queries.ts';
 import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
+import { countRequests } from '../../audit/query/request-counts.ts';
 import { gapsOfCopy } from '../../audit/query/whole-copy.ts';
 import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import { severityOf } from '../../incident/anomaly/severity.ts';
@@ -60,12 +61,15 @@ export async function entriesOf(logs: Logs, filter: Filter) {
   return logs.length > 1 ? found.sort(byTime) : found;
 }
 
-/** Counts in each log separately, and names each group's values after their dimensions. */
+/** Counts requests in each log separately, and names each group's values after their dimensions. */
 export async function countsOf<By extends Dimension>(logs: Logs, filter: Filter, ...by: By[]) {
-  return (await countAcrossLogs(logs, filter, by)).each.flatMap(({ groups }, i) =>
-    groups.map(({ values, ...span }) => {
+  const each = await Promise.all(logs.map(({ log }) => countRequests(log, filter, by)));
+  return each.flatMap(({ groups }, i) =>
+    groups.flatMap(({ values, requests: count, firstAt, lastAt, firstLeaf, lastLeaf }) => {
+      if (count === 0) return [];
       const named = Object.fromEntries(by.map((name, k) => [name, values[k]])) as Record<By, string>;
-      return { ...named, ...span, origin: logs.length > 1 ? logs[i]!.origin : undefined };
+      const origin = logs.length > 1 ? logs[i]?.origin : undefined;
+      return [{ ...named, count, firstAt, lastAt, firstLeaf, lastLeaf, origin }];
     }),
   );
 }

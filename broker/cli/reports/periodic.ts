@@ -1,7 +1,7 @@
 /** Summarizes a period of the audit log, and the equally long period before it. */
 
 import type { Gap } from '../../audit/history/verdict.ts';
-import { FAILURE_REASONS } from '../../audit/query/denials.ts';
+import { UNSERVED_REASONS } from '../../audit/query/denials.ts';
 import { gapAdvice, gapText } from '../../audit/query/gap-advice.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import { REJECTED, withoutRejections } from '../../audit/query/rejections.ts';
@@ -17,7 +17,6 @@ import {
   type Change,
   changesOf,
   countsOf,
-  entriesOf,
   findingsOf,
   gapsOf,
   type Logs,
@@ -29,8 +28,8 @@ import { trustChangesOf } from './trust-changes.ts';
 
 /** Refusals that a legitimate caller meets, or that are the broker's fault. Every other reason counts as misuse. */
 const ROUTINE: readonly string[] = [
-  ...FAILURE_REASONS,
-  ...(['APPROVAL_REQUIRED', 'CONFLICT', 'REQUEST_INVALID', 'OPERATION_UNSUPPORTED'] satisfies Reason[]),
+  ...UNSERVED_REASONS,
+  ...(['CONFLICT', 'REQUEST_INVALID', 'OPERATION_UNSUPPORTED'] satisfies Reason[]),
   ...(['SVID_EXPIRED', 'SVID_NOT_YET_VALID', 'CREDENTIAL_EXPIRED', 'CREDENTIAL_INVALID'] satisfies Reason[]),
   ...(['EVIDENCE_EXPIRED', 'EVIDENCE_CHALLENGE_INVALID', 'EVIDENCE_UNVERIFIABLE'] satisfies Reason[]),
   'PROOF_EXPIRED' satisfies Reason,
@@ -157,23 +156,15 @@ function isAccessChange({ kind, operation, detail }: Change): boolean {
 
 /** Includes merged repeats. Each row cites its latest entry. */
 async function refusals(logs: Logs, period: ClosedPeriod) {
-  const single = await countsOf(logs, { ...REFUSED, ...period }, 'workload', 'operation', 'key', 'reason');
-  const merged = await entriesOf(logs, { kind: 'refusals', ...period });
-  const rows = [
-    ...single.map((one) => ({ ...one, leaf: one.lastLeaf })),
-    ...merged.flatMap(({ subject, reason = '', detail: { reasons, count }, ...one }) =>
-      // Refused connections have no caller, and a count for each reason.
-      Object.entries(reasons ?? { [reason]: count }).map(([reason, n]) => {
-        return { ...one, workload: reasons ? '' : subject, reason, count: Number(n) || 0 };
-      }),
-    ),
-  ].map(({ origin, workload, operation, key = '', reason = '', count, leaf }) => {
-    return { request: { origin, workload, operation, key, reason }, count, leaf };
-  });
-  const latestFirst = rows.sort((one, other) => other.leaf - one.leaf);
-  return [...Map.groupBy(latestFirst, ({ request }) => JSON.stringify(request)).values()]
-    .map((same) => ({ ...same[0]!.request, count: sum(same), leaf: same[0]!.leaf }))
-    .sort((one, other) => other.count - one.count);
+  const filter = { anyOf: [REFUSED, { kind: 'refusals' }], ...period };
+  const rows = await countsOf(logs, filter, 'workload', 'operation', 'key', 'reason');
+  return rows
+    .map(({ origin, workload, operation, key, reason, count, lastLeaf }) => {
+      // Refused connections have no caller.
+      const caller = operation === 'gateway.handshake' ? '' : workload;
+      return { origin, workload: caller, operation, key, reason, count, leaf: lastLeaf };
+    })
+    .sort((one, other) => other.count - one.count || other.leaf - one.leaf);
 }
 
 /** Returns the key uses of all logs over time. */

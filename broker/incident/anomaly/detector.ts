@@ -143,7 +143,7 @@ export class AnomalyDetector {
     const counted = seen.isRoutine ? { ...seen, isUnverified: true } : seen;
     if (seen.isDenied) {
       // A new workload gets no time in which to probe the policy.
-      this.#checkCount(workload, DENIALS, counted, isBrokerLearning);
+      this.#checkDenials(workload, counted, isBrokerLearning);
       return;
     }
     // An entry can raise only one finding per signal.
@@ -158,6 +158,10 @@ export class AnomalyDetector {
     if (!DECRYPTING.has(seen.operation)) return;
     this.#checkCount(workload, DECRYPTIONS, counted, isLearning);
     this.#checkCount(workload, HOURLY_DECRYPTIONS, counted, isLearning);
+  }
+
+  #checkDenials(workload: Workload, seen: Observation, isLearning: boolean): void {
+    if (!seen.isWaiting) this.#checkCount(workload, DENIALS, seen, isLearning);
   }
 
   /** Returns the findings raised or repeated since the last call. Later repeats update the same objects. */

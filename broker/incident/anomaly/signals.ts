@@ -26,6 +26,8 @@ export interface Observation {
   key: string;
   operation: string;
   isDenied: boolean;
+  /** The request waits for approval. It is judged like a denial, but is not counted as one. */
+  isWaiting?: boolean;
   /** The number of requests: `detail.count` of a `refusals` entry, otherwise 1. */
   count: number;
   /** The issuers of the workload's evidence, joined in a stable order. */

@@ -1,7 +1,13 @@
 /** Turns rows of the audit index into the detector's observations. It parses only the rare entries that need it. */
 
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
-import { FAILURE_REASONS, NOT_KEY_USE, UNAUTHENTICATED } from '../../audit/query/denials.ts';
+import {
+  FAILURE_REASONS,
+  NOT_KEY_USE,
+  requestsIn,
+  UNAUTHENTICATED,
+  UNSERVED_REASONS,
+} from '../../audit/query/denials.ts';
 import { BLOCK_ROWS, type Column, valuesAt } from '../../audit/query/index/block.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import type { Observation } from '../anomaly/signals.ts';
@@ -86,7 +92,8 @@ export class IndexFeed {
         key: at(keys, row),
         operation,
         isDenied,
-        count: isSummary ? Number((await this.#entry(leaf)).detail?.['count']) || 1 : 1,
+        count: isSummary ? observedIn(await this.#entry(leaf)) : 1,
+        isWaiting: reason === 'APPROVAL_REQUIRED',
         issuer: isSummary ? '' : issuerByCode[code],
         peer: at(peers, row),
         measurement,
@@ -114,6 +121,14 @@ export class IndexFeed {
     if (bytes === undefined) throw new Error(`entry ${leaf} is missing`);
     return parseEntry(bytes);
   }
+}
+
+/** A mixed count may include waits and failures, which are not denials. */
+function observedIn(summary: Entry): number {
+  const isMixed = summary.operation === '*';
+  return requestsIn(summary)
+    .filter(({ reason }) => !isMixed || !UNSERVED_REASONS.includes(reason))
+    .reduce((sum, { count }) => sum + count, 0);
 }
 
 function at({ values, codes }: Column, row: number): string {

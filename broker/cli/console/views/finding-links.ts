@@ -6,7 +6,7 @@ import type { LogQueries } from '../../../audit/query/queries.ts';
 import { DAY_MS, HOUR_MS } from '../../../incident/anomaly/baseline.ts';
 import { DECRYPTING } from '../../../incident/impact/log-snapshot.ts';
 import type { AnomalyFinding__Output as Finding } from '../../../proto/gen/lastmile/v1/AnomalyFinding.ts';
-import { countRequests, requestFilter } from '../../document/activity.ts';
+import { countForPage, requestFilter } from '../../document/activity.ts';
 import type { Inline } from '../../document/document.ts';
 import { formatCount } from '../../document/format.ts';
 import { countLink, viewLink } from '../../document/links.ts';
@@ -33,7 +33,7 @@ export async function findingRepeats(log: LogQueries, finding: Finding, like: Fi
   if (!(finding.count > 1)) return '';
   const period = periodOf(Date.parse(finding.firstAt), Date.parse(finding.lastAt) + 1);
   const filter = await requestsOf(log, finding, period, like);
-  const total = (await countRequests(log, filter, [])).groups.reduce((sum, { count }) => sum + count, 0);
+  const total = (await countForPage(log, filter, [])).groups.reduce((sum, { requests }) => sum + requests, 0);
   return total === finding.count
     ? [' (seen ', countLink(total, filter), ' times)']
     : [` (seen ${formatCount(finding.count)} times; `, countLink(total, filter), ' related requests)'];

@@ -8,14 +8,14 @@ import type { Filter } from '../../../audit/query/filter.ts';
 import { logsOf, mergedLog, originOf } from '../../../audit/query/multi-log.ts';
 import { firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { REJECTED, withoutRejections } from '../../../audit/query/rejections.ts';
+import type { RequestGroup } from '../../../audit/query/request-counts.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { type Activity, countRequests } from '../../document/activity.ts';
+import { type Activity, countForPage } from '../../document/activity.ts';
 import { paragraph } from '../../document/builders.ts';
 import type { Block, Inline, Link, Stat } from '../../document/document.ts';
 import { formatCount, formatTime } from '../../document/format.ts';
 import { countLink, keyLink, searchLink, workloadLink } from '../../document/links.ts';
-import { rowsOf, withDecision } from '../../investigation/query/counts.ts';
 import { outcomeOf } from '../../investigation/query/entry-table.ts';
 
 export const MAX_ROWS = 100;
@@ -109,7 +109,7 @@ export function activityStats({ uses, denials, rejected, requests }: Activity): 
   ];
 }
 
-export type Usage = ReturnType<typeof rowsOf>[number] & {
+export type Usage = RequestGroup & {
   name: string;
   uses: Link;
   denials: Link;
@@ -118,23 +118,25 @@ export type Usage = ReturnType<typeof rowsOf>[number] & {
 
 /** Counts the allowed and denied requests for each combination of `by`, largest first. */
 export async function usageBy(log: LogQueries, filter: Filter, ...by: Field[]): Promise<Usage[]> {
-  const { groups } = await countRequests(log, filter, withDecision(by));
-  return rowsOf(groups, by).map((row) => {
-    let own: Filter = { ...filter, ...Object.fromEntries(by.map((name, i) => [name, row.values[i]])) };
-    // A denial records the key name as requested. No filter accepts a malformed one, so select its time instead.
-    const until = new Date(Date.parse(row.lastAt) + 1).toJSON();
-    if (own.key && !isKeyName(`${own.key}`)) own = { ...own, key: undefined, since: row.firstAt, until };
-    const { rejected = 0 } = row;
-    const allowed = row.allowed - rejected;
-    return {
-      ...row,
-      name: row.values[0]!,
-      allowed,
-      uses: countLink(allowed, usesAmong(own, rejected)),
-      rejections: countLink(rejected, rejectionsAmong(own)),
-      denials: countLink(row.denied, { ...own, decision: 'deny' }),
-    };
-  });
+  const { groups } = await countForPage(log, filter, by);
+  return groups
+    .filter(({ allowed, denied }) => allowed + denied > 0)
+    .map((row) => {
+      let own: Filter = { ...filter, ...Object.fromEntries(by.map((name, i) => [name, row.values[i]])) };
+      // A denial records the key name as requested. No filter accepts a malformed one, so select its time instead.
+      const until = new Date(Date.parse(row.lastAt) + 1).toJSON();
+      if (own.key && !isKeyName(`${own.key}`)) own = { ...own, key: undefined, since: row.firstAt, until };
+      const { rejected } = row;
+      const allowed = row.allowed - rejected;
+      return {
+        ...row,
+        name: row.values[0]!,
+        allowed,
+        uses: countLink(allowed, usesAmong(own, rejected)),
+        rejections: countLink(rejected, rejectionsAmong(own)),
+        denials: countLink(row.denied, { ...own, decision: 'deny' }),
+      };
+    });
 }
 
 export function usageBars(rows: readonly Usage[], label: (name: string) => Inline, empty: string): Block {

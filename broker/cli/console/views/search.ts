@@ -3,7 +3,7 @@
 import { ENTRY_KINDS } from '../../../audit/entry/entry-format.ts';
 import { DIMENSIONS } from '../../../audit/query/dimensions.ts';
 import { firstEntries } from '../../../audit/query/queries.ts';
-import { countRequests } from '../../document/activity.ts';
+import { countWithGaps } from '../../document/activity.ts';
 import { code, hiddenFields, paragraph } from '../../document/builders.ts';
 import type { Block, Document, Form, Inline } from '../../document/document.ts';
 import { formatCount, formatPeriod } from '../../document/format.ts';
@@ -28,9 +28,9 @@ export async function search(request: ViewRequest): Promise<Document> {
   const params = new URLSearchParams(isBlank ? `${request.params}&kind=key-use` : request.params);
   const filter = { ...filterIn(params), ...period };
   const before = rangeIn(params);
-  const counts = await countRequests(log, filter, []);
+  const counts = await countWithGaps(log, filter, []);
   const { entries, rest } = await firstEntries(log, filter, before);
-  const requests = counts.groups.reduce((sum, { count }) => sum + count, 0);
+  const requests = counts.groups[0]?.requests ?? 0;
   const merged =
     requests === counts.total ? '' : `, for ${formatCount(requests)} requests with repeated denials`;
   const where = params.get('where');

@@ -2,7 +2,7 @@
 
 import { claimSubject } from '../../../../policy/names/claim-name.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
-import { FAILURE_REASONS } from '../../../audit/query/denials.ts';
+import { UNSERVED_REASONS } from '../../../audit/query/denials.ts';
 import { evidenceOf } from '../../../audit/query/dimensions.ts';
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { countAll, firstEntries } from '../../../audit/query/queries.ts';
@@ -89,7 +89,7 @@ async function workloadList(request: ViewRequest): Promise<Document> {
 }
 
 async function denialsOf({ log, period }: ViewRequest, workload: string): Promise<Block[]> {
-  const denied = { workload, decision: 'deny', ...period, not: { reason: FAILURE_REASONS } };
+  const denied = { workload, decision: 'deny', ...period, not: { reason: UNSERVED_REASONS } };
   const rows = await part.usageBy(log, denied, 'reason', 'operation', 'key');
   return part.table(rows, 'No request was denied in this period.', {
     Reason: ({ name }) => code(name),
@@ -97,7 +97,7 @@ async function denialsOf({ log, period }: ViewRequest, workload: string): Promis
     Key: ({ values }) => keyLink(values[2]),
     Latest: ({ lastAt, lastLeaf }) => [
       `${formatTime(lastAt)} `,
-      logsOf(log)[0]!.address ? '' : { leaf: lastLeaf! },
+      logsOf(log)[0]!.address ? '' : { leaf: lastLeaf },
     ],
     Denials: ({ denials }) => denials,
   });

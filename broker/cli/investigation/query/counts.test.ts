@@ -5,7 +5,6 @@ import { afterAll, beforeAll, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import { typeIn } from '../../../../test/fakes/terminal.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
-import { withDecision } from './counts.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-counts-'));
 const query = (line) => typeIn(directory, `audit query --directory log ${line}`.split(' '));
@@ -49,11 +48,6 @@ it('counts rejected ciphertexts in a column of their own', async () => {
   const line = '--key recovery --count-by key';
   expect((await query(line)).out).toMatch(/CIPHERTEXTS REJECTED\n.* 1\n/);
   expect(JSON.parse((await query(`${line} --json`)).out).groups).toMatchObject([{ allowed: 1, rejected: 1 }]);
-});
-
-it('adds no dimension to a count that already has as many as a broker accepts', () => {
-  const by = Array.from({ length: 16 }, (_, i) => `encryption:${i}` as const);
-  expect(withDecision(by)).toEqual([...by, 'decision']);
 });
 
 it('--users lists only workloads that used a key', async () => {

@@ -1,10 +1,8 @@
-/** Splits the counts of `audit query` into allowed and denied entries, and formats them. */
+/** Formats the counts of `audit query`. */
 
-import { FAILURE_REASONS } from '../../../audit/query/denials.ts';
 import type { Dimension } from '../../../audit/query/dimensions.ts';
-import type { Filter } from '../../../audit/query/filter.ts';
-import { countAll, type Group, type LogQueries, MAX_GROUPINGS } from '../../../audit/query/queries.ts';
-import { isRejection } from '../../../audit/query/rejections.ts';
+import type { Group } from '../../../audit/query/queries.ts';
+import type { RequestGroup } from '../../../audit/query/request-counts.ts';
 import { csvRecord, json, table } from '../../shared/output.ts';
 import type { EntryFormat } from './entry-records.ts';
 
@@ -21,52 +19,26 @@ type Row = CountedGroup & {
 /** The subject of the entries that the broker writes for itself. */
 const BROKER = 'lastmile';
 
-/** The dimensions to count by, so that `rowsOf` can tell allowed, denied and rejected entries apart. */
-export function withDecision(by: readonly Dimension[]): readonly Dimension[] {
-  const hasRoom = by.filter((name) => name !== 'decision').length < MAX_GROUPINGS;
-  const needed: Dimension[] = hasRoom ? ['decision', 'reason'] : ['decision'];
-  return [...by, ...needed.filter((name) => !by.includes(name))];
-}
-
-/** One row per combination of `by`. Days and hours come in order of time; otherwise the largest count is first. */
-export function rowsOf(groups: readonly CountedGroup[], by: readonly Dimension[]): Row[] {
-  const decision = withDecision(by).indexOf('decision');
-  const reason = withDecision(by).indexOf('reason');
+/** Days and hours come in order of time; otherwise the order stays. */
+export function rowsOf(groups: readonly RequestGroup[], by: readonly Dimension[], hasLeaves = true): Row[] {
   const workload = by.indexOf('workload');
-  const parts = Map.groupBy(groups, ({ values }) => JSON.stringify(values.slice(0, by.length)));
-  const rows = [...parts.values()].map((part): Row => {
-    const values = part[0]!.values.slice(0, by.length);
-    const sum = (wanted: string) =>
-      part.reduce((all, group) => all + (group.values[decision] === wanted ? group.count : 0), 0);
-    const rejected = part
-      .filter((group) => group.values[decision] === 'allow' && isRejection(group.values[reason]))
-      .reduce((all, { count }) => all + count, 0);
-    const leaves = part.flatMap(({ firstLeaf, lastLeaf }) => [firstLeaf ?? [], lastLeaf ?? []].flat());
-    const times = part.flatMap(({ firstAt, lastAt }) => [firstAt, lastAt]).sort();
-    return {
-      values,
-      count: part.reduce((all, { count }) => all + count, 0),
-      firstAt: times[0]!,
-      lastAt: times.at(-1)!,
-      ...(leaves.length > 0 && { firstLeaf: Math.min(...leaves), lastLeaf: Math.max(...leaves) }),
-      allowed: sum('allow'),
-      denied: sum('deny'),
-      ...(rejected > 0 && { rejected }),
-      ...(workload >= 0 && { internal: values[workload] === BROKER }),
-    };
-  });
-  return by[0] === 'day' || by[0] === 'hour'
-    ? rows.sort((a, b) => a.values[0]!.localeCompare(b.values[0]!) || b.count - a.count)
-    : rows.sort((a, b) => b.count - a.count || (a.firstLeaf ?? 0) - (b.firstLeaf ?? 0));
+  const rows = groups.map(({ requests: _requests, firstLeaf, lastLeaf, rejected, ...group }) => ({
+    ...group,
+    ...(hasLeaves && { firstLeaf, lastLeaf }),
+    ...(rejected > 0 && { rejected }),
+    ...(workload >= 0 && { internal: group.values[workload] === BROKER }),
+  }));
+  if (by[0] !== 'day' && by[0] !== 'hour') return rows;
+  return rows.sort((a, b) => String(a.values[0]).localeCompare(String(b.values[0])));
 }
 
-/** Explains why `denied` is higher here than in the console and the reports, if it is. */
-export async function failuresText(log: LogQueries, filter: Filter, rows: readonly Row[]): Promise<string> {
-  if (rows.every(({ denied }) => denied === 0)) return '';
-  const { total } = await countAll(log, { allOf: [filter], decision: 'deny', reason: FAILURE_REASONS }, []);
-  return total === 0
-    ? ''
-    : 'denied includes requests that the broker could not serve, such as BUSY, which the console and reports do not count as denials; --count-by reason separates them\n';
+/** Explains why the allowed and denied requests do not add up to the entries, if they do not. */
+export function denialsNote(rows: readonly Row[]): string {
+  if (rows.every(({ count, allowed, denied }) => count === allowed + denied)) return '';
+  if (rows[0]?.values.length === 0) {
+    return `these entries stand for ${rows[0].denied} denied requests; --count-by reason lists them\n`;
+  }
+  return 'denied counts requests: one entry can stand for many repeats, and waits for approval and failures such as BUSY are not denials\n';
 }
 
 export function namedRows(rows: readonly Row[], by: readonly Dimension[]): object[] {

@@ -2,6 +2,7 @@
 
 import type { Custody } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
 import type { Gap } from '../../../audit/history/verdict.ts';
+import { UNSERVED_REASONS } from '../../../audit/query/denials.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
@@ -139,7 +140,7 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
 
   const uses = { key, kind: 'key-use', decision: 'allow' };
   const users = await countsOf(logs, uses, 'workload', 'version', 'operation', 'performed', 'reason');
-  const denied = { key, kind: ['key-use', 'refusals'], decision: 'deny' };
+  const denied = { key, kind: ['key-use', 'refusals'], decision: 'deny', not: { reason: UNSERVED_REASONS } };
   const denials = await countsOf(logs, denied, 'workload', 'reason');
   // No receipt covers the catalog's dates, so only the creation entries show that older entries do not matter.
   const isWhole = versions.every(

@@ -35,7 +35,7 @@ const ORIGINS: Readonly<Record<string, string>> = {
 const VERIFYING = `Take the log's verifier key from your own records, such as a copy kept when the log was set up, and never from whoever gave you this file. To check that the whole log is intact, run ${commandName('audit verify')}.`;
 type CitedSpan = Span & { origin: string | undefined };
 const SPAN = {
-  Entries: ({ count }: Span) => count,
+  Count: ({ count }: Span) => count,
   First: ({ firstAt, firstLeaf, origin }: CitedSpan) => when({ origin, time: firstAt, leaf: firstLeaf }),
   Last: ({ lastAt, lastLeaf, origin }: CitedSpan) => when({ origin, time: lastAt, leaf: lastLeaf }),
 };

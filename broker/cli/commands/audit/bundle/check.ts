@@ -4,9 +4,9 @@ import type { CheckedUse } from '../../../../approvals/audit/logged-use.ts';
 import { citedApproval, countingPolicy } from '../../../../approvals/audit/used-approval.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
 import { gapsIn } from '../../../../audit/query/completeness.ts';
+import { requestsIn } from '../../../../audit/query/denials.ts';
 import type { LogStart } from '../../../../audit/query/queries.ts';
 import { BundleError, type Chunks } from '../../../../audit/tlog/bundle/records.ts';
-import { membersOf } from '../../../../audit/tlog/bundle/references.ts';
 import type { BundledEntry, EntryChecks } from '../../../../audit/tlog/bundle/section.ts';
 import {
   type BundleReport,
@@ -110,7 +110,7 @@ export class Activity {
     const [operation = '', key = '', rule = ''] = cells;
     const id = cells.join('\n');
     const row = rows.get(id) ?? { operation, key, outcome, rule, count: 0 };
-    row.count += entry['kind'] === 'refusals' ? Number(membersOf(entry['detail'])['count']) : 1;
+    for (const { count } of requestsIn(entry)) row.count += count;
     rows.set(id, row);
   };
 

@@ -4,10 +4,8 @@ import { type Gap, type Period, unreadGaps } from '../../../../audit/history/ver
 import type { Dimension } from '../../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../../audit/query/filter.ts';
 import {
-  countAcrossLogs,
   formerMembersIn,
   mergeByTime,
-  mergedLog,
   type NamedLog,
   unqueriedOrigins,
 } from '../../../../audit/query/multi-log.ts';
@@ -19,18 +17,13 @@ import {
   MAX_LIMIT,
   type Page,
 } from '../../../../audit/query/queries.ts';
+import { countRequests, GroupSums } from '../../../../audit/query/request-counts.ts';
 import {
   gapsOfLogs,
   gapsOfPeers,
   requireCompleteListing,
 } from '../../../investigation/query/completeness.ts';
-import {
-  countsText,
-  failuresText,
-  namedRows,
-  rowsOf,
-  withDecision,
-} from '../../../investigation/query/counts.ts';
+import { countsText, denialsNote, namedRows, rowsOf } from '../../../investigation/query/counts.ts';
 import { CSV_HEADER, type EntryFormat, entryRecords } from '../../../investigation/query/entry-records.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
 import { gapsOfFormerMembers, gapsOfMembers } from '../../../investigation/query/member-logs.ts';
@@ -113,18 +106,19 @@ export async function printMergedCounts(
   filter: Filter,
   { countBy: by = [], format, ...flags }: QueryOutputFlags,
 ): Promise<void> {
-  const { groups, each } = await countAcrossLogs(logs, filter, withDecision(by));
-  const rows = rowsOf(groups, by);
+  const each = await Promise.all(logs.map(({ log }) => countRequests(log, filter, by)));
+  const rows = rowsOf(new GroupSums(each.flatMap(({ groups }) => groups)).list(), by, false);
   const total = each.reduce((sum, counts) => sum + counts.total, 0);
   const gaps = await gapsOfLogs(logs, each, filter);
   gaps.push(...(await gapsOfOtherLogs(logs, each, total, filter)));
+  for (const { shortfall } of each) if (shortfall) gaps.push({ cause: 'unread', message: shortfall });
   if (flags.json === true)
     await write(stdout, json({ groups: namedRows(rows, by), total, ...coverageJson(logs, each), gaps }));
   else {
     await write(stdout, countsText(rows, by, { format, total, hasLeaves: false }));
     const parts = logs.map(({ origin }, i) => `${each[i]!.total} in ${printable(origin)}`);
     await write(stderr, `${total} in ${logs.length} logs: ${parts.join(', ')}\n${coveragesText(logs, each)}`);
-    await write(stderr, await failuresText(mergedLog(logs), filter, rows));
+    await write(stderr, denialsNote(rows));
   }
   requireCompleteListing({ stderr }, gaps, total);
 }

@@ -7,24 +7,18 @@ import { logsOf } from '../../../../audit/query/multi-log.ts';
 import {
   allPages,
   type Coverage,
-  countAll,
   DEFAULT_LIMIT,
   firstEntries,
   type LogQueries,
   type Page,
 } from '../../../../audit/query/queries.ts';
+import { countRequests } from '../../../../audit/query/request-counts.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { USED } from '../../../../incident/impact/log-snapshot.ts';
 import { count, positiveInteger } from '../../../input/arguments.ts';
 import { requireRange, timeOrAgo } from '../../../input/time.ts';
 import { gapsOfLog, gapsOfPeers, requireCompleteListing } from '../../../investigation/query/completeness.ts';
-import {
-  countsText,
-  failuresText,
-  namedRows,
-  rowsOf,
-  withDecision,
-} from '../../../investigation/query/counts.ts';
+import { countsText, denialsNote, namedRows, rowsOf } from '../../../investigation/query/counts.ts';
 import { originIn } from '../../../investigation/query/dead-log.ts';
 import {
   CSV_HEADER,
@@ -224,11 +218,12 @@ async function printCounts(
 ): Promise<void> {
   const { countBy: by = [], format } = flags;
   const range = { from: flags.fromLeaf, before: flags.before };
-  const answer = await countAll(log, filter, withDecision(by), range);
-  const { groups, start: _start, ...counts } = answer;
+  const answer = await countRequests(log, filter, by, range);
+  const { groups, shortfall, start: _start, ...counts } = answer;
   const rows = rowsOf(groups, by);
   const gaps = await gapsOfQuery(log, answer, flags);
   gaps.push(...(await gapsOfOtherLogs(log, answer, counts.total, flags)));
+  if (shortfall) gaps.push({ cause: 'unread', message: shortfall });
   if (flags.json === true) await write(stdout, json({ groups: namedRows(rows, by), ...counts, gaps }));
   else {
     await write(stdout, countsText(rows, by, { format, total: counts.total, hasLeaves: true }));
@@ -236,7 +231,7 @@ async function printCounts(
     const overlap = isOverlapping ? '; an entry with several values counts under each' : '';
     await write(
       stderr,
-      `${entriesText(counts.total)} in a log of ${counts.logSize}${overlap}\n${coverageText(counts)}${await failuresText(log, filter, rows)}`,
+      `${entriesText(counts.total)} in a log of ${counts.logSize}${overlap}\n${coverageText(counts)}${denialsNote(rows)}`,
     );
   }
   requireCompleteListing({ stderr }, gaps, counts.total);

@@ -1,0 +1,197 @@
+/** Counts requests and denials. Commands, reports and the console all use `countRequests`. */
+
+import type { Entry } from '../entry/entry-format.ts';
+import { isDenied, requestsIn, UNSERVED_REASONS } from './denials.ts';
+import { type Dimension, FIELDS, type Field, valuesOf } from './dimensions.ts';
+import type { Filter } from './filter.ts';
+import {
+  addTo,
+  allEntries,
+  type Counts,
+  countAll,
+  type Group,
+  type LeafRange,
+  type LogQueries,
+  MAX_GROUPINGS,
+} from './queries.ts';
+import { isRejection } from './rejections.ts';
+
+/** `count` is the number of entries. The other numbers include every repeat that a `refusals` entry stands for. */
+export interface RequestGroup extends Group {
+  requests: number;
+  allowed: number;
+  denied: number;
+  /** The rejected ciphertexts among `allowed`. */
+  rejected: number;
+}
+
+export interface RequestCounts extends Counts {
+  readonly groups: readonly RequestGroup[];
+  /** Says why repeats are missing from the groups, if any are. */
+  readonly shortfall?: string;
+}
+
+interface CountOptions extends LeafRange {
+  /** Reads at most this many `refusals` entries. */
+  readonly maxSummaries?: number;
+}
+
+const SUMMARIES: Filter = { kind: 'refusals' };
+/** A `refusals` entry follows its first repeat within two windows, and `audit.refusal_window` is at most an hour. */
+const MAX_DELAY_MS = 2 * 3_600_000;
+const NO_REQUESTS = { requests: 0, allowed: 0, denied: 0, rejected: 0 };
+
+/** Returns the group with the most requests first. Repeats count when they happened, not when they were logged. */
+export async function countRequests(
+  log: LogQueries,
+  filter: Filter,
+  by: readonly Dimension[],
+  { maxSummaries = Number.POSITIVE_INFINITY, ...range }: CountOptions = {},
+): Promise<RequestCounts> {
+  const sums = new GroupSums();
+  if (!mayMatchRepeats(filter)) {
+    return { ...(await addEntries(sums, log, filter, by, range)), groups: sums.list() };
+  }
+  const single = await addEntries(sums, log, narrowed(filter, { not: SUMMARIES }), by, range);
+  const summaries = await countAll(log, narrowed(filter, SUMMARIES), by, range);
+  for (const group of summaries.groups) sums.add({ ...group, ...NO_REQUESTS });
+  const shortfall = await addRepeats(sums, log, filter, by, { ...range, maxSummaries });
+  const total = single.total + summaries.total;
+  return { ...single, total, groups: sums.list(), ...(shortfall && { shortfall }) };
+}
+
+/** False only if the filter matches no `refusals` entry. */
+export function mayMatchRepeats({ kind, decision, allOf = [] }: Filter): boolean {
+  return admits(kind, 'refusals') && admits(decision, 'deny') && allOf.every(mayMatchRepeats);
+}
+
+function admits(condition: Filter[Field], value: string): boolean {
+  return condition === undefined || [condition].flat().includes(value);
+}
+
+function narrowed(filter: Filter, condition: Filter): Filter {
+  return { ...filter, allOf: [...(filter.allOf ?? []), condition] };
+}
+
+/** Adds entries that stand for one request each. */
+async function addEntries(
+  sums: GroupSums,
+  log: LogQueries,
+  filter: Filter,
+  by: readonly Dimension[],
+  range: LeafRange,
+): Promise<Counts> {
+  const dimensions = [...new Set<Dimension>([...by, 'decision'])];
+  if (!by.includes('reason') && dimensions.length <= MAX_GROUPINGS) dimensions.push('reason');
+  const counts = await countAll(log, filter, dimensions, range);
+  for (const { values, ...group } of counts.groups) {
+    const decision = values[dimensions.indexOf('decision')];
+    const reason = values[dimensions.indexOf('reason')];
+    sums.add({ values: values.slice(0, by.length), ...group, ...outcomes(group.count, decision, reason) });
+  }
+  if (dimensions.includes('reason')) return counts;
+  // A broker accepts no further dimension, so the waits and failures need a query of their own.
+  const unserved = narrowed(filter, { decision: 'deny', reason: UNSERVED_REASONS });
+  for (const group of (await countAll(log, unserved, by, range)).groups) {
+    sums.add({ ...group, ...NO_REQUESTS, count: 0, denied: -group.count });
+  }
+  return counts;
+}
+
+/** Returns the shortfall, if there is one. */
+async function addRepeats(
+  sums: GroupSums,
+  log: LogQueries,
+  filter: Filter,
+  by: readonly Dimension[],
+  { maxSummaries, ...range }: CountOptions,
+): Promise<string | undefined> {
+  const candidates: Filter = {
+    ...narrowed(filter, SUMMARIES),
+    until: filter.until && delayed(filter.until),
+    // A mixed count has its reasons in `detail`.
+    reason: filter.reason === undefined ? undefined : [filter.reason, ''].flat(),
+  };
+  if ((await countAll(log, candidates, [], range)).total === 0) return undefined;
+  let read = 0;
+  try {
+    for await (const { entry } of allEntries(log, candidates, range)) {
+      if (read === maxSummaries) {
+        return 'the period has too many repeated denials to count them all; choose a shorter one';
+      }
+      read++;
+      for (const group of repeatsIn(entry, filter, by)) sums.add(group);
+    }
+  } catch (error) {
+    if ((error as { reason?: unknown }).reason !== 'POLICY_DENIED') throw error;
+    return 'repeated denials are not counted, because your role does not allow Audit.Query';
+  }
+  return undefined;
+}
+
+/** RFC 3339 ends with the year 9999. */
+function delayed(until: string): string {
+  const later = new Date(Date.parse(until) + MAX_DELAY_MS);
+  return later.getUTCFullYear() > 9999 ? until : later.toISOString();
+}
+
+/** Repeats have no times of their own. If they span a bound of the period, all count, so that none is hidden. */
+function repeatsIn(entry: Entry, filter: Filter, by: readonly Dimension[]): RequestGroup[] {
+  const timeOf = (name: string) => Date.parse(String(entry.detail?.[name])) || Date.parse(entry.time);
+  const since = filter.since ? Date.parse(filter.since) : 0;
+  const until = filter.until ? Date.parse(filter.until) : Number.POSITIVE_INFINITY;
+  // The clock may have been set back between the two.
+  const times = [timeOf('from'), timeOf('to')];
+  const first = Math.max(Math.min(...times), since);
+  const last = Math.min(Math.max(...times), until - 1);
+  if (first > last) return [];
+  const firstAt = new Date(first).toISOString();
+  const span = { firstAt, lastAt: new Date(last).toISOString(), firstLeaf: entry.leaf, lastLeaf: entry.leaf };
+  return requestsIn(entry)
+    .filter(({ reason }) => admits(filter.reason, reason))
+    .map(({ reason, count }) => ({
+      values: by.map((name) => valueIn({ ...entry, reason, time: firstAt }, name)),
+      count: 0,
+      ...span,
+      ...outcomes(count, entry.decision, reason),
+    }));
+}
+
+function valueIn(entry: Entry, name: Dimension): string {
+  if (name === 'day') return entry.time.slice(0, 'YYYY-MM-DD'.length);
+  if (name === 'hour') return entry.time.slice(0, 'YYYY-MM-DDTHH'.length);
+  if (!Object.hasOwn(FIELDS, name)) return '';
+  return valuesOf(entry, name as Field)[0] ?? '';
+}
+
+function outcomes(requests: number, decision = '', reason = ''): typeof NO_REQUESTS {
+  const allowed = decision === 'allow' ? requests : 0;
+  const denied = isDenied(decision, reason) ? requests : 0;
+  return { requests, allowed, denied, rejected: isRejection(reason) ? allowed : 0 };
+}
+
+/** Adds up the groups that have the same values. */
+export class GroupSums {
+  readonly #groups = new Map<string, RequestGroup>();
+
+  constructor(groups: readonly RequestGroup[] = []) {
+    for (const group of groups) this.add(group);
+  }
+
+  add(group: RequestGroup): void {
+    const sum = this.#groups.getOrInsert(JSON.stringify(group.values), {
+      ...group,
+      count: 0,
+      ...NO_REQUESTS,
+    });
+    addTo(sum, group);
+    sum.requests += group.requests;
+    sum.allowed += group.allowed;
+    sum.denied += group.denied;
+    sum.rejected += group.rejected;
+  }
+
+  list(): RequestGroup[] {
+    return [...this.#groups.values()].sort((a, b) => b.requests - a.requests || a.firstLeaf - b.firstLeaf);
+  }
+}
