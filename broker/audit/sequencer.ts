@@ -203,6 +203,11 @@ export class Sequencer implements AuditLog {
     return await this.#refusals.appendRefusal(draft, onCounted);
   }
 
+  /** Writes the repeated denials that are only counted so far. @throws AuditError */
+  flushRefusals(): Promise<void> {
+    return this.#refusals.flush();
+  }
+
   isOverQuota(subject: string): boolean {
     return this.#refusals.isOverQuota(subject);
   }

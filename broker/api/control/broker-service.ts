@@ -62,13 +62,14 @@ export function serveBroker({ serve, change, position }: OperatorMethods, broker
 }
 
 export function serveSnapshots(
-  { serve, change, position }: OperatorMethods,
+  { serve, flushRefusals, change, position }: OperatorMethods,
   snapshots: StateSnapshots,
 ): void {
   serve('Admin', 'SnapshotState', async (_, permission) => {
     const { value: file, leafIndex } = await change(permission, {}, async (note) => {
       const { file, sha256 } = await snapshots.take();
       note({ sha256 });
+      await flushRefusals();
       return file;
     });
     await snapshots.publish();

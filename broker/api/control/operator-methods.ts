@@ -23,6 +23,7 @@ export interface OperatorMethodsServices extends ConfinementServices {
   readonly audit: Pick<AuditLog, 'origin' | 'failure' | 'append' | 'appendRefusal'>;
   readonly generation: () => number;
   readonly writes: RestrictionWrites;
+  readonly flushRefusals?: () => Promise<unknown>;
 }
 
 export interface Permission {
@@ -61,6 +62,8 @@ export interface OperatorMethods {
   ): Promise<{ readonly value: T; readonly leafIndex: number }>;
   /** Audits a read and resolves to the entry's leaf index. Await it before returning any data. */
   auditRead(permission: Permission, detail: Detail): Promise<number>;
+  /** Writes the refusals that are only counted in memory. Call it before `auditRead`, so that the answer has them. */
+  flushRefusals(): Promise<unknown>;
   position(leafIndex: number): { readonly origin: string; readonly leafIndex: number };
 }
 
@@ -186,7 +189,9 @@ export function operatorMethods(
 
   const position = (leafIndex: number) => ({ origin: services.audit.origin, leafIndex });
 
-  return { serve, change, auditRead, position };
+  const flushRefusals = async () => await services.flushRefusals?.();
+
+  return { serve, change, auditRead, flushRefusals, position };
 }
 
 /** Distinguishes a caller with no role from one whose role lacks the method. Reveals nothing about other callers. */

@@ -137,11 +137,11 @@ function delayed(until: string): string {
 
 /** Repeats have no times of their own. If they span a bound of the period, all count, so that none is hidden. */
 function repeatsIn(entry: Entry, filter: Filter, by: readonly Dimension[]): RequestGroup[] {
-  const timeOf = (name: string) => Date.parse(String(entry.detail?.[name])) || Date.parse(entry.time);
+  const { from, repeatedFrom = from, to } = entry.detail ?? {};
   const since = filter.since ? Date.parse(filter.since) : 0;
   const until = filter.until ? Date.parse(filter.until) : Number.POSITIVE_INFINITY;
   // The clock may have been set back between the two.
-  const times = [timeOf('from'), timeOf('to')];
+  const times = [repeatedFrom, to].map((time) => Date.parse(String(time)) || Date.parse(entry.time));
   const first = Math.max(Math.min(...times), since);
   const last = Math.min(Math.max(...times), until - 1);
   if (first > last) return [];

@@ -37,12 +37,19 @@ interface Kind {
   /** Resolves when the first denial's entry is durable. */
   first: Promise<Appended | undefined>;
   firstLeaf: number | undefined;
+  readonly begunAt: number;
+  /** Those that are not written yet. */
+  repeats: Repeats | undefined;
+}
+
+interface Repeats {
   count: number;
+  readonly byReason: Map<string, number>;
   /** The credential shared by all counted denials, or undefined if they differ. */
   credential: string | undefined;
   /** Likewise for the key. */
   credentialKey: string | undefined;
-  readonly from: number;
+  from: number;
   to: number;
 }
 
@@ -50,11 +57,13 @@ interface Subject {
   readonly kinds: Map<string, Kind>;
   hourStart: number;
   bytes: number;
+  /** What `flush` has written. It has a quota of its own, so that readers cannot exhaust the subject's. */
+  flushedBytes: number;
 }
 
 /**
  * The first denial of each kind gets its own entry before the caller gets a response. Repeats are counted, and the
- * count becomes one `refusals` entry when its window closes.
+ * count becomes one `refusals` entry when its window closes, or earlier with `flush`.
  *
  * A crash loses the open counts. The next `log.open` entry records that.
  */
@@ -62,6 +71,7 @@ export class RefusalCounter {
   readonly #options: RefusalCounterOptions;
   readonly #subjects = new Map<string, Subject>();
   #cancelTimer: (() => void) | undefined;
+  #isClosed = false;
 
   constructor(options: RefusalCounterOptions) {
     this.#options = options;
@@ -69,7 +79,8 @@ export class RefusalCounter {
 
   get openCount(): number {
     let sum = 0;
-    for (const { kinds } of this.#subjects.values()) for (const kind of kinds.values()) sum += kind.count;
+    for (const { kinds } of this.#subjects.values())
+      for (const kind of kinds.values()) sum += kind.repeats?.count ?? 0;
     return sum;
   }
 
@@ -93,8 +104,7 @@ export class RefusalCounter {
       name = CANARY;
     const known = subject.kinds.get(name);
     if (known !== undefined) {
-      count(known, 1, draft);
-      known.to = clock.now();
+      addRepeats(known, oneRepeat(draft, clock.now()));
       // A repeat must also wait until the first entry is durable.
       const first = await known.first;
       onCounted?.(name === '*' ? undefined : first?.leafIndex);
@@ -133,8 +143,23 @@ export class RefusalCounter {
     return hasCapacity && others < MAX_EXTRA_CREDENTIALS && !this.#options.isSpaceLow() ? own : name;
   }
 
+  /** Writes the open counts for a reader. Their windows stay open, so the next repeat is again only counted. */
+  async flush(): Promise<void> {
+    const writing: Promise<void>[] = [];
+    for (const subject of this.#subjects.values()) {
+      this.#resetQuotaIfDue(subject);
+      if (subject.flushedBytes >= this.#options.limits.quotaBytesPerHour) continue;
+      for (const [name, kind] of subject.kinds) {
+        if (kind.repeats === undefined || this.#options.isSpaceLow()) continue;
+        writing.push(kind.first.then(() => this.#writeCount(subject, name, kind, 'flushedBytes')));
+      }
+    }
+    await Promise.all(writing);
+  }
+
   /** Writes all open counts. Called at shutdown. */
   async close(): Promise<void> {
+    this.#isClosed = true;
     this.#cancelTimer?.();
     await this.#closeWindows(Number.POSITIVE_INFINITY);
   }
@@ -145,16 +170,13 @@ export class RefusalCounter {
       draft,
       first: Promise.resolve(undefined),
       firstLeaf: undefined,
-      count: 0,
-      credential: draft.credential,
-      credentialKey: draft.credentialKey,
-      from: now,
-      to: now,
+      begunAt: now,
+      repeats: undefined,
     };
     subject.kinds.set(name, kind);
     this.#schedule();
     if (isOver) {
-      kind.count = 1;
+      kind.repeats = oneRepeat(draft, now);
       return kind;
     }
     const { bytes, appended } = this.#options.append(draft);
@@ -164,6 +186,8 @@ export class RefusalCounter {
   }
 
   #subject(name: string): Subject {
+    // Nothing would write a later count.
+    if (this.#isClosed) throw new AuditError('AUDIT_UNAVAILABLE', 'the audit log is closed');
     const known = this.#subjects.get(name);
     if (known !== undefined) return known;
     const { clock, limits } = this.#options;
@@ -171,7 +195,7 @@ export class RefusalCounter {
     if (this.#subjects.size >= limits.maxSubjects) {
       throw new AuditError('AUDIT_UNAVAILABLE', 'refusals of too many subjects are being counted');
     }
-    const subject: Subject = { kinds: new Map(), hourStart: clock.now(), bytes: 0 };
+    const subject: Subject = { kinds: new Map(), hourStart: clock.now(), bytes: 0, flushedBytes: 0 };
     this.#subjects.set(name, subject);
     return subject;
   }
@@ -181,6 +205,7 @@ export class RefusalCounter {
     if (now - subject.hourStart < HOUR_MS && now >= subject.hourStart) return;
     subject.hourStart = now;
     subject.bytes = 0;
+    subject.flushedBytes = 0;
   }
 
   #forgetIdle(): void {
@@ -211,9 +236,9 @@ export class RefusalCounter {
     const writing: Promise<void>[] = [];
     for (const subject of this.#subjects.values()) {
       for (const [name, kind] of subject.kinds) {
-        if (kind.from > begunBefore) continue;
+        if (kind.begunAt > begunBefore) continue;
         subject.kinds.delete(name);
-        if (kind.count > 0) writing.push(this.#writeCount(subject, name, kind));
+        writing.push(this.#writeCount(subject, name, kind, 'bytes'));
       }
     }
     this.#forgetIdle();
@@ -221,45 +246,62 @@ export class RefusalCounter {
     if (failed !== undefined) throw failed.reason;
   }
 
-  async #writeCount(subject: Subject, name: string, kind: Kind): Promise<void> {
+  async #writeCount(
+    subject: Subject,
+    name: string,
+    kind: Kind,
+    quota: 'bytes' | 'flushedBytes',
+  ): Promise<void> {
+    const { repeats } = kind;
+    if (repeats === undefined) return;
+    kind.repeats = undefined;
     const { subject: subjectName, operation, key, reason } = kind.draft;
     const isShared = name === '*';
     const { bytes, appended } = this.#options.append({
       kind: 'refusals',
       subject: subjectName,
-      credential: kind.credential,
-      credentialKey: kind.credentialKey,
+      credential: repeats.credential,
+      credentialKey: repeats.credentialKey,
       operation: isShared ? '*' : operation,
       ...(isShared ? {} : { key, reason }),
       decision: 'deny',
       detail: {
-        count: kind.count,
-        from: new Date(kind.from).toISOString(),
-        to: new Date(kind.to).toISOString(),
+        count: repeats.count,
+        from: new Date(Math.min(kind.begunAt, repeats.from)).toISOString(),
+        repeatedFrom: new Date(repeats.from).toISOString(),
+        to: new Date(repeats.to).toISOString(),
         first: kind.firstLeaf,
+        mixed: isShared ? Object.fromEntries(repeats.byReason) : undefined,
       },
     });
-    subject.bytes += bytes;
+    subject[quota] += bytes;
     try {
       await appended;
     } catch (error) {
       // Keep the count, and merge it with any denials counted in the meantime.
-      const again = subject.kinds.get(name);
-      if (again === undefined) subject.kinds.set(name, kind);
-      else count(again, kind.count, kind);
+      addRepeats(subject.kinds.getOrInsert(name, kind), repeats);
       throw error;
     }
   }
 }
 
-function count(
-  kind: Kind,
-  times: number,
-  { credential, credentialKey }: Pick<EntryDraft, 'credential' | 'credentialKey'>,
-): void {
-  kind.count += times;
-  if (kind.credential !== credential) kind.credential = undefined;
-  if (kind.credentialKey !== credentialKey) kind.credentialKey = undefined;
+function oneRepeat({ reason = '', credential, credentialKey }: EntryDraft, now: number): Repeats {
+  return { count: 1, byReason: new Map([[reason, 1]]), credential, credentialKey, from: now, to: now };
+}
+
+function addRepeats(kind: Kind, more: Repeats): void {
+  const sum = kind.repeats;
+  if (sum === undefined) {
+    kind.repeats = more;
+    return;
+  }
+  sum.count += more.count;
+  for (const [reason, count] of more.byReason)
+    sum.byReason.set(reason, (sum.byReason.get(reason) ?? 0) + count);
+  if (sum.credential !== more.credential) sum.credential = undefined;
+  if (sum.credentialKey !== more.credentialKey) sum.credentialKey = undefined;
+  sum.from = Math.min(sum.from, more.from);
+  sum.to = Math.max(sum.to, more.to);
 }
 
 /** A copied SVID has the same credential on every machine, so the measurements are part of the holder. */

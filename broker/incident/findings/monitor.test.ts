@@ -166,6 +166,7 @@ test('raises a finding for an audit entry that counts 500 policy denials, but no
   await use({ ...denials, reason: 'SVID_EXPIRED' });
   await use({ ...denials, operation: '*' });
   await use({ ...denials, reason: 'BUSY' });
+  await use({ ...denials, reason: 'APPROVAL_REQUIRED' });
   await monitor.check();
   expect([monitor.findings(), freezes.list()]).toEqual([[], []]);
   await use({ ...denials, reason: 'POLICY_DENIED' });

@@ -13,8 +13,8 @@ interface RefusedHandshakesOptions {
 }
 
 /**
- * Unauthenticated peers can open any number of connections, so a window gets at most one entry, with a count per
- * reason. A crash loses the current window's counts, which the log notes at the next start.
+ * Unauthenticated peers can open any number of connections, so a window or a reader causes at most one entry, with a
+ * count per reason. A crash loses the current window's counts, which the log notes at the next start.
  */
 export class RefusedHandshakes {
   /** A change applies from the next window. */
@@ -48,17 +48,18 @@ export class RefusedHandshakes {
   async close(): Promise<void> {
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
-    await this.#write();
+    await this.flush();
   }
 
   #schedule(): void {
     this.#cancelTimer ??= this.#options.clock.after(this.windowMs, () => {
       this.#cancelTimer = undefined;
-      void this.#write();
+      void this.flush();
     });
   }
 
-  async #write(): Promise<void> {
+  /** Writes the pending counts now. Never rejects. */
+  async flush(): Promise<void> {
     if (this.#window.size === 0) return;
     const counts = new Map(this.#window);
     const from = this.#from;

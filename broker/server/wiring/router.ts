@@ -84,6 +84,7 @@ export function createRouter(
         writes: parts.state.writes,
         encryptionsReserved: (name, version) => encryptions.reserved(name, version),
         audit,
+        flushRefusals: () => Promise.all([audit.flushRefusals(), parts.refusedHandshakes.flush()]),
         reader: audit.reader,
         otherOrigins: () => parts.cluster?.peers().map(({ origin }) => origin) ?? [],
         otherAddresses: () => peerAddresses(parts.cluster),

@@ -26,7 +26,7 @@ interface ExportServices extends TrailSource, Pick<OperatorMethodsServices, 'pol
 }
 
 export function serveExport(
-  { serve, auditRead }: OperatorMethods,
+  { serve, auditRead, flushRefusals }: OperatorMethods,
   services: ExportServices & FormerMemberServices,
 ): void {
   serve('Audit', 'Export', async (request, permission, call) => {
@@ -37,6 +37,7 @@ export function serveExport(
     const query = parseTrailRequest(workload, request);
     // Always false if the scope names keys, because even the chain's length reveals uses of other keys.
     const inScope = compileScope(permission.decision.scope)({ subject: workload });
+    await flushRefusals();
     await auditRead(permission, { ...trailReadDetail(query), ...(inScope ? {} : { outOfScope: true }) });
     if (!inScope)
       throw new Failure(

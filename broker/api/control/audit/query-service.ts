@@ -10,6 +10,7 @@ import {
   MAX_GROUPINGS,
   MAX_LIMIT,
 } from '../../../audit/query/queries.ts';
+import { mayMatchRepeats } from '../../../audit/query/request-counts.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Call } from '../../../keyuse/idempotency/call.ts';
@@ -27,7 +28,7 @@ const TAIL_POLL_MS = 100;
 
 /** @param otherOrigins returns the log origins of the cluster's other brokers */
 export function serveAuditQueries(
-  { serve, auditRead, change }: OperatorMethods,
+  { serve, auditRead, change, flushRefusals }: OperatorMethods,
   log: QueryableLog,
   origin: string,
   otherOrigins: () => readonly string[] = () => [],
@@ -48,6 +49,7 @@ export function serveAuditQueries(
   serve('Audit', 'Query', async (request, permission, call) => {
     const { limit, fromLeaf: from, before, oldestFirst, withTotal } = request;
     const filter = queryFilter(request);
+    if (mayMatchRepeats(filter)) await flushRefusals();
     await auditRead(permission, {
       ...recordedNames(filter),
       ...recordedFilter(filter),
@@ -91,6 +93,7 @@ export function serveAuditQueries(
         `by accepts at most ${MAX_GROUPINGS} dimensions, without duplicates`,
       );
     const by = request.by.map(requestedDimension);
+    if (mayMatchRepeats(filter)) await flushRefusals();
     await auditRead(permission, {
       ...recordedFilter(filter),
       ...recordedRange(request),
