@@ -167,10 +167,50 @@ describe('a calendar limit', () => {
     const monday = new Broker('2027-03-08T08:00Z', friday);
     expect(await monday.drain([DAILY])).toEqual([0, 6]);
     monday.pass(6 * HOUR);
-    expect(await monday.drain([DAILY])).toEqual([2, 18]);
-    monday.pass(18 * HOUR);
-    expect(await monday.drain([DAILY])).toEqual([2, 16]);
+    expect(await monday.drain([DAILY])).toEqual([2, 10]);
+    monday.pass(10 * HOUR);
+    expect(await monday.drain([DAILY])).toEqual([2, 24]);
   });
+
+  it.each([DAILY, MONTHLY])(
+    'is delayed only by time that went unseen since the open $calendar.unit began',
+    async (limit) => {
+      const afterWeekend = new Broker('2027-02-08T18:00Z', new Broker('2027-02-05T18:00Z'));
+      afterWeekend.pass(51 * DAY);
+      await afterWeekend.drain([limit]);
+      const wrong = new Broker('2027-04-20T18:00Z', afterWeekend);
+      expect(await wrong.drain([limit])).toEqual([0, 6]);
+      expect(await new Broker('2027-04-20T18:00Z', wrong).drain([limit])).toEqual([0, 6]);
+      const restarted = new Broker('2027-03-31T18:00Z', wrong);
+      expect(restarted.clock.unseenMs()).toBe(3 * DAY);
+      restarted.pass(6 * HOUR);
+      expect((await restarted.drain([limit]))[0]).toBe(2);
+    },
+  );
+
+  it('is not delayed by a step that was adopted before the open period began', async () => {
+    const broker = new Broker('2027-03-01T00:00Z');
+    broker.wallMs += 12 * HOUR;
+    broker.clock.observe();
+    broker.pass(HOUR);
+    broker.clock.observe();
+    expect(await broker.drain([DAILY])).toEqual([2, 23]);
+    broker.pass(DAY);
+    expect(await broker.drain([DAILY])).toEqual([2, 11]);
+  });
+
+  it.each([
+    [DAILY, '2027-03-03T00:00Z'],
+    [MONTHLY, '2027-03-31T23:30Z'],
+  ])(
+    'does not let a wrong date end a period that another member opened during the downtime (%#)',
+    async (limit, at) => {
+      await new Broker('2027-03-02T08:00Z').drain([limit]);
+      const returned = new Broker(at, new Broker('2027-02-20T00:00Z'));
+      returned.pass(HOUR);
+      expect((await returned.drain([limit]))[0]).toBe(0);
+    },
+  );
 
   it('loses only the present period to a wrong date that an operator accepted', async () => {
     const broker = new Broker('2027-03-31T12:00Z');

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { formatSpan } from '../../common/format-span.ts';
+import { MAX_DOWNTIME_MS, type TimeSpan, totalMs, UnseenTime } from './unseen-time.ts';
 
 /** The operating system's synchronisation status. `unknown` adds no uncertainty, because many machines report none. */
 export type Synchronisation = 'synchronised' | 'unsynchronised' | 'unknown';
@@ -29,6 +30,8 @@ export interface ClockRecord {
   /** `steadyNow` at that moment. Defaults to `seenAt`. */
   readonly steadyAt?: number;
   readonly unseenMs: number;
+  /** When that time went unseen. Releases before 0.6.0 omit it, and the time then counts as just before `seenAt`. */
+  readonly unseenSpans?: readonly TimeSpan[] | undefined;
   /** The sum of the steps adopted since the last `accept`. */
   readonly adoptedMs: number;
   /** A forward step that was not adopted. The next process starts with it. */
@@ -62,8 +65,6 @@ const MAX_OFFSET_MS = 60_000;
 /** How long the wall clock must run without a jump before a step is adopted. */
 const STEADY_MS = 60_000;
 const MAX_ADOPTED_MS = 86_400_000;
-/** Longer downtime cannot be told from a start with a wrong date, so all of it counts as unseen. */
-const MAX_DOWNTIME_MS = 86_400_000;
 /** How long after startup a backward step can count as the correction of a clock that booted fast. */
 const BOOT_CORRECTION_MS = 3_600_000;
 
@@ -108,7 +109,7 @@ export class BrokerClock {
   #jumpedMs = 0;
   /** The monotonic time of the last jump. */
   #jumpedAt = 0;
-  #unseenMs = 0;
+  readonly #unseen: UnseenTime;
   readonly #maxAdoptedMs: number;
   #adoptedMs = 0;
   /** The part of `#adoptedMs` that this process adopted. Agreement does not end it, because adoption caused that. */
@@ -143,6 +144,7 @@ export class BrokerClock {
     const lastSeenEntryMs = lastEntryTimeMs - (record?.unseenMs ?? 0);
     this.#steadyOffsetMs = Math.max(wall, lastSeenEntryMs) - monotonic;
     this.#maxAdoptedMs = options.isDevelopment === true ? Number.POSITIVE_INFINITY : MAX_ADOPTED_MS;
+    this.#unseen = new UnseenTime(record?.unseenSpans);
     if (record !== undefined) this.#resume(record, wall);
     this.#agreesSince = monotonic;
     const behindMs = this.#lastEntryTimeMs - wall;
@@ -153,11 +155,12 @@ export class BrokerClock {
     this.observe();
   }
 
-  #resume({ seenAt, unseenMs, adoptedMs, pendingMs }: ClockRecord, wall: number): void {
+  #resume({ seenAt, unseenMs, unseenSpans, adoptedMs, pendingMs }: ClockRecord, wall: number): void {
+    if (unseenSpans === undefined) this.#unseen.add(unseenMs, seenAt);
     const gapMs = Math.round(wall - seenAt);
     // A negative gap takes back unseen time: the date that was ahead has been corrected.
     const byMs = gapMs > MAX_DOWNTIME_MS ? gapMs : Math.min(gapMs, pendingMs);
-    this.#unseenMs = Math.max(0, unseenMs + byMs);
+    this.#unseen.add(byMs, seenAt + byMs);
     this.#adoptedMs = adoptedMs;
     this.#downtimeMs = Math.max(0, gapMs);
     if (byMs > 0) this.#onEvent({ kind: 'unseen', byMs });
@@ -168,7 +171,8 @@ export class BrokerClock {
     return {
       seenAt: this.now(),
       steadyAt: Math.floor(this.steadyNow()),
-      unseenMs: this.#unseenMs,
+      unseenMs: this.unseenMs(),
+      unseenSpans: this.#unseen.spans,
       adoptedMs: this.#adoptedMs,
       pendingMs,
     };
@@ -184,26 +188,32 @@ export class BrokerClock {
     return this.#steadyOffsetMs + this.#monotonicMs();
   }
 
-  /** Returns the uncertainty of `now` in milliseconds, or Infinity if the clock is unsynchronised. */
-  uncertaintyMs(): number {
+  /**
+   * Returns the uncertainty of `now` in milliseconds, or Infinity if the clock is unsynchronised.
+   * @param since leaves out the steps that were adopted before this period began
+   */
+  uncertaintyMs(since?: TimeSpan): number {
     this.observe();
     if (this.#isUnsynchronised) return Number.POSITIVE_INFINITY;
     const differs = Math.abs(this.#driftMs);
-    return (
-      this.#adoptedDoubtMs + Math.ceil(Math.max(this.#jumpedMs, differs > this.#toleranceMs ? differs : 0))
-    );
+    const adoptedMs =
+      since === undefined ? this.#adoptedDoubtMs : Math.min(this.#adoptedDoubtMs, this.unseenMs(since));
+    return adoptedMs + Math.ceil(Math.max(this.#jumpedMs, differs > this.#toleranceMs ? differs : 0));
   }
 
-  /** Returns how much of the time up to `now` the broker has not seen pass. Only `accept` resets it. */
-  unseenMs(): number {
-    return this.#unseenMs;
+  /**
+   * Returns how much of the time up to `now` the broker has not seen pass. Waiting does not reduce it.
+   * @param since leaves out the time before this period began
+   */
+  unseenMs(since?: TimeSpan): number {
+    return since === undefined ? totalMs(this.#unseen.spans) : this.#unseen.since(since);
   }
 
   /** Returns the time that irreversible work must use, or -Infinity if the clock is unsynchronised. */
   earliestNow(): number {
     const uncertaintyMs = this.uncertaintyMs();
     // Each is a bound on how far `now` is ahead, and one step appears in both.
-    return this.now() - Math.max(uncertaintyMs, this.#unseenMs);
+    return this.now() - Math.max(uncertaintyMs, this.unseenMs());
   }
 
   /** Returns the system's time minus the broker's, or 0 if the difference is only noise. */
@@ -302,7 +312,7 @@ export class BrokerClock {
     this.#offsetMs = wall - monotonic;
     this.#driftMs = 0;
     this.#movedTo = this.now();
-    this.#unseenMs = 0;
+    this.#unseen.limitTo(0);
     this.#adoptedMs = 0;
     this.#adoptedDoubtMs = 0;
     this.#downtimeMs = 0;
@@ -333,7 +343,7 @@ export class BrokerClock {
     this.#jumpedMs = Math.max(0, this.#jumpedMs - this.#driftMs);
     this.#driftMs = 0;
     this.#movedTo = this.now();
-    this.#unseenMs += byMs;
+    this.#unseen.add(byMs, this.now());
     this.#adoptedMs += byMs;
     this.#adoptedDoubtMs += byMs;
     this.#onEvent({ kind: 'adopted', byMs });

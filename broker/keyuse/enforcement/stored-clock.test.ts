@@ -213,6 +213,30 @@ describe('unseen time', () => {
     expect(clock.earliestNow()).toBe(0);
   });
 
+  const since = (startsAt: number) => clock.unseenMs({ startsAt, endsAt: startsAt + DAY });
+
+  it('keeps its sum and its recent dates over many restarts, in a bounded record', async () => {
+    for (let restarts = 0; restarts < 40; restarts++) {
+      await startAfter(2 * DAY);
+      await pass(5 * DAY);
+    }
+    await startAfter(0);
+    expect([since(wall - 5 * DAY), since(wall - 7 * DAY), since(START)]).toEqual([0, 2 * DAY, 80 * DAY]);
+    expect(clock.record().unseenSpans).toHaveLength(32);
+  });
+
+  it.each([undefined, []])(
+    'counts as recent at first if the record has the dates %j',
+    async (unseenSpans) => {
+      const record = { seenAt: START, unseenMs: 3 * DAY, unseenSpans, adoptedMs: 0, pendingMs: 0 };
+      writeFileSync(join(stateDirectory, CLOCK_FILE), JSON.stringify(record));
+      await startAfter(0);
+      await pass(9 * DAY);
+      await startAfter(0);
+      expect([since(START - 3 * DAY), since(START)]).toEqual([3 * DAY, 0]);
+    },
+  );
+
   it('is part of a backup', async () => {
     expect(await filesBesideState(new FileStorage(stateDirectory))).toEqual([CLOCK_FILE]);
   });

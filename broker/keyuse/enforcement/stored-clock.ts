@@ -2,11 +2,13 @@
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { z } from 'zod';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { BrokerClock, type BrokerClockOptions, type ClockEvent, type ClockRecord } from './clock.ts';
+import { totalMs } from './unseen-time.ts';
 
 /** A file and not a table, so that the previous release can still open the state database. */
 export const CLOCK_FILE = 'clock.json';
@@ -16,6 +18,17 @@ const STORE_EVERY_MS = 600_000;
 /** More entries than a broker writes before it opens its clock. */
 const MAX_STARTUP_ENTRIES = 256;
 const NOTHING_UNSEEN = { unseenMs: 0, adoptedMs: 0, pendingMs: 0 };
+
+const milliseconds = z.int().nonnegative();
+const span = z.object({ startsAt: z.int(), endsAt: z.int() }).refine((one) => one.startsAt < one.endsAt);
+const recordSchema = z.object({
+  seenAt: milliseconds,
+  steadyAt: milliseconds.exactOptional(),
+  unseenMs: milliseconds,
+  unseenSpans: z.array(span).optional(),
+  adoptedMs: milliseconds,
+  pendingMs: milliseconds,
+});
 
 /** The machine's clock. Each reading defaults to the operating system's. */
 export interface HostClock extends Pick<BrokerClockOptions, 'wallMs' | 'monotonicMs' | 'synchronisation'> {
@@ -100,17 +113,10 @@ function report(event: ClockEvent, { audit, log }: StoredClockOptions): void {
 /** If the file is damaged, no time counts as seen, which holds irreversible work until `clock accept`. */
 async function readRecord(file: string, log: Log): Promise<ClockRecord | undefined> {
   try {
-    const {
-      seenAt,
-      steadyAt = seenAt,
-      unseenMs,
-      adoptedMs,
-      pendingMs,
-    } = JSON.parse(await readFile(file, 'utf8'));
-    const record = { seenAt, steadyAt, unseenMs, adoptedMs, pendingMs };
-    if (!Object.values(record).every((value) => Number.isSafeInteger(value) && value >= 0))
-      throw new Error('a field is not a number of milliseconds');
-    return record;
+    const { data: record } = recordSchema.safeParse(JSON.parse(await readFile(file, 'utf8')));
+    if (record === undefined) throw new Error('a field is not a number of milliseconds');
+    if (totalMs(record.unseenSpans ?? []) === record.unseenMs) return record;
+    return { ...record, unseenSpans: undefined };
   } catch (error) {
     if (isFileMissing(error)) return undefined;
     log('warn', `${CLOCK_FILE} cannot be read, so all past time counts as unseen`, { error: String(error) });

@@ -19,8 +19,8 @@ export interface ChargedPeriod {
 interface PeriodClock {
   now(): number;
   steadyNow(): number;
-  uncertaintyMs(): number;
-  unseenMs(): number;
+  uncertaintyMs(since?: CalendarPeriod): number;
+  unseenMs(since: CalendarPeriod): number;
 }
 
 /** When a period can open. */
@@ -58,9 +58,10 @@ export class PeriodSelector {
     const later = open.find((name) => name > current.name);
     if (later !== undefined) {
       const ahead = periodNamed(calendar, later);
-      if (ahead.startsAt === current.endsAt) return charged(later, this.#after(calendar, ahead), now);
+      if (ahead.startsAt === current.endsAt)
+        return charged(later, this.#after(limitId, calendar, ahead), now);
     }
-    const next = this.#opening(periodOf(calendar, current.endsAt), this.#doubtfulEnd(limitId, current));
+    const next = this.#after(limitId, calendar, current);
     if (open.includes(current.name)) return charged(current.name, next, now);
     const unusable = (until: Opening): ChargedPeriod => ({
       ...charged(current.name, until, now),
@@ -69,16 +70,15 @@ export class PeriodSelector {
     if (this.#budgets.isClosed(limitId, current.name)) {
       return later === undefined ? unusable(next) : charged(later, next, now);
     }
-    const opening = this.#opening(current, this.#doubtfulEndBefore(limitId, calendar, current));
+    const opening = this.#opening(limitId, current, this.#previous(limitId, calendar, current));
     if (opening.at <= now) return charged(current.name, next, now);
     const stillOpen = open.findLast((name) => name < current.name) ?? later;
     return stillOpen === undefined ? unusable(opening) : charged(stillOpen, opening, now);
   }
 
-  #doubtfulEndBefore(limitId: string, calendar: LimitCalendar, current: CalendarPeriod): number {
-    const previous = this.#budgets.latestBefore(limitId, current.name);
-    if (previous === undefined) return Number.NEGATIVE_INFINITY;
-    return this.#doubtfulEnd(limitId, periodNamed(calendar, previous));
+  #previous(limitId: string, calendar: LimitCalendar, current: CalendarPeriod): CalendarPeriod | undefined {
+    const name = this.#budgets.latestBefore(limitId, current.name);
+    return name === undefined ? undefined : periodNamed(calendar, name);
   }
 
   /**
@@ -94,19 +94,20 @@ export class PeriodSelector {
     return this.#clock.now() - (this.#clock.steadyNow() - this.#startedMs);
   }
 
-  #after(calendar: LimitCalendar, { endsAt }: CalendarPeriod): Opening {
-    return this.#opening(periodOf(calendar, endsAt), endsAt);
+  #after(limitId: string, calendar: LimitCalendar, previous: CalendarPeriod): Opening {
+    return this.#opening(limitId, periodOf(calendar, previous.endsAt), previous);
   }
 
   /**
-   * Unseen time may be a wrong date, so it does not count towards the end of the previous period. It stops mattering
-   * once this process has run for a whole period, so that long downtime needs no operator.
+   * Time that went unseen since the previous period began may be a wrong date, so it does not count towards that
+   * period's end. It stops mattering once this process has run for a whole period, so that it needs no operator.
    */
-  #opening(period: CalendarPeriod, previousEndsAt: number): Opening {
+  #opening(limitId: string, period: CalendarPeriod, previous: CalendarPeriod | undefined): Opening {
     const clock = this.#clock;
-    const begunAt = period.startsAt + clock.uncertaintyMs();
+    const begunAt = period.startsAt + clock.uncertaintyMs(previous);
+    if (previous === undefined) return { period, at: begunAt };
     const watchedAt = this.#runningSince() + period.endsAt - period.startsAt;
-    const endedAt = Math.min(previousEndsAt + clock.unseenMs(), watchedAt);
+    const endedAt = Math.min(this.#doubtfulEnd(limitId, previous) + clock.unseenMs(previous), watchedAt);
     return { period, at: Math.ceil(Math.max(begunAt, endedAt)) };
   }
 }
