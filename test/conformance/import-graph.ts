@@ -18,6 +18,11 @@ const LAYERS = [
 const ALGORITHMS = 'hsm-adapters/algorithms.ts';
 const ADAPTER = ['hsm-adapters/adapter.ts', 'hsm-adapters/firmware.ts', ALGORITHMS];
 const PROCESSES = 'hsm-adapters/processes/';
+const CONFIG_SCHEMA = [
+  'broker/server/config/',
+  'broker/incident/findings/config.ts',
+  'broker/incident/reconciliation/config.ts',
+];
 
 /** Folders that may import only themselves and the listed prefixes. Every matching entry applies. */
 const CONFINED: Record<string, string[]> = {
@@ -123,7 +128,16 @@ const IMPORTERS: Record<string, string[]> = {
     'broker/cli/shared/local-tasks.ts',
     'broker/cli/shared/write-files.ts',
     'broker/cli/commands/audit/attest/expectation.ts',
+    // Posture judges a setting by its declaration on the schema.
+    'broker/cli/reports/posture/checks.ts',
+    'broker/cli/reports/posture/drift.ts',
   ],
+  // A setting is declared once, on the schema. Other code gets its value from config.ts, and a verdict on a change from
+  // changes.ts, governed-settings.ts or security-drift.ts.
+  'broker/common/config/setting.ts': CONFIG_SCHEMA,
+  'broker/common/config/security-rules.ts': [...CONFIG_SCHEMA, 'broker/common/config/setting.ts'],
+  'broker/server/config/schema.ts': ['broker/server/config/'],
+  'broker/server/config/setting-tree.ts': ['broker/server/config/'],
   // The console, the reports and the shared code stand beside the commands.
   'broker/cli/commands/': ['broker/cli/command-list.ts'],
   // Only key use handles an approval's uses itself. Every other change goes through `withApproval`.

@@ -51,6 +51,11 @@ function within(value: number, min: number, max: number): boolean {
   return Number.isNaN(value) || (value >= min && value <= max);
 }
 
+/** The name of a list item, such as a token or an issuer. */
+export function itemName() {
+  return z.string().regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash');
+}
+
 /** An audit log's origin, which also identifies its broker. */
 export function logOrigin() {
   return z.string().regex(/^[^\s+]{1,255}$/u, 'must be 1 to 255 characters without spaces and plus signs');

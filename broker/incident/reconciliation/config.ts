@@ -4,47 +4,54 @@ import { z } from 'zod';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import type { Findings } from '../../common/config/file-checks.ts';
 import { markAsPath } from '../../common/config/paths.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { group, LIVE, setting } from '../../common/config/setting.ts';
 import { duration } from '../../common/config/values.ts';
 
-const usageSource = z.strictObject({
-  name: z.string().min(1).max(63).describe('Name of a token in `tokens`.'),
-  log: markAsPath('token-log', z.string().min(1).max(1024))
-    .optional()
-    .describe('Path of the HSM’s usage log, with one `TIME SERIAL CKA_ID` line per key use.'),
-  counter: z
-    .int()
-    .min(0x8000_0000)
-    .max(0xffff_ffff)
-    .optional()
-    .describe(
+const usageSource = group({
+  name: setting(z.string().min(1).max(63), {
+    description: 'Name of a token in `tokens`.',
+    reload: LIVE,
+    security: rules.ITEM_NAME,
+  }),
+  log: setting(markAsPath('token-log', z.string().min(1).max(1024)).optional(), {
+    description: 'Path of the HSM’s usage log, with one `TIME SERIAL CKA_ID` line per key use.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  counter: setting(z.int().min(0x8000_0000).max(0xffff_ffff).optional(), {
+    description:
       'Vendor attribute that holds each key’s usage counter, such as 0x80000101. Use instead of `log`. If neither is set, the HSM profile’s counter is used.',
-    ),
-  without_other_brokers: z
-    .boolean()
-    .default(false)
-    .describe(
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  without_other_brokers: setting(z.boolean().default(false), {
+    description:
       'Confirms that the count excludes uses by other brokers. In a cluster, the count is compared only if this is true.',
-    ),
-  delay: duration({ min: '0s', max: '1h' })
-    .prefault('0s')
-    .describe(
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  delay: setting(duration({ min: '0s', max: '1h' }).prefault('0s'), {
+    description:
       'Maximum time until a key use appears in the count. Set it above 0s for a log that is shipped from another host.',
-    ),
+    reload: LIVE,
+    security: rules.HIGHER_WEAKENS,
+  }),
 });
 
-export const reconciliationSchema = z
-  .strictObject({
-    interval: duration({ min: '1s', max: '1h' })
-      .prefault('5m')
-      .describe('How often worker counters and token usage counts are compared with the audit log.'),
-    tokens: z
-      .array(usageSource)
-      .max(64)
-      .default([])
-      .describe(
-        'Tokens that have a usage log or usage counters. Broker bypass cannot be detected on other tokens.',
-      ),
-  })
+export const reconciliationSchema = group({
+  interval: setting(duration({ min: '1s', max: '1h' }).prefault('5m'), {
+    description: 'How often worker counters and token usage counts are compared with the audit log.',
+    reload: LIVE,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  tokens: setting(z.array(usageSource).max(64).default([]), {
+    description:
+      'Tokens that have a usage log or usage counters. Broker bypass cannot be detected on other tokens.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+})
   .prefault({})
   .describe('Detects key uses that are missing from the audit log.');
 

@@ -4,7 +4,9 @@ import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { markAsPath } from '../../common/config/paths.ts';
-import { duration, isLoopback } from '../../common/config/values.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { GOVERNED, group, LIVE, setting } from '../../common/config/setting.ts';
+import { duration, isLoopback, itemName } from '../../common/config/values.ts';
 import { checkIdTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import { type Issuer, type JwksSource, PRESETS } from '../../identity/oidc/issuer.ts';
 import { toEgress } from './egress.ts';
@@ -27,157 +29,173 @@ const extraHeader = z
   .regex(/^[!-~]{1,128}$/, 'must be the name of a header parameter')
   .refine((name) => !RESERVED_HEADERS.includes(name), `must be none of ${RESERVED_HEADERS.join(', ')}`);
 
-const issuer = z.strictObject({
-  name: z
-    .string()
-    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe('The name that identifies this issuer in rules, audit entries and freezes.'),
-  type: z
-    .enum(['github', 'gitlab', 'kubernetes', 'aws', 'google', 'oidc'])
-    .describe(
+const issuer = group({
+  name: setting(itemName(), {
+    description: 'The name that identifies this issuer in rules, audit entries and freezes.',
+    reload: GOVERNED,
+    security: rules.ITEM_NAME,
+  }),
+  type: setting(z.enum(['github', 'gitlab', 'kubernetes', 'aws', 'google', 'oidc']), {
+    description:
       'The kind of issuer, which sets the defaults of the other keys. See [workload identity](../guides/workload-identity.md) and [cloud identity](../guides/cloud-identity.md).',
-    ),
-  issuer: text()
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  issuer: setting(text().optional(), {
+    description:
       'The exact `iss` claim of the issuer’s JWTs. For `github`, `gitlab` and `google`, defaults to that of the public service.',
-    ),
-  audience: audience
-    .optional()
-    .describe('Overrides `attestation.audience` for an issuer that requires a particular audience.'),
-  extra_audiences: z
-    .array(audience)
-    .max(32)
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.PUBLIC_ENDPOINT,
+  }),
+  audience: setting(audience.optional(), {
+    description: 'Overrides `attestation.audience` for an issuer that requires a particular audience.',
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  extra_audiences: setting(z.array(audience).max(32).optional(), {
+    description:
       'Other values that `aud` may contain alongside the broker’s audience, such as Keycloak’s `account`. Each of these services could present a bearer token it received to the broker.',
-    ),
-  extra_headers: z
-    .array(extraHeader)
-    .max(16)
-    .optional()
-    .describe('Additional JWT header parameters to accept and ignore, such as Clerk’s `cat`.'),
-  jwks_file: markAsPath('jwks', text())
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.MORE_WEAKENS,
+  }),
+  extra_headers: setting(z.array(extraHeader).max(16).optional(), {
+    description: 'Additional JWT header parameters to accept and ignore, such as Clerk’s `cat`.',
+    reload: GOVERNED,
+    security: rules.MORE_WEAKENS,
+  }),
+  jwks_file: setting(markAsPath('jwks', text()).optional(), {
+    description:
       'A file with the issuer’s public keys as a JWK Set, reloaded when it changes. Cannot be combined with `jwks_url`.',
-    ),
-  jwks_url: text()
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.TRUST_FILE,
+  }),
+  jwks_url: setting(text().optional(), {
+    description:
       'The `https://` URL of the issuer’s JWK Set. In development, loopback addresses may use `http://`. Redirects are not followed. `github` and `gitlab` have a default; other types use OpenID discovery at `issuer`.',
-    ),
-  jwks_ca: markAsPath('roots', text())
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.ENDPOINT,
+  }),
+  jwks_ca: setting(markAsPath('roots', text()).optional(), {
+    description:
       'A PEM file with the CA certificates that verify `jwks_url`, replacing the public roots. Read at each fetch.',
-    ),
-  jwks_token_file: markAsPath('password', text())
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.TRUST_FILE,
+  }),
+  jwks_token_file: setting(markAsPath('password', text()).optional(), {
+    description:
       'A file of mode 0400 or 0600 with a bearer token for discovery and `jwks_url`, as a Kubernetes API server requires. Read at each fetch.',
-    ),
-  jwks_refresh: duration({ min: '1s', max: '1d' })
-    .prefault('5m')
-    .describe(
+    reload: GOVERNED,
+    security: rules.OWN_CREDENTIAL,
+  }),
+  jwks_refresh: setting(duration({ min: '1s', max: '1d' }).prefault('5m'), {
+    description:
       'How often to fetch `jwks_url`. A JWT signed by an unknown key triggers an early fetch, at most once every 10 seconds.',
-    ),
-  jwks_max_age: duration({ min: '2s', max: '7d' })
-    .prefault('1d')
-    .describe('How long cached keys stay valid while the JWK Set cannot be loaded.'),
-  spiffe_id: text()
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  jwks_max_age: setting(duration({ min: '2s', max: '7d' }).prefault('1d'), {
+    description: 'How long cached keys stay valid while the JWK Set cannot be loaded.',
+    reload: GOVERNED,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  spiffe_id: setting(text().optional(), {
+    description:
       'A template that maps claims to a SPIFFE ID, such as `spiffe://example.org/ci/{project_id}`. Each `{claim}` must be a complete path segment. The default depends on `type`, and its path starts with the issuer’s name.',
-    ),
-  require: z
-    .record(claim, z.array(text()).min(1).max(256))
-    .default({})
-    .describe(
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  require: setting(z.record(claim, z.array(text()).min(1).max(256)).default({}), {
+    description:
       'Required claims, each with a list of allowed values in quotes. `github` needs `repository_owner_id`, `repository_id` or `enterprise_id`; `gitlab` needs `namespace_id` or `project_id`; `google` needs `sub` or `project_number`.',
-    ),
-  record: z
-    .array(claim)
-    .max(16)
-    .default([])
-    .describe(
+    reload: GOVERNED,
+    security: rules.REQUIRED_CLAIMS,
+  }),
+  record: setting(z.array(claim).max(16).default([]), {
+    description:
       'Claims to expose to rules and record in every audit entry, in addition to the defaults for `type`.',
-    ),
-  record_items: z
-    .record(claim, z.array(text()).min(1).max(1024))
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.ANY_MEMBER,
+  }),
+  record_items: setting(z.record(claim, z.array(text()).min(1).max(1024)).optional(), {
+    description:
       'For list claims in `record`, the items to keep if the claims are too large to record. A condition that needs an omitted item denies the request. See [many groups](../guides/single-sign-on.md#people-in-many-groups).',
-    ),
-  strength: z
-    .enum(['said', 'observed'])
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.irrelevant('a condition that needs an omitted item denies the request'),
+  }),
+  strength: setting(z.enum(['said', 'observed']).optional(), {
+    description:
       '`observed` means that the issuer started the workload itself; `said` means that it only asserts the identity. Defaults to `said` for `aws`, `google` and `oidc`, otherwise `observed`.',
-    ),
-  vouches_for: z
-    .enum(['workloads', 'subjects'])
-    .default('workloads')
-    .describe(
+    reload: GOVERNED,
+    // `observed` satisfies more rules.
+    security: rules.strongestFirst('said', 'observed'),
+  }),
+  vouches_for: setting(z.enum(['workloads', 'subjects']).default('workloads'), {
+    description:
       'With `subjects`, the issuer’s JWTs identify the party on whose behalf a workload acts, and never authenticate a caller.',
-    ),
-  max_lifetime: duration({ min: '1m', max: '30d' })
-    .prefault('1d')
-    .describe('JWTs with a longer validity period are rejected.'),
-  rebind: z
-    .enum(['never', 'same-pod'])
-    .default('never')
-    .describe(
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  max_lifetime: setting(duration({ min: '1m', max: '30d' }).prefault('1d'), {
+    description: 'JWTs with a longer validity period are rejected.',
+    reload: GOVERNED,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  rebind: setting(z.enum(['never', 'same-pod']).default('never'), {
+    description:
       'With `same-pod` (`kubernetes` only), a restarted container can bind its bearer token to a new key, which revokes the previous credential. An attacker who steals the bearer token can do the same.',
-    ),
-  rebinds_per_hour: z
-    .int()
-    .min(1)
-    .max(60)
-    .default(6)
-    .describe('The maximum number of rebinds per pod per hour.'),
+    reload: GOVERNED,
+    security: rules.strongestFirst('never', 'same-pod'),
+  }),
+  rebinds_per_hour: setting(z.int().min(1).max(60).default(6), {
+    description: 'The maximum number of rebinds per pod per hour.',
+    reload: GOVERNED,
+    security: rules.HIGHER_WEAKENS,
+  }),
 });
 
-export const attestationSchema = z
-  .strictObject({
-    audience: audience
-      .optional()
-      .describe(
-        'The `aud` claim that every JWT must have. Choose a name that no other service uses, such as `https://lastmile.example.org`. Required with `jwt_svid` or `issuers`.',
-      ),
-    credential_lifetime: duration({ min: '1s', max: '1h' })
-      .prefault('10m')
-      .describe('How long a credential is valid.'),
-    self_signed: z
-      .boolean()
-      .default(false)
-      .describe(
-        'Lets workloads without an X.509-SVID connect with a self-signed certificate in order to attest.',
-      ),
-    jwt_svid: z
-      .boolean()
-      .default(false)
-      .describe('Accepts JWT-SVIDs, each verified with the JWT keys in the bundle of its own trust domain.'),
-    issuers: z
-      .array(issuer)
-      .max(256)
-      .default([])
-      .describe('OIDC issuers whose JWTs are accepted as evidence.'),
-    hardware: z
-      .array(hardwareSchema)
-      .max(16)
-      .default([])
-      .describe(
-        'Sources of hardware evidence. Evidence is appraised by the first source of its type that accepts it.',
-      ),
-    statements: z
-      .array(statementSchema)
-      .max(16)
-      .default([])
-      .describe(
-        'Trusted signers of in-toto statements, such as build provenance and scans. The first source that accepts a statement applies.',
-      ),
-  })
+export const attestationSchema = group({
+  audience: setting(audience.optional(), {
+    description:
+      'The `aud` claim that every JWT must have. Choose a name that no other service uses, such as `https://lastmile.example.org`. Required with `jwt_svid` or `issuers`.',
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  credential_lifetime: setting(duration({ min: '1s', max: '1h' }).prefault('10m'), {
+    description: 'How long a credential is valid.',
+    reload: LIVE,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  self_signed: setting(z.boolean().default(false), {
+    description:
+      'Lets workloads without an X.509-SVID connect with a self-signed certificate in order to attest.',
+    reload: GOVERNED,
+    security: rules.ON_WEAKENS,
+  }),
+  jwt_svid: setting(z.boolean().default(false), {
+    description: 'Accepts JWT-SVIDs, each verified with the JWT keys in the bundle of its own trust domain.',
+    reload: GOVERNED,
+    security: rules.ON_WEAKENS,
+  }),
+  issuers: setting(z.array(issuer).max(256).default([]), {
+    description: 'OIDC issuers whose JWTs are accepted as evidence.',
+    reload: GOVERNED,
+    security: rules.ADDING_WEAKENS,
+  }),
+  hardware: setting(z.array(hardwareSchema).max(16).default([]), {
+    description:
+      'Sources of hardware evidence. Evidence is appraised by the first source of its type that accepts it.',
+    reload: GOVERNED,
+    security: rules.ADDING_WEAKENS,
+    isOrdered: true,
+  }),
+  statements: setting(z.array(statementSchema).max(16).default([]), {
+    description:
+      'Trusted signers of in-toto statements, such as build provenance and scans. The first source that accepts a statement applies.',
+    reload: GOVERNED,
+    security: rules.ADDING_WEAKENS,
+    isOrdered: true,
+  }),
+})
   .prefault({})
   .describe('The evidence that workloads can exchange for a credential bound to their key.');
 

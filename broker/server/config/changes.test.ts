@@ -51,3 +51,13 @@ it('assigns an unused user id to the worker of an added token', async () => {
   const added = await workerUsers(parse(file([token('c'), token('d'), token('e')])), taken);
   expect([...taken, ...added].map((user) => user?.uid)).toEqual([64_010, 64_011, 64_013, 64_014, 64_012]);
 });
+
+it('reloads a new cluster member whose origin contains brackets', () => {
+  const listing = (...origins: string[]) => {
+    const document = { cluster: { members: origins.map((origin) => ({ origin })) } };
+    return { parsed: document, written: document };
+  };
+  expect(changesBetween(listing('a'), listing('a', '[::1]/log'))).toEqual([
+    { key: 'cluster.members[[::1]/log]', change: 'added', needsRestart: '' },
+  ]);
+});

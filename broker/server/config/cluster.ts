@@ -4,128 +4,165 @@ import { isIP } from 'node:net';
 import { z } from 'zod';
 import type { Findings } from '../../common/config/file-checks.ts';
 import { credential, credentialFile, path } from '../../common/config/paths.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { group, LIVE, restart, setting } from '../../common/config/setting.ts';
 import { duration, isLoopback, logOrigin, memberKey } from '../../common/config/values.ts';
 
 const HOST = /^(?:([A-Za-z0-9._-]{1,253})|\[([0-9A-Fa-f:.]{2,45})\])(?::([1-9]\d{0,4}))?$/;
 const POSTGRES_PORT = 5432;
+const RESTART_FOR_MEMBERSHIP = restart('a broker can only join or leave a cluster while it is stopped');
 
-const member = z.strictObject({
-  origin: logOrigin().describe('The member’s `audit.origin`.'),
-  public_key: memberKey().describe('The public key of the member’s `cluster.key`: 32 bytes in base64.'),
+const member = group({
+  origin: setting(logOrigin(), {
+    description: 'The member’s `audit.origin`.',
+    reload: LIVE,
+    security: rules.ITEM_NAME,
+  }),
+  public_key: setting(memberKey(), {
+    description: 'The public key of the member’s `cluster.key`: 32 bytes in base64.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
 });
 
-const database = z.strictObject({
-  hosts: z
-    .array(z.string().regex(HOST, 'must be a host name or an IP address, with a port unless it is 5432'))
-    .min(1)
-    .max(8)
-    .describe(
+const hosts = z
+  .array(z.string().regex(HOST, 'must be a host name or an IP address, with a port unless it is 5432'))
+  .min(1)
+  .max(8);
+
+const password = group({
+  file: setting(path('password').optional(), {
+    description: 'A file of mode 0400 or 0600. One trailing newline is not part of the password.',
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
+  credential: setting(credential('password-credential').optional(), {
+    description: 'The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.',
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
+});
+
+const serverName = z
+  .string()
+  .regex(/^[A-Za-z0-9._:-]{1,253}$/, 'must be a host name, an IP address or PROJECT:INSTANCE');
+
+const database = group({
+  hosts: setting(hosts, {
+    description:
       'The primary and its standbys, such as `db1.example.org:5432`. The broker uses the host that accepts writes.',
-    ),
-  name: z
-    .string()
-    .min(1)
-    .max(63)
-    .default('lastmile')
-    .describe('The name of a database dedicated to this cluster.'),
-  user: z
-    .string()
-    .min(1)
-    .max(63)
-    .default('lastmile')
-    .describe('The role that owns the database. Must be the same on all brokers.'),
-  password: z
-    .strictObject({
-      file: path('password')
-        .optional()
-        .describe('A file of mode 0400 or 0600. One trailing newline is not part of the password.'),
-      credential: credential('password-credential')
-        .optional()
-        .describe(
-          'The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.',
-        ),
-    })
-    .optional()
-    .describe(
+    reload: LIVE,
+    security: rules.ANY_MEMBER,
+  }),
+  name: setting(z.string().min(1).max(63).default('lastmile'), {
+    description: 'The name of a database dedicated to this cluster.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  user: setting(z.string().min(1).max(63).default('lastmile'), {
+    description: 'The role that owns the database. Must be the same on all brokers.',
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
+  password: setting(password.optional(), {
+    description:
       'The role’s password, read at each connection. Set exactly one of `file` and `credential`. Optional with `certificate`.',
-    ),
-  tls: z
-    .enum(['verify', 'verify-ca', 'none'])
-    .default('verify')
-    .describe(
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
+  tls: setting(z.enum(['verify', 'verify-ca', 'none']).default('verify'), {
+    description:
       '`verify`: check the server certificate’s chain and name. `verify-ca`: check only the chain, for a `ca` that certifies no other server. `none`: on loopback only.',
-    ),
-  ca: path('roots')
-    .optional()
-    .describe(
+    reload: LIVE,
+    security: rules.strongestFirst('verify', 'verify-ca', 'none'),
+  }),
+  ca: setting(path('roots').optional(), {
+    description:
       'A PEM file with the CA certificates that verify the server. Defaults to Node’s built-in roots.',
-    ),
-  server_name: z
-    .string()
-    .regex(/^[A-Za-z0-9._:-]{1,253}$/, 'must be a host name, an IP address or PROJECT:INSTANCE')
-    .optional()
-    .describe('The name that `tls: verify` expects in the certificate. Default: the name in `hosts`.'),
-  certificate: path('certificate')
-    .optional()
-    .describe('A PEM file with a client certificate and its intermediates, read at each connection.'),
-  key: path('private-key')
-    .optional()
-    .describe('A PEM file of mode 0400 or 0600 with the certificate’s private key.'),
-  never_promoted: z
-    .array(z.string().min(1).max(63))
-    .max(64)
-    .default([])
-    .describe(
+    reload: LIVE,
+    security: rules.TRUST_FILE,
+  }),
+  server_name: setting(serverName.optional(), {
+    description: 'The name that `tls: verify` expects in the certificate. Default: the name in `hosts`.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  certificate: setting(path('certificate').optional(), {
+    description: 'A PEM file with a client certificate and its intermediates, read at each connection.',
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
+  key: setting(path('private-key').optional(), {
+    description: 'A PEM file of mode 0400 or 0600 with the certificate’s private key.',
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
+  never_promoted: setting(z.array(z.string().min(1).max(63)).max(64).default([]), {
+    description:
       'Application names or replication slots of WAL receivers that never become the primary, such as read replicas. They do not count as asynchronous standbys.',
-    ),
-  timeout: duration({ min: '200ms', max: '30s' })
-    .prefault('2s')
-    .describe(
+    reload: LIVE,
+    security: rules.MORE_WEAKENS,
+  }),
+  timeout: setting(duration({ min: '200ms', max: '30s' }).prefault('2s'), {
+    description:
       'The timeout for connecting and for each statement. After it, the database is considered unreachable.',
-    ),
+    reload: LIVE,
+    security: rules.CAPACITY,
+  }),
 });
 
-export const clusterSchema = z
-  .strictObject({
-    name: z
-      .string()
-      .regex(/^[a-z0-9][a-z0-9.-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9, dot and dash')
-      .describe('The cluster’s name. Must be the same on all brokers.'),
-    key: path('private-key').describe(
+const clusterName = z
+  .string()
+  .regex(/^[a-z0-9][a-z0-9.-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9, dot and dash');
+
+const acceptedRisk = z.enum(['fail-over-may-lose-spends']);
+
+const cluster = group({
+  name: setting(clusterName, {
+    description: 'The cluster’s name. Must be the same on all brokers.',
+    reload: RESTART_FOR_MEMBERSHIP,
+    security: rules.ANY,
+  }),
+  key: setting(path('private-key'), {
+    description:
       'A PEM file of mode 0400 or 0600 with the Ed25519 key that signs this broker’s replicated records.',
-    ),
-    members: z
-      .array(member)
-      .min(1)
-      .max(32)
-      .describe(
-        'All brokers, including this one, in the same order on every broker. The first member initialises the cluster from its state. After the first `cluster add` or `cluster remove`, a broker uses the list only to verify its first snapshot.',
-      ),
-    added_at: z
-      .int()
-      .min(1)
-      .optional()
-      .describe('The journal version that `cluster add` prints. A joining broker refuses an older snapshot.'),
-    database: database.describe(
-      'PostgreSQL 14 or later. The database is untrusted: it only orders the records that brokers sign.',
-    ),
-    grace: duration({ min: '2s', max: '7d' })
-      .prefault('1h')
-      .describe(
-        'How long a broker keeps serving without the database, for rules that do not set `freshness`.',
-      ),
-    accept: z
-      .array(z.enum(['fail-over-may-lose-spends']))
-      .max(1)
-      .default([])
-      .describe(
-        '`fail-over-may-lose-spends` lets a production broker enforce limits, guards and approvals on a database whose standbys are all asynchronous. A failover can then lose recorded uses.',
-      ),
-  })
-  .optional()
-  .describe(
+    reload: restart('pending records are signed with it'),
+    security: rules.irrelevant('`cluster.members` has its public key'),
+  }),
+  members: setting(z.array(member).min(1).max(32), {
+    description:
+      'All brokers, including this one, in the same order on every broker. The first member initialises the cluster from its state. After the first `cluster add` or `cluster remove`, a broker uses the list only to verify its first snapshot.',
+    reload: LIVE,
+    security: rules.ADDING_WEAKENS,
+  }),
+  added_at: setting(z.int().min(1).optional(), {
+    description: 'The journal version that `cluster add` prints. A joining broker refuses an older snapshot.',
+    reload: LIVE,
+    security: rules.irrelevant('it applies only while the broker joins'),
+  }),
+  database: database.describe(
+    'PostgreSQL 14 or later. The database is untrusted: it only orders the records that brokers sign.',
+  ),
+  grace: setting(duration({ min: '2s', max: '7d' }).prefault('1h'), {
+    description:
+      'How long a broker keeps serving without the database, for rules that do not set `freshness`.',
+    reload: LIVE,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  accept: setting(z.array(acceptedRisk).max(1).default([]), {
+    description:
+      '`fail-over-may-lose-spends` lets a production broker enforce limits, guards and approvals on a database whose standbys are all asynchronous. A failover can then lose recorded uses.',
+    reload: LIVE,
+    security: rules.MORE_WEAKENS,
+  }),
+});
+
+export const clusterSchema = setting(cluster.optional(), {
+  description:
     'Makes this broker a member of a [cluster](../guides/cluster.md). Omit it for a standalone broker.',
-  );
+  reload: RESTART_FOR_MEMBERSHIP,
+  security: rules.ANY,
+});
 
 export interface ClusterConfig {
   readonly name: string;

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { parse } from 'yaml';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { parseConfig } from './config.ts';
-import { governedSettings } from './governed-settings.ts';
+import { authenticationSettings, governedSettings } from './governed-settings.ts';
 
 const ISSUER = {
   name: 'ci',
@@ -69,4 +69,19 @@ it('refuses a trust bundle change if policy governance is enabled while the relo
   prepared.check();
   isGoverned = true;
   expect(() => prepared.check()).toThrow('governance');
+});
+
+it('passes the settings to an upgrade in the form that release 0.5.0 compares', () => {
+  const written = {
+    ...attesting({ self_signed: true, jwt_svid: false }),
+    people_ca: { file: 'people.pem', prefix: 'spiffe://example.org/sso' },
+  };
+  expect(authenticationSettings(config(written))).toEqual({
+    'the source of the trust bundle of example.org': '["/nowhere/bundle.pem","","","",""]',
+    'the source of the trust bundle of partner.example': '["/nowhere/partner.pem","","","",""]',
+    people_ca: '{"file":"/nowhere/people.pem","prefix":"spiffe://example.org/sso"}',
+    'attestation.audience': '"https://lastmile.example.org"',
+    'attestation.self_signed': 'true',
+    'attestation.issuers[ci]': JSON.stringify(ISSUER, Object.keys(ISSUER).sort()),
+  });
 });

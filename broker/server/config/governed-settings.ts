@@ -3,41 +3,48 @@
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { LastmileConfig } from './config.ts';
 import type { ReloadableComponent } from './reloadable.ts';
+import { childKey, childNode, childValues, SETTINGS, type SettingNode } from './setting-tree.ts';
 
 /** Canonical JSON by configuration key. An upgrade passes it between versions, so it must not depend on defaults. */
 export type AuthenticationSettings = Readonly<Record<string, string>>;
 
-/** Returns the settings that determine who can authenticate, without the content of the files that they name. */
-export function authenticationSettings(config: LastmileConfig): AuthenticationSettings {
-  const { attestation, trustDomains, workloadApi, settings } = config;
-  const written = settings.written as {
-    attestation?: Partial<Record<'issuers' | 'hardware' | 'statements', readonly { name: string }[]>>;
-  };
-  const entries: (readonly [string, unknown])[] = [
-    ...trustDomains.map(({ name, file, endpoint }) => {
-      const sources = [file?.path, endpoint?.url, endpoint?.ca?.path, endpoint?.spiffeId];
-      const socket = (file ?? endpoint) === undefined ? workloadApi?.socket : undefined;
-      return [
-        `the source of the trust bundle of ${name}`,
-        [...sources, socket].map((one) => one ?? ''),
-      ] as const;
-    }),
-    // Compare the entire issuer, so that keys added to the schema later are covered too.
-    ...(['issuers', 'hardware', 'statements'] as const).flatMap((list) =>
-      (written.attestation?.[list] ?? []).map(
-        (one) => [`attestation.${list}[${one.name}]`, { ...one }] as const,
-      ),
-    ),
+type Entry = readonly [key: string, value: unknown];
+type Config = Pick<LastmileConfig, 'settings' | 'trustDomains' | 'workloadApi' | 'peopleCa'>;
+
+/**
+ * Returns the governed settings, without the content of the files that they name. `administrators` is not among them:
+ * `PolicyHolder` and the standby broker check it, because they compile the policy with it.
+ */
+export function authenticationSettings(config: Config): AuthenticationSettings {
+  const entries: Entry[] = [
+    ...bundleSources(config),
     ['people_ca', config.peopleCa],
-    ['attestation.audience', attestation.audience],
-    ['attestation.self_signed', attestation.selfSigned],
-    ['attestation.jwt_svid', attestation.jwtSvid],
+    ...governedAsWritten(SETTINGS, '', config.settings.written),
   ];
-  return Object.fromEntries(entries.flatMap(([key, value]) => (value ? [[key, canonicalize(value)]] : [])));
+  const enabled = entries.filter(([, value]) => value !== undefined && value !== false);
+  return Object.fromEntries(enabled.map(([key, value]) => [key, canonicalize(value)]));
+}
+
+function bundleSources({ trustDomains, workloadApi }: Config): Entry[] {
+  return trustDomains.map(({ name, file, endpoint }) => {
+    const socket = (file ?? endpoint) === undefined ? workloadApi?.socket : undefined;
+    const sources = [file?.path, endpoint?.url, endpoint?.ca?.path, endpoint?.spiffeId, socket];
+    return [`the source of the trust bundle of ${name}`, sources.map((one) => one ?? '')];
+  });
+}
+
+/** Each item of a list is an entry of its own, so that it can be removed. */
+function governedAsWritten(node: SettingNode, key: string, written: unknown): Entry[] {
+  const isGoverned = node.reload.kind === 'governed' && node.reload.as === 'written';
+  if (isGoverned && node.kind !== 'list') return [[key, written]];
+  if (node.kind === 'value') return [];
+  return [...childValues(written)].flatMap(([name, value]) =>
+    governedAsWritten(childNode(node, name), childKey(node, key, name), value),
+  );
 }
 
 /** One rejection reason for each setting that `next` adds or changes. Any setting but `people_ca` may be removed. */
-export function checkGovernedSettings(active: AuthenticationSettings, next: LastmileConfig): string[] {
+export function checkGovernedSettings(active: AuthenticationSettings, next: Config): string[] {
   const reasons = Object.entries(authenticationSettings(next))
     .filter(([key, value]) => active[key] !== value)
     .map(

@@ -4,6 +4,9 @@ import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { path } from '../../common/config/paths.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { GOVERNED, group, setting } from '../../common/config/setting.ts';
+import { itemName } from '../../common/config/values.ts';
 import { claimNames, PINS, SNP_HEX_DIGITS, SNP_PLATFORM_FLAGS } from '../../identity/hardware/claims.ts';
 import { checkIdTemplate, fillTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import type { Issuer } from '../../identity/oidc/issuer.ts';
@@ -22,89 +25,127 @@ const TCB_STATUSES = [
   'TDRelaunchAdvisedConfigurationNeeded',
 ] as const;
 
-const tcbLevel = (of: string) => z.int().min(0).max(255).describe(`The lowest patch level of ${of}.`);
+const PATCH_LEVEL: rules.Security = { ...rules.LOWER_WEAKENS, unset: 0 };
+const patchLevel = z.int().min(0).max(255);
 
-export const hardwareSchema = z.strictObject({
-  name: z
-    .string()
-    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe('The issuer name of this source in rules, audit entries and freezes.'),
-  type: z
-    .enum(HARDWARE_KINDS)
-    .describe('The kind of evidence: TPM 2.0, AWS Nitro Enclaves, Intel SGX, Intel TDX or AMD SEV-SNP.'),
-  roots: path('roots')
-    .optional()
-    .describe(
+const minTcb = group({
+  bootloader: setting(patchLevel, {
+    description: 'The lowest patch level of the boot loader.',
+    reload: GOVERNED,
+    security: PATCH_LEVEL,
+  }),
+  tee: setting(patchLevel, {
+    description: 'The lowest patch level of the secure processor’s operating system.',
+    reload: GOVERNED,
+    security: PATCH_LEVEL,
+  }),
+  snp: setting(patchLevel, {
+    description: 'The lowest patch level of the SNP firmware.',
+    reload: GOVERNED,
+    security: PATCH_LEVEL,
+  }),
+  microcode: setting(patchLevel, {
+    description: 'The lowest patch level of the microcode.',
+    reload: GOVERNED,
+    security: PATCH_LEVEL,
+  }),
+  fmc: setting(patchLevel.optional(), {
+    description: 'The lowest patch level of the FMC firmware, which only Turin reports.',
+    reload: GOVERNED,
+    security: PATCH_LEVEL,
+  }),
+});
+
+const requiredClaims = z.record(z.string().max(64), z.array(z.string().min(1).max(256)).min(1).max(4096));
+
+export const hardwareSchema = group({
+  name: setting(itemName(), {
+    description: 'The issuer name of this source in rules, audit entries and freezes.',
+    reload: GOVERNED,
+    security: rules.ITEM_NAME,
+  }),
+  type: setting(z.enum(HARDWARE_KINDS), {
+    description: 'The kind of evidence: TPM 2.0, AWS Nitro Enclaves, Intel SGX, Intel TDX or AMD SEV-SNP.',
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  roots: setting(path('roots').optional(), {
+    description:
       'A PEM file with the trusted roots, reloaded when it changes. Required for `tpm`, unless `ek_certificate` is `optional`. For other types, it replaces the vendor’s pinned root.',
-    ),
-  intermediates: path('roots')
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.TRUST_FILE,
+  }),
+  intermediates: setting(path('roots').optional(), {
+    description:
       'For `tpm`: a PEM file with the CAs between `roots` and the EK certificates. For `snp`: AMD’s certificate chain, if clients do not send it.',
-    ),
-  ek_file: path('ek-list')
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.TRUST_FILE,
+  }),
+  ek_file: setting(path('ek-list').optional(), {
+    description:
       'For `tpm`: a file with the only accepted EKs, one SHA-256 fingerprint on each line, reloaded when it changes.',
-    ),
-  ek_certificate: z
-    .enum(['required', 'allow-expired', 'optional'])
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: { ...rules.REMOVING_WEAKENS, isTrustFile: true },
+  }),
+  ek_certificate: setting(z.enum(['required', 'allow-expired', 'optional']).optional(), {
+    description:
       'For `tpm`: `required`, the default, needs a current chain to `roots`. `allow-expired` ignores the end dates of that chain. `optional` checks no certificate, and accepts only the EKs in `ek_file` or `require.ek`.',
-    ),
-  pcrs: z
-    .array(z.int().min(0).max(31))
-    .min(1)
-    .max(16)
-    .optional()
-    .describe('The PCRs that become claims. Defaults to 0 to 7 for `tpm`, and to 0 to 4 and 8 for `nitro`.'),
-  tcb_statuses: z
-    .array(z.enum(TCB_STATUSES))
-    .min(1)
-    .optional()
-    .describe('For `sgx` and `tdx`: the accepted TCB statuses. Defaults to `UpToDate`.'),
-  collateral: z
-    .array(path('collateral'))
-    .max(16)
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: {
+      ...rules.strongestFirst('required', 'allow-expired', 'optional'),
+      unset: 'required',
+    },
+  }),
+  pcrs: setting(z.array(z.int().min(0).max(31)).min(1).max(16).optional(), {
+    description:
+      'The PCRs that become claims. Defaults to 0 to 7 for `tpm`, and to 0 to 4 and 8 for `nitro`.',
+    reload: GOVERNED,
+    security: rules.ANY_MEMBER,
+  }),
+  tcb_statuses: setting(z.array(z.enum(TCB_STATUSES)).min(1).optional(), {
+    description: 'For `sgx` and `tdx`: the accepted TCB statuses. Defaults to `UpToDate`.',
+    reload: GOVERNED,
+    security: { ...rules.MORE_WEAKENS, unset: ['UpToDate'] },
+  }),
+  collateral: setting(z.array(path('collateral')).max(16).optional(), {
+    description:
       'For `sgx` and `tdx`: JSON files with DCAP collateral, one for each platform, reloaded when they change. Without them, the client sends the collateral.',
-    ),
-  min_tcb: z
-    .strictObject({
-      bootloader: tcbLevel('the boot loader'),
-      tee: tcbLevel('the secure processor’s operating system'),
-      snp: tcbLevel('the SNP firmware'),
-      microcode: tcbLevel('the microcode'),
-      fmc: tcbLevel('the FMC firmware, which only Turin reports').optional(),
-    })
-    .optional()
-    .describe('Required for `snp`: the oldest accepted firmware.'),
-  vmpl: z.int().min(0).max(3).optional().describe('For `snp`: the report’s privilege level. Defaults to 0.'),
-  crls: z
-    .array(path('collateral'))
-    .min(1)
-    .max(16)
-    .optional()
-    .describe('For `snp`: files with one of AMD’s CRLs each, in DER or PEM, reloaded when they change.'),
-  measures_workload: z
-    .boolean()
-    .optional()
-    .describe('For `snp`: confirms that the measurement covers more than firmware. `spiffe_id` needs it.'),
-  require: z
-    .record(z.string().max(64), z.array(z.string().min(1).max(256)).min(1).max(4096))
-    .default({})
-    .describe(
+    reload: GOVERNED,
+    // Vendors sign and regularly refresh collateral and CRLs, so both compare by source.
+    security: rules.ANY_MEMBER,
+  }),
+  min_tcb: setting(minTcb.optional(), {
+    description: 'Required for `snp`: the oldest accepted firmware.',
+    reload: GOVERNED,
+    security: rules.REMOVING_WEAKENS,
+  }),
+  vmpl: setting(z.int().min(0).max(3).optional(), {
+    description: 'For `snp`: the report’s privilege level. Defaults to 0.',
+    reload: GOVERNED,
+    security: { ...rules.ANY, unset: 0 },
+  }),
+  crls: setting(z.array(path('collateral')).min(1).max(16).optional(), {
+    description: 'For `snp`: files with one of AMD’s CRLs each, in DER or PEM, reloaded when they change.',
+    reload: GOVERNED,
+    security: rules.FEWER_WEAKENS,
+  }),
+  measures_workload: setting(z.boolean().optional(), {
+    description: 'For `snp`: confirms that the measurement covers more than firmware. `spiffe_id` needs it.',
+    reload: GOVERNED,
+    security: rules.ON_WEAKENS,
+  }),
+  require: setting(requiredClaims.default({}), {
+    description:
       'Required claims, each with a list of allowed values in quotes. Measurements are lower-case hex.',
-    ),
-  spiffe_id: z
-    .string()
-    .max(1024)
-    .optional()
-    .describe(
+    reload: GOVERNED,
+    security: rules.REQUIRED_CLAIMS,
+  }),
+  spiffe_id: setting(z.string().max(1024).optional(), {
+    description:
       'A template that gives an identity to a workload without an SVID or a JWT, such as `spiffe://example.org/machine/{ek}`. The template or `require` must pin an EK or a measurement.',
-    ),
+    reload: GOVERNED,
+    security: rules.ADDING_WEAKENS,
+  }),
 });
 
 type Written = z.infer<typeof hardwareSchema>;

@@ -7,100 +7,139 @@ import { NOTIFICATION_TYPES } from '../../api/egress/notification.ts';
 import type { Destination } from '../../api/egress/protocol.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { credential, path, program } from '../../common/config/paths.ts';
-import { duration, isLoopback, type ListenAddress } from '../../common/config/values.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { group, LIVE, setting } from '../../common/config/setting.ts';
+import { duration, isLoopback, itemName, type ListenAddress } from '../../common/config/values.ts';
 import type { ConfigDocument } from './schema.ts';
 
-const secret = z
-  .strictObject({
-    file: path('webhook-secret').optional().describe('A file of mode 0400 or 0600.'),
-    credential: credential('webhook-credential')
-      .optional()
-      .describe('The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.'),
-  })
-  .describe(
-    'The source of the webhook signing secrets, one per line: `whsec_` followed by base64, or text of at least 24 bytes. Set exactly one of `file` and `credential`.',
-  );
+const secret = (security: rules.Security) =>
+  group({
+    file: setting(path('webhook-secret').optional(), {
+      description: 'A file of mode 0400 or 0600.',
+      reload: LIVE,
+      security,
+    }),
+    credential: setting(credential('webhook-credential').optional(), {
+      description:
+        'The name of a systemd credential (`LoadCredential=`), read from `$CREDENTIALS_DIRECTORY`.',
+      reload: LIVE,
+      security,
+    }),
+  });
 
-const ca = path('roots')
-  .optional()
-  .describe('A PEM file with the CA certificates that verify the receiver, replacing the public roots.');
+type SecretSource = z.output<ReturnType<typeof secret>>;
 
-export const destinationSchema = z.strictObject({
-  name: z
-    .string()
-    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe('The name that identifies this destination in logs.'),
-  events: z
-    .array(z.enum(NOTIFICATION_TYPES))
-    .min(1)
-    .max(NOTIFICATION_TYPES.length)
-    // Receivers that predate `anomaly.finding` may reject it, and their retries would fill the queue.
-    .default(NOTIFICATION_TYPES.filter((type) => !type.startsWith('anomaly.')))
-    .describe(
-      'The event types to deliver. `anomaly.finding` (every finding) and `anomaly.alert` (alerts only) are delivered only if they are listed.',
-    ),
-  groups: z
-    .array(z.string().regex(/^[^\s,]{1,128}$/, 'must be the name of one group'))
-    .min(1)
-    .max(64)
-    .optional()
-    .describe(
-      'Limits `approval.*` and `emergency.used` to requests that one of these approver groups may vote on.',
-    ),
-  chat: z
-    .strictObject({
-      format: z
-        .enum(['slack', 'teams'])
-        .describe('`slack` for an incoming webhook, or `teams` for a Workflows webhook.'),
-      url: secret.describe(
-        'The source of the `https://` URL, which is a credential. Set exactly one of `file` and `credential`.',
-      ),
-      ca,
-    })
-    .optional()
-    .describe(
-      'Posts each event to [Slack or Teams](../guides/webhooks.md#post-to-slack-or-teams). Set exactly one of `chat`, `webhook` and `hook`.',
-    ),
-  webhook: z
-    .strictObject({
-      url: z
-        .string()
-        .min(1)
-        .max(2048)
-        .describe(
-          'The receiver’s `https://` URL. In development, loopback addresses may use `http://`. Redirects are not followed.',
-        ),
-      secret,
-      ca,
-    })
-    .optional()
-    .describe('Delivers each event as a signed JSON POST request. See [webhooks](../guides/webhooks.md).'),
-  hook: program('hook')
-    .optional()
-    .describe(
-      'The absolute path and arguments of a program to run for each event. It runs without a shell and reads JSON from standard input.',
-    ),
-  timeout: duration({ min: '100ms', max: '2m' })
-    .prefault('10s')
-    .describe('The timeout for each delivery attempt.'),
+const ca = setting(path('roots').optional(), {
+  description: 'A PEM file with the CA certificates that verify the receiver, replacing the public roots.',
+  reload: LIVE,
+  security: rules.TRUST_FILE,
 });
 
-export const witnessesSchema = z
-  .strictObject({
-    policy: path('witness-policy').describe(
+const events = z
+  .array(z.enum(NOTIFICATION_TYPES))
+  .min(1)
+  .max(NOTIFICATION_TYPES.length)
+  // Receivers that predate `anomaly.finding` may reject it, and their retries would fill the queue.
+  .default(NOTIFICATION_TYPES.filter((type) => !type.startsWith('anomaly.')));
+
+const approverGroups = z
+  .array(z.string().regex(/^[^\s,]{1,128}$/, 'must be the name of one group'))
+  .min(1)
+  .max(64);
+
+const chat = group({
+  format: setting(z.enum(['slack', 'teams']), {
+    description: '`slack` for an incoming webhook, or `teams` for a Workflows webhook.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  url: secret(rules.ANY).describe(
+    'The source of the `https://` URL, which is a credential. Set exactly one of `file` and `credential`.',
+  ),
+  ca,
+});
+
+const webhook = group({
+  url: setting(z.string().min(1).max(2048), {
+    description:
+      'The receiver’s `https://` URL. In development, loopback addresses may use `http://`. Redirects are not followed.',
+    reload: LIVE,
+    security: rules.ENDPOINT,
+  }),
+  secret: secret(rules.OWN_CREDENTIAL).describe(
+    'The source of the webhook signing secrets, one per line: `whsec_` followed by base64, or text of at least 24 bytes. Set exactly one of `file` and `credential`.',
+  ),
+  ca,
+});
+
+export const destinationSchema = group({
+  name: setting(itemName(), {
+    description: 'The name that identifies this destination in logs.',
+    reload: LIVE,
+    security: rules.ITEM_NAME,
+  }),
+  events: setting(events, {
+    description:
+      'The event types to deliver. `anomaly.finding` (every finding) and `anomaly.alert` (alerts only) are delivered only if they are listed.',
+    reload: LIVE,
+    security: rules.FEWER_WEAKENS,
+  }),
+  groups: setting(approverGroups.optional(), {
+    description:
+      'Limits `approval.*` and `emergency.used` to requests that one of these approver groups may vote on.',
+    reload: LIVE,
+    security: rules.ANY_MEMBER,
+  }),
+  chat: setting(chat.optional(), {
+    description:
+      'Posts each event to [Slack or Teams](../guides/webhooks.md#post-to-slack-or-teams). Set exactly one of `chat`, `webhook` and `hook`.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  webhook: setting(webhook.optional(), {
+    description: 'Delivers each event as a signed JSON POST request. See [webhooks](../guides/webhooks.md).',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  hook: setting(program('hook').optional(), {
+    description:
+      'The absolute path and arguments of a program to run for each event. It runs without a shell and reads JSON from standard input.',
+    reload: LIVE,
+    security: rules.COMMAND,
+  }),
+  timeout: setting(duration({ min: '100ms', max: '2m' }).prefault('10s'), {
+    description: 'The timeout for each delivery attempt.',
+    reload: LIVE,
+    security: rules.LOWER_WEAKENS,
+  }),
+});
+
+const witnesses = group({
+  policy: setting(path('witness-policy'), {
+    description:
       'A c2sp.org/tlog-policy file that lists the witnesses, their URLs and the quorum. Read again at every reload.',
-    ),
-    ca: path('roots')
-      .optional()
-      .describe(
-        'A PEM file with the CA certificates that verify the witnesses’ TLS certificates. Defaults to Node’s built-in roots.',
-      ),
-    timeout: duration({ min: '100ms', max: '20s' }).prefault('5s').describe('The timeout for each request.'),
-  })
-  .optional()
-  .describe(
+    reload: LIVE,
+    security: rules.TRUST_FILE,
+  }),
+  ca: setting(path('roots').optional(), {
+    description:
+      'A PEM file with the CA certificates that verify the witnesses’ TLS certificates. Defaults to Node’s built-in roots.',
+    reload: LIVE,
+    security: rules.TRUST_FILE,
+  }),
+  timeout: setting(duration({ min: '100ms', max: '20s' }).prefault('5s'), {
+    description: 'The timeout for each request.',
+    reload: LIVE,
+    security: rules.LOWER_WEAKENS,
+  }),
+});
+
+export const witnessesSchema = setting(witnesses.optional(), {
+  description:
     '[Witnesses](../guides/witnesses.md) that cosign checkpoints, so that even the holder of the log key cannot rewrite the audit log.',
-  );
+  reload: LIVE,
+  security: rules.REMOVING_WEAKENS,
+});
 
 /** An HTTPS listener without client certificates, used for the approval pages and for key publication. */
 export interface HttpsListenerConfig {
@@ -146,7 +185,7 @@ export function checkCourier({ courier, profile }: ConfigDocument, findings: Fin
   }
 }
 
-function secretFinding({ file, credential }: z.output<typeof secret>): FileFinding {
+function secretFinding({ file, credential }: SecretSource): FileFinding {
   if (/^https?:\/\//.test(file ?? ''))
     return '`file` must be the path of a file that holds the secret, not a URL';
   return (file === undefined) === (credential === undefined)
@@ -175,7 +214,7 @@ export function toDestination(
 ): Destination {
   const common = { name, events, groups, timeoutMs: timeout };
   const files = (
-    { file = '', credential }: z.output<typeof secret>,
+    { file = '', credential }: SecretSource,
     ca: string | undefined,
   ): { secretFile: string; caFile?: string } => ({
     secretFile:

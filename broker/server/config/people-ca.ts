@@ -3,22 +3,35 @@
 import { z } from 'zod';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import type { Findings } from '../../common/config/file-checks.ts';
-import { markAsPath } from '../../common/config/paths.ts';
+import { path } from '../../common/config/paths.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { group, type Reload, setting } from '../../common/config/setting.ts';
 import type { ConfigDocument } from './schema.ts';
 
-export const peopleCaSchema = z
-  .strictObject({
-    file: markAsPath('trust-bundle', z.string().min(1).max(4096)).describe(
+/** Unlike other governed keys, the group cannot be removed either. */
+const PEOPLE_CA: Reload = { kind: 'governed', as: 'people-ca' };
+
+const peopleCa = group({
+  file: setting(path('trust-bundle'), {
+    description:
       'A PEM file with the CA’s certificates. Reloaded when it changes; connections that depend on a removed one are closed.',
-    ),
-    prefix: z
-      .string()
-      .describe('The CA can name only IDs below this one, such as `spiffe://example.org/sso`.'),
-  })
-  .optional()
-  .describe(
+    reload: PEOPLE_CA,
+    security: rules.TRUST_FILE,
+  }),
+  prefix: setting(z.string(), {
+    description: 'The CA can name only IDs below this one, such as `spiffe://example.org/sso`.',
+    reload: PEOPLE_CA,
+    security: rules.ANY,
+  }),
+});
+
+export const peopleCaSchema = setting(peopleCa.optional(), {
+  description:
     'The CA of the `login` command, which only the control listener accepts. See [single sign-on](../guides/single-sign-on.md).',
-  );
+  reload: PEOPLE_CA,
+  // Removing it lifts the prefix limit from a CA that a trusted root may have certified.
+  security: rules.ANY,
+});
 
 export function checkPeopleCa(document: ConfigDocument, findings: Findings): void {
   const { people_ca: people, trust_domain: own, administrators, attestation } = document;

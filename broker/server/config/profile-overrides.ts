@@ -6,6 +6,8 @@ import { OMITTABLE_ATTRIBUTES, type ProfileOverrides } from '../../../hsm-adapte
 import { RETURN_CODES } from '../../../hsm-adapters/profiles/return-codes.ts';
 import { changeProblem } from '../../../hsm-adapters/profiles/template-changes.ts';
 import { nearestName, quoteSource, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { LIVE, setting } from '../../common/config/setting.ts';
 import { isRecord } from '../../common/unknown.ts';
 
 const keyTypes = z.array(z.enum(['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac']));
@@ -40,7 +42,7 @@ const templateChange = z
     if (message !== undefined) context.addIssue({ code: 'custom', message });
   });
 
-export const overridesSchema = z
+const overrides = z
   .strictObject({
     lacks: z.array(z.enum(ALGORITHMS)).describe('Algorithms that do not work, even if the token lists them.'),
     makes: keyTypes.describe('Key types that the token can generate.'),
@@ -126,10 +128,15 @@ export const overridesSchema = z
       .partial()
       .describe('Key wrapping.'),
   })
-  .partial()
-  .describe(
+  .partial();
+
+export const overridesSchema = setting(overrides.optional(), {
+  description:
     'Corrections to the profile. Each value replaces the profile’s, and is audited. Custody, transport and fitness for production cannot be overridden.',
-  );
+  reload: LIVE,
+  security: rules.ANY,
+  isOneValue: true,
+});
 
 /** Replaces the schema's "unknown field" for the profile fields that security decisions depend on. */
 export function explainFixedField(issue: SourceIssue): SourceIssue {
@@ -152,7 +159,7 @@ export function refinementFinding(code: string): string | undefined {
   return `${quoteSource(code)} is not a standard return code: write ${nearest === undefined ? '' : `\`${nearest}\`, or `}a vendor's code as a quoted number, such as "0x80000004"`;
 }
 
-export function toOverrides(written: z.output<typeof overridesSchema>): ProfileOverrides {
+export function toOverrides(written: z.output<typeof overrides>): ProfileOverrides {
   const camelCase = (fields: object): object =>
     Object.fromEntries(
       Object.entries(fields).map(([name, value]) => [

@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { stringSettingsOf } from '../../common/config/paths.ts';
-import { compareSettings, type SecuritySettings } from '../../common/config/security-drift.ts';
-import { securityRuleOf } from '../../common/config/security-rules.ts';
 import { parseConfig } from './config.ts';
 import { configSchema } from './schema.ts';
+import { compareSettings, type SecuritySettings } from './security-drift.ts';
 import { securitySettings } from './security-settings.ts';
+import { settingAt } from './setting-tree.ts';
 
 const BASE = `${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]\n`;
 const settingsOf = (text: string, digestOf: () => string | undefined = () => 'aa') =>
@@ -29,7 +29,7 @@ it('reports only the host of every URL in the schema', () => {
   const urls = [...stringSettingsOf(configSchema)].filter(({ path }) => /(url|proxy|issuer)$/.test(path));
   expect(urls.length).toBeGreaterThan(5);
   for (const { path } of urls) {
-    const rule = securityRuleOf(path);
+    const rule = settingAt(path)?.security;
     const report = rule && 'report' in rule ? rule.report : undefined;
     expect(report?.('https://u:p@host/p?q#f' as never), path).toMatch(/^https:\/\/host [0-9a-f]{32}$/);
   }
@@ -40,7 +40,7 @@ it('compares every trust file in the schema by content', () => {
   // The broker presents the files under `broker`, and trusts none of them.
   for (const { path, kind = '' } of stringSettingsOf(configSchema))
     if (kinds.test(kind) && !path.startsWith('broker.'))
-      expect(securityRuleOf(path), path).toMatchObject({ isTrustFile: true });
+      expect(settingAt(path)?.security, path).toMatchObject({ isTrustFile: true });
   expect(drift(BASE, BASE.replace('bundle.pem', 'moved.pem'))).toEqual([]);
   const other = settingsOf(BASE, () => 'bb');
   expect(lines(settingsOf(BASE), other)).toEqual(['trust_bundle changed: sha256:aa -> sha256:bb']);

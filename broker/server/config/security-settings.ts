@@ -2,25 +2,27 @@
 
 import { resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import { z } from 'zod';
-import { innerSchema } from '../../common/config/paths.ts';
-import { DEFAULT_MARK, type SecuritySettings, UNREADABLE } from '../../common/config/security-drift.ts';
-import { type SecurityRule, securityRuleOf } from '../../common/config/security-rules.ts';
+import type { SecurityRule } from '../../common/config/security-rules.ts';
 import type { ListedMember } from '../../state/tables/member-rows.ts';
 import type { LastmileConfig } from './config.ts';
-import { type ConfigDocument, configSchema } from './schema.ts';
+import type { ConfigDocument } from './schema.ts';
+import { DEFAULT_MARK, type SecuritySettings, UNREADABLE } from './security-drift.ts';
+import { childKey, childValues, SETTINGS, type SettingNode } from './setting-tree.ts';
 
 type Config = Pick<LastmileConfig, 'settings' | 'directory' | 'isolation'>;
 
 export interface TrustFile {
   /** Such as `attestation.issuers[ci].jwks_file`. */
   readonly key: string;
+  /** Such as `attestation.issuers[].jwks_file`. */
+  readonly schemaKey: string;
   /** Absolute. */
   readonly path: string;
 }
 
 interface Setting {
   readonly key: string;
+  readonly schemaKey: string;
   readonly rule: SecurityRule;
   /** Undefined if the key is unset. */
   readonly value: unknown;
@@ -48,8 +50,10 @@ export function securitySettings(
 }
 
 export function trustFilesOf(config: Config): TrustFile[] {
-  return [...settingsOf(config)].flatMap(({ key, rule, value }) =>
-    rule.isTrustFile && typeof value === 'string' ? { key, path: resolve(config.directory, value) } : [],
+  return [...settingsOf(config)].flatMap(({ key, schemaKey, rule, value }) =>
+    rule.isTrustFile && typeof value === 'string'
+      ? { key, schemaKey, path: resolve(config.directory, value) }
+      : [],
   );
 }
 
@@ -69,7 +73,7 @@ function settingsOf(
   const document = settings.parsed as ConfigDocument;
   const { workload_api: agent, cluster } = document;
   const members = recorded.map(({ origin, publicKey }) => ({ origin, public_key: publicKey }));
-  return walk('', configSchema, {
+  return walk(SETTINGS, '', {
     ...document,
     cluster: cluster && members.length > 0 ? { ...cluster, members } : cluster,
     isolation: { ...document.isolation, mode: isolation.mode },
@@ -77,29 +81,28 @@ function settingsOf(
   });
 }
 
-/** Yields only keys that have a rule, so that a new secret cannot be reported by default. */
-function* walk(key: string, schema: z.ZodType, value: unknown): Generator<Setting> {
-  const rule = securityRuleOf(key);
+/** Skips an irrelevant key with everything below it. */
+function* walk(node: SettingNode, key: string, value: unknown): Generator<Setting> {
+  const { schemaKey, security: rule } = node;
   if (rule !== undefined && 'irrelevant' in rule) return;
-  const type = unwrapped(schema);
-  if (type instanceof z.ZodArray && securityRuleOf(`${key}[]`) !== undefined) {
-    const items = (value ?? []) as readonly ({ name: string } | { origin: string })[];
-    const names = items.map((item) => ('name' in item ? item.name : item.origin));
-    if (rule !== undefined) yield { key, rule, value: names, isDefault: names.length === 0 };
-    for (const [i, name] of names.entries())
-      yield* walk(itemKey(key, name), type.element as z.ZodType, items[i]);
-  } else if (type instanceof z.ZodObject && value !== undefined && !key.endsWith('].overrides')) {
-    if (rule !== undefined) yield { key, rule, value: true, isDefault: false };
-    for (const [name, member] of Object.entries(type.shape))
-      yield* walk(key === '' ? name : `${key}.${name}`, member, (value as Record<string, unknown>)[name]);
-  } else if (rule !== undefined) {
-    const hasDefault = schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault;
-    const fallback = hasDefault ? schema.parse(undefined) : rule.unset;
-    yield { key, rule, value, isDefault: value === undefined || isDeepStrictEqual(value, fallback) };
+  if (rule !== undefined) yield { key, schemaKey, rule, ...ownValue(node, rule, value) };
+  if (node.kind === 'value' || value === undefined) return;
+  const children = childValues(value);
+  if (node.kind === 'list') {
+    for (const [name, item] of children) yield* walk(node.item, itemKey(key, name), item);
+  } else {
+    for (const [name, member] of node.members)
+      yield* walk(member, childKey(node, key, name), children.get(name));
   }
 }
 
-function unwrapped(schema: z.ZodType): z.ZodType {
-  const inner = innerSchema(schema);
-  return inner === undefined ? schema : unwrapped(inner);
+/** The value of a list is the order of its items, and that of a group is its presence. */
+function ownValue(node: SettingNode, rule: SecurityRule, value: unknown) {
+  if (value === undefined) return { value, isDefault: true };
+  if (node.kind === 'group') return { value: true, isDefault: false };
+  if (node.kind === 'list') {
+    const names = [...childValues(value).keys()];
+    return { value: names, isDefault: names.length === 0 };
+  }
+  return { value, isDefault: isDeepStrictEqual(value, node.defaultValue ?? rule.unset) };
 }

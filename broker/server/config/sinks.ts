@@ -6,7 +6,9 @@ import type { CollectorConfig } from '../../api/egress/otlp-protocol.ts';
 import type { SinkConfig } from '../../api/egress/sink-protocol.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { type ConfiguredPathKind, markAsPath } from '../../common/config/paths.ts';
-import { duration, isLoopback, size } from '../../common/config/values.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { group, LIVE, setting } from '../../common/config/setting.ts';
+import { duration, isLoopback, itemName, size } from '../../common/config/values.ts';
 import type { Sampling } from '../../common/telemetry/traces/sampler.ts';
 
 /** Syslog facility codes (RFC 5424, section 6.2.1). */
@@ -35,70 +37,104 @@ const SCHEMES = { otlp: ['https', 'http'], syslog: ['tls', 'tcp'], jsonl: LINE_S
 const path = (kind: ConfiguredPathKind) => markAsPath(kind, z.string().min(1).max(4096)).optional();
 
 const CREDENTIAL_KEYS = {
-  ca: path('roots').describe(
-    'A PEM file with the CA certificates that verify the receiver, replacing the public roots.',
-  ),
-  certificate: path('certificate').describe('A PEM file with a client certificate and its intermediates.'),
-  key: path('private-key').describe('A PEM file of mode 0400 or 0600 with the certificate’s private key.'),
-  headers_file: path('webhook-secret').describe(
-    'A file of mode 0400 or 0600 with HTTP headers to send, one per line, such as `Authorization: Bearer …`.',
-  ),
+  ca: setting(path('roots'), {
+    description: 'A PEM file with the CA certificates that verify the receiver, replacing the public roots.',
+    reload: LIVE,
+    security: rules.TRUST_FILE,
+  }),
+  certificate: setting(path('certificate'), {
+    description: 'A PEM file with a client certificate and its intermediates.',
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
+  key: setting(path('private-key'), {
+    description: 'A PEM file of mode 0400 or 0600 with the certificate’s private key.',
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
+  headers_file: setting(path('webhook-secret'), {
+    description:
+      'A file of mode 0400 or 0600 with HTTP headers to send, one per line, such as `Authorization: Bearer …`.',
+    reload: LIVE,
+    security: rules.OWN_CREDENTIAL,
+  }),
 };
 
-const sink = z.strictObject({
-  name: z
-    .string()
-    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe(
+const sink = group({
+  name: setting(itemName(), {
+    description:
       'The name under which the sink’s progress is stored. Renaming a sink restarts its export from the beginning.',
-    ),
-  format: z
-    .enum(['otlp', 'jsonl', 'syslog', 'ocsf'])
-    .describe(
+    reload: LIVE,
+    security: rules.ITEM_NAME,
+  }),
+  format: setting(z.enum(['otlp', 'jsonl', 'syslog', 'ocsf']), {
+    description:
       'OpenTelemetry logs (OTLP/HTTP), JSON lines, syslog (RFC 5424, octet-counted), or [OCSF events](audit-formats.md#ocsf-events) as JSON lines.',
-    ),
-  url: z
-    .string()
-    .min(1)
-    .max(2048)
-    .optional()
-    .describe(
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  url: setting(z.string().min(1).max(2048).optional(), {
+    description:
       'The receiver’s URL: `https://…` for `otlp`, `jsonl` and `ocsf`, or `tls://HOST:PORT` for `syslog`, `jsonl` and `ocsf`. Loopback addresses may use `http://` and `tcp://`. Set either this or `file`.',
-    ),
-  file: path('sink-file').describe(
-    'For `jsonl` and `ocsf`: a file to append to. The egress process’s user must be able to write to its directory.',
-  ),
+    reload: LIVE,
+    security: rules.ENDPOINT,
+  }),
+  file: setting(path('sink-file'), {
+    description:
+      'For `jsonl` and `ocsf`: a file to append to. The egress process’s user must be able to write to its directory.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
   ...CREDENTIAL_KEYS,
-  facility: z
-    .enum(Object.keys(FACILITIES) as (keyof typeof FACILITIES)[])
-    .optional()
-    .describe('For `syslog`: the facility. Default: `local0`.'),
-  max_message: size({ min: '1KiB', max: '1MiB' })
-    .optional()
-    .describe(
-      `For \`syslog\`: the longest message that the receiver accepts without truncating it. Longer entries are split. Default: \`${DEFAULT_MESSAGE_BYTES}B\`.`,
-    ),
-  first_entry: z.int().min(0).default(0).describe('Entries before this leaf index are not sent.'),
-  mandatory: z.boolean().default(false).describe('Stops key use while the sink lags by more than `max_lag`.'),
-  max_lag: duration({ min: '1s', max: '1d' })
-    .prefault('60s')
-    .describe('The broker warns that the sink is behind when an entry has been undelivered for this long.'),
-  interval: duration({ min: '100ms', max: '5m' }).prefault('1s').describe('How often new entries are sent.'),
-  timeout: duration({ min: '1s', max: '2m' })
-    .prefault('10s')
-    .describe('The timeout for each network delivery attempt.'),
-  queue_size: size({ min: '1MiB', max: '1GiB' })
-    .prefault('64MiB')
-    .describe('The maximum size of the sink’s disk queue. Entries that do not fit wait in the audit log.'),
+  facility: setting(z.enum(Object.keys(FACILITIES) as (keyof typeof FACILITIES)[]).optional(), {
+    description: 'For `syslog`: the facility. Default: `local0`.',
+    reload: LIVE,
+    security: { ...rules.ANY, unset: 'local0' },
+  }),
+  max_message: setting(size({ min: '1KiB', max: '1MiB' }).optional(), {
+    description: `For \`syslog\`: the longest message that the receiver accepts without truncating it. Longer entries are split. Default: \`${DEFAULT_MESSAGE_BYTES}B\`.`,
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  first_entry: setting(z.int().min(0).default(0), {
+    description: 'Entries before this leaf index are not sent.',
+    reload: LIVE,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  mandatory: setting(z.boolean().default(false), {
+    description: 'Stops key use while the sink lags by more than `max_lag`.',
+    reload: LIVE,
+    security: rules.OFF_WEAKENS,
+  }),
+  max_lag: setting(duration({ min: '1s', max: '1d' }).prefault('60s'), {
+    description: 'The broker warns that the sink is behind when an entry has been undelivered for this long.',
+    reload: LIVE,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  interval: setting(duration({ min: '100ms', max: '5m' }).prefault('1s'), {
+    description: 'How often new entries are sent.',
+    reload: LIVE,
+    security: rules.HIGHER_WEAKENS,
+  }),
+  timeout: setting(duration({ min: '1s', max: '2m' }).prefault('10s'), {
+    description: 'The timeout for each network delivery attempt.',
+    reload: LIVE,
+    security: rules.CAPACITY,
+  }),
+  queue_size: setting(size({ min: '1MiB', max: '1GiB' }).prefault('64MiB'), {
+    description: 'The maximum size of the sink’s disk queue. Entries that do not fit wait in the audit log.',
+    reload: LIVE,
+    security: rules.CAPACITY,
+  }),
 });
 
-export const sinksSchema = z
-  .array(sink)
-  .max(16)
-  .default([])
-  .describe(
+export const sinksSchema = setting(z.array(sink).max(16).default([]), {
+  description:
     'External systems that receive a copy of every audit entry. See [exporting the audit log](../guides/export-audit-log.md).',
-  );
+  reload: LIVE,
+  // A further sink is a further copy of the log. Redirecting an existing one is drift.
+  security: rules.REMOVING_WEAKENS,
+});
 
 type SinkDocument = z.output<typeof sink>;
 
@@ -173,44 +209,59 @@ function toCredentialFiles(
   };
 }
 
-export const otlpSchema = z
-  .strictObject({
-    url: z
-      .string()
-      .min(1)
-      .max(2048)
-      .describe(
-        'The collector’s OTLP/HTTP base URL, such as `https://collector.example.org:4318`. Loopback addresses may use `http://`. `/v1/traces` and `/v1/metrics` are appended.',
-      ),
-    ...CREDENTIAL_KEYS,
-    timeout: duration({ min: '1s', max: '2m' })
-      .prefault('10s')
-      .describe('The timeout for each export attempt.'),
-    metrics: z.boolean().default(true).describe('Also exports metrics, every `telemetry.interval`.'),
-  })
-  .optional()
-  .describe(
-    'An OpenTelemetry collector that receives traces and metrics from the egress process. See [tracing](../guides/monitoring.md#tracing).',
-  );
+const otlp = group({
+  url: setting(z.string().min(1).max(2048), {
+    description:
+      'The collector’s OTLP/HTTP base URL, such as `https://collector.example.org:4318`. Loopback addresses may use `http://`. `/v1/traces` and `/v1/metrics` are appended.',
+    reload: LIVE,
+    security: rules.ENDPOINT,
+  }),
+  ...CREDENTIAL_KEYS,
+  timeout: setting(duration({ min: '1s', max: '2m' }).prefault('10s'), {
+    description: 'The timeout for each export attempt.',
+    reload: LIVE,
+    security: rules.CAPACITY,
+  }),
+  metrics: setting(z.boolean().default(true), {
+    description: 'Also exports metrics, every `telemetry.interval`.',
+    reload: LIVE,
+    security: rules.OFF_WEAKENS,
+  }),
+});
 
-export const tracesSchema = z
-  .strictObject({
-    ratio: z.number().min(0).max(1).default(0.01).describe('The fraction of requests to sample at random.'),
-    follow_callers: z
-      .boolean()
-      .default(true)
-      .describe('Lets the sampled flag in a caller’s `traceparent` decide whether its request is traced.'),
-    per_workload: z
-      .int()
-      .min(1)
-      .max(10_000)
-      .default(100)
-      .describe(
-        'The maximum number of requests per second that one workload can trace with the sampled flag, in addition to `ratio`. The limit for all workloads together is ten times this.',
-      ),
-  })
-  .optional()
-  .describe('Enables tracing. Use `{}` for the defaults. Requires `otlp`.');
+export const otlpSchema = setting(otlp.optional(), {
+  description:
+    'An OpenTelemetry collector that receives traces and metrics from the egress process. See [tracing](../guides/monitoring.md#tracing).',
+  reload: LIVE,
+  security: rules.RECIPIENT,
+});
+
+const TRACES = rules.irrelevant('traces name no workload or key, and decide nothing');
+
+const traces = group({
+  ratio: setting(z.number().min(0).max(1).default(0.01), {
+    description: 'The fraction of requests to sample at random.',
+    reload: LIVE,
+    security: TRACES,
+  }),
+  follow_callers: setting(z.boolean().default(true), {
+    description: 'Lets the sampled flag in a caller’s `traceparent` decide whether its request is traced.',
+    reload: LIVE,
+    security: TRACES,
+  }),
+  per_workload: setting(z.int().min(1).max(10_000).default(100), {
+    description:
+      'The maximum number of requests per second that one workload can trace with the sampled flag, in addition to `ratio`. The limit for all workloads together is ten times this.',
+    reload: LIVE,
+    security: TRACES,
+  }),
+});
+
+export const tracesSchema = setting(traces.optional(), {
+  description: 'Enables tracing. Use `{}` for the defaults. Requires `otlp`.',
+  reload: LIVE,
+  security: TRACES,
+});
 
 interface TelemetryDocument {
   readonly otlp?: z.output<typeof otlpSchema>;

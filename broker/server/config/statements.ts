@@ -3,45 +3,81 @@
 import { z } from 'zod';
 import type { Findings } from '../../common/config/file-checks.ts';
 import { markAsPath } from '../../common/config/paths.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { GOVERNED, group, setting } from '../../common/config/setting.ts';
+import { itemName } from '../../common/config/values.ts';
 import { CERTIFICATE_CLAIMS, type StatementSettings } from '../../identity/statement/source.ts';
 
 const text = () => z.string().min(1).max(1024);
 const pointer = () => text().startsWith('/', 'must be a JSON Pointer, such as /runDetails/builder/id');
 
-export const statementSchema = z.strictObject({
-  name: z
-    .string()
-    .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
-    .describe('The name that identifies this source in rules, audit entries and freezes.'),
-  predicate_type: text().describe('The exact `predicateType`, such as `https://slsa.dev/provenance/v1`.'),
-  public_keys: markAsPath('public-keys', text())
-    .optional()
-    .describe('A PEM file with the public keys that may sign, reloaded when it changes.'),
-  sigstore: z
-    .strictObject({
-      trusted_root: markAsPath('sigstore-root', text()).describe(
-        'The `trusted_root.json` of the Sigstore instance, or up to 8 roots, one on each line. Reloaded when it changes.',
-      ),
-      issuer: text().describe('The exact OIDC issuer in the certificate.'),
-      identity: text()
-        .regex(/^[^*]+(@refs\/tags\/\*)?$/, 'is not a pattern: `*` is allowed only in a final @refs/tags/*')
-        .describe('The exact workflow URI in the certificate. A final `@refs/tags/*` stands for any tag.'),
-      repository_id: text().describe('The ID of the repository that ran the workflow, in quotes.'),
-    })
-    .optional()
-    .describe('Accepts Sigstore bundles with this certificate identity, instead of `public_keys`.'),
-  issued_at: pointer()
-    .optional()
-    .describe('A JSON Pointer to an RFC 3339 time in the predicate. With `public_keys`, `max_age` needs it.'),
-  record: z
-    .record(
-      z.string().regex(/^[a-z]\w{0,62}$/, 'must be a lower-case letter, then letters, digits or _'),
-      pointer(),
-    )
-    .default({})
-    .describe(
+const workflowUri = text().regex(
+  /^[^*]+(@refs\/tags\/\*)?$/,
+  'is not a pattern: `*` is allowed only in a final @refs/tags/*',
+);
+
+const sigstore = group({
+  trusted_root: setting(markAsPath('sigstore-root', text()), {
+    description:
+      'The `trusted_root.json` of the Sigstore instance, or up to 8 roots, one on each line. Reloaded when it changes.',
+    reload: GOVERNED,
+    security: rules.TRUST_FILE,
+  }),
+  issuer: setting(text(), {
+    description: 'The exact OIDC issuer in the certificate.',
+    reload: GOVERNED,
+    security: rules.PUBLIC_ENDPOINT,
+  }),
+  identity: setting(workflowUri, {
+    description: 'The exact workflow URI in the certificate. A final `@refs/tags/*` stands for any tag.',
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  repository_id: setting(text(), {
+    description: 'The ID of the repository that ran the workflow, in quotes.',
+    reload: GOVERNED,
+    security: rules.REMOVING_WEAKENS,
+  }),
+});
+
+const recordedClaims = z.record(
+  z.string().regex(/^[a-z]\w{0,62}$/, 'must be a lower-case letter, then letters, digits or _'),
+  pointer(),
+);
+
+export const statementSchema = group({
+  name: setting(itemName(), {
+    description: 'The name that identifies this source in rules, audit entries and freezes.',
+    reload: GOVERNED,
+    security: rules.ITEM_NAME,
+  }),
+  predicate_type: setting(text(), {
+    description: 'The exact `predicateType`, such as `https://slsa.dev/provenance/v1`.',
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  public_keys: setting(markAsPath('public-keys', text()).optional(), {
+    description: 'A PEM file with the public keys that may sign, reloaded when it changes.',
+    reload: GOVERNED,
+    security: rules.TRUST_FILE,
+  }),
+  sigstore: setting(sigstore.optional(), {
+    description: 'Accepts Sigstore bundles with this certificate identity, instead of `public_keys`.',
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  issued_at: setting(pointer().optional(), {
+    description:
+      'A JSON Pointer to an RFC 3339 time in the predicate. With `public_keys`, `max_age` needs it.',
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
+  record: setting(recordedClaims.default({}), {
+    description:
       'Claims to expose to rules and record in audit entries, each with a JSON Pointer into the predicate.',
-    ),
+    reload: GOVERNED,
+    security: rules.ANY,
+  }),
 });
 
 type Written = z.output<typeof statementSchema>;

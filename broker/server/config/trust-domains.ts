@@ -4,8 +4,13 @@ import { z } from 'zod';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import type { Findings } from '../../common/config/file-checks.ts';
 import { markAsPath } from '../../common/config/paths.ts';
+import * as rules from '../../common/config/security-rules.ts';
+import { group, LIVE, type Reload, setting } from '../../common/config/setting.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import { type egressSchema, toEgress } from './egress.ts';
+
+/** These keys are governed together, as the effective source of each trust domain's bundle. */
+export const BUNDLE_SOURCE: Reload = { kind: 'governed', as: 'bundle-source' };
 
 const file = () => markAsPath('trust-bundle', z.string().min(1).max(4096)).optional();
 const spiffeId = () =>
@@ -17,57 +22,86 @@ const spiffeId = () =>
 export const trustDomainName = () =>
   z.string().regex(/^[a-z0-9._-]{1,255}$/, 'must be 1 to 255 of a-z, 0-9, dot, dash and underscore');
 
-const endpoint = z.strictObject({
-  url: z
-    .string()
-    .max(2048)
-    .refine(
-      (url) => /^https:\/\/[^/@\s\\]+(\/\S*)?$/.test(url) && URL.canParse(url),
-      'must be an https URL without user or password',
-    )
-    .describe('The endpoint’s `https://` URL. Redirects are not followed.'),
-  profile: z
-    .enum(['https_web', 'https_spiffe'])
-    .describe('How the server is verified: by its host name, or by its X.509-SVID.'),
-  ca: file().describe(
-    'For `https_web`: a PEM file with the CA certificates that verify the server, replacing the public roots.',
-  ),
-  spiffe_id: spiffeId().describe('For `https_spiffe`: the SPIFFE ID of the server.'),
+const endpointUrl = z
+  .string()
+  .max(2048)
+  .refine(
+    (url) => /^https:\/\/[^/@\s\\]+(\/\S*)?$/.test(url) && URL.canParse(url),
+    'must be an https URL without user or password',
+  );
+
+const endpoint = group({
+  url: setting(endpointUrl, {
+    description: 'The endpoint’s `https://` URL. Redirects are not followed.',
+    reload: BUNDLE_SOURCE,
+    security: rules.ENDPOINT,
+  }),
+  profile: setting(z.enum(['https_web', 'https_spiffe']), {
+    description: 'How the server is verified: by its host name, or by its X.509-SVID.',
+    reload: BUNDLE_SOURCE,
+    security: rules.ANY,
+  }),
+  ca: setting(file(), {
+    description:
+      'For `https_web`: a PEM file with the CA certificates that verify the server, replacing the public roots.',
+    reload: BUNDLE_SOURCE,
+    security: rules.TRUST_FILE,
+  }),
+  spiffe_id: setting(spiffeId(), {
+    description: 'For `https_spiffe`: the SPIFFE ID of the server.',
+    reload: BUNDLE_SOURCE,
+    security: rules.ANY,
+  }),
 });
 
-export const trustDomainsSchema = z
-  .array(
-    z.strictObject({
-      name: trustDomainName().describe(
-        'The trust domain’s name. You can list the broker’s own `trust_domain` here instead of setting `trust_bundle`.',
-      ),
-      bundle_file: file().describe(
-        'A file with the trust bundle, in the same formats as `trust_bundle`. With `endpoint`, it is the initial bundle, used until the first fetch.',
-      ),
-      endpoint: endpoint.optional().describe('The trust domain’s SPIFFE bundle endpoint.'),
-    }),
-  )
-  .max(32)
-  .default([])
-  .describe(
-    'Additional trust domains whose workloads may connect. See [identity](../concepts/identity.md). A trust domain without `bundle_file` or `endpoint` gets its bundle from `workload_api`.',
-  );
+const trustDomain = group({
+  name: setting(trustDomainName(), {
+    description:
+      'The trust domain’s name. You can list the broker’s own `trust_domain` here instead of setting `trust_bundle`.',
+    reload: BUNDLE_SOURCE,
+    security: rules.ITEM_NAME,
+  }),
+  bundle_file: setting(file(), {
+    description:
+      'A file with the trust bundle, in the same formats as `trust_bundle`. With `endpoint`, it is the initial bundle, used until the first fetch.',
+    reload: BUNDLE_SOURCE,
+    security: rules.TRUST_FILE,
+  }),
+  endpoint: setting(endpoint.optional(), {
+    description: 'The trust domain’s SPIFFE bundle endpoint.',
+    reload: BUNDLE_SOURCE,
+    security: rules.ANY,
+  }),
+});
 
-export const workloadApiSchema = z
-  .strictObject({
-    socket: z
-      .string()
-      .regex(/^(unix:\/|tcp:\/\/)\S{1,4096}$/, 'must be unix:///path or tcp://IP:port')
-      .optional()
-      .describe('`unix:///path` or `tcp://IP:port`. Default: `$SPIFFE_ENDPOINT_SOCKET`.'),
-    spiffe_id: spiffeId().describe(
-      'Selects the broker’s X.509-SVID if the agent supplies several. Defaults to the first.',
-    ),
-  })
-  .optional()
-  .describe(
+export const trustDomainsSchema = setting(z.array(trustDomain).max(32).default([]), {
+  description:
+    'Additional trust domains whose workloads may connect. See [identity](../concepts/identity.md). A trust domain without `bundle_file` or `endpoint` gets its bundle from `workload_api`.',
+  reload: BUNDLE_SOURCE,
+  security: rules.ADDING_WEAKENS,
+});
+
+const socket = z.string().regex(/^(unix:\/|tcp:\/\/)\S{1,4096}$/, 'must be unix:///path or tcp://IP:port');
+
+const workloadApi = group({
+  socket: setting(socket.optional(), {
+    description: '`unix:///path` or `tcp://IP:port`. Default: `$SPIFFE_ENDPOINT_SOCKET`.',
+    reload: BUNDLE_SOURCE,
+    security: rules.ANY,
+  }),
+  spiffe_id: setting(spiffeId(), {
+    description: 'Selects the broker’s X.509-SVID if the agent supplies several. Defaults to the first.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+});
+
+export const workloadApiSchema = setting(workloadApi.optional(), {
+  description:
     'The SPIFFE Workload API. It supplies every bundle that has no other source, and the broker’s X.509-SVID if `broker.certificate` is omitted.',
-  );
+  reload: BUNDLE_SOURCE,
+  security: rules.ANY,
+});
 
 interface Document {
   readonly egress?: z.output<typeof egressSchema>;

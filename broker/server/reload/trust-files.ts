@@ -2,13 +2,12 @@
 
 import { hash } from 'node:crypto';
 import { statSync } from 'node:fs';
-import { type SecuritySettings, UNREADABLE } from '../../common/config/security-drift.ts';
-import { schemaKeyOf } from '../../common/config/security-rules.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { readBytesSync } from '../../common/text/read-file.ts';
 import type { ListedMember } from '../../state/tables/member-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
+import { type SecuritySettings, UNREADABLE } from '../config/security-drift.ts';
 import { securitySettings, type TrustFile, trustFilesOf } from '../config/security-settings.ts';
 import type { ConfigReloader } from './config-reloader.ts';
 import type { EgressReloader } from './egress-reloader.ts';
@@ -48,7 +47,7 @@ export function activeSettings(
 /** Returns one digest for all files of each schema key, so that the result always fits into an audit entry. */
 export function trustFileDigests(holders: Holders): Record<string, string> {
   const digestOf = activeDigests(holders);
-  const groups = Map.groupBy(trustFilesOf(holders.configuration.current), ({ key }) => schemaKeyOf(key));
+  const groups = Map.groupBy(trustFilesOf(holders.configuration.current), ({ schemaKey }) => schemaKey);
   return Object.fromEntries(
     [...groups].map(([key, files]) => {
       const lines = files.map((file) => `${file.key} ${digestOf(file) ?? UNREADABLE}\n`);

@@ -1,9 +1,8 @@
 /** Generates the JSON schemas and the configuration reference from the zod schemas. */
 
 import { z } from 'zod';
-import { securityRuleOf } from '../../../broker/common/config/security-rules.ts';
-import { needsRestart } from '../../../broker/server/config/changes.ts';
 import { configSchema } from '../../../broker/server/config/schema.ts';
+import { settingAt } from '../../../broker/server/config/setting-tree.ts';
 import { policySchema } from '../../../policy/schema/schema.ts';
 import { table } from './markdown.ts';
 
@@ -52,6 +51,10 @@ Relative paths start at the file's directory. Write durations as \`500ms\`, \`10
 Keys marked *live* can be [reloaded](../guides/reload-configuration.md). A running broker rejects a file that changes any other key, and
 names that key.
 
+Keys marked *governed* decide who can authenticate. If the policy has \`governance\`, adding or changing one needs a restart, and an upgrade does not count as one.
+A reload can still remove an administrator, a trust domain or a source of evidence, and turn off \`self_signed\` or \`jwt_svid\`. It cannot remove \`people_ca\`.
+\`workload_api\` is governed only while it supplies a bundle. The content of the files that these keys name is not governed.
+
 ${keyTable(CONFIG_SCHEMA, howItChanges)}
 ### Drift
 
@@ -70,8 +73,8 @@ ${keyTable(POLICY_SCHEMA)}`;
 
 function ignoredKeys(): string {
   const ignored = [...describe(CONFIG_SCHEMA, '')].flatMap(([name]) => {
-    const rule = securityRuleOf(name.slice(1, -1));
-    return rule !== undefined && 'irrelevant' in rule ? { name, reason: rule.irrelevant } : [];
+    const reason = whyIgnored(name.slice(1, -1));
+    return reason === undefined ? [] : { name, reason };
   });
   const groups = [...Map.groupBy(ignored, ({ reason }) => reason)];
   return table(
@@ -80,9 +83,23 @@ function ignoredKeys(): string {
   );
 }
 
+const parentOf = (key: string): string => key.split('.').slice(0, -1).join('.');
+
+/** Posture ignores everything below an ignored group. */
+function whyIgnored(key: string): string | undefined {
+  if (key === '') return undefined;
+  const rule = settingAt(key)?.security;
+  return rule !== undefined && 'irrelevant' in rule ? rule.irrelevant : whyIgnored(parentOf(key));
+}
+
 function howItChanges(key: string): string {
-  const why = needsRestart(key);
-  return why === undefined ? '' : why === '' ? 'live' : `restart: ${why}`;
+  const node = settingAt(key);
+  // A field of a mapping that is declared as one value.
+  if (node === undefined) return howItChanges(parentOf(key));
+  // A group that is always present.
+  if (node.security === undefined) return '';
+  if (node.reload.kind === 'restart') return `restart: ${node.reload.reason}`;
+  return node.reload.kind === 'governed' ? 'live, governed' : 'live';
 }
 
 function keyTable(schema: SchemaNode, changes?: (key: string) => string): string {

@@ -3,7 +3,7 @@
 import { generateKeyPairSync } from 'node:crypto';
 import { dirname } from 'node:path';
 import { afterAll, expect, it } from 'vitest';
-import { compareSettings } from '../../../broker/common/config/security-drift.ts';
+import { compareSettings } from '../../../broker/server/config/security-drift.ts';
 import { serveInstance, startInstance } from '../../fakes/instance.ts';
 import { operator } from '../../fakes/instance-clients.ts';
 import { editYaml, putFile, reload } from '../../fakes/instance-config.ts';

@@ -5,7 +5,7 @@ import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import { acceptedGapId } from '../../../audit/query/completeness.ts';
 import { commandName } from '../../../common/command-hint.ts';
-import { DEFAULT_MARK } from '../../../common/config/security-drift.ts';
+import { DEFAULT_MARK } from '../../../server/config/security-drift.ts';
 import { DAY_MS, type PostureFacts, UNUSED_DAYS } from './facts.ts';
 
 export interface PostureRow {

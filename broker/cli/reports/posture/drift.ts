@@ -1,6 +1,6 @@
 /** Compares the policy and each broker's security settings with those that the baseline recorded. */
 
-import { compareSettings } from '../../../common/config/security-drift.ts';
+import { compareSettings } from '../../../server/config/security-drift.ts';
 import type { PostureRow } from './checks.ts';
 import { type Drift, policyDrift } from './policy-drift.ts';
 import { policyIn, type Snapshot } from './snapshot.ts';

@@ -1,7 +1,8 @@
 /** Compares two snapshots of a broker's security settings, which may come from different releases. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { type Direction, securityRuleOf } from './security-rules.ts';
+import type { Direction } from '../../common/config/security-rules.ts';
+import { settingAt } from './setting-tree.ts';
 
 /**
  * JSON by configuration key, such as `tokens[a].module`. An unset key is null, and a group or list item is true.
@@ -37,7 +38,7 @@ export function compareSettings(before: SecuritySettings, after: SecuritySetting
 }
 
 function compareOne(key: string, before?: string, after?: string): Omit<SettingChange, 'key'> | undefined {
-  const rule = securityRuleOf(key);
+  const rule = settingAt(key)?.security;
   if (rule !== undefined && 'irrelevant' in rule) return undefined;
   const from = decode(before);
   const to = decode(after);
