@@ -24,7 +24,7 @@ export const restart = (reason: string): Reload => ({ kind: 'restart', reason })
  */
 export const GOVERNED: Reload = { kind: 'governed', as: 'written' };
 
-export interface Declaration {
+interface Declaration {
   /** The text for the configuration reference and the JSON Schema. */
   readonly description: string;
   readonly reload: Reload;

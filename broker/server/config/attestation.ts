@@ -10,9 +10,9 @@ import { duration, isLoopback, itemName } from '../../common/config/values.ts';
 import { checkIdTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import { type Issuer, type JwksSource, PRESETS } from '../../identity/oidc/issuer.ts';
 import { toEgress } from './egress.ts';
-import { checkHardware, type HardwareConfig, hardwareSchema, toHardware } from './hardware.ts';
+import { checkHardware, hardwareSchema, toHardware } from './hardware.ts';
 import type { ConfigDocument } from './schema.ts';
-import { checkStatements, type StatementConfig, statementSchema, toStatement } from './statements.ts';
+import { checkStatements, statementSchema, toStatement } from './statements.ts';
 
 const text = () => z.string().min(1).max(1024);
 const audience = z
@@ -199,61 +199,59 @@ export const attestationSchema = group({
   .prefault({})
   .describe('The evidence that workloads can exchange for a credential bound to their key.');
 
-export interface AttestationConfig {
-  /** Empty if JWTs are not accepted. */
-  readonly audience: string;
-  readonly credentialLifetimeMs: number;
-  readonly selfSigned: boolean;
-  readonly jwtSvid: boolean;
-  readonly issuers: readonly (Issuer & { readonly jwks: JwksSource })[];
-  readonly hardware: readonly HardwareConfig[];
-  readonly statements: readonly StatementConfig[];
-}
+export type AttestationConfig = ReturnType<typeof toAttestation>;
 
-export function toAttestation(document: ConfigDocument, at: (path: string) => string): AttestationConfig {
+/** A cluster's members compare a digest of the result, so its names and their order must stay. */
+export function toAttestation(document: ConfigDocument, at: (path: string) => string) {
   const { attestation } = document;
-  const { audience = '' } = attestation;
   return {
-    audience,
+    /** Empty if JWTs are not accepted. */
+    audience: attestation.audience ?? '',
     credentialLifetimeMs: attestation.credential_lifetime,
     selfSigned: attestation.self_signed,
     jwtSvid: attestation.jwt_svid,
-    issuers: attestation.issuers.map((written) => {
-      const { name, type, jwks_file: file, jwks_ca: ca, jwks_token_file: token } = written;
-      const preset = PRESETS[type];
-      const issuer = written.issuer ?? preset.issuer ?? '';
-      const isDiscovered = (file ?? written.jwks_url ?? preset.jwksPath) === undefined;
-      const path = preset.jwksPath ?? '/.well-known/openid-configuration';
-      const url = file === undefined ? `${issuer.replace(/\/$/, '')}${path}` : undefined;
-      return {
-        name,
-        type,
-        issuer,
-        audience: written.audience ?? audience,
-        spiffeId: written.spiffe_id ?? `spiffe://${document.trust_domain}/${name}/${preset.path}`,
-        require: written.require,
-        record: [...new Set([...preset.record, ...written.record])],
-        recordItems: written.record_items,
-        strength: written.strength ?? preset.strength ?? 'observed',
-        vouchesFor: written.vouches_for,
-        maxLifetimeMs: written.max_lifetime,
-        rebindsPerHour: written.rebind === 'same-pod' ? written.rebinds_per_hour : undefined,
-        extraAudiences: written.extra_audiences,
-        extraHeaders: written.extra_headers,
-        jwks: {
-          file: file && at(file),
-          url: written.jwks_url ?? url,
-          caFile: ca && at(ca),
-          refreshMs: written.jwks_refresh,
-          maxAgeMs: written.jwks_max_age,
-          discoveryOf: isDiscovered ? issuer : undefined,
-          tokenFile: token && at(token),
-          egress: file === undefined ? toEgress(document.egress) : undefined,
-        },
-      };
-    }),
+    issuers: attestation.issuers.map((written) => toIssuer(written, document, at)),
     hardware: attestation.hardware.map((written) => toHardware(written, at)),
     statements: attestation.statements.map((written) => toStatement(written, at)),
+  } as const;
+}
+
+function toIssuer(
+  written: z.output<typeof issuer>,
+  document: ConfigDocument,
+  at: (path: string) => string,
+): Issuer & { readonly jwks: JwksSource } {
+  const { name, type, jwks_file: file, jwks_ca: ca, jwks_token_file: token } = written;
+  const preset = PRESETS[type];
+  const issuer = written.issuer ?? preset.issuer ?? '';
+  const isDiscovered = (file ?? written.jwks_url ?? preset.jwksPath) === undefined;
+  const path = preset.jwksPath ?? '/.well-known/openid-configuration';
+  const url = file === undefined ? `${issuer.replace(/\/$/, '')}${path}` : undefined;
+  return {
+    name,
+    type,
+    issuer,
+    audience: written.audience ?? document.attestation.audience ?? '',
+    spiffeId: written.spiffe_id ?? `spiffe://${document.trust_domain}/${name}/${preset.path}`,
+    require: written.require,
+    record: [...new Set([...preset.record, ...written.record])],
+    recordItems: written.record_items,
+    strength: written.strength ?? preset.strength ?? 'observed',
+    vouchesFor: written.vouches_for,
+    maxLifetimeMs: written.max_lifetime,
+    rebindsPerHour: written.rebind === 'same-pod' ? written.rebinds_per_hour : undefined,
+    extraAudiences: written.extra_audiences,
+    extraHeaders: written.extra_headers,
+    jwks: {
+      file: file && at(file),
+      url: written.jwks_url ?? url,
+      caFile: ca && at(ca),
+      refreshMs: written.jwks_refresh,
+      maxAgeMs: written.jwks_max_age,
+      discoveryOf: isDiscovered ? issuer : undefined,
+      tokenFile: token && at(token),
+      egress: file === undefined ? toEgress(document.egress) : undefined,
+    },
   };
 }
 

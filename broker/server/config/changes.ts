@@ -3,7 +3,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { childKey, childNode, childValues, SETTINGS, type SettingNode } from './setting-tree.ts';
 
-export interface Settings {
+interface Settings {
   /** Normalised with defaults and units, so that `60s` equals `1m`. */
   readonly parsed: unknown;
   readonly written: unknown;

@@ -7,6 +7,7 @@ import { credential, credentialFile, path } from '../../common/config/paths.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { group, LIVE, restart, setting } from '../../common/config/setting.ts';
 import { duration, isLoopback, logOrigin, memberKey } from '../../common/config/values.ts';
+import type { ConfigDocument } from './schema.ts';
 
 const HOST = /^(?:([A-Za-z0-9._-]{1,253})|\[([0-9A-Fa-f:.]{2,45})\])(?::([1-9]\d{0,4}))?$/;
 const POSTGRES_PORT = 5432;
@@ -164,42 +165,11 @@ export const clusterSchema = setting(cluster.optional(), {
   security: rules.ANY,
 });
 
-export interface ClusterConfig {
-  readonly name: string;
-  readonly key: string;
-  /** Public keys in base64. */
-  readonly members: readonly { readonly origin: string; readonly publicKey: string }[];
-  readonly addedAt?: number | undefined;
-  readonly database: {
-    readonly hosts: readonly { readonly host: string; readonly port: number }[];
-    readonly name: string;
-    readonly user: string;
-    readonly passwordFile: string | undefined;
-    readonly tls:
-      | {
-          readonly caFile: string | undefined;
-          readonly serverName: string | undefined;
-          readonly skipsNameCheck: boolean;
-          readonly client: { readonly certificateFile: string; readonly keyFile: string } | undefined;
-        }
-      | undefined;
-    readonly neverPromoted: readonly string[];
-    readonly timeoutMs: number;
-  };
-  readonly graceMs: number;
-  /** True if uses may be reserved on a database that could lose them in a failover. */
-  readonly acceptsLoss: boolean;
-}
+export type ClusterConfig = NonNullable<ReturnType<typeof toCluster>>;
 
 type DatabaseDocument = z.output<typeof database>;
 
-interface Document {
-  readonly profile: 'development' | 'production';
-  readonly audit: { readonly origin?: string | undefined };
-  readonly cluster?: z.output<typeof clusterSchema>;
-}
-
-export function checkCluster({ cluster, audit }: Document, findings: Findings): void {
+export function checkCluster({ cluster, audit }: ConfigDocument, findings: Findings): void {
   if (cluster === undefined) return;
   checkMembers(cluster.members, audit, findings);
   checkDatabase(cluster.database, findings);
@@ -208,7 +178,7 @@ export function checkCluster({ cluster, audit }: Document, findings: Findings): 
 /** `audit.origin` is undefined if its file has not been read. */
 function checkMembers(
   members: readonly z.output<typeof member>[],
-  audit: Document['audit'],
+  audit: ConfigDocument['audit'],
   findings: Findings,
 ): void {
   if (audit.origin !== undefined && !members.some(({ origin }) => origin === audit.origin)) {
@@ -255,10 +225,7 @@ function checkHosts(
 }
 
 /** Converts a document that has passed `checkCluster`. `at` makes a path absolute. */
-export function toCluster(
-  { cluster, profile }: Document,
-  at: (path: string) => string,
-): ClusterConfig | undefined {
+export function toCluster({ cluster, profile }: ConfigDocument, at: (path: string) => string) {
   if (cluster === undefined) return undefined;
   const { hosts, name, user, password, tls, ca, certificate, key, timeout } = cluster.database;
   const client =
@@ -267,6 +234,7 @@ export function toCluster(
   return {
     name: cluster.name,
     key: at(cluster.key),
+    /** Public keys in base64. */
     members: cluster.members.map(({ origin, public_key: publicKey }) => ({ origin, publicKey })),
     addedAt: cluster.added_at,
     database: {
@@ -283,8 +251,9 @@ export function toCluster(
       timeoutMs: timeout,
     },
     graceMs: cluster.grace,
+    /** True if uses may be reserved on a database that could lose them in a failover. */
     acceptsLoss: profile === 'development' || cluster.accept.includes('fail-over-may-lose-spends'),
-  };
+  } as const;
 }
 
 function hostOf(text: string): { readonly host: string; readonly port: number } {

@@ -11,133 +11,35 @@ import {
 } from '../../../policy/source/source.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { readSource } from '../../../policy/source/source-schema.ts';
-import type { Destination } from '../../api/egress/protocol.ts';
-import type { SinkConfig } from '../../api/egress/sink-protocol.ts';
 import { readWitnessPolicyFile, type WitnessPolicyFile } from '../../audit/witness/policy-file.ts';
 import { commandName } from '../../common/command-hint.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { checkConfiguredPaths, findMisplacedSecret } from '../../common/config/file-checks.ts';
 import { type ConfiguredPath, configuredPathsOf, markedValues } from '../../common/config/paths.ts';
-import { type ListenAddress, logOrigin } from '../../common/config/values.ts';
-import type { Egress } from '../../common/http/proxy.ts';
-import type { LogLevel } from '../../common/telemetry/log.ts';
+import { logOrigin } from '../../common/config/values.ts';
 import { readBytesSync, readTextSync } from '../../common/text/read-file.ts';
 import { looksLikeCredential, looksLikePath } from '../../common/text/secret-path.ts';
 import { messageOf } from '../../common/unknown.ts';
-import type { AnomalyDetectionConfig } from '../../incident/findings/config.ts';
-import { type ReconciliationConfig, toReconciliation } from '../../incident/reconciliation/config.ts';
-import { type AttestationConfig, toAttestation } from './attestation.ts';
+import { toReconciliation } from '../../incident/reconciliation/config.ts';
+import { toAttestation } from './attestation.ts';
 import { toBrokerEvidence } from './broker-evidence.ts';
-import type { Settings } from './changes.ts';
 import { checkDocument } from './checks.ts';
-import { type ClusterConfig, toCluster } from './cluster.ts';
+import { toCluster } from './cluster.ts';
 import { toEgress } from './egress.ts';
-import { type HttpsListenerConfig, toDestination, toHttpsListener } from './pages-and-egress.ts';
+import { toDestination, toHttpsListener } from './pages-and-egress.ts';
 import { explainFixedField, toOverrides } from './profile-overrides.ts';
 import { type ConfigDocument, configSchema } from './schema.ts';
-import { type OtlpConfig, toOtlp, toSink } from './sinks.ts';
-import { type TrustDomainConfig, toTrustDomains } from './trust-domains.ts';
+import { toOtlp, toSink } from './sinks.ts';
+import { toTrustDomains } from './trust-domains.ts';
 
 /** The validated content of lastmile.yaml. All paths are absolute. */
-export interface LastmileConfig {
-  readonly file: string;
-  /** The base directory for relative paths. */
-  readonly directory: string;
-  /** The hex SHA-256 of the file, recorded in the runtime manifest. */
-  readonly sha256: string;
-  readonly profile: 'development' | 'production';
-  /** If undefined, no token has a region either. */
-  readonly region?: string | undefined;
-  readonly trustDomain: string;
-  readonly trustBundle: string | undefined;
-  readonly peopleCa?: { readonly file: string; readonly prefix: string } | undefined;
-  /** All accepted trust domains, starting with `trustDomain`. */
-  readonly trustDomains: readonly TrustDomainConfig[];
-  readonly workloadApi:
-    | { readonly socket: string | undefined; readonly spiffeId: string | undefined }
-    | undefined;
-  readonly broker: {
-    /** If `certificate` and `key` are undefined, the Workload API supplies them. */
-    readonly certificate: string | undefined;
-    readonly key: string | undefined;
-    readonly dnsName: string | undefined;
-    readonly evidence?: ReturnType<typeof toBrokerEvidence>;
-  };
-  readonly listen: {
-    readonly workloads: ListenAddress;
-    readonly gateways: number;
-    /** The IP addresses and networks of load balancers that send a PROXY header. */
-    readonly balancers: readonly string[];
-    readonly control: ListenAddress;
-    readonly pages: HttpsListenerConfig | undefined;
-    /** The listener that publishes public keys to unauthenticated verifiers. */
-    readonly publication: HttpsListenerConfig | undefined;
-    /** The plain HTTP listener for metrics and health probes. */
-    readonly metrics?: ListenAddress | undefined;
-  };
-  /** The notification settings. Undefined if no notifications are sent. */
-  readonly courier:
-    | { readonly destinations: readonly Destination[]; readonly giveUpAfterMs: number }
-    | undefined;
-  /** The forward proxy. Undefined if outbound connections are direct. */
-  readonly egress?: Egress | undefined;
-  /** SPIFFE IDs. */
-  readonly administrators: readonly string[];
-  readonly attestation: AttestationConfig;
-  readonly policy: string;
-  readonly state: string;
-  readonly dataId?: string | undefined;
-  readonly audit: {
-    readonly directory: string;
-    /** Empty if it is in `originFile` and `parseConfig` was not given it. */
-    readonly origin: string;
-    readonly originFile?: string | undefined;
-    readonly key: string;
-    readonly checkpointIntervalMs: number;
-    readonly createKey?: 'Ed25519' | 'ES256' | undefined;
-    readonly headsIntervalMs: number;
-    readonly hasPublicTiles: boolean;
-    readonly compression: 'none' | 'zstd';
-    readonly retention: { readonly keepMs: number; readonly archive: string } | undefined;
-    readonly refusalWindowMs: number;
-    readonly refusalQuotaBytesPerHour: number;
-    readonly sinks: readonly SinkConfig[];
-  };
+export interface LastmileConfig extends ReturnType<typeof toConfig> {
   /** `audit.witnesses` with its policy file loaded. Set by `loadConfig`, but not by `parseConfig`. */
   readonly witnesses?: {
     readonly policy: WitnessPolicyFile;
     readonly caFile: string | undefined;
     readonly timeoutMs: number;
   };
-  readonly tokens: readonly TokenConfig[];
-  readonly reconciliation: ReconciliationConfig;
-  readonly anomalyDetection: AnomalyDetectionConfig;
-  readonly cluster?: ClusterConfig | undefined;
-  readonly isolation: {
-    /** With `users`, the broker refuses to start unless it can give each process its own user. */
-    readonly mode: 'users' | 'shared' | 'auto';
-    readonly uidBase: number;
-  };
-  readonly limits: {
-    readonly maxDeadlineMs: number;
-    readonly maxConnections: number;
-    readonly maxConnectionsPerAddress: number;
-    /** 0 means no limit. */
-    readonly maxConnectionAgeMs: number;
-    readonly maxStreamsPerConnection: number;
-    readonly maxStreamInFlight: number;
-    readonly maxRequestsPerWorkload: number;
-  };
-  readonly telemetry: {
-    readonly metricsFile: string | undefined;
-    readonly intervalMs: number;
-    readonly otlp: OtlpConfig | undefined;
-  };
-  readonly logLevel: LogLevel;
-  /** Every configured path, including lastmile.yaml itself. */
-  readonly places: readonly ConfiguredPath[];
-  /** The input to `changesBetween`. */
-  readonly settings: Settings;
 }
 
 /** Reports every problem in an invalid configuration, each with its file, line and column. */
@@ -303,18 +205,28 @@ class Issues implements Findings {
   }
 }
 
-function toConfig(document: ConfigDocument, written: unknown, file: string, sha256: string): LastmileConfig {
+/** Gives each setting the name and form that its consumers use. `LastmileConfig` is derived from the result. */
+function toConfig(document: ConfigDocument, written: unknown, file: string, sha256: string) {
   const directory = dirname(file);
   const at = (path: string): string => resolve(directory, path);
   const { broker, listen, isolation, limits, telemetry } = document;
+  const tokens: readonly TokenConfig[] = document.tokens.map((token) => toToken(token, at));
+  const places: readonly ConfiguredPath[] = [
+    { kind: 'configuration', key: '', yaml: [], path: file },
+    ...configuredPathsOf(configSchema, document, directory),
+  ];
   return {
     file,
+    /** The base directory for relative paths. */
     directory,
+    /** The hex SHA-256 of the file, recorded in the runtime manifest. */
     sha256,
     profile: document.profile,
+    /** If undefined, no token has a region either. */
     region: document.region,
     trustDomain: document.trust_domain,
     trustBundle: document.trust_bundle && at(document.trust_bundle),
+    /** All accepted trust domains, starting with `trustDomain`. */
     trustDomains: toTrustDomains(document, at),
     peopleCa: document.people_ca && { ...document.people_ca, file: at(document.people_ca.file) },
     workloadApi: document.workload_api && {
@@ -322,6 +234,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       spiffeId: document.workload_api.spiffe_id,
     },
     broker: {
+      /** If `certificate` and `key` are undefined, the Workload API supplies them. */
       certificate: broker.certificate && at(broker.certificate),
       key: broker.key && at(broker.key),
       dnsName: broker.dns_name,
@@ -339,30 +252,13 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       giveUpAfterMs: document.courier.give_up_after,
     },
     egress: toEgress(document.egress),
-    administrators: document.administrators,
+    administrators: document.administrators as readonly string[],
     attestation: toAttestation(document, at),
     policy: at(document.policy),
     state: at(document.state),
     dataId: document.data_id,
     audit: toAudit(document, at),
-    tokens: document.tokens.map((token) => ({
-      name: token.name,
-      module: token.module,
-      profile: token.profile,
-      serial: token.serial,
-      label: token.label,
-      pin: pinReference(token.pin, at),
-      nextPin: token.next_pin && pinReference(token.next_pin, at),
-      require: token.require,
-      region: token.region,
-      sessions: token.sessions,
-      directory: at(token.directory),
-      environment: token.environment,
-      groups: token.groups,
-      hangLimitMs: token.hang_limit,
-      ...(token.identity === undefined ? {} : { identity: token.identity }),
-      ...(token.overrides === undefined ? {} : { overrides: toOverrides(token.overrides) }),
-    })),
+    tokens,
     reconciliation: toReconciliation(document, at),
     anomalyDetection: document.anomaly_detection,
     cluster: toCluster(document, at),
@@ -370,10 +266,12 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       mode: isolation.mode ?? (document.profile === 'production' ? 'users' : 'auto'),
       uidBase: isolation.uid_base,
     },
+    /** A cluster's members compare a digest of this object, so its names and their order must stay. */
     limits: {
       maxDeadlineMs: limits.max_deadline,
       maxConnections: limits.max_connections,
       maxConnectionsPerAddress: limits.max_connections_per_address,
+      /** 0 means no limit. */
       maxConnectionAgeMs: limits.max_connection_age ?? 0,
       maxStreamsPerConnection: limits.max_streams_per_connection,
       maxStreamInFlight: limits.max_stream_in_flight,
@@ -385,17 +283,17 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
       otlp: toOtlp(telemetry, at),
     },
     logLevel: telemetry.log_level,
+    /** The input to `changesBetween`. */
     settings: { parsed: document, written },
-    places: [
-      { kind: 'configuration', key: '', yaml: [], path: file },
-      ...configuredPathsOf(configSchema, document, directory),
-    ],
-  };
+    /** Every configured path, including lastmile.yaml itself. */
+    places,
+  } as const;
 }
 
-function toAudit({ audit }: ConfigDocument, at: (path: string) => string): LastmileConfig['audit'] {
+function toAudit({ audit }: ConfigDocument, at: (path: string) => string) {
   return {
     directory: at(audit.directory),
+    /** Empty if it is in `originFile` and `parseConfig` was not given it. */
     origin: audit.origin ?? '',
     originFile: audit.origin_file && at(audit.origin_file),
     key: audit.key,
@@ -408,6 +306,27 @@ function toAudit({ audit }: ConfigDocument, at: (path: string) => string): Lastm
     refusalWindowMs: audit.refusal_window,
     refusalQuotaBytesPerHour: audit.refusal_quota,
     sinks: audit.sinks.map((sink) => toSink(sink, at)),
+  } as const;
+}
+
+function toToken(token: ConfigDocument['tokens'][number], at: (path: string) => string): TokenConfig {
+  return {
+    name: token.name,
+    module: token.module,
+    profile: token.profile,
+    serial: token.serial,
+    label: token.label,
+    pin: pinReference(token.pin, at),
+    nextPin: token.next_pin && pinReference(token.next_pin, at),
+    require: token.require,
+    region: token.region,
+    sessions: token.sessions,
+    directory: at(token.directory),
+    environment: token.environment,
+    groups: token.groups,
+    hangLimitMs: token.hang_limit,
+    ...(token.identity === undefined ? {} : { identity: token.identity }),
+    ...(token.overrides === undefined ? {} : { overrides: toOverrides(token.overrides) }),
   };
 }
 

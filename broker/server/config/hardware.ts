@@ -11,7 +11,7 @@ import { claimNames, PINS, SNP_HEX_DIGITS, SNP_PLATFORM_FLAGS } from '../../iden
 import { checkIdTemplate, fillTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import type { Issuer } from '../../identity/oidc/issuer.ts';
 import { isDefaultMeasurement } from '../../proto/default-measurements.ts';
-import { HARDWARE_KINDS, type HardwareKind } from '../../proto/hardware-kinds.ts';
+import { HARDWARE_KINDS } from '../../proto/hardware-kinds.ts';
 
 /** Every status that Intel defines, except `Revoked`. */
 const TCB_STATUSES = [
@@ -151,24 +151,7 @@ export const hardwareSchema = group({
 type Written = z.infer<typeof hardwareSchema>;
 
 /** A source whose files are not read yet. Paths are absolute. */
-export interface HardwareConfig {
-  readonly name: string;
-  readonly type: HardwareKind;
-  readonly require: Written['require'];
-  readonly spiffeId: string | undefined;
-  readonly pcrs: readonly number[];
-  readonly tcbStatuses: readonly string[];
-  readonly ekCertificate?: Written['ek_certificate'];
-  readonly minTcb?: NonNullable<Written['min_tcb']>;
-  readonly vmpl?: number;
-  readonly files: {
-    readonly crls?: readonly string[];
-    readonly eks: string | undefined;
-    readonly roots: string | undefined;
-    readonly intermediates: string | undefined;
-    readonly collateral: readonly string[];
-  };
-}
+export type HardwareConfig = ReturnType<typeof toHardware>;
 
 const DEFAULT_PCRS = { tpm: [0, 1, 2, 3, 4, 5, 6, 7], nitro: [0, 1, 2, 3, 4, 8], sgx: [], tdx: [], snp: [] };
 const DIGEST_CLAIM = /^(ek|pcr\d+|mrenclave|mrsigner|mrtd|rtmr\d)$/;
@@ -185,7 +168,7 @@ const APPLIES_TO = {
   measures_workload: ['snp'],
 };
 
-export function toHardware(written: Written, at: (path: string) => string): HardwareConfig {
+export function toHardware(written: Written, at: (path: string) => string) {
   const { name, type, require, roots, intermediates, collateral = [] } = written;
   return {
     name,
@@ -203,7 +186,7 @@ export function toHardware(written: Written, at: (path: string) => string): Hard
       collateral: collateral.map(at),
       ...(written.crls && { crls: written.crls.map(at) }),
     },
-  };
+  } as const;
 }
 
 interface Surroundings {

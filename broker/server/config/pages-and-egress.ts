@@ -1,15 +1,15 @@
 /** Defines the sections of lastmile.yaml for notification destinations, witnesses and the HTTPS listeners. */
 
-import { isAbsolute, resolve } from 'node:path';
+import { isAbsolute } from 'node:path';
 import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
 import { NOTIFICATION_TYPES } from '../../api/egress/notification.ts';
 import type { Destination } from '../../api/egress/protocol.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
-import { credential, path, program } from '../../common/config/paths.ts';
+import { credential, credentialFile, path, program } from '../../common/config/paths.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { group, LIVE, setting } from '../../common/config/setting.ts';
-import { duration, isLoopback, itemName, type ListenAddress } from '../../common/config/values.ts';
+import { duration, isLoopback, itemName } from '../../common/config/values.ts';
 import type { ConfigDocument } from './schema.ts';
 
 const secret = (security: rules.Security) =>
@@ -142,25 +142,12 @@ export const witnessesSchema = setting(witnesses.optional(), {
 });
 
 /** An HTTPS listener without client certificates, used for the approval pages and for key publication. */
-export interface HttpsListenerConfig {
-  readonly address: ListenAddress;
-  readonly name: string;
-  readonly publicPort: number | undefined;
-  readonly certificate: string;
-  readonly key: string;
-}
-
 export function toHttpsListener(
-  {
-    address,
-    name,
-    public_port: publicPort,
-    certificate,
-    key,
-  }: NonNullable<ConfigDocument['listen']['pages']>,
+  listener: NonNullable<ConfigDocument['listen']['pages']>,
   at: (path: string) => string,
-): HttpsListenerConfig {
-  return { address, name, publicPort, certificate: at(certificate), key: at(key) };
+) {
+  const { address, name, public_port: publicPort, certificate, key } = listener;
+  return { address, name, publicPort, certificate: at(certificate), key: at(key) } as const;
 }
 
 export function checkCourier({ courier, profile }: ConfigDocument, findings: Findings): void {
@@ -217,10 +204,7 @@ export function toDestination(
     { file = '', credential }: SecretSource,
     ca: string | undefined,
   ): { secretFile: string; caFile?: string } => ({
-    secretFile:
-      credential === undefined
-        ? at(file)
-        : resolve(process.env['CREDENTIALS_DIRECTORY'] ?? '/run/credentials', credential),
+    secretFile: credential === undefined ? at(file) : credentialFile(credential),
     ...(ca === undefined ? {} : { caFile: at(ca) }),
   });
   const allowsLoopbackHttp = profile === 'development';

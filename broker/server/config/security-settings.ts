@@ -5,7 +5,6 @@ import { isDeepStrictEqual } from 'node:util';
 import type { SecurityRule } from '../../common/config/security-rules.ts';
 import type { ListedMember } from '../../state/tables/member-rows.ts';
 import type { LastmileConfig } from './config.ts';
-import type { ConfigDocument } from './schema.ts';
 import { DEFAULT_MARK, type SecuritySettings, UNREADABLE } from './security-drift.ts';
 import { childKey, childValues, SETTINGS, type SettingNode } from './setting-tree.ts';
 
@@ -70,7 +69,7 @@ function settingsOf(
   { settings, isolation }: Config,
   recorded: readonly ListedMember[] = [],
 ): Iterable<Setting> {
-  const document = settings.parsed as ConfigDocument;
+  const document = settings.parsed;
   const { workload_api: agent, cluster } = document;
   const members = recorded.map(({ origin, publicKey }) => ({ origin, public_key: publicKey }));
   return walk(SETTINGS, '', {
@@ -91,8 +90,9 @@ function* walk(node: SettingNode, key: string, value: unknown): Generator<Settin
   if (node.kind === 'list') {
     for (const [name, item] of children) yield* walk(node.item, itemKey(key, name), item);
   } else {
-    for (const [name, member] of node.members)
+    for (const [name, member] of node.members) {
       yield* walk(member, childKey(node, key, name), children.get(name));
+    }
   }
 }
 

@@ -27,8 +27,9 @@ function nodeOf(schemaKey: string, schema: z.ZodType, declaration = declarationO
   const type = declaration?.isOneValue ? undefined : unwrapped(schema);
   if (type instanceof z.ZodObject) {
     const members = new Map<string, SettingNode>();
-    for (const [name, member] of Object.entries(type.shape))
+    for (const [name, member] of Object.entries(type.shape)) {
       members.set(name, nodeOf(memberKey(schemaKey, name), member));
+    }
     return { ...base, kind: 'group', members };
   }
   if (type instanceof z.ZodArray && type.element instanceof z.ZodObject) {

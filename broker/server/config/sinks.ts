@@ -10,6 +10,7 @@ import * as rules from '../../common/config/security-rules.ts';
 import { group, LIVE, setting } from '../../common/config/setting.ts';
 import { duration, isLoopback, itemName, size } from '../../common/config/values.ts';
 import type { Sampling } from '../../common/telemetry/traces/sampler.ts';
+import type { ConfigDocument } from './schema.ts';
 
 /** Syslog facility codes (RFC 5424, section 6.2.1). */
 const FACILITIES = {
@@ -263,12 +264,9 @@ export const tracesSchema = setting(traces.optional(), {
   security: TRACES,
 });
 
-interface TelemetryDocument {
-  readonly otlp?: z.output<typeof otlpSchema>;
-  readonly traces?: z.output<typeof tracesSchema>;
-}
+type TelemetryDocument = ConfigDocument['telemetry'];
 
-export interface OtlpConfig {
+interface OtlpConfig {
   readonly collector: CollectorConfig;
   readonly sendsMetrics: boolean;
   readonly traces: Sampling | undefined;

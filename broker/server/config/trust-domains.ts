@@ -7,7 +7,8 @@ import { markAsPath } from '../../common/config/paths.ts';
 import * as rules from '../../common/config/security-rules.ts';
 import { group, LIVE, type Reload, setting } from '../../common/config/setting.ts';
 import type { Egress } from '../../common/http/proxy.ts';
-import { type egressSchema, toEgress } from './egress.ts';
+import { toEgress } from './egress.ts';
+import type { ConfigDocument } from './schema.ts';
 
 /** These keys are governed together, as the effective source of each trust domain's bundle. */
 export const BUNDLE_SOURCE: Reload = { kind: 'governed', as: 'bundle-source' };
@@ -103,15 +104,6 @@ export const workloadApiSchema = setting(workloadApi.optional(), {
   security: rules.ANY,
 });
 
-interface Document {
-  readonly egress?: z.output<typeof egressSchema>;
-  readonly trust_domain: string;
-  readonly trust_bundle?: string | undefined;
-  readonly trust_domains: z.output<typeof trustDomainsSchema>;
-  readonly workload_api?: z.output<typeof workloadApiSchema>;
-  readonly broker: { readonly certificate?: string | undefined; readonly key?: string | undefined };
-}
-
 /** Paths are absolute. With neither `file` nor `endpoint`, the bundle comes from the Workload API. */
 export interface TrustDomainConfig {
   readonly name: string;
@@ -129,7 +121,7 @@ export interface TrustDomainConfig {
 
 /** Returns all accepted trust domains, starting with the broker's own. */
 export function toTrustDomains(
-  document: Document,
+  document: ConfigDocument,
   at: (path: string) => string,
 ): readonly TrustDomainConfig[] {
   const named = (key: string, path?: string) => (path === undefined ? undefined : { key, path: at(path) });
@@ -150,7 +142,7 @@ export function toTrustDomains(
   return [own, ...listed.filter((domain) => domain !== own)];
 }
 
-export function checkTrustDomains(document: Document, findings: Findings): void {
+export function checkTrustDomains(document: ConfigDocument, findings: Findings): void {
   const { trust_domain: own, trust_domains: listed, trust_bundle, workload_api: api, broker } = document;
   const names = listed.map(({ name }) => name);
   if (trust_bundle === undefined && !names.includes(own) && api === undefined)

@@ -21,7 +21,7 @@ export async function pinData({
     // Token workers may have directories beside the state.
     await mkdir(dirname(state), { recursive: true, mode: 0o711 });
     await mkdir(state, { recursive: true, mode: 0o700 });
-    return await assignDataId({ state });
+    return await assignDataId({ dataId: undefined, state });
   } catch (error) {
     if (error instanceof Error && 'syscall' in error) return undefined;
     throw error;
