@@ -214,7 +214,10 @@ async function lossesIn(log: LogQueries): Promise<LogLoss[]> {
     // Skips `log` entries, because `audit accept` itself writes `log.open` first.
     const [previous] = (await firstEntries(log, { not: { kind: 'log' } }, { before: entry.leaf, limit: 1 }))
       .entries;
-    losses.push({ leaf: entry.leaf, since: previous?.entry.time ?? '', until: entry.time });
+    // A reverted member's entry names the period, because the member may have served before it learned of the loss.
+    const { lostSince = previous?.entry.time ?? '', lostUntil = '' } = entry.detail ?? {};
+    const [, until = entry.time] = [entry.time, String(lostUntil)].sort();
+    losses.push({ leaf: entry.leaf, since: String(lostSince), until });
   }
   return losses;
 }

@@ -16,6 +16,7 @@ import { portOf } from '../../state/sqlite/port.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { LastSignedTree, LogRows } from '../../state/tables/log-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
+import { MemberLog } from '../cluster/member-log.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { describePolicyMismatch, scanLastActivation } from '../policy/activations.ts';
 import { holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
@@ -44,7 +45,9 @@ const LOG_TRACKING_FILES = ['audit-index.db', 'audit-index.db-wal', 'audit-index
 const MAX_REASON_BYTES = 256;
 
 /**
- * Accepts a log that is shorter than the last signed tree, or that names another active policy than the state.
+ * Accepts a log that is shorter than the last signed tree or than a member's heartbeat, or that names another active
+ * policy than the state.
+ *
  * The broker must be stopped, and the log internally consistent and signed by one of its keys. The remembered tree
  * and index are set aside with a copy of the log. A checkpoint of the longer log still proves that entries are
  * missing. An interrupted run leaves the log inconsistent and can be repeated.
@@ -72,7 +75,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
         rescued: await readIfPresent(new FileStorage(config.state), RESCUED),
         indexPath: join(config.state, 'audit-index.db'),
       });
-    const finding = await findInconsistency(await open(remembered), rows);
+    const finding = await findInconsistency(await open(remembered), rows, config.state);
     if (finding === undefined)
       throw new AcceptError(
         config.witnesses === undefined
@@ -108,12 +111,13 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
     const logged = await scanLastActivation(log.reader);
     const policy = describePolicyMismatch(logged, rows.known());
     if (policy !== undefined) await holdPolicyFile(config, store, log);
+    const revert = await new MemberLog(log, config.state).openRevert();
     const { leafIndex } = await log.append({
       kind: 'log',
       subject: 'lastmile',
       operation: 'log.accept',
       decision: 'allow',
-      detail: { why, finding, remembered: treeToJson(remembered), policy },
+      detail: { ...revert, why, finding, remembered: treeToJson(remembered), policy },
     });
     await log.close();
     if (policy !== undefined) rows.settle(logged);
@@ -137,16 +141,20 @@ async function holdPolicyFile(config: LastmileConfig, store: StateStore, log: Se
 }
 
 /** Closes the log and returns its inconsistency, if any. Throws any other failure, which accepting cannot fix. */
-async function findInconsistency(log: Sequencer, rows: PolicyRows): Promise<string | undefined> {
-  const { failure } = log;
-  const dispute =
-    failure === undefined
-      ? describePolicyMismatch(await scanLastActivation(log.reader), rows.known())
-      : undefined;
-  await log.close();
-  if (failure !== undefined && failure.reason !== 'AUDIT_INCONSISTENT')
-    throw new AuditError(failure.reason, failure.message, failure);
-  return failure?.message ?? dispute;
+async function findInconsistency(
+  log: Sequencer,
+  rows: PolicyRows,
+  state: string,
+): Promise<string | undefined> {
+  try {
+    const { failure } = log;
+    if (failure?.reason === 'AUDIT_INCONSISTENT') return failure.message;
+    if (failure !== undefined) throw new AuditError(failure.reason, failure.message, failure);
+    const revert = await new MemberLog(log, state).openRevert();
+    return revert?.finding ?? describePolicyMismatch(await scanLastActivation(log.reader), rows.known());
+  } finally {
+    await log.close();
+  }
 }
 
 function treeToJson(tree: LastSignedTree['last']): { treeSize: number; rootHash: string } {

@@ -15,6 +15,7 @@ import { portOf } from '../../state/sqlite/port.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
+import { MemberLog } from '../cluster/member-log.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { PolicyHistory, readPolicyFile } from '../policy/history.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
@@ -45,6 +46,7 @@ export async function leaveCluster(
   const catalog = await KeyCatalog.open(portOf(KeyRows, store));
   const signedLog = await openSignedLog({ config, store, catalog, log: createLog() });
   opened.defer(() => signedLog.close());
+  await new MemberLog(signedLog.audit, config.state).requireNoOpenRevert();
 
   // Begin the hold first: it has no effect on a member, so a crash before the conversion is harmless.
   const logged = await LoggedPolicies.read(signedLog.audit);

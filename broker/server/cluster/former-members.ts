@@ -7,11 +7,11 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { FormerUses } from '../../keys/cluster/former-uses.ts';
 import type { Cluster, FormerMember } from '../../state/cluster/cluster.ts';
+import { LOG_REPORT } from '../../state/cluster/log-marks.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { type FinalLog, FinalLogRows, type VersionTotals } from '../../state/tables/final-log-rows.ts';
-import { LOG_REPORT } from './log-report.ts';
 
 interface FormerMembersOptions {
   readonly cluster: Cluster;

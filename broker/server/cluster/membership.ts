@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Repairs } from '../../api/control/repair-service.ts';
 import type { ChangeApprovals } from '../../approvals/governed-change.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -22,6 +23,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import type { ReloadableComponent } from '../config/reloadable.ts';
 import { PolicyHistory } from '../policy/history.ts';
 import { publicKeyText, readMemberKey } from './member-key.ts';
+import { MemberLog } from './member-log.ts';
 import { reviewMembershipChange } from './membership-approval.ts';
 import { announceMemberList, MembershipChanges } from './membership-changes.ts';
 import { repairsOf } from './repairs.ts';
@@ -36,6 +38,7 @@ interface MembershipOptions {
   readonly config: Pick<LastmileConfig, 'state' | 'audit'>;
   readonly cluster: ClusterConfig;
   readonly store: StateStore;
+  readonly audit: Sequencer;
   /** The highest cluster state version that this broker has used, according to its audit log. */
   readonly seenVersion: number;
   readonly connectJournal?: ConnectJournal | undefined;
@@ -97,6 +100,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     acceptsLoss: () => acceptsLoss,
     scratchFile: join(config.state, 'cluster-snapshot.db'),
     seenVersion,
+    ownLog: new MemberLog(options.audit, config.state),
     onArrival: options.onArrival,
     log,
   }).catch((error: unknown) => {

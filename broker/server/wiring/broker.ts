@@ -237,7 +237,6 @@ async function openStorage(startup: Startup) {
   const { cluster } = state;
   const clusterCode = cluster && (await loadClusterCode());
   recordReplicaVersionInEntries(audit, cluster);
-  if (cluster !== undefined) clusterCode?.reportLog(cluster, audit.reader);
   catalog.retryWith(writes);
   await catalog.share(cluster);
   const base = { store, cluster, catalog, audit, log };

@@ -5,7 +5,6 @@ import { SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { auditAbsences } from '../cluster/absence-audit.ts';
 import { FormerMembers } from '../cluster/former-members.ts';
 import { shareKeys } from '../cluster/keys.ts';
-import { reportLog } from '../cluster/log-report.ts';
 import { openMembership, requireOwnKey } from '../cluster/membership.ts';
 import { SharedGaps } from '../cluster/shared-gaps.ts';
 import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
@@ -18,7 +17,6 @@ export const CLUSTER_CODE = {
   SharedUses,
   auditAbsences,
   openMembership,
-  reportLog,
   requireOwnKey,
   shareKeys,
 };

@@ -87,6 +87,7 @@ export class StateRecovery {
         config,
         cluster,
         store,
+        audit,
         seenVersion: seenVersion ?? 0,
         connectJournal: options.platform?.connectJournal,
         onArrival: (arrival) => checkArrival(config, audit, arrival),

@@ -45,7 +45,7 @@ export interface RejectedChange {
   readonly at: number;
 }
 
-/** Why a broker must stop. With `rejoins`, it returns to the cluster at its next start. */
+/** Why a broker must stop. With `rejoins`, it is still a member, and its next start rejoins or says what to do. */
 export interface Exclusion {
   readonly message: string;
   readonly rejoins: boolean;
@@ -62,6 +62,8 @@ export interface Cluster {
   readonly writeBlockedReason: string | undefined;
   /** Why the replica counts as stale whatever `cluster.grace` is: this broker rejects the database's records. */
   readonly divergence?: string | undefined;
+  /** True until this run has compared its audit log with its earlier heartbeats, which would show a reverted disk. */
+  readonly isUncompared: boolean;
   /** The refusal of work that waits for an absent member. Undefined if no member is absent. */
   readonly hold: Failure | undefined;
   /** Returns the members that a majority went on without after a failover, including those that have returned. */

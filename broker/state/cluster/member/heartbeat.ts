@@ -6,6 +6,18 @@ import type { Statement, Statements } from './statements.ts';
 
 type HeartbeatFields = Omit<Statement<'heartbeat'>, 'origin' | 'run' | 'beat' | 'time' | 'reports'>;
 
+/** Returns this origin's heartbeat in the database, if it verifies. */
+export function ownHeartbeat(
+  statements: Statements,
+  cluster: string,
+  { heartbeats }: JournalPoll,
+): (Statement<'heartbeat'> & { readonly ageMs: number }) | undefined {
+  const signed = heartbeats.find(({ origin }) => origin === statements.origin);
+  if (signed === undefined) return undefined;
+  const heartbeat = statements.read('heartbeat', cluster, signed);
+  return typeof heartbeat === 'object' ? { ...heartbeat, ageMs: Math.max(0, signed.ageMs) } : undefined;
+}
+
 export class HeartbeatSender {
   readonly #statements: Statements;
   readonly #run = randomUUID();
@@ -38,13 +50,29 @@ export class HeartbeatSender {
     this.#signature = signed.signature;
   }
 
-  /** Returns `lost` if the database lacks an acknowledged heartbeat, and `twin` if another broker uses this origin. */
-  readBack(cluster: string, { heartbeats }: JournalPoll): 'lost' | 'twin' | undefined {
+  /** Makes the next heartbeat's number higher than `beat`. */
+  continueAfter(beat: number): void {
+    this.#last = Math.max(this.#last, beat);
+  }
+
+  /** Returns the database's heartbeat of this origin, unless it is the last one sent or that of a duplicate broker. */
+  earlierHeartbeat(cluster: string, poll: JournalPoll): Statement<'heartbeat'> | undefined {
+    if (this.#hasLastSent(poll)) return undefined;
+    const found = ownHeartbeat(this.#statements, cluster, poll);
+    // A machine that is reverted with its memory continues the same run.
+    return !this.hasBeaten || found?.run === this.#run ? found : undefined;
+  }
+
+  #hasLastSent({ heartbeats }: JournalPoll): boolean {
     const signed = heartbeats.find(({ origin }) => origin === this.#statements.origin);
-    if (signed && this.#signature && Buffer.compare(signed.signature, this.#signature) === 0)
-      return undefined;
-    const read = signed && this.#statements.read('heartbeat', cluster, signed);
-    const found = typeof read === 'object' ? read : undefined;
+    if (signed === undefined || this.#signature === undefined) return false;
+    return Buffer.compare(signed.signature, this.#signature) === 0;
+  }
+
+  /** Returns `lost` if the database lacks an acknowledged heartbeat, and `twin` if another broker uses this origin. */
+  readBack(cluster: string, poll: JournalPoll): 'lost' | 'twin' | undefined {
+    if (this.#hasLastSent(poll)) return undefined;
+    const found = ownHeartbeat(this.#statements, cluster, poll);
     const beat = found?.beat ?? 0;
     const isLost = beat < this.acknowledged;
     const isDuplicate = found !== undefined && found.run !== this.#run && this.#signature !== undefined;

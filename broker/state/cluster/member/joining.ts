@@ -9,6 +9,8 @@ import type { Arrival } from '../cluster.ts';
 import { JournalError, type JournalPoll } from '../journal.ts';
 import type { Replica, ReplicaMetadata } from '../replica.ts';
 import { forkPoint } from './exclusion.ts';
+import { ownHeartbeat } from './heartbeat.ts';
+import type { LogComparison } from './log-comparison.ts';
 import { Peers } from './peers.ts';
 import { hasForked, rejoin } from './rejoining.ts';
 import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
@@ -21,6 +23,7 @@ const DUPLICATE_POLL_MS = 250;
 
 export interface JoinOptions extends SnapshotParts {
   readonly name: string;
+  readonly logComparison: LogComparison | undefined;
   /** The journal version at which this broker was added. An older snapshot may name members that were since removed. */
   readonly addedAt?: number | undefined;
   /** False founds a cluster in the format of 0.4.0. */
@@ -37,6 +40,8 @@ export async function foundOrJoin(parts: JoinOptions): Promise<ReplicaMetadata> 
     throw new StateError(
       `this state belongs to the cluster \`${nameOf(known.cluster)}\`, but cluster.name is \`${name}\``,
     );
+  if (known !== undefined) await parts.logComparison?.load(known.cluster);
+  refuseRevertedLog(parts);
   try {
     if (known === undefined) await arrive(parts, await journal.poll(0));
     else await resume(parts, known.cluster, await journal.poll(replica.position.version));
@@ -83,22 +88,33 @@ async function resume(parts: JoinOptions, cluster: string, poll: JournalPoll): P
   await refuseDuplicateBroker(parts, cluster, poll);
   const peers = new Peers(statements, () => performance.now());
   peers.hear(cluster, poll.heartbeats);
+  // Compare first, because rejoining would end an absence with only the records that the reverted state has.
+  await parts.logComparison?.compare(cluster, ownHeartbeat(statements, cluster, poll), peers);
+  refuseRevertedLog(parts);
   const fork = hasForked(replica, poll) ? forkPoint(peers, replica, statements.origin) : undefined;
   const { version } = replica.position;
   if (fork !== undefined) await rejoin(parts, cluster, fork);
   else if (poll.base > version) await adoptSnapshot(parts, cluster, { awaitedVersion: version + 1 });
 }
 
+function refuseRevertedLog({ logComparison }: JoinOptions): void {
+  if (logComparison?.refusal !== undefined) throw new StateError(logComparison.refusal);
+}
+
 /**
  * Keeps this broker from ending its absence if it may have acted on records that its state lacks. Create it before
  * joining. The result queues that declaration once, as soon as the replica has switched over, and returns true then.
  * @param seenVersion the highest journal version in this broker's audit log
+ * @param hasLostState true if the state is empty or was reverted, and so cannot tell what this origin has spent
  */
-export function lossDeclaration(replica: Replica, origin: string, seenVersion: number): () => boolean {
-  const isNew = replica.remembered() === undefined;
-  let isDue = isNew || seenVersion > Math.max(replica.position.version, replica.abandonedVersion);
-  // An empty state cannot tell what this origin has spent.
-  const upTo = isNew ? Number.MAX_SAFE_INTEGER : seenVersion;
+export function lossDeclaration(
+  replica: Replica,
+  origin: string,
+  seenVersion: number,
+  hasLostState: boolean,
+): () => boolean {
+  let isDue = hasLostState || seenVersion > Math.max(replica.position.version, replica.abandonedVersion);
+  const upTo = hasLostState ? Number.MAX_SAFE_INTEGER : seenVersion;
   return () => {
     if (!isDue || !replica.store.isSwitchedOver) return false;
     replica.keepUnsent(encodeCall(callOf(AbsenceRows, 'markLost', origin, upTo, randomUUID())));
@@ -130,17 +146,12 @@ async function refuseDuplicateBroker(
   cluster: string,
   first: JournalPoll,
 ): Promise<void> {
-  const own = ({ heartbeats }: JournalPoll) => {
-    const signed = heartbeats.find(({ origin }) => origin === statements.origin);
-    const heartbeat = signed && statements.read('heartbeat', cluster, signed);
-    return typeof heartbeat === 'object' ? { ...heartbeat, ageMs: Math.max(0, signed!.ageMs) } : undefined;
-  };
-  const last = own(first);
+  const last = ownHeartbeat(statements, cluster, first);
   if (last === undefined || last.hasStopped) return;
   const until = performance.now() + DUPLICATE_WATCH_MS - last.ageMs;
   while (performance.now() < until) {
     await sleep(DUPLICATE_POLL_MS);
-    const later = own(await journal.poll(first.head.version));
+    const later = ownHeartbeat(statements, cluster, await journal.poll(first.head.version));
     if (later?.hasStopped === true) return;
     if (later !== undefined && later.beat > last.beat)
       throw new StateError(

@@ -10,10 +10,12 @@ import { type Call, type CallOf, callOf, decodeCall, encodeCall } from '../call.
 import type { Cluster, ClusterRepair, Exclusion, FormerMember, Peer, RejectedChange } from '../cluster.ts';
 import { heldCallFailure } from '../holds.ts';
 import { type Durability, type Journal, JournalError } from '../journal.ts';
+import type { OwnLog } from '../log-marks.ts';
 import { nameOfPort, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
 import { recordedExclusion } from './exclusion.ts';
 import { foundOrJoin, type JoinOptions, lossDeclaration } from './joining.ts';
+import { LogComparison } from './log-comparison.ts';
 import type { GapReview, MembershipReview } from './record-applier.ts';
 import { Roster } from './roster.ts';
 import { unavailable } from './sender.ts';
@@ -21,7 +23,10 @@ import type { SnapshotParts } from './snapshots.ts';
 import { type Members, Statements } from './statements.ts';
 import { SyncLoop } from './sync-loop.ts';
 
-export interface MemberOptions extends Omit<JoinOptions, 'replica' | 'roster' | 'statements'> {
+export interface MemberOptions
+  extends Omit<JoinOptions, 'replica' | 'roster' | 'statements' | 'logComparison'> {
+  /** Without it, the heartbeats report no audit log. */
+  readonly ownLog?: OwnLog;
   readonly store: StateStore;
   /** The member closes it, even if `open` fails. */
   readonly journal: Journal;
@@ -68,6 +73,7 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const {
       store,
       journal,
+      ownLog,
       seenVersion = 0,
       snapshotEvery = 10_000,
       pollIntervalMs = 500,
@@ -80,18 +86,32 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     const removal = roster.removed(options.origin) && recordedExclusion(roster, options.origin);
     if (removal !== undefined) throw new StateError(removal);
     const statements = new Statements(options.origin, options.privateKey, () => roster.members());
-    const parts = { ...options, replica, roster, statements, snapshotEvery, pollIntervalMs, absentAfterMs };
-    const isNew = replica.remembered() === undefined;
-    const declareLoss = lossDeclaration(replica, options.origin, seenVersion);
+    const logComparison = ownLog && new LogComparison(options.origin, ownLog, options.log);
+    const parts = {
+      ...options,
+      logComparison,
+      replica,
+      roster,
+      statements,
+      snapshotEvery,
+      pollIntervalMs,
+      absentAfterMs,
+    };
+    const known = replica.remembered();
+    const isNew = known === undefined;
+    const acceptedBeat = (await ownLog?.acceptedBeat()) ?? 0;
+    const hasLostState = isNew || known.beat < acceptedBeat;
+    const declareLoss = lossDeclaration(replica, options.origin, seenVersion, hasLostState);
     declareLoss();
     const remembered = await foundOrJoin(parts);
     declareLoss();
     const syncLoop = new SyncLoop({
       ...parts,
-      remembered,
+      remembered: hasLostState ? { ...remembered, freshAt: 0 } : remembered,
       declareLoss,
       seenVersion: seenVersion > replica.abandonedVersion ? seenVersion : 0,
     });
+    syncLoop.heartbeatSender.continueAfter(acceptedBeat);
     await syncLoop.start();
     if (syncLoop.exclusion !== undefined) {
       await syncLoop.close();
@@ -147,6 +167,10 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
 
   get divergence(): string | undefined {
     return Number.isFinite(this.#syncLoop.freshAt) ? undefined : this.#syncLoop.replicator.fault;
+  }
+
+  get isUncompared(): boolean {
+    return this.#syncLoop.isUncompared;
   }
 
   get hold(): Failure | undefined {

@@ -173,7 +173,7 @@ export class Replicator {
    * Polls until the replica and the database agree or a fault is found, and returns the last result. `onPoll` gets each
    * result from this cluster's database before it is acted on. @throws JournalError
    */
-  async poll(onPoll: (poll: JournalPoll) => void): Promise<JournalPoll> {
+  async poll(onPoll: (poll: JournalPoll) => Promise<void>): Promise<JournalPoll> {
     const { journal, replica, peers } = this.#options;
     // Detects a database that acknowledges restored records without storing them, which would loop forever.
     let previousHead = '';
@@ -181,7 +181,7 @@ export class Replicator {
       const poll = await journal.poll(replica.position.version);
       this.isOtherCluster = poll.cluster !== undefined && poll.cluster !== this.cluster;
       peers.hear(this.cluster, poll.heartbeats);
-      if (!this.isOtherCluster) onPoll(poll);
+      if (!this.isOtherCluster) await onPoll(poll);
       if (
         previousHead === `${poll.epoch} ${poll.head.version}` &&
         (poll.cluster === undefined || poll.head.version < this.version)

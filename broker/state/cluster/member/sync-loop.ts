@@ -14,6 +14,7 @@ import { JournalCompactor } from './compaction.ts';
 import { exclusionOf } from './exclusion.ts';
 import { Followers } from './followers.ts';
 import { HeartbeatSender } from './heartbeat.ts';
+import type { LogComparison } from './log-comparison.ts';
 import { Peers } from './peers.ts';
 import type { Applied, GapReview, MembershipReview } from './record-applier.ts';
 import { RemovedSenders } from './removed-senders.ts';
@@ -23,6 +24,7 @@ import { PUBLISHING_REPORT, type SnapshotParts } from './snapshots.ts';
 
 interface ExchangeOptions extends SnapshotParts {
   readonly remembered: ReplicaMetadata;
+  readonly logComparison: LogComparison | undefined;
   readonly seenVersion: number;
   readonly acceptsLoss: () => boolean;
   readonly snapshotEvery: number;
@@ -59,6 +61,8 @@ export class SyncLoop {
   readonly removedSenders: RemovedSenders;
   readonly excluded = Promise.withResolvers<Exclusion>();
   exclusion: Exclusion | undefined;
+  /** See `Cluster.isUncompared`. */
+  isUncompared = true;
   readonly #cleanStops: CleanStops;
   /** Why this run may not append yet. See `CleanStops`. */
   #unconfirmedStart: string | undefined = 'this broker has not announced its start yet';
@@ -105,6 +109,7 @@ export class SyncLoop {
       now,
     });
     this.heartbeatSender.reports.set(PUBLISHING_REPORT, () => this.compactor.isPublishing || undefined);
+    options.logComparison?.addReports(this.heartbeatSender.reports, this.peers);
     this.replicator = new Replicator({
       ...options,
       peers: this.peers,
@@ -232,7 +237,7 @@ export class SyncLoop {
       for (let task = tasks.shift(); task !== undefined; task = tasks.shift())
         await task.run(poll!).catch(task.reject);
       if (now() >= this.#due.beat) await this.#beat(false);
-      if (now() >= this.#due.remember) this.#persist();
+      if (now() >= this.#due.remember) await this.#persist();
     } catch (error) {
       this.#failed(error);
       for (const { reject } of tasks) reject(unavailable(this.#connectionProblem!));
@@ -264,7 +269,8 @@ export class SyncLoop {
     const recoveryState = (): string =>
       [replicator.isBehindLog, replicator.asks, ...replicator.answers].join();
     const stateBefore = recoveryState();
-    const poll = await replicator.poll((seen) => {
+    const poll = await replicator.poll(async (seen) => {
+      await this.#compareLog(seen);
       const own = this.heartbeatSender.readBack(replicator.cluster, seen);
       if (own === 'lost') replicator.beginRollbackRecovery('it has lost a heartbeat that it acknowledged');
       if (this.#connectionProblem !== undefined) replicator.joinRollbackRecovery(seen);
@@ -279,6 +285,7 @@ export class SyncLoop {
     this.removedSenders.hearHeartbeats(poll.heartbeats);
     if (this.#options.declareLoss()) this.sender.noteUnsent();
     this.#checkExclusion(poll);
+    this.#endComparison();
     if (replicator.fault === undefined) this.#confirmStart();
     if (this.#inconsistency === undefined) this.#afterConsistentPoll();
     if (stateBefore !== recoveryState() || this.#cleanStops.owesWithdrawal) this.announce();
@@ -292,6 +299,24 @@ export class SyncLoop {
     if (this.#isLeftBehind()) this.freshAt = Number.NEGATIVE_INFINITY;
     if (isFollowing) this.compactor.after(poll, replicator.cluster, this.peers.isFirst);
     return poll;
+  }
+
+  /** Runs before a poll is acted on. An excluded broker sends no heartbeat, so the evidence stays in the database. */
+  async #compareLog(poll: JournalPoll): Promise<void> {
+    const { logComparison } = this.#options;
+    if (logComparison === undefined || this.exclusion !== undefined) return;
+    const { cluster } = this.replicator;
+    await logComparison.compare(cluster, this.heartbeatSender.earlierHeartbeat(cluster, poll), this.peers);
+    this.heartbeatSender.continueAfter(logComparison.lastBeat);
+    if (logComparison.refusal === undefined) return;
+    this.isUncompared = true;
+    this.#exclude({ message: logComparison.refusal, rejoins: true });
+  }
+
+  #endComparison(): void {
+    if (this.exclusion !== undefined || this.replicator.isOtherCluster) return;
+    // After a database rollback, an awaited peer may be the only one that knows the newest heartbeat.
+    this.isUncompared &&= this.replicator.awaited().length > 0;
   }
 
   /** A call from before a failover was not checked against the absences that the new epoch may record. */
@@ -314,14 +339,19 @@ export class SyncLoop {
 
   #checkExclusion(poll: JournalPoll): void {
     if (this.exclusion !== undefined || this.replicator.isOtherCluster) return;
-    this.exclusion = exclusionOf({ ...this.#options, peers: this.peers }, poll, this.replicator.fault);
-    if (this.exclusion === undefined) return;
+    const exclusion = exclusionOf({ ...this.#options, peers: this.peers }, poll, this.replicator.fault);
+    if (exclusion !== undefined) this.#exclude(exclusion);
+  }
+
+  #exclude(exclusion: Exclusion): void {
+    this.exclusion = exclusion;
     this.freshAt = Number.NEGATIVE_INFINITY;
-    this.excluded.resolve(this.exclusion);
+    this.excluded.resolve(exclusion);
   }
 
   #afterConsistentPoll(): void {
     const { replica, statements } = this.#options;
+    if (this.exclusion !== undefined) return;
     this.#cleanStops.follow();
     const open = new AbsenceRows(replica.store)
       .unresolved()
@@ -486,10 +516,11 @@ export class SyncLoop {
     );
   }
 
-  #persist(): void {
+  async #persist(): Promise<void> {
     this.#due.remember = now() + PERSIST_MS;
     const freshAt = Math.max(0, Date.now() - (now() - this.freshAt));
     this.replicator.remember({ beat: this.heartbeatSender.acknowledged, freshAt });
+    await this.#options.logComparison?.save(this.replicator.cluster);
   }
 
   /** Sends the queued calls and a final heartbeat that announces the shutdown. Never rejects. */
@@ -503,7 +534,7 @@ export class SyncLoop {
         await this.#send();
         await this.#beat(true);
       }
-      this.#persist();
+      await this.#persist();
     } catch (error) {
       this.#options.log('warn', 'cannot announce the shutdown to the other brokers', {
         error: String(error),

@@ -20,7 +20,7 @@ export function addAuditAccept(audit: Command, context: CliContext): void {
     .command('accept')
     .summary('resume a log that has permanently lost entries')
     .description(
-      "Resume an audit log that is shorter than its signed checkpoint, for example after restoring an older backup. The missing entries are permanently lost. Also use this command if the log and the state disagree on the active policy: it discards the state's version, including `governance`. It records the decision in a new entry, and keeps a copy of the original files beside the log. Run it on the broker's host, with the broker stopped.",
+      "Resume an audit log that is shorter than its signed checkpoint, or than a cluster member's last heartbeat reported, for example after restoring an older backup or disk snapshot. The missing entries are permanently lost. Also use this command if the log and the state disagree on the active policy: it discards the state's version, including `governance`. It records the decision in a new entry, and keeps a copy of the original files beside the log. Run it on the broker's host, with the broker stopped.",
     )
     .requiredOption('--reason <text>', 'reason, recorded in the audit log')
     .addOption(instanceOption(context))
