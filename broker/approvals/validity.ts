@@ -81,7 +81,9 @@ export class Validity {
   /** Returns how the approval has ended or must end now, or undefined if it is still valid. */
   due(open: OpenApproval): ApprovalOutcome | undefined {
     if (open.ending) return open.ending;
-    if (this.isOver(open)) return EXPIRED_OUTCOME;
+    // An outvoted clock refuses uses and votes, but cannot tell that an approval has ended.
+    const isOutvoted = this.#options.clock.outvotedByMs?.() !== undefined;
+    if (!isOutvoted && this.isOver(open)) return EXPIRED_OUTCOME;
     if (this.isVoid(open)) return VOIDED_OUTCOME;
     return undefined;
   }

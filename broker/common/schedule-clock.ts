@@ -7,8 +7,10 @@ export interface ScheduleClock {
   now(): number;
   uncertaintyMs(): number;
   unseenMs(): number;
-  /** The time that has certainly been reached, or -Infinity if the clock is unsynchronised. */
+  /** The time that has certainly been reached, or -Infinity if the clock is unsynchronised or outvoted. */
   earliestNow(): number;
+  /** While a majority of the cluster disagrees with the clock, how far `now` is ahead of it. */
+  outvotedByMs?(): number | undefined;
 }
 
 /** Smaller differences between clocks are ordinary, and are not reported. */
@@ -16,6 +18,7 @@ const CLOCK_SLACK_MS = 60_000;
 
 /** Like `earliestNow`, but advances on an unsynchronised machine too, whose tables would otherwise grow forever. */
 export function pruningTime(clock: ScheduleClock): number {
+  if (clock.outvotedByMs?.() !== undefined) return 0;
   const earliest = clock.earliestNow();
   return Math.floor(Math.max(0, Number.isFinite(earliest) ? earliest : clock.now() - clock.unseenMs()));
 }

@@ -23,6 +23,7 @@ export class ApprovingBroker {
   service!: ApprovalService;
   /** How far this broker's clock is ahead of the fixture's. */
   aheadMs = 0;
+  isOutvoted = false;
   /** Defaults to the fixture's policy. */
   policy: ApprovalFixture['policy'] | undefined;
 
@@ -44,7 +45,13 @@ export class ApprovingBroker {
       state: store,
       others: new SharedApprovals(cluster, store),
       policy: () => this.policy ?? fixture.policy,
-      clock: scheduleClock(() => fixture.now + this.aheadMs),
+      clock: {
+        ...scheduleClock(
+          () => fixture.now + this.aheadMs,
+          () => (this.isOutvoted ? Number.POSITIVE_INFINITY : 0),
+        ),
+        outvotedByMs: () => (this.isOutvoted ? this.aheadMs : undefined),
+      },
       notify: async (notice) => void this.told.push(notice),
     });
   }

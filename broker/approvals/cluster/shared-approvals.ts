@@ -1,5 +1,6 @@
 /** Runs approvals in a cluster: follows other brokers' changes and, on the leader, performs the scheduled work. */
 
+import { isOutvotedPeer } from '../../common/clock-majority.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { pruningTime } from '../../common/schedule-clock.ts';
 import { membersWithout } from '../../state/capabilities/members.ts';
@@ -155,8 +156,12 @@ export class SharedApprovals implements ClusterApprovals {
   lagMs({ origin, notBefore }: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number {
     const { audit, clock } = this.#parts;
     if (origin === audit.origin) return 0;
-    const skewMs = this.#cluster.peers().find((peer) => peer.origin === origin)?.skewMs ?? 0;
-    return Math.max(0, skewMs < MIN_SKEW_MS ? 0 : skewMs, Date.parse(notBefore) - clock.now());
+    const peers = this.#cluster.peers();
+    const skewMs = peers.find((peer) => peer.origin === origin)?.skewMs ?? 0;
+    const startsInMs = Date.parse(notBefore) - clock.now();
+    // A clock that has gone wrong since must not expire the approvals that its broker dated correctly.
+    if (startsInMs <= 0 && isOutvotedPeer(skewMs, peers)) return 0;
+    return Math.max(0, skewMs < MIN_SKEW_MS ? 0 : skewMs, startsInMs);
   }
 
   /** A 0.2.0 broker stops following approvals at the first row that it cannot parse, even after a policy rollback. */

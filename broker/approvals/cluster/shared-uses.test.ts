@@ -263,6 +263,19 @@ describe('the audit entry of an approved key use in a cluster', () => {
   });
 });
 
+test('an approval outlives the outvoted clock of the broker that opened it', async () => {
+  const id = await approved();
+  a.aheadMs = 30 * 86_400_000;
+  a.isOutvoted = true;
+  expect((await failureOf(a.service.take(ONCE))).reason).toBe('BUSY');
+  expect((await a.seen(id)).state).toBe('approved');
+  const { cluster } = b.member;
+  await once(b.member, () => cluster.peers().every(({ isLive }) => isLive));
+  const [ofA, ofC] = cluster.peers();
+  cluster.peers = () => [{ ...ofA, skewMs: a.aheadMs }, ofC];
+  expect(await check(b, (await b.service.take(ONCE)).record)).toMatchObject(HOLDS);
+});
+
 test('approval calls, including those waiting for a vote, fail during a database outage and work again afterwards', async () => {
   const id = await approved();
   const other = await b.ask(approvalRequirement('pay 2'));

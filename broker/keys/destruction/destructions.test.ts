@@ -157,6 +157,17 @@ describe('scheduled destruction of a key version', () => {
     expect(held('app/other')).toEqual([true, true]);
   });
 
+  it("counts the waiting period from the majority's time at a member whose slow clock is outvoted", async () => {
+    const behindMs = 100_000 * HOUR;
+    options.clock.outvotedByMs = () => -behindMs;
+    uncertaintyMs = Number.POSITIVE_INFINITY;
+    await destructions.begin(asked);
+    options.clock.outvotedByMs = () => undefined;
+    uncertaintyMs = 0;
+    await pass(behindMs);
+    expect(stateOf()).toBe('destroy-scheduled');
+  });
+
   it("destroys the version after the delay that the policy sets, but not while the system clock's accuracy is unknown", async () => {
     await destructions.close();
     const terms = { id: 'a', publication: undefined, destroyAfterMs: HOUR } as ReturnType<

@@ -165,6 +165,8 @@ export class Destructions {
     const { clock } = this.#options;
     const uncertaintyMs = clock.uncertaintyMs();
     if (uncertaintyMs === 0) return clock.now();
+    const outvotedByMs = clock.outvotedByMs?.();
+    if (outvotedByMs !== undefined) return clock.now() - Math.min(0, outvotedByMs);
     // `steadyNow` resumes from the audit log's last entry.
     if (!Number.isFinite(uncertaintyMs)) return Math.max(clock.now(), clock.steadyNow(), Date.now());
     // An adopted step is in both amounts, and can only have put the clock ahead.

@@ -1,6 +1,7 @@
 /** The broker's clock, which tracks the time and decides what that time is good for. */
 
 import { existsSync } from 'node:fs';
+import { MAX_CLOCK_OFFSET_MS } from '../../common/clock-majority.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { formatSpan } from '../../common/format-span.ts';
@@ -18,10 +19,25 @@ export type ClockEvent =
   | { readonly kind: 'adopted'; readonly byMs: number }
   /** At startup, the wall clock included long downtime, or a step that the last process had not adopted. */
   | { readonly kind: 'unseen'; readonly byMs: number }
+  /** A majority of the cluster disagrees with the wall clock, which is `byMs` ahead. */
+  | { readonly kind: 'outvoted'; readonly byMs: number }
+  /** The broker moved its time to a wall clock that a majority of the cluster confirmed. */
+  | { readonly kind: 'confirmed'; readonly byMs: number }
   | { readonly kind: 'unsynchronised' }
   | { readonly kind: 'synchronised' }
   /** The clocks have agreed for long enough, or an operator has accepted the wall clock. */
   | { readonly kind: 'doubt-over'; readonly because: 'agreement' | 'operator' };
+
+/** What the members of a cluster say about this broker's wall clock. */
+export type ClockVerdict =
+  /** It is over a minute from an agreeing majority. It is only `suspected` until their heartbeats prove to be fresh. */
+  | { readonly kind: 'outvoted' | 'suspected'; readonly aheadMs: number }
+  /** A majority agrees with it, and has at most this much unseen time. */
+  | { readonly kind: 'confirmed'; readonly unseenMs: number }
+  /** The cluster is too small to vote, or the majority that agrees has stepped too. */
+  | { readonly kind: 'unopposed' }
+  /** No majority is heard, so an earlier `outvoted` stands. */
+  | { readonly kind: 'undecided' };
 
 /** What one process leaves for the next, in whole milliseconds. */
 export interface ClockRecord {
@@ -36,6 +52,8 @@ export interface ClockRecord {
   readonly adoptedMs: number;
   /** A forward step that was not adopted. The next process starts with it. */
   readonly pendingMs: number;
+  /** Present while the clock is outvoted: how far `seenAt` was ahead of the majority. */
+  readonly outvotedByMs?: number | undefined;
 }
 
 export interface BrokerClockOptions {
@@ -60,8 +78,6 @@ const SYNC_POLL_MS = 10_000;
 /** How long reading both clocks may take. It is well below the tolerance for jumps. */
 const MAX_READING_MS = 2;
 const MAX_READ_ATTEMPTS = 5;
-/** The largest difference between the two clocks at which the broker still dates a signature. */
-const MAX_OFFSET_MS = 60_000;
 /** How long the wall clock must run without a jump before a step is adopted. */
 const STEADY_MS = 60_000;
 const MAX_ADOPTED_MS = 86_400_000;
@@ -79,12 +95,13 @@ const BOOT_CORRECTION_MS = 3_600_000;
  *     evidence and credentials  `identityNow`
  *     irreversible work         `earliestNow`
  *
- * `uncertaintyMs` reports the uncertainty, which has three sources:
+ * `uncertaintyMs` reports the uncertainty, which has four sources:
  *
  * - The wall clock's current offset, and the sum of all jumps since the clocks last agreed. A jump counts even if
  *   another undoes it.
  * - How far the startup time was behind the last audit entry, since one of the two was wrong.
  * - An operating system that reports an unsynchronised clock. The uncertainty is then Infinity.
+ * - A majority of the cluster that has outvoted the clock. The uncertainty is Infinity until a majority agrees again.
  *
  * Jumps are forgotten once the clocks have agreed for `settleMs` and the time has passed the last audit entry, or when
  * an operator calls `accept`. Resuming a suspended machine looks like a jump, because the monotonic clock stood still.
@@ -122,6 +139,9 @@ export class BrokerClock {
   /** The monotonic time since which the clocks have agreed. Undefined while they disagree. */
   #agreesSince: number | undefined;
   #isUnsynchronised = false;
+  #verdict: (wallMs: number) => ClockVerdict = () => ({ kind: 'unopposed' });
+  /** Set while the cluster disagrees. `byMs` is how far `now` is ahead of the majority. */
+  #outvoted: { readonly byMs: number; readonly isProven: boolean } | undefined;
   #pollAt = Number.NEGATIVE_INFINITY;
 
   constructor(options: BrokerClockOptions) {
@@ -146,6 +166,7 @@ export class BrokerClock {
     this.#maxAdoptedMs = options.isDevelopment === true ? Number.POSITIVE_INFINITY : MAX_ADOPTED_MS;
     this.#unseen = new UnseenTime(record?.unseenSpans);
     if (record !== undefined) this.#resume(record, wall);
+    if (record?.outvotedByMs !== undefined) this.#outvoted = { byMs: record.outvotedByMs, isProven: true };
     this.#agreesSince = monotonic;
     const behindMs = this.#lastEntryTimeMs - wall;
     if (behindMs > this.#toleranceMs) {
@@ -175,10 +196,11 @@ export class BrokerClock {
       unseenSpans: this.#unseen.spans,
       adoptedMs: this.#adoptedMs,
       pendingMs,
+      outvotedByMs: this.#outvoted?.isProven === true ? this.#outvoted.byMs : undefined,
     };
   }
 
-  /** Returns whole Unix milliseconds, for time windows and dates. Only `accept` moves it back. */
+  /** Returns whole Unix milliseconds, for time windows and dates. Only `accept` and a majority move it back. */
   now(): number {
     return Math.floor(this.#offsetMs + this.#monotonicMs());
   }
@@ -189,12 +211,12 @@ export class BrokerClock {
   }
 
   /**
-   * Returns the uncertainty of `now` in milliseconds, or Infinity if the clock is unsynchronised.
+   * Returns the uncertainty of `now` in milliseconds, or Infinity if the clock is unsynchronised or outvoted.
    * @param since leaves out the steps that were adopted before this period began
    */
   uncertaintyMs(since?: TimeSpan): number {
     this.observe();
-    if (this.#isUnsynchronised) return Number.POSITIVE_INFINITY;
+    if (this.#isUnsynchronised || this.#outvoted !== undefined) return Number.POSITIVE_INFINITY;
     const differs = Math.abs(this.#driftMs);
     const adoptedMs =
       since === undefined ? this.#adoptedDoubtMs : Math.min(this.#adoptedDoubtMs, this.unseenMs(since));
@@ -209,11 +231,16 @@ export class BrokerClock {
     return since === undefined ? totalMs(this.#unseen.spans) : this.#unseen.since(since);
   }
 
-  /** Returns the time that irreversible work must use, or -Infinity if the clock is unsynchronised. */
+  /** Returns the time that irreversible work must use, or -Infinity if the clock is unsynchronised or outvoted. */
   earliestNow(): number {
     const uncertaintyMs = this.uncertaintyMs();
     // Each is a bound on how far `now` is ahead, and one step appears in both.
     return this.now() - Math.max(uncertaintyMs, this.unseenMs());
+  }
+
+  /** While the clock is outvoted, returns how far `now` is ahead of the majority. */
+  outvotedByMs(): number | undefined {
+    return this.#outvoted?.byMs;
   }
 
   /** Returns the system's time minus the broker's, or 0 if the difference is only noise. */
@@ -228,7 +255,7 @@ export class BrokerClock {
    */
   identityNow(): number {
     const offsetMs = this.offsetMs();
-    if (Math.abs(offsetMs) <= MAX_OFFSET_MS) return this.now();
+    if (Math.abs(offsetMs) <= MAX_CLOCK_OFFSET_MS) return this.now();
     return offsetMs > 0 || this.#isBootCorrected() ? this.now() + offsetMs : this.now();
   }
 
@@ -244,16 +271,17 @@ export class BrokerClock {
 
   #isBootCorrected(): boolean {
     const backMs = -this.#driftMs;
-    if (backMs <= MAX_OFFSET_MS) return false;
+    if (backMs <= MAX_CLOCK_OFFSET_MS) return false;
     if (backMs > this.#downtimeMs) return false;
     // Every credential that this process issued before the step must lie in the future, where it is refused.
-    return this.now() - backMs < this.#startedAt - MAX_OFFSET_MS;
+    return this.now() - backMs < this.#startedAt - MAX_CLOCK_OFFSET_MS;
   }
 
   /** Returns the retryable refusal of a dated signature, or undefined if `now` is good for one. */
   datingFailure(): Failure | undefined {
     const offsetMs = this.offsetMs();
-    if (Math.abs(offsetMs) <= MAX_OFFSET_MS) return undefined;
+    if (this.#outvoted !== undefined) return outvotedFailure(this.#outvoted.byMs, offsetMs);
+    if (Math.abs(offsetMs) <= MAX_CLOCK_OFFSET_MS) return undefined;
     const direction = offsetMs > 0 ? 'ahead of' : 'behind';
     const problem = `the system clock is ${formatSpan(Math.abs(offsetMs))} ${direction} the broker's, so dated signatures are refused`;
     if (this.#isAdoptable())
@@ -269,7 +297,7 @@ export class BrokerClock {
   /** True if `now` has moved since content was dated, and the content has expired or now lies in the future. */
   isMisdated(datedAt: number, expiresAt: number): boolean {
     if (this.#movedTo === undefined) return false;
-    if (datedAt > this.now() + MAX_OFFSET_MS) return true;
+    if (datedAt > this.now() + MAX_CLOCK_OFFSET_MS) return true;
     return datedAt < this.#movedTo && expiresAt <= this.now();
   }
 
@@ -277,6 +305,7 @@ export class BrokerClock {
     const found: string[] = [];
     const refusal = this.datingFailure();
     if (refusal !== undefined) found.push(refusal.message);
+    if (this.#outvoted !== undefined) return found;
     const doubt = this.uncertaintyMs();
     if (!Number.isFinite(doubt)) found.push('the clock is not synchronised: time windows are closed');
     else if (doubt > 0)
@@ -305,20 +334,64 @@ export class BrokerClock {
     this.#pollSynchronisation(monotonic);
   }
 
-  /** Adopts the current wall clock, on an operator's confirmation that it is correct. */
+  /** Adopts the current wall clock, on an operator's confirmation. A majority that is heard can still outvote it. */
   accept(): void {
     this.observe();
-    const { wall, monotonic } = this.#readBoth();
-    this.#offsetMs = wall - monotonic;
+    this.#trustWallClock();
+    this.#unseen.limitTo(0);
+    this.#onEvent({ kind: 'doubt-over', because: 'operator' });
+    this.compare();
+  }
+
+  /** Sets where `compare` gets the cluster's verdict. */
+  follow(verdict: (wallMs: number) => ClockVerdict): void {
+    this.#verdict = verdict;
+  }
+
+  /** Applies the cluster's verdict. Call it at startup, and whenever heartbeats may have arrived. */
+  compare(): void {
+    const offsetMs = this.offsetMs();
+    const verdict = this.#verdict(this.now() + offsetMs);
+    const wasProven = this.#outvoted?.isProven === true;
+    const hasStepped = Math.abs(offsetMs) > MAX_CLOCK_OFFSET_MS;
+    switch (verdict.kind) {
+      case 'outvoted':
+        this.#outvoted = { byMs: verdict.aheadMs - offsetMs, isProven: true };
+        if (!wasProven) this.#onEvent({ kind: 'outvoted', byMs: verdict.aheadMs });
+        return;
+      case 'suspected':
+        this.#outvoted = { byMs: verdict.aheadMs - offsetMs, isProven: wasProven };
+        return;
+      case 'confirmed':
+        if (this.#outvoted !== undefined || hasStepped) this.#adoptConfirmed(offsetMs, verdict.unseenMs);
+        return;
+      case 'unopposed':
+        this.#outvoted = undefined;
+        return;
+      case 'undecided':
+        // After a step, `now` keeps the suspected time until the step is confirmed.
+        if (!wasProven && !hasStepped) this.#outvoted = undefined;
+    }
+  }
+
+  #adoptConfirmed(byMs: number, unseenByMajorityMs: number): void {
+    this.#trustWallClock();
+    this.#unseen.add(byMs, this.now());
+    this.#unseen.limitTo(unseenByMajorityMs);
+    this.#onEvent({ kind: 'confirmed', byMs });
+  }
+
+  /** Moves `now` to the wall clock as last observed, and ends the uncertainty. */
+  #trustWallClock(): void {
+    this.#offsetMs += this.#driftMs;
     this.#driftMs = 0;
     this.#movedTo = this.now();
-    this.#unseen.limitTo(0);
     this.#adoptedMs = 0;
     this.#adoptedDoubtMs = 0;
     this.#downtimeMs = 0;
     this.#jumpedMs = 0;
-    this.#agreesSince = monotonic;
-    this.#onEvent({ kind: 'doubt-over', because: 'operator' });
+    this.#outvoted = undefined;
+    this.#agreesSince = this.#monotonicMs();
   }
 
   /** Reads again if the process was paused between the readings, which would look like a jump. */
@@ -332,6 +405,7 @@ export class BrokerClock {
   }
 
   #isAdoptable(): boolean {
+    if (this.#outvoted !== undefined) return false;
     // Going back would revive expired credentials.
     if (this.#driftMs <= this.#toleranceMs) return false;
     return this.#adoptedMs + this.#driftMs <= this.#maxAdoptedMs + this.#toleranceMs;
@@ -369,6 +443,18 @@ export class BrokerClock {
     this.#isUnsynchronised = isUnsynchronised;
     this.#onEvent({ kind: isUnsynchronised ? 'unsynchronised' : 'synchronised' });
   }
+}
+
+/** Names the larger of the two errors, since either the broker's time or the system's may be right. */
+function outvotedFailure(byMs: number, offsetMs: number): Failure {
+  const aheadMs = Math.abs(byMs) > Math.abs(byMs + offsetMs) ? byMs : byMs + offsetMs;
+  const difference = `${formatSpan(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'}`;
+  const accept = lastmile`clock accept --reason '…'`;
+  return new Failure(
+    'BUSY',
+    `this broker's clock is ${difference} a majority of the cluster, so it dates no signature, opens no time window and expires nothing: correct the system time, and the broker recovers by itself; if no majority is running to confirm the correction, run ${accept}`,
+    { metadata: { clock: 'outvoted' } },
+  );
 }
 
 /**

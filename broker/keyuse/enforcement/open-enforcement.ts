@@ -20,6 +20,7 @@ import { SqliteWriter } from '../../state/tables/writes.ts';
 import { RetiringSecret } from '../idempotency/request-secret.ts';
 import type { IdempotencyStores } from '../idempotency/retry-state.ts';
 import type { BrokerClock } from './clock.ts';
+import { ClockVotes } from './clock-votes.ts';
 import { budgetsInCluster, guardsInCluster, pruneRequests } from './cluster-stores.ts';
 import { Enforcer } from './enforcer.ts';
 import { decodeGuards, decodeSnapshot, snapshotsOf } from './guards/guard-entries.ts';
@@ -74,6 +75,10 @@ export async function openEnforcement(options: {
   const { audit, store, cluster, differences, log } = options;
   const storedClock = await openStoredClock({ ...options, ...options.hostClock });
   const { clock } = storedClock;
+  using opening = new DisposableStack();
+  const votes = opening.use(cluster && new ClockVotes(cluster, clock));
+  // A broker that has left its cluster drops the verdict in its record.
+  if (votes === undefined) clock.compare();
   const startedMs = clock.steadyNow();
   // If this start has a wrong date, the next one still needs the earlier usage.
   const keptUpTo = (): number => (clock.unseenMs() > 0 ? startedMs : 0);
@@ -87,7 +92,6 @@ export async function openEnforcement(options: {
     // In a cluster the journal holds all usage, so a gap in this broker's audit log does not matter.
     if (cluster === undefined) requireSeen(progress, end);
   };
-  using opening = new DisposableStack();
   const index = opening.adopt(new UsageIndex(join(options.stateDirectory, 'limits.db'), keptUpTo), (open) =>
     open.close(open.size, clock.steadyNow()),
   );
@@ -219,6 +223,7 @@ export async function openEnforcement(options: {
     warnings: () => clock.warnings(),
     close: async () => {
       clearInterval(timer);
+      votes?.[Symbol.dispose]();
       await maintenance.settled();
       await storedClock.close();
       await shared?.close();

@@ -161,6 +161,18 @@ describe('a step of the system clock', () => {
   });
 });
 
+it('audits a verdict of the cluster, keeps it through a crash, and drops it outside the cluster', async () => {
+  clock.follow(() => ({ kind: 'outvoted', aheadMs: -HOUR }));
+  clock.compare();
+  clock.compare();
+  await tick();
+  await startAfter(0);
+  expect(recovery()).toBe('outvoted');
+  expect(audited).toMatchObject([{ operation: 'clock.outvoted', detail: { byMs: -HOUR } }]);
+  clock.compare();
+  expect(recovery()).toBeUndefined();
+});
+
 describe('unseen time', () => {
   it('leaves out idle running and a day of downtime', async () => {
     await pass(30 * DAY);

@@ -17,6 +17,7 @@ export const CLOCK_FILE = 'clock.json';
 const STORE_EVERY_MS = 600_000;
 /** More entries than a broker writes before it opens its clock. */
 const MAX_STARTUP_ENTRIES = 256;
+const AUDITED: ReadonlySet<ClockEvent['kind']> = new Set(['adopted', 'unseen', 'outvoted', 'confirmed']);
 const NOTHING_UNSEEN = { unseenMs: 0, adoptedMs: 0, pendingMs: 0 };
 
 const milliseconds = z.int().nonnegative();
@@ -28,6 +29,7 @@ const recordSchema = z.object({
   unseenSpans: z.array(span).optional(),
   adoptedMs: milliseconds,
   pendingMs: milliseconds,
+  outvotedByMs: z.int().optional(),
 });
 
 /** The machine's clock. Each reading defaults to the operating system's. */
@@ -94,6 +96,7 @@ function isOutdated(stored: ClockRecord, current: ClockRecord): boolean {
   if (stored.unseenMs !== current.unseenMs) return true;
   if (stored.adoptedMs !== current.adoptedMs) return true;
   if (stored.pendingMs !== current.pendingMs) return true;
+  if ((stored.outvotedByMs === undefined) !== (current.outvotedByMs === undefined)) return true;
   return Math.abs(current.seenAt - stored.seenAt) >= STORE_EVERY_MS;
 }
 
@@ -104,7 +107,7 @@ function report(event: ClockEvent, { audit, log }: StoredClockOptions): void {
     event: kind,
     ...detail,
   });
-  if (kind !== 'adopted' && kind !== 'unseen') return;
+  if (!AUDITED.has(kind)) return;
   audit
     .append({ kind: 'log', subject: 'lastmile', operation: `clock.${kind}`, decision: 'allow', detail })
     .catch((error) => log('error', 'a clock change could not be audited', { error: String(error) }));

@@ -23,6 +23,8 @@ export interface Peer {
   readonly version: number;
   /** How far its clock is ahead of the local clock. */
   readonly skewMs: number;
+  /** Its system time when it signed the heartbeat, in Unix milliseconds, or 0 if it never sent one. */
+  readonly sentAt: number;
   /** Values from `Cluster.report`. They are signed, but may come from another version of Lastmile. */
   readonly reports: Readonly<Record<string, unknown>>;
 }
@@ -75,6 +77,8 @@ export interface Cluster {
    * This is not a lock. There can briefly be no leader or two, so the leader's work must use conditional writes.
    */
   readonly isLeader: boolean;
+  /** While this is set, the next eligible broker leads instead of this one. */
+  declineLeadership(declines: boolean): void;
   /** True once the cluster may write what releases before 0.5.0 cannot read. */
   readonly isSwitchedOver: boolean;
   /** True once the journal has the members, after which `cluster.members` is ignored. */

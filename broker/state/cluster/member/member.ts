@@ -190,6 +190,10 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return this.#syncLoop.isLeader;
   }
 
+  declineLeadership(declines: boolean): void {
+    this.#syncLoop.declinesLeadership = declines;
+  }
+
   peers(): readonly Peer[] {
     return this.#syncLoop.peers.list();
   }

@@ -90,6 +90,7 @@ export class Peers {
       isLive: !hasStopped && silentMs < LIVE_MS,
       version: latest?.heartbeat.inForce ?? 0,
       skewMs: latest?.skewMs ?? 0,
+      sentAt: latest?.heartbeat.time ?? 0,
       reports: latest?.heartbeat.reports ?? {},
     };
   }

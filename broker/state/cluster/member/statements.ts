@@ -35,7 +35,7 @@ const SCHEMAS = {
     inForce: count,
     /** The latest version for which the broker has requested confirmations. */
     awaits: count.optional(),
-    /** True if the broker can write shared state. */
+    /** True if the broker can write shared state, and does not decline to lead. */
     isInTouch: z.boolean(),
     hasStopped: z.boolean(),
     /** True if the broker has diverged: it cannot follow the journal, and restores no records. */

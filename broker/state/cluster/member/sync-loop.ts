@@ -70,6 +70,7 @@ export class SyncLoop {
   #epochSince = now();
   readonly watchers = new Set<() => void>();
   durability: Durability | undefined;
+  declinesLeadership = false;
   /** On the monotonic clock, in milliseconds. */
   freshAt: number;
   /** The version that all listeners have applied. */
@@ -165,7 +166,11 @@ export class SyncLoop {
   }
 
   get isLeader(): boolean {
-    return this.writeBlockedReason === undefined && this.peers.isFirst;
+    return this.writeBlockedReason === undefined && this.#isFirst;
+  }
+
+  get #isFirst(): boolean {
+    return !this.declinesLeadership && this.peers.isFirst;
   }
 
   wake(): void {
@@ -297,7 +302,7 @@ export class SyncLoop {
     const isFollowing = this.#inconsistency === undefined && this.exclusion === undefined;
     this.#notifyListeners(isFollowing && !mayBeStalePrimary ? began : undefined);
     if (this.#isLeftBehind()) this.freshAt = Number.NEGATIVE_INFINITY;
-    if (isFollowing) this.compactor.after(poll, replicator.cluster, this.peers.isFirst);
+    if (isFollowing) this.compactor.after(poll, replicator.cluster, this.#isFirst);
     return poll;
   }
 
@@ -501,7 +506,7 @@ export class SyncLoop {
       position: replica.position,
       inForce: this.#appliedVersion,
       awaits: this.#awaits,
-      isInTouch: this.writeBlockedReason === undefined,
+      isInTouch: this.writeBlockedReason === undefined && !this.declinesLeadership,
       hasStopped,
       hasParted: replicator.fault !== undefined,
       epoch: replicator.epoch,
