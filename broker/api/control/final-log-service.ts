@@ -8,7 +8,7 @@ import type { FinalLog, VersionTotals } from '../../state/tables/final-log-rows.
 import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface FormerMemberServices {
-  /** Undefined on a standalone broker. */
+  /** Undefined on a standalone broker that has neither left a cluster nor been restored. */
   readonly formerMembers?:
     | {
         list(): Promise<readonly FormerLog[]>;

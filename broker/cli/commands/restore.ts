@@ -185,6 +185,10 @@ function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>):
       done.delayedDestructions,
       `The waiting period before keys are destroyed restarts. Use ${commandName('keys resume')} to cancel any destruction that you had already cancelled.`,
     ),
+    ...where(
+      done.uncountedMembers,
+      `The uses at ${done.uncountedMembers.join(', ')} are not counted. Give a copy of each audit log to ${lastmile`cluster final-log DIR --reason '…'`}, or record its loss with --lost ORIGIN.`,
+    ),
     `Lock the old machine out of the HSM: ${commandName('tokens change-pin')}.`,
     'Give the new verifier key to witnesses, monitors and auditors. Keep this backup: later backups do not include the old log.',
   ];

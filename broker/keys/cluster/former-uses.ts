@@ -26,5 +26,5 @@ export function uncountedMembers(
 
 export function uncountedReason({ origin, isAwaited }: UncountedMember): string {
   if (!isAwaited) return `the audit log of the former member ${origin} is lost, wholly or in part`;
-  return `the uses at the former member ${origin} are not counted: run ${lastmile`cluster final-log DIR --reason '…'`} with a copy of its audit log`;
+  return `the uses at the former member ${origin} are not counted: run ${lastmile`cluster final-log DIR --reason '…'`} with a copy of its audit log, or ${lastmile`cluster final-log --lost ${origin} --reason '…'`} if there is none`;
 }

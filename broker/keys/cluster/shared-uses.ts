@@ -11,6 +11,7 @@ import {
   combineOutstanding,
   type LoggedUses,
   type Outstanding,
+  outstandingOf,
   partOfOutstanding,
   type UncountedMember,
   withSharedAsRow,
@@ -62,13 +63,18 @@ const ANSWER_MS = 8000;
 /** Long enough for a peer to scan its entire audit log. */
 const COUNT_MS = 3_600_000;
 
+type Peers = Pick<PeerQueries, 'answer' | 'query'>;
+
+/** For a standalone broker, which may still have former members. */
+export const NO_PEERS: Peers = { answer: () => undefined, query: async () => new Map<string, never>() };
+
 export class SharedUses {
-  readonly #peerQueries: PeerQueries;
+  readonly #peerQueries: Peers;
   readonly #reader: LoggedUses;
   readonly #former: FormerUses;
 
   constructor(
-    peerQueries: PeerQueries,
+    peerQueries: Peers,
     consumers: Pick<KeyConsumers, 'unawareOf' | 'signersOf'>,
     reader: LoggedUses & VersionUses,
     former: FormerUses,
@@ -143,6 +149,9 @@ export class SharedUses {
     // Ask after the query, which skips a member that is removed meanwhile.
     const uncounted = await this.uncounted(subject);
     const former = this.#finalTotals(subject).map(({ outstanding }) => outstanding);
+    // The count of a single log is more exact, because it can also subtract from pruned entries.
+    const isOnlyLog = this.#peerQueries === NO_PEERS && former.length + uncounted.length === 0;
+    if (isOnlyLog) return await outstandingOf(this.#reader, subject, signal);
     const own = await partOfOutstanding(this.#reader, { name, version }, signal);
     const counted = combineOutstanding([own, ...others.values(), ...former]);
     return uncounted.length === 0 ? counted : { ...counted, uncounted };

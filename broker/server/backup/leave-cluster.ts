@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { auditedChange } from '../../audit/entry/audited-change.ts';
 import { sumsOf } from '../../audit/publish/pruned-sums.ts';
+import { namedPeersIn } from '../../audit/query/cluster-members.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { createLog } from '../../common/telemetry/log.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -12,6 +13,7 @@ import { Replica } from '../../state/cluster/replica.ts';
 import { openState } from '../../state/open-state.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
+import { EarlierMemberRows } from '../../state/tables/earlier-member-rows.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
@@ -22,14 +24,14 @@ import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recove
 import { clusterPolicyIn, holdSupersededPolicies, LoggedPolicies } from '../recovery/policies.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
 import { openSignedLog } from '../wiring/signed-log.ts';
-import type { ExhaustedAllowances, LeaveOptions, PolicyFileReport } from './reports.ts';
+import type { EarlierMembersReport, ExhaustedAllowances, LeaveOptions, PolicyFileReport } from './reports.ts';
 
 const MAX_REASON_BYTES = 256;
 
 /** The conversion is atomic and audited. */
 export async function leaveCluster(
   options: LeaveOptions,
-): Promise<ExhaustedAllowances & PolicyFileReport & { readonly leafIndex: number }> {
+): Promise<ExhaustedAllowances & EarlierMembersReport & PolicyFileReport & { readonly leafIndex: number }> {
   const { configPath, reason, isNothingLost } = options;
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
     throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
@@ -53,22 +55,28 @@ export async function leaveCluster(
   const latest = clusterPolicyIn(store) ?? logged.last;
   const policyFile = await holdSupersededPolicies(config, store, { logged, active: logged.last, latest });
 
+  const { current, droppedAt } = await namedPeersIn(signedLog.audit.reader.queries());
+  const named = new Map<string, string | undefined>(droppedAt);
+  for (const peer of current) named.set(peer, undefined);
+
   const replica = new Replica(store);
   const restores = new RestoreRows(store);
   const at = new Date().toISOString();
-  const leave = (): ExhaustedAllowances => {
+  const leave = (): ExhaustedAllowances & EarlierMembersReport => {
     replica.leave();
     // This log now numbers the key status lists, and the numbers must stay above the cluster's.
     const before = restores.last();
     const sums = before?.sums ?? JSON.stringify(sumsOf(undefined));
-    restores.put({
+    const separation = { ownOrigin: config.audit.origin, at, named, isNothingLost };
+    const uncountedMembers = new EarlierMemberRows(store).record(separation, {
       origin: config.audit.origin,
       predecessor: '',
       at,
       numberFloor: numberFloorAt(at, before),
       sums,
     });
-    if (counting === undefined) return { voidApprovals: 0, spentRules: [], frozenRules: [] };
+    if (counting === undefined)
+      return { voidApprovals: 0, spentRules: [], frozenRules: [], uncountedMembers };
     const { calls, usedUp } = planExhaustion(store, counting, {
       ofApprovals: 'this broker has left its cluster',
       ofFreezes: 'this broker has left its cluster: its guards do not know what the others have signed since',
@@ -76,7 +84,7 @@ export async function leaveCluster(
     });
     for (const call of calls) replica.run(call);
     restores.stopEncrypting();
-    return usedUp;
+    return { ...usedUp, uncountedMembers };
   };
   const detail = { why: reason, nothingLost: isNothingLost, version: replica.position.version };
   const { value, leafIndex } = await auditedChange(

@@ -22,6 +22,7 @@ import { parseKeyRow } from '../../state/freezes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
+import { EarlierMemberRows } from '../../state/tables/earlier-member-rows.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
 import { GuardRows } from '../../state/tables/guard-rows.ts';
 import { isRolledBack, KeyRows } from '../../state/tables/key-rows.ts';
@@ -84,7 +85,11 @@ export async function transitionToNewLog(
   old: OldLog,
   next: { readonly origin: string; readonly at: string },
 ): Promise<LogTransition> {
-  const { sums, activations, logged, lostVersions, used, ...read } = await replayOldLog(config, store, old);
+  const { sums, activations, logged, lostVersions, used, named, ...read } = await replayOldLog(
+    config,
+    store,
+    old,
+  );
   const { policy, lostPolicy, ...terms } = await policiesOf(config, store, activations);
   const active = policy?.hash ?? '';
   const ofCluster = clusterPolicyIn(store);
@@ -106,7 +111,8 @@ export async function transitionToNewLog(
     restores.stopEncrypting();
     restores.leaveLog();
     const uses = sums.uses.map((use) => ({ ...use, generation: NO_GENERATION }));
-    restores.put({
+    const separation = { ownOrigin: old.origin, at: next.at, named, isNothingLost: false };
+    const uncountedMembers = new EarlierMemberRows(store).record(separation, {
       ...next,
       predecessor: old.origin,
       numberFloor: numberFloorAt(next.at, before),
@@ -114,7 +120,7 @@ export async function transitionToNewLog(
         joinSums(before === undefined ? sumsOf(undefined) : JSON.parse(before.sums), { ...sums, uses }),
       ),
     });
-    return { ...taken, decryptOnly: restores.keysToRotate(), lostVersions, lostPolicy };
+    return { ...taken, decryptOnly: restores.keysToRotate(), lostVersions, lostPolicy, uncountedMembers };
   });
   return { ...read, restricted, policy, policyFile };
 }
@@ -134,6 +140,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   /** Budgets and guards used by entries that the state has not seen. The policy that allowed them may be lost. */
   const used: LifetimeAllowances = { budgets: new Set(), guarded: new Set() };
   const acceptedGaps: AcceptedGap[] = [];
+  const named = new Map<string, string | undefined>();
   let knownUntil = { leafIndex: -1, time: '' };
   const poll = ({ leafIndex, entry, bytes }: OldEntry): void => {
     const isPruned = leafIndex < (pruned?.size ?? 0);
@@ -167,6 +174,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
     for await (const one of oldEntries(old)) {
       poll(one);
       logged.add(one.entry);
+      notePeers(one, checkpoint?.treeSize ?? 0, named);
       acceptedGaps.push(...signedAcceptance(one, checkpoint?.treeSize ?? 0));
       if (one.leafIndex >= fromLeaf) yield one;
     }
@@ -189,11 +197,27 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
     logged,
     bundles,
     used,
+    named,
     knownUntil,
     gaps,
     acceptedGaps: widestGaps(acceptedGaps),
     lostVersions: [...lost].map(([id, state]) => `${id} (${state})`),
   };
+}
+
+/** Follows the runtime manifests. One that no checkpoint covers can add a peer, but cannot drop one. */
+function notePeers(
+  { leafIndex, entry }: OldEntry,
+  signedSize: number,
+  droppedAt: Map<string, string | undefined>,
+): void {
+  if (entry.kind !== 'software-generation') return;
+  if (leafIndex < signedSize) {
+    for (const [origin, time] of droppedAt) droppedAt.set(origin, time ?? entry.time);
+  }
+  const peers = entry.detail?.['peers'];
+  if (!Array.isArray(peers)) return;
+  for (const origin of peers) droppedAt.set(String(origin), undefined);
 }
 
 /** Accepting a gap is permissive, so an entry that no checkpoint covers does not count. */

@@ -105,7 +105,12 @@ export interface ExhaustedAllowances {
   readonly spentPoolKeys?: number | undefined;
 }
 
-export interface RestoreRestrictions extends ExhaustedAllowances {
+export interface EarlierMembersReport {
+  /** The origins of the old cluster's other members whose logs still need `cluster final-log`. */
+  readonly uncountedMembers: readonly string[];
+}
+
+export interface RestoreRestrictions extends ExhaustedAllowances, EarlierMembersReport {
   /** Number of active freezes, including those of `frozenRules`. */
   readonly freezes: number;
   /** Keys that do not encrypt until they are rotated. */

@@ -13,6 +13,7 @@ import { pruningTime } from '../../common/schedule-clock.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { RequestCounter } from '../../common/telemetry/request-counter.ts';
 import { needsOrigin } from '../../identity/x509/needs-origin.ts';
+import { NO_PEERS, SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import { Destructions } from '../../keys/destruction/destructions.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -35,7 +36,9 @@ import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
+import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { announceControlAddress } from '../cluster/control-addresses.ts';
+import { FormerMembers } from '../cluster/former-members.ts';
 import { openClusterStatus, openFreezes, recordReplicaVersionInEntries } from '../cluster/replica-wiring.ts';
 import { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -384,19 +387,16 @@ async function openKeyUse(
   const freshness = cluster && freshnessOf(cluster, () => configuration.current.cluster!.graceMs);
   const { reader } = audit;
   const generation = (): number => manifest.current;
-  const formerMembers =
-    cluster &&
-    clusterCode &&
-    opened.use(new clusterCode.FormerMembers({ cluster, store, reader, generation }));
+  const mayHaveHadPeers = cluster !== undefined || new RestoreRows(store).last() !== undefined;
+  const formerMembers = mayHaveHadPeers
+    ? opened.use(new FormerMembers({ cluster, store, reader, generation }))
+    : undefined;
   const sharedGaps =
     cluster &&
     clusterCode &&
     opened.use(new clusterCode.SharedGaps({ cluster, store, audit, votes: portOf(ApprovalRows, store) }));
   const sharedUses =
-    sharedKeys &&
-    clusterCode &&
-    formerMembers &&
-    new clusterCode.SharedUses(sharedKeys.peerQueries, consumers, reader, formerMembers);
+    formerMembers && new SharedUses(sharedKeys?.peerQueries ?? NO_PEERS, consumers, reader, formerMembers);
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
   const keyUse: KeyUse = new KeyUse({

@@ -1,9 +1,7 @@
 /** Gathers the code that only a member of a cluster loads. Import it through `loadClusterCode`. */
 
 import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
-import { SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { auditAbsences } from '../cluster/absence-audit.ts';
-import { FormerMembers } from '../cluster/former-members.ts';
 import { shareKeys } from '../cluster/keys.ts';
 import { openMembership, requireOwnKey } from '../cluster/membership.ts';
 import { SharedGaps } from '../cluster/shared-gaps.ts';
@@ -11,10 +9,8 @@ import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
 
 export const CLUSTER_CODE = {
   ClusterPolicy,
-  FormerMembers,
   SharedGaps,
   SharedApprovals,
-  SharedUses,
   auditAbsences,
   openMembership,
   requireOwnKey,

@@ -105,6 +105,7 @@ export async function openDataId(config: DataSettings, log: Log): Promise<string
 
 /** Only an origin that the cluster has never seen may start without its pinned data. @throws StateError */
 export async function checkArrival(config: DataSettings, audit: Sequencer, arrival: Arrival): Promise<void> {
+  if (arrival === 'reuses') return await recordEarlierLog(audit);
   if (arrival !== 'joins') requirePinnedData(config);
   const marker = join(config.state, NEW_STATE_MARKER);
   if (arrival === 'founds') return;
@@ -121,6 +122,13 @@ export async function checkArrival(config: DataSettings, audit: Sequencer, arriv
   }
   await assignDataId(config);
   await rm(marker, { force: true });
+}
+
+/** Raises no alert, because this broker has lost nothing. Answers about earlier times still have a gap. */
+async function recordEarlierLog(audit: Sequencer): Promise<void> {
+  if ((await readHistory(audit)) !== undefined) return;
+  const why = `a member of an earlier cluster also had the origin ${audit.origin}`;
+  await appendHistory(audit, { history: 'discarded', why, epochs: [], onlyLog: true });
 }
 
 /** Rejects a `data_id` that would stop the next start. */

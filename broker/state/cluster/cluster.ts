@@ -146,5 +146,5 @@ export interface ClusterRepair {
   rewriteJournal(): Promise<void>;
 }
 
-/** How a state enters a cluster. It `returns` if a broker with its origin has been a member before. */
-export type Arrival = 'founds' | 'joins' | 'returns';
+/** How a state enters a cluster. It `returns` to an origin of this cluster, or `reuses` one of an earlier cluster. */
+export type Arrival = 'founds' | 'joins' | 'returns' | 'reuses';

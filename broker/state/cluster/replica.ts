@@ -104,7 +104,10 @@ export class Replica {
     });
   }
 
-  /** Converts the replica to a standalone state, and applies the contents of the outboxes locally. */
+  /**
+   * Converts the replica to a standalone state, and applies the contents of the outboxes locally. The members stay
+   * until `EarlierMemberRows.record`.
+   */
   leave(): void {
     this.store.transaction(() => {
       for (const table of this.sharedTables())
@@ -116,10 +119,11 @@ export class Replica {
       );
       issued.dropUpTo(Number.MAX_SAFE_INTEGER);
       for (const call of this.unsent()) this.run(decodeCall(call));
-      for (const table of ['copy', 'record', 'origin', 'unsent'])
+      for (const table of ['copy', 'record', 'unsent']) {
         this.store.sql(`DELETE FROM cluster_${table}`).run();
+      }
       if (!this.store.isSwitchedOver) return;
-      for (const table of ['member', 'absence', 'absence_audited', 'rejoin', 'final_log', 'final_totals']) {
+      for (const table of ['absence', 'absence_audited', 'rejoin']) {
         this.store.sql(`DELETE FROM cluster_${table}`).run();
       }
     });

@@ -30,7 +30,10 @@ export const ALWAYS: BrokerCode = {
       'metrics-listener new-broker old-broker preconditions serve serving standby stop-excluded',
     ),
     ...under('broker/server/', 'config/ policy/ process/ recovery/ reload/ status/ upgrade/ wiring/'),
-    ...under('broker/server/cluster/', 'control-addresses replica-wiring version-skew'),
+    ...under(
+      'broker/server/cluster/',
+      'control-addresses former-members replica-wiring version-skew',
+    ),
     'broker/server/policy/cluster/policy-compression',
     ...under(
       'hsm-adapters/',

@@ -3,7 +3,11 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
-import type { ExhaustedAllowances, PolicyFileReport } from '../../../server/backup/reports.ts';
+import type {
+  EarlierMembersReport,
+  ExhaustedAllowances,
+  PolicyFileReport,
+} from '../../../server/backup/reports.ts';
 import { collect } from '../../input/arguments.ts';
 import { instanceOption, jsonOption } from '../../shared/common-options.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
@@ -157,10 +161,11 @@ function addLeave(cluster: Command, context: CliContext): void {
 }
 
 function recoveryText(
-  usedUp: ExhaustedAllowances & PolicyFileReport,
+  usedUp: ExhaustedAllowances & PolicyFileReport & Partial<EarlierMembersReport>,
   leafIndex: number | undefined,
   next: string,
 ): string {
+  const uncounted = usedUp.uncountedMembers?.join(', ');
   return fields([
     ['approvals', `${usedUp.voidApprovals} void`],
     ['budgets spent', usedUp.spentRules],
@@ -169,5 +174,10 @@ function recoveryText(
     supersededFileField(usedUp.supersededPolicyFile),
     ['log entry', leafIndex],
     ['next', next],
+    [
+      'then',
+      uncounted &&
+        `run ${lastmile`cluster final-log DIR --reason '…'`} with the audit log of each of ${uncounted}`,
+    ],
   ]);
 }

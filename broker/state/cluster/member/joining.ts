@@ -64,6 +64,18 @@ async function arrive(parts: JoinOptions, poll: JournalPoll): Promise<void> {
   const hasHeartbeat = poll.heartbeats.some((one) => one.origin === origin);
   await parts.onArrival?.(hasHeartbeat ? 'returns' : 'joins');
   await adoptSnapshot(parts, poll.cluster, { awaitedVersion: addedAt ?? 0 });
+  await noteReusedOrigin(parts, poll);
+}
+
+/** Records without a heartbeat are from the founder's earlier cluster, in which another log had this origin. */
+async function noteReusedOrigin(
+  { replica, statements, onArrival }: JoinOptions,
+  poll: JournalPoll,
+): Promise<void> {
+  const { origin } = statements;
+  if (replica.remembered()?.epoch !== '') return;
+  if (poll.heartbeats.some((one) => one.origin === origin)) return;
+  if (replica.numberOf(origin) > 0) await onArrival?.('reuses');
 }
 
 async function found(parts: JoinOptions): Promise<void> {
@@ -86,6 +98,8 @@ async function resume(parts: JoinOptions, cluster: string, poll: JournalPoll): P
   if (poll.cluster === undefined) return;
   if (poll.cluster !== cluster) throw otherCluster(poll.cluster);
   await refuseDuplicateBroker(parts, cluster, poll);
+  // The first start may have crashed just after it adopted the snapshot.
+  await noteReusedOrigin(parts, poll);
   const peers = new Peers(statements, () => performance.now());
   peers.hear(cluster, poll.heartbeats);
   // Compare first, because rejoining would end an absence with only the records that the reverted state has.
