@@ -1,11 +1,14 @@
 /** Runs the startup checks related to backups and restores, and carries totals over from a restored log. */
 
-import { existsSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { TREE_HEAD } from '../../audit/publish/publisher.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import { pausedHint } from '../../keys/rotation/rotation-state.ts';
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
+import { LogRows } from '../../state/tables/log-rows.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -30,6 +33,27 @@ export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state
     throw new StateError(
       `the log ${config.audit.origin} was replaced by a restore: set audit.origin to ${restores.last()?.origin} in lastmile.yaml`,
     );
+  requireSameOrigin(config.audit, new LogRows(store));
+}
+
+/** Tells an edited `audit.origin` from a damaged log. */
+function requireSameOrigin({ origin, directory }: LastmileConfig['audit'], rows: LogRows): void {
+  const found = originIn(directory);
+  if (found === undefined || found === origin) return;
+  // The state agrees with the setting, so it is the log that has changed.
+  if (rows.signedTree(origin) !== undefined) return;
+  throw new StateError(
+    `audit.origin is ${origin}, but the log in ${directory} has the origin ${found}, which cannot change: set audit.origin back to ${found} in lastmile.yaml, or correct audit.directory if this is another broker's log`,
+  );
+}
+
+function originIn(directory: string): string | undefined {
+  try {
+    return parseTreeHead(readFileSync(join(directory, TREE_HEAD), 'utf8')).origin;
+  } catch {
+    // Opening the log reports a missing or damaged file.
+    return undefined;
+  }
 }
 
 export function requireOwnLog(directory: string): void {
