@@ -79,8 +79,9 @@ export class RefusalCounter {
 
   get openCount(): number {
     let sum = 0;
-    for (const { kinds } of this.#subjects.values())
+    for (const { kinds } of this.#subjects.values()) {
       for (const kind of kinds.values()) sum += kind.repeats?.count ?? 0;
+    }
     return sum;
   }
 
@@ -296,8 +297,9 @@ function addRepeats(kind: Kind, more: Repeats): void {
     return;
   }
   sum.count += more.count;
-  for (const [reason, count] of more.byReason)
+  for (const [reason, count] of more.byReason) {
     sum.byReason.set(reason, (sum.byReason.get(reason) ?? 0) + count);
+  }
   if (sum.credential !== more.credential) sum.credential = undefined;
   if (sum.credentialKey !== more.credentialKey) sum.credentialKey = undefined;
   sum.from = Math.min(sum.from, more.from);

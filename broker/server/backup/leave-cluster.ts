@@ -75,8 +75,9 @@ export async function leaveCluster(
       numberFloor: numberFloorAt(at, before),
       sums,
     });
-    if (counting === undefined)
+    if (counting === undefined) {
       return { voidApprovals: 0, spentRules: [], frozenRules: [], uncountedMembers };
+    }
     const { calls, usedUp } = planExhaustion(store, counting, {
       ofApprovals: 'this broker has left its cluster',
       ofFreezes: 'this broker has left its cluster: its guards do not know what the others have signed since',

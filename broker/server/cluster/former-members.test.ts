@@ -6,12 +6,16 @@ import { createPublicKey, hash } from 'node:crypto';
 import { afterEach, describe, expect, it } from 'vitest';
 import { policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.ts';
-import { once } from '../../../test/fakes/memory-cluster.ts';
+import { MemoryCluster, once } from '../../../test/fakes/memory-cluster.ts';
+import { NO_PEERS, SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { partOfOutstanding } from '../../keys/consumers/outstanding-ciphertexts.ts';
+import { Replica } from '../../state/cluster/replica.ts';
 import { portOf } from '../../state/sqlite/port.ts';
+import { EarlierMemberRows } from '../../state/tables/earlier-member-rows.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
 import { MemberRows } from '../../state/tables/member-rows.ts';
 import { openRetirement } from '../wiring/retirement.ts';
+import { FormerMembers } from './former-members.ts';
 import { publicKeyText } from './member-key.ts';
 
 const DAY = 86_400_000;
@@ -241,4 +245,76 @@ it("a rotation does not deactivate a version by the survivors' JWTs alone", asyn
   await a.rotations.begin({ key: 'jwt', by: 'alice', reason: 'old', overlapMs: 0 });
   await once(a, () => a.rotations.of('jwt')?.problem.includes('cluster final-log') === true);
   expect(a.states('jwt')).toEqual(['active', 'active']);
+});
+
+describe('a broker that has left its cluster', () => {
+  const at = '2999-01-01T00:00:00.000Z';
+  const row = { origin: 'a', predecessor: '', at, numberFloor: 1, sums: '{}' };
+
+  async function leave(): Promise<string[]> {
+    await all.stop(b);
+    await all.stop(a);
+    a.store.sharing = undefined;
+    new Replica(a.store).leave();
+    const separation = { ownOrigin: 'a', at, named: new Map(), isNothingLost: true };
+    return new EarlierMemberRows(a.store).record(separation, row);
+  }
+
+  function standalone() {
+    const entries = a.ownLog.manifests.map((entry) => ({ entry })).reverse();
+    const reader = { queries: () => ({ page: async () => ({ entries }) }) as never };
+    const former = new FormerMembers({ cluster: undefined, store: a.store, reader, generation: () => 0 });
+    const uses = new SharedUses(NO_PEERS, a.consumers, a.reader, former);
+    return { former, outstanding: () => uses.outstanding(version('box'), signal) };
+  }
+
+  it.each([true, false])(
+    "awaits a peer's log, and then counts it (switched over: %s)",
+    async (foundsSwitchedOver) => {
+      await start({ foundsSwitchedOver });
+      expect(await leave()).toEqual(['b']);
+      const { former, outstanding } = standalone();
+      expect((await outstanding()).uncounted).toEqual([{ origin: 'b', isAwaited: true }]);
+      await former.record(FINAL, await totalsOfB(), 2);
+      expect(await outstanding()).toEqual({ total: 2, byWorkload: expect.anything(), movedElsewhere: 0 });
+    },
+  );
+
+  it("keeps a removed member's time, heartbeat and final counts, also through a later restore", async () => {
+    await start();
+    await remove();
+    await a.formerMembers.record(FINAL, await totalsOfB(), 2);
+    const before = await a.formerMembers.list();
+    expect(await leave()).toEqual([]);
+    const separation = { ownOrigin: 'a', at, named: new Map([['b', at]]), isNothingLost: false };
+    new EarlierMemberRows(a.store).record(separation, { ...row, origin: 'restored' });
+    expect(await standalone().former.list()).toEqual(before);
+    expect((await standalone().outstanding()).total).toBe(2);
+  });
+
+  it('finds the members that release 0.5.0 forgot in its manifests', async () => {
+    await start();
+    await drop();
+    await leave();
+    a.store.sql('DELETE FROM cluster_origin').run();
+    a.store.sql("UPDATE restore SET sums = '{}'").run();
+    const { former, outstanding } = standalone();
+    expect((await outstanding()).uncounted).toEqual([{ origin: 'b', isAwaited: true }]);
+    await former.record(FINAL, await totalsOfB(), 2);
+    expect((await outstanding()).total).toBe(2);
+  });
+
+  it('passes its former members on to a new cluster, and tells a broker that reuses an origin', async () => {
+    await start();
+    await leave();
+    await using next = new MemoryCluster(['a', 'b', 'c']);
+    const arrivals: string[] = [];
+    const noting = (origin: string) => ({
+      onArrival: async (how: string) => void arrivals.push(`${origin} ${how}`),
+    });
+    await next.start('a', { store: a.store });
+    await next.start('c', noting('c'));
+    await next.start('b', noting('b'));
+    expect(arrivals).toEqual(['c joins', 'b joins', 'b reuses']);
+  });
 });
