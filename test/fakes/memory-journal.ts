@@ -17,6 +17,8 @@ import {
 
 interface Content {
   cluster: string | undefined;
+  /** Changes with each rewrite of the journal. */
+  writing: number;
   base: Position;
   records: (StoredRecord & Position)[];
   heartbeats: Map<string, Signed & { readonly at: number }>;
@@ -37,6 +39,7 @@ const PIECE = 4096;
 export function emptyContent(): Content {
   return {
     cluster: undefined,
+    writing: 0,
     base: { version: 0, root: '' },
     records: [],
     heartbeats: new Map(),
@@ -46,8 +49,10 @@ export function emptyContent(): Content {
 
 export class MemoryDatabase {
   content = emptyContent();
-  epoch = 1;
-  timeline = 1;
+  #system = 1;
+  #timeline = 1;
+  #file = 1;
+  #rewrites = 0;
   durability: Durability = 'single';
   readonly #listeners = new Map<Line, () => void>();
 
@@ -63,22 +68,29 @@ export class MemoryDatabase {
   /** Simulates the promotion of a standby that has `content`. */
   promote(content: Content = this.content): void {
     this.content = structuredClone(content);
-    this.timeline++;
+    this.#timeline++;
   }
 
+  /** Has the parts of `lastmile.epoch()`. */
   get #epoch(): string {
-    return `memory/${this.timeline}/${this.epoch}`;
+    return `${this.#system}/${this.#timeline}/base/1/${this.#file}/${this.content.writing}`;
   }
 
-  /** Simulates a restore. */
+  /** Simulates a restore to a new server, or with `same timeline` a revert of this server's disk. */
   restore(content: Content, timeline: 'new timeline' | 'same timeline' = 'new timeline'): void {
     this.content = structuredClone(content);
-    if (timeline === 'new timeline') this.epoch++;
+    if (timeline === 'new timeline') this.#system++;
   }
 
   /** Simulates VACUUM FULL, which changes only the path of the table's file. */
   vacuum(): void {
-    this.epoch++;
+    this.#file++;
+  }
+
+  /** Simulates loading a dump into the same server, which changes the epoch as `vacuum` does. */
+  loadDump(content: Content): void {
+    this.content = structuredClone(content);
+    this.#file++;
   }
 
   /** Appends a record without validating it. */
@@ -172,7 +184,7 @@ export class MemoryDatabase {
       rewrite: ({ epoch, headVersion, cluster, base }) =>
         reach(() => {
           if (epoch !== this.#epoch || headVersion !== this.head.version) return;
-          this.restore({ ...emptyContent(), cluster, base });
+          this.content = { ...emptyContent(), cluster, base, writing: ++this.#rewrites };
           this.#notify();
         }),
       async *readSnapshot(statement) {

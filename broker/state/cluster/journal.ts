@@ -31,10 +31,19 @@ export function nextRoot(root: string, id: string): string {
   return hash('sha256', Buffer.from(root + id, 'hex'));
 }
 
-/** True if only the timeline differs, as after a standby's promotion. An epoch is `SYSTEM/TIMELINE/STORAGE`. */
+/** True if only the timeline differs, as after a standby's promotion. An epoch is `SYSTEM/TIMELINE/PATH/WRITING`. */
 export function isFailover(before: string, after: string): boolean {
   const withoutTimeline = (epoch: string): string => epoch.split('/').toSpliced(1, 1).join('/');
   return before !== after && withoutTimeline(before) === withoutTimeline(after);
+}
+
+/** True if only the table's path differs, as after `VACUUM FULL` or after a dump was loaded. The path has slashes too. */
+export function isTableMove(before: string, after: string): boolean {
+  const withoutPath = (epoch: string): string => {
+    const parts = epoch.split('/');
+    return [...parts.slice(0, 2), parts.at(-1)].join('/');
+  };
+  return before !== after && withoutPath(before) === withoutPath(after);
 }
 
 /**

@@ -20,6 +20,8 @@ export interface ReplicaMetadata {
   readonly isInDoubt: boolean;
   /** True if that recovery follows a failover in a cluster that has switched over, so that a majority may end it. */
   readonly isFailover: boolean;
+  /** True if it follows only a change of the table's path in such a cluster, and this broker found no record missing. */
+  readonly isVacuum: boolean;
   /** The number of a heartbeat that the database has acknowledged. */
   readonly beat: number;
   /** When the replica was last known to be current, in Unix milliseconds. */
@@ -38,8 +40,9 @@ export interface Abandonment {
   readonly rewindLocalTables: () => void;
 }
 
-/** A value of `cluster_copy.in_doubt`, beside 0 and 1. */
+/** Values of `cluster_copy.in_doubt`, beside 0 and 1. Release 0.5.0 reads 3 as 1. */
 const AFTER_FAILOVER = 2;
+const AFTER_VACUUM = 3;
 const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
 /** TOOBIG, CONSTRAINT, MISMATCH and RANGE depend only on parameters and rows (sqlite.org/rescode.html). */
 const DETERMINISTIC_ERRORS = [18, 19, 20, 25];
@@ -57,17 +60,24 @@ export class Replica {
   remembered(): ReplicaMetadata | undefined {
     const row = this.store
       .sql('SELECT cluster, epoch, in_doubt AS doubt, beat, fresh_at AS freshAt FROM cluster_copy')
-      .get() as (Omit<ReplicaMetadata, 'isInDoubt' | 'isFailover'> & { readonly doubt: number }) | undefined;
+      .get() as
+      | (Omit<ReplicaMetadata, 'isInDoubt' | 'isFailover' | 'isVacuum'> & { readonly doubt: number })
+      | undefined;
     if (row === undefined) return undefined;
     const { doubt, ...rest } = row;
-    return { ...rest, isInDoubt: doubt !== 0, isFailover: doubt === AFTER_FAILOVER };
+    return {
+      ...rest,
+      isInDoubt: doubt !== 0,
+      isFailover: doubt === AFTER_FAILOVER,
+      isVacuum: doubt === AFTER_VACUUM,
+    };
   }
 
-  remember({ cluster, epoch, isInDoubt, isFailover, beat, freshAt }: ReplicaMetadata): void {
-    const doubt = isInDoubt && isFailover ? AFTER_FAILOVER : Number(isInDoubt);
+  remember(metadata: ReplicaMetadata): void {
+    const { cluster, epoch, beat, freshAt } = metadata;
     this.store
       .sql('REPLACE INTO cluster_copy VALUES (1, ?, ?, ?, ?, ?)')
-      .run(cluster, epoch, doubt, beat, Math.floor(freshAt));
+      .run(cluster, epoch, storedDoubt(metadata), beat, Math.floor(freshAt));
   }
 
   /** Makes the current state version 0 of a new cluster. */
@@ -86,7 +96,15 @@ export class Replica {
   beginAt(cluster: string, { version, root }: Position): void {
     this.store.sql('DELETE FROM cluster_record').run();
     this.store.sql("INSERT INTO cluster_record VALUES (?, ?, '', x'', x'')").run(version, root);
-    this.remember({ cluster, epoch: '', isInDoubt: false, isFailover: false, beat: 0, freshAt: 0 });
+    this.remember({
+      cluster,
+      epoch: '',
+      isInDoubt: false,
+      isFailover: false,
+      isVacuum: false,
+      beat: 0,
+      freshAt: 0,
+    });
     this.protect();
   }
 
@@ -279,6 +297,12 @@ export class Replica {
   dropUnsent(call: string): void {
     this.store.sql('DELETE FROM cluster_unsent WHERE call = ?').run(call);
   }
+}
+
+function storedDoubt({ isInDoubt, isFailover, isVacuum }: ReplicaMetadata): number {
+  if (!isInDoubt) return 0;
+  if (isFailover) return AFTER_FAILOVER;
+  return isVacuum ? AFTER_VACUUM : 1;
 }
 
 /** True for errors such as a full disk, and false for a constraint violation or the method's own error. */

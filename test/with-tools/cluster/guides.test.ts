@@ -170,6 +170,8 @@ test('the runbook recovers a cluster after PostgreSQL is restored while a broker
     fill: { '/mnt/backup/sunday.dump': await postgres.backup() },
   });
   expect(await spends(three)).toBe('ok');
+  // This waits for the other brokers, which then know that the dump lacks a record.
+  await three.type('freeze key payments/data --reason again');
   await three.kill();
   await runbook.next();
   for (const broker of [one, two])

@@ -10,7 +10,11 @@ import { JournalError, PIECE_BYTES } from '../../../broker/state/cluster/journal
 import { PostgresJournal } from '../../../broker/state/cluster/postgres/postgres-journal.ts';
 import { MIGRATIONS } from '../../../broker/state/cluster/postgres/schema.ts';
 import type { DatabaseSettings } from '../../../broker/state/cluster/postgres/session.ts';
+import { portOf } from '../../../broker/state/sqlite/port.ts';
+import { FreezeRows } from '../../../broker/state/tables/freeze-rows.ts';
 import { append, describeJournal, download, found, signed, upload } from '../../conformance/state/journal.ts';
+import { MemoryCluster, once } from '../../fakes/memory-cluster.ts';
+import type { Line } from '../../fakes/memory-journal.ts';
 import { NetworkPath } from '../../fakes/network-path.ts';
 import { PASSWORD, Postgres } from '../../fakes/postgres.ts';
 import { rejectionOf } from '../../fakes/rejection.ts';
@@ -117,6 +121,37 @@ describe('the schema', () => {
     expect(restored.head).toEqual(head);
     expect(restored.epoch).not.toBe(epoch);
   });
+});
+
+test('two of three members go on after VACUUM FULL, but wait after loading a dump that lacks a record', async () => {
+  await using all = new MemoryCluster();
+  const start = (origin: string, more = {}) =>
+    all.start(origin, { journal: journalOn(postgres) as unknown as Line, absentAfterMs: 0, ...more });
+  let a = await start('a');
+  const b = await start('b');
+  await all.stop(await start('c'));
+  const dump = await postgres.backup();
+
+  await postgres.primary.query('VACUUM FULL');
+  await once(a, () => a.logged.includes('the shared database is trusted again'));
+  for (const one of [a, b]) await once(one, () => one.cluster.writeBlockedReason === undefined);
+  await portOf(FreezeRows, a.store).put({
+    kind: 'key',
+    subject: 'k',
+    reason: 'drill',
+    by: 'alice',
+    since: 'now',
+  });
+  await once(b, () => new FreezeRows(b.store).all().length === 1);
+
+  for (const one of [a, b]) await all.stop(one);
+  await postgres.restore(dump);
+  a = await start('a', { store: a.store });
+  await start('b', { store: b.store });
+  await once(a, () => a.cluster.awaited().join() === 'c');
+  let polls = 0;
+  await once(a, () => ++polls > 10);
+  expect(a.cluster.writeBlockedReason).toMatch('c has not reported its records');
 });
 
 describe('the connection', () => {

@@ -204,6 +204,7 @@ describe('a majority after a failover', () => {
 
 test.each([
   ['a minority after a failover', () => [b, c], () => all.database.promote()],
+  ['a minority after VACUUM FULL', () => [b, c], () => all.database.vacuum()],
   ['a majority after a restore', () => [c], () => all.database.restore(all.database.backup())],
 ])('%s waits for every member', async (_, missing, rollBack) => {
   // They stop unseen, so that they are neither excused nor live.
@@ -215,6 +216,51 @@ test.each([
   await polls(a);
   expect(absences(a)).toEqual([]);
   expect(a.cluster.writeBlockedReason).toMatch('has not reported its records');
+});
+
+describe("a majority after the table's path has changed", () => {
+  async function expectWaiting(): Promise<void> {
+    for (const one of [a, b, a, b]) await polls(one);
+    for (const one of [a, b]) await once(one, () => one.cluster.awaited().length <= 1);
+    await polls(a);
+    expect(absences(a)).toEqual([]);
+    for (const one of [a, b]) expect(one.cluster.writeBlockedReason).toMatch('c has not reported');
+  }
+
+  test("goes on with a failover's holds, also if its brokers restart meanwhile", async () => {
+    for (const one of [a, b, c]) await all.stop(one);
+    all.database.vacuum();
+    await all.stop(await all.start('a', { ...OPTIONS, store: a.store }));
+    a = await all.start('a', { ...OPTIONS, store: a.store });
+    b = await all.start('b', { ...OPTIONS, store: b.store });
+    await reaches(a, 'c open');
+    await inTouch(a);
+    await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
+    c = await all.start('c', { store: c.store });
+    await reaches(a, 'c returned');
+    expect(await spend(a)).toBe(true);
+  });
+
+  test('waits if a record was missing, even at the broker that looks only after it was restored', async () => {
+    await all.stop(c);
+    await once(a, () => excuses('a') && excuses('b'));
+    const dump = all.database.backup();
+    await freeze(b, 'k');
+    await a.cluster.catchUp();
+    await cut(a);
+    all.database.loadDump(dump);
+    await once(b, () => all.database.head.version === b.cluster.version);
+    a.line.isCut = false;
+    await expectWaiting();
+  });
+
+  test('keeps waiting after an earlier restore', async () => {
+    await all.stop(c);
+    all.database.restore(all.database.backup());
+    await expectWaiting();
+    all.database.vacuum();
+    await expectWaiting();
+  });
 });
 
 test('a majority waits for a live member that has not answered yet', async () => {
@@ -277,8 +323,11 @@ describe('a member that stopped cleanly', () => {
     for (const one of [a, b]) await one.cluster.catchUp();
   });
 
-  test('is not awaited after a failover', async () => {
-    all.database.promote();
+  test.each([
+    ['a failover', () => all.database.promote()],
+    ['VACUUM FULL', () => all.database.vacuum()],
+  ])('is not awaited after %s', async (_, changeEpoch) => {
+    changeEpoch();
     await a.cluster.catchUp().catch(() => undefined);
     await inTouch(a);
     expect(await spend(a)).toBe(true);

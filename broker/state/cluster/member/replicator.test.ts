@@ -150,7 +150,6 @@ describe('an attacker with write access to the database', () => {
     await all.stop(b);
     const other = new MemoryDatabase();
     other.restore(all.database.backup(), 'same timeline');
-    other.epoch = all.database.epoch;
     b = await all.start('b', { store: b.store, journal: other.connect() });
     expect(await spend(a)).toBe(true);
     await beat(a);

@@ -6,13 +6,21 @@
  * failover or a restore, the longest replica is therefore authoritative, provided that no broker appends until all have
  * reported. This recovery period is called "doubt" in the code. It begins at any sign of a database rollback, and ends
  * when every peer has answered this broker's challenge. After a failover, a majority ends it by recording the others as
- * absent, and only what those could have spent keeps waiting.
+ * absent, and only what those could have spent keeps waiting. `VACUUM FULL` changes the epoch as a loaded dump does. It
+ * counts as a failover if no broker that answers has found a record missing.
  */
 
 import { randomUUID } from 'node:crypto';
 import { AbsenceRows } from '../../tables/absence-rows.ts';
 import { isCallOf } from '../call.ts';
-import { isFailover, type Journal, JournalError, type JournalPoll, type Page } from '../journal.ts';
+import {
+  isFailover,
+  isTableMove,
+  type Journal,
+  JournalError,
+  type JournalPoll,
+  type Page,
+} from '../journal.ts';
 import type { ReplicaMetadata } from '../replica.ts';
 import type { CleanStops } from './clean-stops.ts';
 import type { Peers } from './peers.ts';
@@ -93,6 +101,21 @@ export class Replicator {
     return `the database has failed over or was restored, and ${this.awaited().join(', ') || 'this broker'} has not reported its records yet: see ${RUNBOOK}`;
   }
 
+  /** True during a recovery that every member must take part in. */
+  get suspectsRestore(): boolean {
+    const { isInDoubt, isFailover, isVacuum } = this.#remembered;
+    return isInDoubt && !isFailover && !isVacuum;
+  }
+
+  #mayGoOnWithoutSome(): boolean {
+    if (this.#remembered.isFailover) return true;
+    if (!this.#remembered.isVacuum) return false;
+    // A peer may have restored missing records before this broker looked. Release 0.5.0 does not say whether it has.
+    return this.#options.peers.heartbeats
+      .filter(({ origin }) => this.#hasAnswered(origin))
+      .every(({ suspectsRestore }) => suspectsRestore === false);
+  }
+
   /** Returns a peer whose audit log refers to records that it cannot restore. */
   #peerBehindItsLog(): string | undefined {
     return this.#options.peers.heartbeats.find(({ isBehindLog }) => isBehindLog === true)?.origin;
@@ -106,7 +129,8 @@ export class Replicator {
     return peers.origins.filter((origin) => {
       if (absent.some((one) => one.origin === origin)) return false;
       if (peers.heartbeatOf(origin) === undefined) return replica.numberOf(origin) > 0;
-      return !this.#hasAnswered(origin) && !cleanStops.isExcused(origin);
+      if (cleanStops.isExcused(origin) && this.#mayGoOnWithoutSome()) return false;
+      return !this.#hasAnswered(origin);
     });
   }
 
@@ -119,7 +143,7 @@ export class Replicator {
   /** Returns the awaited peers if a majority has answered after a failover, and none of them is about to. */
   absentees(): readonly string[] {
     const { peers } = this.#options;
-    if (!this.#remembered.isFailover || this.fault !== undefined) return [];
+    if (!this.#mayGoOnWithoutSome() || this.fault !== undefined) return [];
     if (this.isBehindLog || this.#peerBehindItsLog() !== undefined) return [];
     const awaited = this.awaited();
     if (awaited.some((origin) => peers.isLive(origin) && !peers.heartbeatOf(origin)?.hasParted)) return [];
@@ -164,7 +188,7 @@ export class Replicator {
 
   #endRecovery(): void {
     if (this.asks !== undefined) this.#options.log('info', 'the shared database is trusted again');
-    this.remember({ isInDoubt: false, isFailover: false });
+    this.remember({ isInDoubt: false, isFailover: false, isVacuum: false });
     this.#options.cleanStops.endRecovery();
     this.asks = undefined;
   }
@@ -181,6 +205,8 @@ export class Replicator {
       const poll = await journal.poll(replica.position.version);
       this.isOtherCluster = poll.cluster !== undefined && poll.cluster !== this.cluster;
       peers.hear(this.cluster, poll.heartbeats);
+      // Read it first, because `onPoll` may begin a recovery for the same change of epoch.
+      const followsRestore = this.suspectsRestore;
       if (!this.isOtherCluster) await onPoll(poll);
       if (
         previousHead === `${poll.epoch} ${poll.head.version}` &&
@@ -189,7 +215,7 @@ export class Replicator {
         throw new JournalError('away', 'the shared database does not accept the records that it is missing');
       previousHead = `${poll.epoch} ${poll.head.version}`;
       const before = replica.position.version;
-      if (await this.#repairJournal(poll)) continue;
+      if (await this.#repairJournal(poll, followsRestore)) continue;
       if (this.fault === undefined) await this.take(poll);
       const { version } = replica.position;
       if (this.fault === undefined && version < poll.head.version) {
@@ -234,7 +260,7 @@ export class Replicator {
   }
 
   /** Restores missing records to the database, and sets `fault`. If it returns true, it wrote: poll again. */
-  async #repairJournal(poll: JournalPoll): Promise<boolean> {
+  async #repairJournal(poll: JournalPoll, followsRestore: boolean): Promise<boolean> {
     const { journal, replica } = this.#options;
     const { position, base } = replica;
     this.fault = undefined;
@@ -247,7 +273,7 @@ export class Replicator {
       await journal.rewrite({ epoch: poll.epoch, headVersion: 0, cluster: this.cluster, base });
       return true;
     }
-    if (poll.epoch !== this.epoch) this.#enterEpoch(poll.epoch);
+    if (poll.epoch !== this.epoch) this.#enterEpoch(poll.epoch, followsRestore);
     const { epoch, head } = poll;
     const isShort = poll.cluster === undefined || head.version < position.version;
     if (!isShort) {
@@ -263,6 +289,7 @@ export class Replicator {
       this.fault = this.#forked();
       return false;
     }
+    this.remember({ isVacuum: false });
     this.beginRollbackRecovery(
       `it ends at version ${head.version}, and this broker has seen ${position.version}`,
     );
@@ -281,14 +308,15 @@ export class Replicator {
     return true;
   }
 
-  #enterEpoch(epoch: string): void {
+  #enterEpoch(epoch: string, followsRestore: boolean): void {
     const { replica, cleanStops } = this.#options;
     const isFirst = this.epoch === '';
     const hasFailedOver = !isFirst && replica.store.isSwitchedOver && isFailover(this.epoch, epoch);
+    const isVacuum = !followsRestore && replica.store.isSwitchedOver && isTableMove(this.epoch, epoch);
     if (!isFirst) this.beginRollbackRecovery('it has another timeline, or was recreated');
-    cleanStops.enterEpoch(hasFailedOver);
+    cleanStops.enterEpoch(hasFailedOver || isVacuum);
     // The brokers rewrite a promoted standby that lags past their oldest record, which begins another epoch.
-    this.remember({ epoch, isFailover: hasFailedOver || this.#remembered.isFailover });
+    this.remember({ epoch, isVacuum, isFailover: hasFailedOver || this.#remembered.isFailover });
   }
 
   /** Returns true if a page requested from the replica's position extends its history. */

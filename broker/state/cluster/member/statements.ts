@@ -46,6 +46,8 @@ const SCHEMAS = {
     isBehindLog: z.boolean().optional(),
     /** A random challenge, present while the broker suspects a rollback. All peers must answer it. */
     asks: z.string().optional(),
+    /** True if the suspected rollback is neither a failover nor `VACUUM FULL`. */
+    suspectsRestore: z.boolean().optional(),
     /** The peers' challenges that this broker answers: it has since seen all its own records in the database. */
     answers: z.array(z.string()),
     /** The origins that the broker counts as members. */

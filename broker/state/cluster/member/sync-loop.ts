@@ -512,6 +512,7 @@ export class SyncLoop {
       epoch: replicator.epoch,
       isBehindLog: replicator.isBehindLog,
       asks: replicator.asks,
+      suspectsRestore: replicator.suspectsRestore,
       answers: [...replicator.answers],
       members: [...statements.members().keys()],
       absent: open.map(({ origin, version, root }) => ({ origin, version, root })),
