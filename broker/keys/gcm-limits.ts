@@ -2,9 +2,11 @@
 
 import { BoundedMap } from '../../policy/names/bounded-map.ts';
 import { Failure } from '../common/errors/failure.ts';
+import { SerialWork } from '../common/serial-work.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import type { EncryptionRows, EncryptionStore } from '../state/tables/encryption-rows.ts';
 import { isUsableIv } from './ciphertext.ts';
+import type { EncryptionBlock, PendingReservations } from './cluster/pending-reservations.ts';
 
 /** NIST SP 800-38D, section 8.3: at most 2^32 invocations per key with random 96-bit IVs. */
 export const MAX_ENCRYPTIONS = 2 ** 32;
@@ -12,6 +14,10 @@ export const WARN_ENCRYPTIONS = 2 ** 31;
 const BLOCK = 65_536;
 /** Each restart wastes a block, so the first is small enough that a crash loop does not exhaust keys. */
 const FIRST_BLOCK = 4096;
+/** The most that one member reserves of a version without the database: a first block for each of 64 starts. */
+const MAX_PENDING = 64 * FIRST_BLOCK;
+/** Leaves room for the pending blocks of 64 members, including those whose disks are lost before they send them. */
+const CLUSTER_LIMIT = MAX_ENCRYPTIONS - 64 * MAX_PENDING;
 
 /** Counts attempts per version on all tokens. Blocks are reserved durably before use, so a crash never undercounts. */
 export class EncryptionCounter {
@@ -26,6 +32,8 @@ export class EncryptionCounter {
   /** Versions with no capacity for another block. */
   readonly #exhausted = new Set<string>();
   #cluster: Pick<Cluster, 'writeBlockedReason'> | undefined;
+  #pending: PendingReservations | undefined;
+  readonly #localReservations = new SerialWork();
 
   constructor(store: EncryptionStore, onWarning: (keyId: string, reserved: number) => void) {
     this.#store = store;
@@ -33,7 +41,8 @@ export class EncryptionCounter {
   }
 
   /** Enables cluster mode, which reserves blocks early so that requests need no database until those run out. */
-  share(cluster: Pick<Cluster, 'writeBlockedReason'>): void {
+  share(cluster: Pick<Cluster, 'writeBlockedReason'>, pending?: PendingReservations): void {
+    this.#pending = pending;
     this.#cluster = cluster;
     this.#taken.clear();
   }
@@ -42,6 +51,11 @@ export class EncryptionCounter {
   expect(name: string, version: number): void {
     const id = `${name}#${version}`;
     if (!this.#left.has(id)) this.#reserveAhead(id, name, version, FIRST_BLOCK);
+  }
+
+  /** Adds the locally reserved blocks to the cluster's counts. They may have been used, so no limit applies. */
+  async sendPending(): Promise<void> {
+    await this.#pending?.send((block) => this.#count(block, Number.MAX_SAFE_INTEGER));
   }
 
   reserved(name: string, version: number): Promise<number> {
@@ -62,13 +76,34 @@ export class EncryptionCounter {
         if (this.#cluster !== undefined && left <= BLOCK / 2) this.#reserveAhead(id, name, version, BLOCK);
         break;
       }
-      await this.#nextBlock(id, name, version, BLOCK);
+      await this.#refill(id, name, version);
     }
     // A standalone broker counts actual uses, for recovery from the audit log. A cluster relies on the journal.
     if (this.#cluster !== undefined) return;
     const taken = this.#taken.get(id);
     if (taken === undefined) this.#taken.set(id, { name, version, count: 1 });
     else taken.count += 1;
+  }
+
+  async #refill(id: string, name: string, version: number): Promise<void> {
+    try {
+      await this.#nextBlock(id, name, version, BLOCK);
+    } catch (error) {
+      const isOutage = error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
+      if (!isOutage) throw error;
+      await this.#localReservations.enqueue(() => this.#reserveLocally(id, name, version), id);
+      if ((this.#left.get(id) ?? 0) === 0) throw error;
+    }
+  }
+
+  /** Gives a member that started without the database the first block that `expect` could not reserve. */
+  async #reserveLocally(id: string, name: string, version: number): Promise<void> {
+    if (this.#pending === undefined) return;
+    if (this.#left.has(id)) return;
+    // The replica may be stale, and members before release 0.6.0 leave no room, so stay far from the limit.
+    if ((await this.reserved(name, version)) >= WARN_ENCRYPTIONS) return;
+    const isStored = await this.#pending.add({ name, version, count: FIRST_BLOCK }, MAX_PENDING);
+    if (isStored) this.#left.set(id, (this.#left.get(id) ?? 0) + FIRST_BLOCK);
   }
 
   #reserveAhead(id: string, name: string, version: number, size: number): void {
@@ -88,7 +123,14 @@ export class EncryptionCounter {
   }
 
   async #reserve(id: string, name: string, version: number, size: number): Promise<void> {
-    const reserved = await this.#store.reserve(name, version, size, MAX_ENCRYPTIONS);
+    const limit = this.#cluster === undefined ? MAX_ENCRYPTIONS : CLUSTER_LIMIT;
+    await this.#count({ name, version, count: size }, limit);
+    this.#left.set(id, (this.#left.get(id) ?? 0) + size);
+  }
+
+  async #count({ name, version, count }: EncryptionBlock, limit: number): Promise<void> {
+    const id = `${name}#${version}`;
+    const reserved = await this.#store.reserve(name, version, count, limit);
     if (reserved === undefined) {
       this.#exhausted.add(id);
       throw new Failure(
@@ -96,8 +138,7 @@ export class EncryptionCounter {
         'the key has made the 2^32 encryptions that AES-GCM allows: create a new version',
       );
     }
-    if (reserved - size < WARN_ENCRYPTIONS && reserved >= WARN_ENCRYPTIONS) this.#onWarning(id, reserved);
-    this.#left.set(id, (this.#left.get(id) ?? 0) + size);
+    if (reserved - count < WARN_ENCRYPTIONS && reserved >= WARN_ENCRYPTIONS) this.#onWarning(id, reserved);
   }
 
   /**

@@ -103,7 +103,15 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
   const base = { cluster, catalog, audit, encryptions, clock, reader, log };
   const keys = new TokenKeys({ ...base, tokens: [token], origin: cluster.origin, onChange: log });
   opened.defer(() => keys.settled());
-  const sharedKeys = opened.use(new SharedKeys({ ...base, keys, onProven: log, isAutoReplaced: () => true }));
+  const sharedKeys = opened.use(
+    new SharedKeys({
+      ...base,
+      keys,
+      pendingReservations: undefined,
+      onProven: log,
+      isAutoReplaced: () => true,
+    }),
+  );
   const consumers = await KeyConsumers.open({
     ...base,
     store: portOf(ConsumerRows, store),

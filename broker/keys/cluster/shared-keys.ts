@@ -15,6 +15,7 @@ import { isDestroyedOrDestroying, isInService } from '../key-state.ts';
 import { isLost, type OtherBrokers } from '../replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
 import { PeerQueries } from './peer-queries.ts';
+import type { PendingReservations } from './pending-reservations.ts';
 
 interface SharedKeysOptions {
   readonly cluster: Cluster;
@@ -22,6 +23,7 @@ interface SharedKeysOptions {
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
   readonly encryptions: EncryptionCounter;
+  readonly pendingReservations: PendingReservations | undefined;
   /** Called after another broker changed this key's versions and the local self-tests have finished. */
   readonly onProven: (key: string) => void;
   readonly isAutoReplaced: (key: string) => boolean;
@@ -64,13 +66,14 @@ export class SharedKeys implements OtherBrokers, Disposable {
     for (const name of CAPABILITY_QUERIES) {
       this.peerQueries.answer({ name, words: '', query: z.null(), answer: z.boolean() }, () => true);
     }
-    encryptions.share(cluster);
+    encryptions.share(cluster, options.pendingReservations);
     catalog.follow((key) => this.#expectEncryptions(key));
-    // Also reserve encryption blocks when the database returns. A broker that started without it has none.
+    // Also reserve encryption blocks when the database returns. A broker that started without it has only local ones.
     let wasInTouch = false;
     const watching = cluster.watch(() => {
       if (!wasInTouch && cluster.writeBlockedReason === undefined) this.#expectEncryptions(undefined);
       wasInTouch = cluster.writeBlockedReason === undefined;
+      if (wasInTouch) void encryptions.sendPending();
     });
     this.#opened.use(watching);
     this.#opened.use(cluster.follow(KeyRows, (calls) => this.#follow(calls)));

@@ -1,6 +1,8 @@
 /** Connects this broker's tokens, log signers and key usage data to the rest of the cluster. */
 
 import { requiredApprovalRules } from '../../api/control/keys/key-approval.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { PendingReservations } from '../../keys/cluster/pending-reservations.ts';
 import { SharedKeys } from '../../keys/cluster/shared-keys.ts';
 import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -22,6 +24,8 @@ export function shareKeys(
     readonly catalog: KeyCatalog;
     readonly signedLog: { readonly signers: LogSigners; connectSigner(keys: TokenKeys): Promise<void> };
     readonly policy: Pick<PolicyHolder, 'current'>;
+    readonly config: { readonly state: string };
+    readonly log: Log;
   },
 ): SharedKeys | undefined {
   const { cluster, keys, signedLog, policy } = parts;
@@ -34,6 +38,7 @@ export function shareKeys(
     new SharedKeys({
       ...parts,
       cluster,
+      pendingReservations: new PendingReservations(parts.config.state, parts.log),
       // Leave the first connection to startup, which consults the log's witnesses first.
       onProven: (key) => {
         if (key === signers.key && signers.outcome !== undefined) void signedLog.connectSigner(keys);

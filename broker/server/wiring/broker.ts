@@ -266,7 +266,7 @@ async function openTokens(storage: Storage, policy: BrokerComponents['policy']) 
   const onTokens = keysOnTokens({
     config,
     proven,
-    sharedKeys: storage.clusterCode?.shareKeys(opened, { ...base, ...proven, signedLog, policy }),
+    sharedKeys: storage.clusterCode?.shareKeys(opened, { ...base, ...proven, signedLog, policy, config }),
     catalog,
     signedLog,
     freezes,
