@@ -44,7 +44,7 @@ import { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
-import { compileWhileServing } from '../policy/reader.ts';
+import { readPolicy } from '../policy/reader.ts';
 import { mayBeJoining } from '../recovery/data-id.ts';
 import { IssuerReloader } from '../reload/issuer-reloader.ts';
 import { StaleFileDetector } from '../reload/stale-files.ts';
@@ -345,7 +345,7 @@ async function openServices(storage: Storage) {
       catalog,
       activePolicy: async () => {
         const bytes = await policy.read(policy.current.hash);
-        return bytes && (await compileWhileServing(bytes, {})).loaded;
+        return bytes && (await readPolicy({ bytes, options: { isInForce: true }, before: undefined })).loaded;
       },
       isLogCompressed: () => isLogCompressed(config.audit.directory),
     };
