@@ -742,6 +742,19 @@ tests:
       - expr: 'count by (instance) (ALERTS{alertname="LastmileScheduleStalled",alertstate="firing"})'
         eval_time: 30m
         exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
+  - name: LastmileVersionStillRead
+    interval: 1m
+    input_series:
+      - series: 'lastmile_destructions_still_read{job="lastmile",instance="bad"}'
+        values: "1x60"
+      - series: 'lastmile_destructions_still_read{job="lastmile",instance="near"}'
+        values: "0x60"
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileVersionStillRead",alertstate="firing"})'
+        eval_time: 0m
+      - expr: 'count by (instance) (ALERTS{alertname="LastmileVersionStillRead",alertstate="firing"})'
+        eval_time: 1m
+        exp_samples: [{ labels: '{instance="bad"}', value: 1 }]
   - name: LastmileHistoryMissing
     interval: 1m
     input_series:

@@ -246,6 +246,13 @@ groups:
         annotations:
           summary: "Scheduled work is not running on time"
           runbook: docs/runbooks/alerts.md#lastmileschedulestalled
+      - alert: LastmileVersionStillRead
+        expr: lastmile_destructions_still_read > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A workload cannot decrypt, because its key version is scheduled for destruction"
+          runbook: docs/runbooks/alerts.md#lastmileversionstillread
       - alert: LastmileHistoryMissing
         expr: lastmile_history_missing > 0
         for: 1m

@@ -112,6 +112,7 @@ export class KeyUseFixture {
   /** Planned key rotations. */
   rotations: (ReturnType<KeyUseOptions['rotationOf']> & { key: string })[] = [];
   confirmations!: ReturnType<NonNullable<KeyUseOptions['confirmations']>>;
+  refusedDecryptions: KeyUseOptions['refusedDecryptions'];
   readonly tokens: readonly FakeToken[];
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;
@@ -198,6 +199,7 @@ export class KeyUseFixture {
       confirmations: () => this.confirmations,
       keyPools: new KeyPools({ store: this.store, catalog: this.catalog, freezes: this.freezes }),
       minDecrypt: this.minDecrypt,
+      refusedDecryptions: { notice: (draft) => this.refusedDecryptions?.notice(draft) },
       consumers: this.consumers,
       isSampled: () => this.isSampled,
       log,

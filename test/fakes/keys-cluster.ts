@@ -26,6 +26,7 @@ import { FakeClock } from './fake-clock.ts';
 import { FakeLog } from './fake-log.ts';
 import { FakeToken } from './fake-token.ts';
 import { policyOf } from './key-use-fixture.ts';
+import { logEvidenceOf } from './log-evidence.ts';
 import { MemoryCluster, type MemoryMember, once } from './memory-cluster.ts';
 import { scheduleClock } from './schedule-clock.ts';
 
@@ -76,6 +77,8 @@ export async function cutOff(broker: MemoryMember, isCut = true): Promise<void> 
 
 async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | 'clock'>) {
   const { cluster } = member;
+  // Tests announce the other capabilities when they need them.
+  cluster.report('features', () => ['destruction-holds']);
   const store: StateStore = member.store;
   const opened = new AsyncDisposableStack();
   const token = all.token.seenByAnother();
@@ -87,11 +90,15 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
     uses: [] as VersionUse[],
     entries: [] as Partial<Entry>[],
     manifests: [] as Partial<Entry>[],
+    gaps: [],
   };
   const reader = {
+    origin: cluster.origin,
+    history: { gaps: async () => ownLog.gaps },
     versionUses: async () => ownLog.uses,
-    queryPage: async ({ kind }: { readonly kind?: string | undefined }) => ({
+    queryPage: async ({ kind, reason }: { readonly kind?: string; readonly reason?: string }) => ({
       entries: (kind === 'key-use' ? ownLog.entries : [])
+        .filter((entry) => entry.reason === reason)
         .map((entry) => ({ entry: entry as Entry, leafIndex: 0, bytes: Buffer.of() }))
         .reverse(),
       continueBefore: undefined,
@@ -133,6 +140,7 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
   const parts = {
     formerMembers,
     ...base,
+    ...logEvidenceOf({ ...base, peerQueries: sharedKeys.peerQueries }),
     keys,
     sharedKeys,
     consumers,

@@ -62,6 +62,7 @@ export const sources: MetricSources = {
     removedWriters: 0,
     peers: [{ origin: 'b', isLive: true, aheadSeconds: -90 }],
   }),
+  destructionsStillRead: () => 0,
   stalledSchedule: () => 0,
   unknownKeyVersions: () => 2,
   rotations: () => ({ running: 4, paused: 0, stopped: 1 }),

@@ -6,6 +6,7 @@ import { acceptToken } from '../../broker/keys/tokens/accept-token.ts';
 import type { Call } from '../../broker/keyuse/idempotency/call.ts';
 import { codec } from '../../broker/proto/codec.ts';
 import { callerOf, callFor, type KeyUseFixture } from './key-use-fixture.ts';
+import { logEvidenceOf } from './log-evidence.ts';
 import { scheduleClock } from './schedule-clock.ts';
 
 /** The operator that policies of these tests name. */
@@ -65,6 +66,7 @@ export function operatorServicesOf(
     evidence: { read: () => Promise.reject(new Error('not asked here')) },
     publishedAt: () => '',
     destructions: NO_DESTRUCTIONS,
+    ...logEvidenceOf({ catalog: fixture.catalog, reader: audit, ...others }),
     retirement: new Retirement({
       ...parts,
       reader: { versionUses: async () => [] },

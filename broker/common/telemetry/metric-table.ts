@@ -85,6 +85,7 @@ export interface MetricSources {
   readonly problems: () => Readonly<Record<string, number>>;
   readonly freezes: () => Readonly<Record<string, number>>;
   readonly stalledSchedule: () => number;
+  readonly destructionsStillRead: () => number;
   readonly unknownKeyVersions: () => number;
   readonly rotations: () => Readonly<Record<'running' | 'paused' | 'stopped', number>>;
 }
@@ -414,6 +415,11 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     'lastmile.schedule.stalled',
     'Scheduled rotations and destructions that are overdue, held or dated in the future',
     () => [{ value: sources.stalledSchedule() }],
+  );
+  gauge(
+    'lastmile.destructions.still.read',
+    'Scheduled destructions that wait because a permitted caller was refused a decryption',
+    () => [{ value: sources.destructionsStillRead() }],
   );
   gauge(
     'lastmile.unknown.key.versions',

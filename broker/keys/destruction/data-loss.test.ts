@@ -109,3 +109,39 @@ it('a non-leader broker shows why the leader cannot carry out a scheduled key de
   );
   expect(all.token.objects).toHaveLength(1);
 });
+
+it("refuses to destroy a key version if another broker's log has lost entries", async () => {
+  b.ownLog.gaps.push({ cause: 'lost', interval: { until: '2030' } });
+  await expect(a.destructions.check(asked, signal)).rejects.toThrow('the audit log b has lost entries');
+});
+
+/** Restarts the leader after the waiting period, and waits until it reports the problem. */
+async function expectHeld(problem: RegExp): Promise<void> {
+  await all.stop(a);
+  all.clock.jump(8 * 86_400_000);
+  a = await all.start('a', { store: a.store });
+  await once(a, () => problem.test(a.destructions.list()[0]?.problem));
+  expect(all.token.objects).toHaveLength(1);
+}
+
+const refusal = { ...entry, operation: 'decrypt', key: 'k', reason: 'KEY_UNUSABLE', inputs: { pinned: 1 } };
+
+it('shows at every broker that one of them has refused a decryption', async () => {
+  await b.destructions.begin(asked);
+  b.refusedDecryptions.notice(refusal);
+  await once(a, () => a.destructions.list()[0]?.isStillRead);
+  await expectHeld(/api was refused a decryption/);
+});
+
+it('asks for the refusals that another broker has not stored yet', async () => {
+  await b.destructions.begin(asked);
+  await b.destructions.close();
+  b.refusedDecryptions.notice(refusal);
+  await expectHeld(/api was refused a decryption/);
+});
+
+it('waits for the upgrade of a broker that reports neither gaps nor refusals', async () => {
+  b.cluster.report('features', () => []);
+  await b.destructions.begin(asked);
+  await expectHeld(/^upgrade b/);
+});

@@ -1,9 +1,11 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { API, callerOf, callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { logEvidenceOf } from '../../../test/fakes/log-evidence.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { CAPABILITIES } from '../../state/capabilities/table.ts';
 import { asPort } from '../../state/sqlite/port.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
@@ -24,6 +26,8 @@ let uncertaintyMs = 0;
 let unseenMs = 0;
 /** The number of encryption entries in the audit log. */
 let encrypted: number;
+let gaps = [];
+let ciphertext: Uint8Array;
 
 beforeEach(async () => {
   now = 1_800_000_000_000;
@@ -31,6 +35,7 @@ beforeEach(async () => {
   uncertaintyMs = 0;
   unseenMs = 0;
   encrypted = 0;
+  gaps = [];
   fixture = new KeyUseFixture();
   const { catalog, keys, freezes, encryptions, log: audit, store } = fixture;
   const made = (i: number) =>
@@ -52,10 +57,19 @@ beforeEach(async () => {
     audit,
     reader: {
       versionUses: async () => [],
-      queryPage: async () => ({
-        entries: Array.from({ length: encrypted }, (_, i) => ({ entry: made(i) })),
-        continueBefore: undefined,
-      }),
+      origin: 'here',
+      history: { gaps: async () => gaps },
+      queryPage: async ({ reason, isVisible }) => {
+        const entries = [
+          ...Array.from({ length: encrypted }, (_, i) => made(i)),
+          ...audit.uses.filter((use) => use.reason),
+        ];
+        const found = entries.filter((entry) => entry.reason === reason && isVisible(entry));
+        return {
+          entries: found.map((entry) => ({ entry: { time: '', ...entry } })),
+          continueBefore: undefined,
+        };
+      },
     },
     clock: scheduleClock(
       () => now,
@@ -66,8 +80,16 @@ beforeEach(async () => {
   };
   await fixture.create(KEY, 'A256GCM');
   await fixture.create('app/other', 'ES256');
+  const request = {
+    key: KEY,
+    version: 0,
+    algorithm: '',
+    plaintext: Buffer.of(1),
+    associatedData: Buffer.of(),
+  };
+  ({ ciphertext } = await fixture.keyUse.encryption.encrypt(callerOf(), callFor(), request));
   await bring('deactivated');
-  destructions = await Destructions.open(options);
+  await open();
 });
 afterEach(async () => {
   await destructions.close();
@@ -102,7 +124,7 @@ function meanwhile(when: string, act: () => Promise<unknown>): void {
     await act();
   };
   vi.spyOn(options.reader, 'queryPage').mockImplementation(async (...query) => {
-    await reach('counted');
+    if (query[0].decision === 'allow') await reach('counted');
     return queryPage(...query);
   });
   vi.spyOn(fixture.log, 'append').mockImplementation(async (entry) => {
@@ -110,10 +132,15 @@ function meanwhile(when: string, act: () => Promise<unknown>): void {
     return append.call(fixture.log, entry);
   });
 }
+async function open(): Promise<void> {
+  Object.assign(options, logEvidenceOf(options));
+  fixture.refusedDecryptions = options.refusedDecryptions;
+  destructions = await Destructions.open(options);
+}
 /** Simulates a broker restart. */
 async function restart(): Promise<void> {
   await destructions.close();
-  destructions = await Destructions.open(options);
+  await open();
   await pass(0);
 }
 
@@ -446,4 +473,125 @@ it('recreates a lost destruction schedule with the full cancellation period', as
   await pass(WEEK);
   expect(destructions.list()).toMatchObject([{ by: 'lastmile', abandoned: 0, dueAt: now + WEEK }]);
   expect(stateOf()).toBe('destroy-scheduled');
+});
+
+describe('a gap in the count', () => {
+  const gap = (cause, until = '2027') => ({
+    cause,
+    message: 'missing',
+    interval: { until },
+    accepted: { by: ALICE },
+  });
+
+  it.each(['lost', 'restored', 'unread'])('stops the command although it is accepted: %s', async (cause) => {
+    gaps = [gap(cause)];
+    await expect(destructions.check(asked, signal)).rejects.toThrow('--despite-gaps');
+    expect(await destructions.check({ ...asked, despiteGaps: true }, signal)).toMatchObject([
+      { id: 'here before 2027' },
+    ]);
+    encrypted = 1;
+    await expect(destructions.check({ ...asked, despiteGaps: true }, signal)).rejects.toThrow(
+      'would be lost',
+    );
+  });
+
+  it('does not come from pruning, and does not stop a signing version', async () => {
+    gaps = [gap('pruned')];
+    expect(await destructions.check(asked, signal)).toEqual([]);
+    gaps = [gap('lost')];
+    await bring('deactivated', 'app/other');
+    expect(await destructions.check({ ...asked, key: 'app/other' }, signal)).toEqual([]);
+  });
+
+  it.each([
+    ['2027', 'destroyed'],
+    ['2028', 'destroy-scheduled'],
+  ])(
+    'is overridden only if the request named it: a gap until %s leaves the version %s',
+    async (until, state) => {
+      await destructions.begin({ ...asked, without: ['here before 2027'] });
+      gaps = [gap('lost', until)];
+      await pass(WEEK);
+      expect(stateOf()).toBe(state);
+    },
+  );
+});
+
+describe('a decryption that is refused during the waiting period', () => {
+  const read = (operation = 'decrypt', caller = callerOf()) =>
+    failureOf(
+      fixture.keyUse.encryption[operation](caller, callFor(), {
+        key: KEY,
+        ciphertext,
+        associatedData: Buffer.of(),
+      }),
+    );
+  const rollbackBlockers = () => CAPABILITIES['destruction-holds'].rollback.uses(fixture);
+
+  it.each(['decrypt', 'reEncrypt'])(
+    'is reported at once, and holds the destruction: %s',
+    async (operation) => {
+      await destructions.begin(asked);
+      await pass(HOUR);
+      expect(rollbackBlockers()).toEqual([]);
+      expect((await read(operation)).reason).toBe('KEY_UNUSABLE');
+      await vi.advanceTimersByTimeAsync(0);
+      expect(destructions.list()).toMatchObject([
+        { isStillRead: true, problem: expect.stringContaining(API) },
+      ]);
+      expect(rollbackBlockers()).toEqual([expect.stringContaining(`keys resume ${KEY}@1`)]);
+      // The hold outlasts the audit entry.
+      fixture.log.entries.length = 0;
+      await restart();
+      await pass(WEEK);
+      expect([stateOf(), held()]).toEqual(['destroy-scheduled', [true, true]]);
+    },
+  );
+
+  it('is found in the audit log if the broker stopped before it could store it', async () => {
+    await destructions.begin(asked);
+    await destructions.close();
+    await read();
+    await restart();
+    await pass(WEEK);
+    expect([stateOf(), problem()]).toEqual(['destroy-scheduled', expect.stringContaining('--despite-reads')]);
+  });
+
+  it('holds the destruction even during the last count', async () => {
+    await destructions.begin(asked);
+    meanwhile('counted', read);
+    await pass(WEEK);
+    expect(stateOf()).toBe('destroy-scheduled');
+  });
+
+  it('has an entry of its own only the first time', async () => {
+    await destructions.begin(asked);
+    const counted = vi.spyOn(fixture.log, 'appendRefusal');
+    for (let i = 0; i < 3; i++) await read();
+    expect(counted).toHaveBeenCalledTimes(2);
+  });
+
+  it('holds nothing if the caller is not permitted', async () => {
+    await destructions.begin(asked);
+    expect((await read('decrypt', callerOf('spiffe://example.org/stranger'))).reason).toBe('POLICY_DENIED');
+    await pass(WEEK);
+    expect(stateOf()).toBe('destroyed');
+  });
+
+  it('holds nothing if the operator has overridden it', async () => {
+    await destructions.begin({ ...asked, despiteReads: true });
+    await read();
+    await pass(WEEK);
+    expect(stateOf()).toBe('destroyed');
+  });
+
+  it('does not hold a later destruction', async () => {
+    await destructions.begin(asked);
+    await read();
+    await pass(HOUR);
+    await options.lifecycle.change('resume', KEY, 1);
+    await destructions.begin(asked);
+    await pass(WEEK);
+    expect(stateOf()).toBe('destroyed');
+  });
 });

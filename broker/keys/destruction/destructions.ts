@@ -19,6 +19,14 @@ import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import {
+  type Overrides,
+  overrideMarks,
+  overridesOf,
+  type RefusedDecryption,
+  refusalMark,
+  refusalOf,
+} from '../../state/tables/destruction-marks.ts';
+import {
   type DestructionRow,
   DestructionRows,
   type DestructionStore,
@@ -29,11 +37,23 @@ import { type KeyCatalog, type KeyVersion, settingsOf, type TokenObject } from '
 import { isDestroyedOrDestroying, type KeyState } from '../key-state.ts';
 import type { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import type { TokenKeys } from '../token-keys.ts';
-import { checkDataLoss, type DataLossSources, outstandingIn, requireCounted } from './data-loss.ts';
+import {
+  type AcceptedLoss,
+  checkDataLoss,
+  type DataLossSources,
+  memberGaps,
+  outstandingIn,
+  requireAcceptedLoss,
+  requireComplete,
+  stillRead,
+} from './data-loss.ts';
 import { destroyObject, type VersionObject } from './destroy-object.ts';
+import type { CountGap } from './log-evidence.ts';
+import type { RefusedDecryptions } from './refused-decryptions.ts';
 
 export interface DestructionsOptions extends DataLossSources {
   readonly store: DestructionStore;
+  readonly refusedDecryptions: RefusedDecryptions;
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'report' | 'forget'>;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
@@ -47,22 +67,19 @@ export interface DestructionsOptions extends DataLossSources {
   readonly log: Log;
 }
 
-interface DestructionRequest extends Omit<DestructionRow, 'dueAt' | 'done'> {
-  /** The former members whose uncounted ciphertexts the requester agreed to lose. */
-  readonly without?: readonly string[];
-}
+type DestructionRequest = Omit<DestructionRow, 'dueAt' | 'done'> & Partial<Overrides>;
 
 interface Destruction extends DestructionRow {
   /** Why it is blocked, apart from the waiting period. Empty if it is not. */
   readonly problem: string;
+  /** True if a refused decryption holds it. */
+  readonly isStillRead: boolean;
   /** Says until when this broker's clock postpones it. Empty if it does not. */
   readonly postponed: string;
   /** True if it is due later than a destruction scheduled now would be. */
   readonly isFutureDated: boolean;
 }
 
-/** Precedes an origin in `DestructionRow.done`. */
-const WITHOUT = 'without ';
 const POLL_MS = 15_000;
 /** Maximum backoff for attempts that read or write the audit log. */
 const MAX_BACKOFF_MS = 3_600_000;
@@ -89,6 +106,7 @@ export class Destructions {
     const destructions = new Destructions(options);
     destructions.#rows = await options.store.all();
     if (options.cluster !== undefined) destructions.#share(options.cluster);
+    options.refusedDecryptions.onFirst = () => destructions.#pollAfter(0);
     destructions.#pollAfter(0);
     return destructions;
   }
@@ -109,34 +127,33 @@ export class Destructions {
     const isOwn = this.#options.cluster?.isLeader !== false;
     const problemOf = (id: string) =>
       (isOwn ? this.#problems.get(id) : this.#notes?.about(id)?.problem) ?? '';
-    return this.#rows.map((row) => ({
-      ...row,
-      problem: problemOf(idOf(row)),
-      postponed: this.#postponement(row.dueAt),
-      isFutureDated: isFutureDated(row.dueAt - this.#waitMs(row.key), this.#options.clock),
-    }));
+    return this.#rows.map((row) => {
+      const refused = this.#refusalOf(row);
+      return {
+        ...row,
+        problem: refused === undefined ? problemOf(idOf(row)) : stillRead(refused).message,
+        isStillRead: refused !== undefined,
+        postponed: this.#postponement(row.dueAt),
+        isFutureDated: isFutureDated(row.dueAt - this.#waitMs(row.key), this.#options.clock),
+      };
+    });
   }
 
-  /** @throws Failure CONFLICT if `abandoned` is not the number of ciphertexts lost; see also `KeyLifecycle.check` */
+  /** Returns the gaps that the request accepts. @throws Failure see `checkDataLoss` and `KeyLifecycle.check` */
   async check(
-    { key, version, abandoned, without }: Omit<DestructionRequest, 'by' | 'reason'>,
+    request: Pick<DestructionRow, 'key' | 'version'> & AcceptedLoss,
     signal: AbortSignal,
-  ): Promise<void> {
-    await checkDataLoss(
-      this.#options.lifecycle.check('destroy', key, version),
-      abandoned,
-      this.#options,
-      signal,
-      without,
-    );
+  ): Promise<CountGap[]> {
+    const current = this.#options.lifecycle.check('destroy', request.key, request.version);
+    return checkDataLoss(current, request, this.#options, signal);
   }
 
   /** Durably disables the version and starts the cancellation period. @throws Failure see `KeyLifecycle.check` */
-  async begin({ without = [], ...request }: DestructionRequest): Promise<KeyVersion> {
+  async begin({ without = [], despiteReads = false, ...request }: DestructionRequest): Promise<KeyVersion> {
     const { lifecycle, store } = this.#options;
     // Change the state first. A row without the state has no effect, whereas a missing row is recreated.
     const scheduled = await lifecycle.change('destroy', request.key, request.version);
-    const done = without.map((origin) => `${WITHOUT}${origin}`);
+    const done = overrideMarks({ without, despiteReads });
     await store.put({ ...request, dueAt: this.#dueAt(request.key), done });
     this.#failed.delete(scheduled.id);
     this.#rows = await store.all();
@@ -197,8 +214,9 @@ export class Destructions {
   /** Runs the due steps. Never rejects: failures are reported and retried. */
   async #poll(): Promise<void> {
     const { store, log, cluster } = this.#options;
-    if (cluster?.isLeader === false) return;
     try {
+      await this.#markRefusals();
+      if (cluster?.isLeader === false) return;
       // Another broker may have received a freeze or a cancellation.
       if (cluster !== undefined && this.#rows.length > 0) await cluster.catchUp();
       await this.#restoreMissingRows();
@@ -210,6 +228,38 @@ export class Destructions {
     } catch (error) {
       log('error', 'cannot check scheduled key destructions', { error: String(error) });
     }
+  }
+
+  /** Copies this broker's refusals to the state. There every member sees them, and they outlast its audit log. */
+  async #markRefusals(): Promise<void> {
+    const { catalog, refusedDecryptions, cluster, log } = this.#options;
+    if (cluster?.writeBlockedReason !== undefined) return;
+    for (const row of this.#rows) {
+      const version = catalog.find(row.key, row.version);
+      if (version === undefined) continue;
+      try {
+        await this.#mark(row, await refusedDecryptions.of(version, this.#closing.signal));
+      } catch (error) {
+        // The next poll tries again, and the recount asks too.
+        log('warn', 'cannot record refused decryptions', { key: version.id, error: String(error) });
+      }
+    }
+  }
+
+  async #mark(row: DestructionRow, refused: RefusedDecryption | undefined): Promise<void> {
+    const { store } = this.#options;
+    if (refused === undefined) return;
+    if (overridesOf(row).despiteReads) return;
+    if (this.#refusalOf(row) !== undefined) return;
+    await store.putDone(row.key, row.version, refusalMark(refused));
+    this.#rows = await store.all();
+  }
+
+  #refusalOf(row: DestructionRow): RefusedDecryption | undefined {
+    const version = this.#options.catalog.find(row.key, row.version);
+    if (version?.state !== 'destroy-scheduled') return undefined;
+    if (overridesOf(row).despiteReads) return undefined;
+    return refusalOf(row, version.stateSince);
   }
 
   /** Recreates missing rows. State recovered from the audit log shows which versions to destroy, but not when. */
@@ -260,14 +310,8 @@ export class Destructions {
     if (row === undefined) return;
     if (current.state === 'destroy-scheduled') {
       if (!this.#mayBegin(current, row)) return;
-      const total = await this.#recount(current, row);
+      await this.#recount(current, row);
       if (!this.#mayBegin(current, row)) return;
-      if (total > row.abandoned) {
-        const text = `${total} ciphertexts would be lost, but only ${row.abandoned} are abandoned: resume the version`;
-        const conflict = new Failure('CONFLICT', text);
-        this.#backOff(current.id, conflict);
-        throw conflict;
-      }
       current = await this.#changeState(current, 'destroying', row);
       if (current?.state !== 'destroying') return;
       keys.forget(current);
@@ -283,25 +327,37 @@ export class Destructions {
     await store.end(key, version);
   }
 
-  /** Encryptions in flight when the version was disabled may have been logged since, and a member may have left. */
-  async #recount(version: KeyVersion, { done }: DestructionRow): Promise<number> {
+  /**
+   * Since the version was disabled, encryptions in flight may have been logged, history may have been lost, and callers
+   * may have asked for it. @throws Failure CONFLICT if more would be lost than the requester accepted
+   */
+  async #recount(version: KeyVersion, row: DestructionRow): Promise<void> {
     const { sharedUses } = this.#options;
-    const without = done.filter((item) => item.startsWith(WITHOUT)).map((item) => item.slice(WITHOUT.length));
-    // Check before the count too, or each poll of a waiting destruction would read every broker's log.
+    // Check before the count too, so that the destruction goes on as soon as a final log is recorded.
     if (sharedUses !== undefined && version.purpose === 'encrypt') {
-      requireCounted(version, { uncounted: await sharedUses.uncounted(version) }, without);
+      requireComplete(version, memberGaps(await sharedUses.uncounted(version)), overridesOf(row).without);
     }
     this.#checkBackoff(version.id);
     const outstanding = await outstandingIn(this.#options, version, this.#closing.signal);
-    requireCounted(version, outstanding, without);
-    return outstanding.total;
+    await this.#mark(row, outstanding.refused);
+    try {
+      requireAcceptedLoss(version, row, outstanding);
+    } catch (error) {
+      // Otherwise each poll would read every broker's log.
+      this.#backOff(version.id, error);
+      throw error;
+    }
   }
 
-  /** Act on the result without awaiting first. @throws Failure CONFLICT if a freeze or clock uncertainty blocks it */
-  #mayBegin({ name, version, state, stateSince }: KeyVersion, { dueAt }: DestructionRow): boolean {
+  /** Act on the result without awaiting first. @throws Failure CONFLICT if a caller, a freeze or the clock blocks it */
+  #mayBegin({ name, version, state, stateSince }: KeyVersion, row: DestructionRow): boolean {
     const { catalog, clock } = this.#options;
+    const { dueAt } = row;
     const now = catalog.find(name, version);
-    if (now?.state !== state || now.stateSince !== stateSince || clock.now() < dueAt) return false;
+    if (now?.state !== state || now.stateSince !== stateSince) return false;
+    const refused = this.#refusalOf(row);
+    if (refused !== undefined) throw stillRead(refused);
+    if (clock.now() < dueAt) return false;
     if (clock.earliestNow() < dueAt) {
       const why = this.#postponement(dueAt);
       if (why === '') return false;

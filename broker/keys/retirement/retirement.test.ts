@@ -123,7 +123,7 @@ it('waits while an older broker runs', async () => {
   expect([published(), a.audit.of('method')]).toEqual([[1], []]);
   announceCapabilities(b.cluster);
   b.cluster.announce();
-  await once(a, () => a.cluster.peers().some(({ reports }) => 'features' in reports));
+  await once(a, () => a.cluster.peers().some(({ reports }) => reports.features?.includes('retire')));
   await pass(1);
   expect([published(), retiring.schedule.warnings()]).toEqual([[], []]);
 });

@@ -5,6 +5,7 @@ import type { AuditLog } from '../../audit/entry/entry.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { CallerValidator } from '../../identity/caller-validator.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
+import type { RefusedDecryptions } from '../../keys/destruction/refused-decryptions.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
 import type { KeyPools } from '../../keys/pools/key-pools.ts';
@@ -26,6 +27,7 @@ export interface StepOptions {
   readonly callerValidator: CallerValidator;
   readonly catalog: KeyCatalog;
   readonly minDecrypt: Pick<MinDecryptVersions, 'rejectionReason'>;
+  readonly refusedDecryptions?: Pick<RefusedDecryptions, 'notice'>;
   readonly keyPools: KeyPools;
   readonly keys: TokenKeys;
   readonly pool: TokenPool;

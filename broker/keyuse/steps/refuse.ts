@@ -31,16 +31,20 @@ export function refuse(parts: StepParts, refused: Refused): Promise<Failure> {
 
 /** Writes or counts the entry of a request that reached no token, and returns the error for the caller. */
 export async function appendRefusal(
-  { audit, successors }: StepParts,
+  { audit, successors, refusedDecryptions }: StepParts,
   use: Use,
   failure: Failure,
   draft: EntryDraft,
 ): Promise<Failure> {
   let entry: string | number | undefined;
+  const onCounted = (first?: number): void => {
+    entry = first === undefined ? 'counted' : `counted:${first}`;
+  };
   try {
-    const appended = await audit.appendRefusal(draft, (first) => {
-      entry = first === undefined ? 'counted' : `counted:${first}`;
-    });
+    const holding = refusedDecryptions?.notice(draft);
+    const appended = await (holding === undefined
+      ? audit.appendRefusal(draft, onCounted)
+      : audit.append(holding));
     entry ??= appended?.leafIndex;
   } catch (error) {
     return auditFailure(error, 'no');

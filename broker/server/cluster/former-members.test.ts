@@ -93,7 +93,7 @@ describe.each([
   it('blocks the destruction of a version that it may have encrypted with, unless it is named', async () => {
     await start(options);
     await leave();
-    await expect(check()).rejects.toThrow(/cluster final-log DIR.*--without b/);
+    await expect(check()).rejects.toThrow(/cluster final-log DIR.*--despite-gaps/);
     await expect(check({ without: ['b', 'c'] })).rejects.toThrow('does not lack c');
     await a.destructions.begin({ ...asked, without: ['b'] });
     await all.stop(a);
@@ -175,7 +175,7 @@ it.each([LOST, { ...FINAL, completeSince: '2999-01-01T00:00:00.000Z' }])(
     await remove();
     await a.formerMembers.record(log, [], 0);
     expect(await a.sharedUses.awaitedLog(version('jwt'))).toBeUndefined();
-    await expect(check()).rejects.toThrow(/is lost.*--without b/);
+    await expect(check()).rejects.toThrow(/is lost.*--despite-gaps/);
     await check({ without: ['b'] });
   },
 );

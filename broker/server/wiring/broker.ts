@@ -16,6 +16,8 @@ import { needsOrigin } from '../../identity/x509/needs-origin.ts';
 import { NO_PEERS, SharedUses } from '../../keys/cluster/shared-uses.ts';
 import { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import { Destructions } from '../../keys/destruction/destructions.ts';
+import { LogEvidence } from '../../keys/destruction/log-evidence.ts';
+import { RefusedDecryptions } from '../../keys/destruction/refused-decryptions.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
 import { KeyPools } from '../../keys/pools/key-pools.ts';
@@ -161,6 +163,8 @@ export async function openCore(
     ...onTokens,
     ...deciding,
     sharedUses,
+    logEvidence: uses.logEvidence,
+    refusedDecryptions: uses.refusedDecryptions,
     store: portOf(DestructionRows, store),
     terms: (key) => policy.current.keyTerms(key),
   });
@@ -397,6 +401,9 @@ async function openKeyUse(
     opened.use(new clusterCode.SharedGaps({ cluster, store, audit, votes: portOf(ApprovalRows, store) }));
   const sharedUses =
     formerMembers && new SharedUses(sharedKeys?.peerQueries ?? NO_PEERS, consumers, reader, formerMembers);
+  const refusedDecryptions = new RefusedDecryptions({ catalog, reader, clock: enforcement.clock });
+  const peerQueries = sharedKeys?.peerQueries;
+  const logEvidence = new LogEvidence({ catalog, reader, refusedDecryptions, cluster, peerQueries });
   const minDecrypt = await MinDecryptVersions.open(portOf(MinDecryptRows, store), catalog, cluster, writes);
   const certificateStatus = opened.use(new CertificateStatus({ store, cluster, catalog }));
   const keyUse: KeyUse = new KeyUse({
@@ -409,6 +416,7 @@ async function openKeyUse(
     catalog,
     keyPools: new KeyPools({ store, catalog, freezes, cluster }),
     minDecrypt,
+    refusedDecryptions,
     keys,
     pool,
     freezes,
@@ -436,10 +444,12 @@ async function openKeyUse(
   return {
     consumers,
     freshness,
+    logEvidence,
     formerMembers,
     sharedGaps,
     sharedUses,
     minDecrypt,
+    refusedDecryptions,
     keyUse,
     certificateStatus,
   };

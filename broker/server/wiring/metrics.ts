@@ -166,6 +166,7 @@ function sourcesOf(parts: BrokerComponents, report: StatusReport): MetricSources
       const byKind = Map.groupBy(parts.freezes.list(), ({ kind }) => kind);
       return Object.fromEntries(FREEZE_KINDS.map((kind) => [kind, byKind.get(kind)?.length ?? 0]));
     },
+    destructionsStillRead: () => parts.destructions.list().filter(({ isStillRead }) => isStillRead).length,
     stalledSchedule: () => stalledSchedule(parts).length,
     unknownKeyVersions: () =>
       [...parts.unknownVersions.alerts().values()].reduce((sum, { size }) => sum + size, 0),

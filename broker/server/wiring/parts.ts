@@ -13,6 +13,7 @@ import type { AnomalyMonitor } from '../../incident/findings/monitor.ts';
 import type { SharedUses } from '../../keys/cluster/shared-uses.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { Destructions } from '../../keys/destruction/destructions.ts';
+import type { LogEvidence } from '../../keys/destruction/log-evidence.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
 import type { RotationPlans } from '../../keys/rotation/bulk/rotation-plans.ts';
@@ -99,6 +100,7 @@ export interface BrokerComponents extends KeysOnTokens {
   readonly reconciling: ReconciliationService;
   readonly anomalies: AnomalyMonitor;
   readonly destructions: Destructions;
+  readonly logEvidence: LogEvidence;
   readonly retiring: RetirementComponents;
   readonly formerMembers: FormerMembers | undefined;
   readonly sharedGaps: SharedGaps | undefined;

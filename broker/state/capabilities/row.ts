@@ -11,7 +11,7 @@ export type Announcement = Readonly<Record<string, unknown>>;
 /** A build lists its capabilities by name. A function also recognises a release that has one without listing it. */
 type Announced = 'listed' | ((announcement: Announcement) => boolean);
 
-interface StoredVersion extends Pick<KeyVersionRow, 'name' | 'state' | 'stateSince'> {
+interface StoredVersion extends Pick<KeyVersionRow, 'name' | 'version' | 'purpose' | 'state' | 'stateSince'> {
   readonly algorithms: readonly string[];
   readonly spec: { readonly type: string };
 }

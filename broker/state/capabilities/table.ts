@@ -8,6 +8,8 @@ import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { ApprovalRows } from '../tables/approval-rows.ts';
+import { refusalOf } from '../tables/destruction-marks.ts';
+import { type DestructionRow, DestructionRows } from '../tables/destruction-rows.ts';
 import { isRetired } from '../tables/key-rows.ts';
 import type { Announcement, CapabilityRow, RollbackRule, StoredData } from './row.ts';
 
@@ -129,6 +131,13 @@ const TABLE = {
       () => true,
     ),
   },
+  'destruction-holds': {
+    heartbeat: 'listed',
+    offer: 'listed',
+    neededBy: 'every member',
+    inPolicy: 'never',
+    rollback: { effect: 'blocks', uses: (data) => heldDestructions(data).map(ignoredHold) },
+  },
 } satisfies Record<string, CapabilityRow>;
 
 export type Capability = keyof typeof TABLE;
@@ -205,4 +214,21 @@ function hasQuorumWithAll({ governance, lifecycle, rules }: LoadedPolicy): boole
 
 function ignoredCutOff(workload: string): string {
   return `ignores the cut-off of ${workload}, and accepts its unexpired certificates and JWTs from before the freeze: to refuse them, run ${lastmile`freeze workload ${workload} --reason '…'`}`;
+}
+
+/** Includes every overdue destruction of an encryption version, because a gap that holds one leaves no mark. */
+function heldDestructions({ store, catalog }: StoredData): DestructionRow[] {
+  const scheduled = catalog
+    .all()
+    .filter(({ state, purpose }) => state === 'destroy-scheduled' && purpose === 'encrypt');
+  return scheduled.flatMap(({ name, version, stateSince }) => {
+    const row = new DestructionRows(store).find(name, version);
+    if (row === undefined) return [];
+    if (row.dueAt <= Date.now()) return row;
+    return refusalOf(row, stateSince) === undefined ? [] : row;
+  });
+}
+
+function ignoredHold({ key, version }: DestructionRow): string {
+  return `would destroy ${key}@${version}, which data may still need: first run ${lastmile`keys resume ${key}@${version} --reason '…'`}`;
 }

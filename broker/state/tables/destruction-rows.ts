@@ -10,10 +10,7 @@ export interface DestructionRow {
   readonly dueAt: number;
   /** The number of ciphertexts that the requester agreed to lose. */
   readonly abandoned: number;
-  /**
-   * The serials of the tokens on which the version has been destroyed. It also has `without ORIGIN` for each former member
-   * whose ciphertexts the requester agreed to lose, because releases before 0.5.0 share this table and ignore such items.
-   */
+  /** The serials of the tokens on which the version has been destroyed, and the items of destruction-marks.ts. */
   readonly done: readonly string[];
   /** The operator's SPIFFE ID, or `lastmile` if the state had lost that information. */
   readonly by: string;

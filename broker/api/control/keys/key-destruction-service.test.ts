@@ -9,10 +9,12 @@ import {
   POLICY,
   policyOf,
 } from '../../../../test/fakes/key-use-fixture.ts';
+import { logEvidenceOf } from '../../../../test/fakes/log-evidence.ts';
 import { callAdmin, OPERATORS_POLICY, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
 import { scheduleClock } from '../../../../test/fakes/schedule-clock.ts';
 import { OwnHistory } from '../../../audit/history/own-history.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
+import { Failure } from '../../../common/errors/failure.ts';
 import { checkDataLoss } from '../../../keys/destruction/data-loss.ts';
 import { Destructions } from '../../../keys/destruction/destructions.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
@@ -60,6 +62,23 @@ async function encrypted(key: string, algorithm: string, count: number, more = [
   fixture.policy = policyOf(OPERATORS_POLICY);
 }
 
+async function deactivated(more = {}) {
+  await fixture.catalog.changeStates([fixture.catalog.find(BOX, 1)!], 'deactivated');
+  const { catalog, keys, freezes, encryptions, log: audit, store } = fixture;
+  const destructions = await Destructions.open({
+    ...{ catalog, keys, freezes, encryptions, audit, reader },
+    ...logEvidenceOf({ catalog, reader }),
+    lifecycle: new KeyLifecycle(catalog, keys),
+    store: asPort(new DestructionRows(store)),
+    terms: () => undefined,
+    clock: scheduleClock(Date.now),
+    log: () => undefined,
+  });
+  const ask = (method: string, request: object): Promise<object> =>
+    callAdmin(operatorServicesOf(fixture, { reader, destructions, ...more }), method, request);
+  return { ask, destructions };
+}
+
 it('GetOutstanding counts the ciphertexts of a key version and audits the call', async () => {
   await encrypted(BOX, 'A256GCM', 3);
   expect(await admin('GetOutstanding', { key: BOX, version: 1 })).toEqual({
@@ -103,18 +122,7 @@ it.each([
 
 it('DestroyKeyVersion checks that no ciphertext would be lost, requires approval, and schedules a destruction that can be cancelled', async () => {
   await encrypted(BOX, 'A256GCM', 3);
-  await fixture.catalog.changeStates([fixture.catalog.find(BOX, 1)!], 'deactivated');
-  const { catalog, keys, freezes, encryptions, log: audit, store } = fixture;
-  const destructions = await Destructions.open({
-    ...{ catalog, keys, freezes, encryptions, audit, reader },
-    lifecycle: new KeyLifecycle(catalog, keys),
-    store: asPort(new DestructionRows(store)),
-    terms: () => undefined,
-    clock: scheduleClock(Date.now),
-    log: () => undefined,
-  });
-  const ask = (method: string, request: object): Promise<object> =>
-    callAdmin(operatorServicesOf(fixture, { reader, destructions }), method, request);
+  const { ask, destructions } = await deactivated();
   const asked = { key: BOX, version: 1, reason: 'test data' };
   expect(await failureOf(ask('DestroyKeyVersion', { key: BOX, version: 1 }))).toMatchObject({
     reason: 'REQUEST_INVALID',
@@ -130,7 +138,7 @@ it('DestroyKeyVersion checks that no ciphertext would be lost, requires approval
     reason: 'BUSY',
     message: 'approvals cannot be looked up now',
   });
-  expect(catalog.find(BOX, 1)?.state).toBe('deactivated');
+  expect(fixture.catalog.find(BOX, 1)?.state).toBe('deactivated');
   fixture.policy = policyOf(OPERATORS_POLICY);
   expect(await ask('DestroyKeyVersion', { ...asked, abandon: 3 })).toMatchObject({
     version: { state: 'destroy-scheduled', destroyAt: expect.stringMatching(/^20/) },
@@ -184,10 +192,36 @@ it('counts a shared data key after its rewrap, and destroys its version only if 
   const check = (abandoned) =>
     checkDataLoss(
       fixture.catalog.find(BOX, 1),
-      abandoned,
-      { reader, clock: Date },
+      { abandoned },
+      { reader, clock: Date, ...logEvidenceOf({ reader }) },
       new AbortController().signal,
     );
   expect(await failureOf(check(0))).toMatchObject({ reason: 'CONFLICT', message: reason });
   await check(1);
+});
+
+it('DestroyKeyVersion needs `despite_gaps` after a restore, and has approvers sign the overrides and the gap', async () => {
+  logged.clock.jump(Date.now() + 86_400_000 - logged.clock.now());
+  const detail = { predecessor: { origin: 'example.org/old' } };
+  await encrypted(BOX, 'A256GCM', 0, [
+    { kind: 'log', operation: 'log.restore', subject: 'lastmile', decision: 'allow', detail },
+  ]);
+  const take = async ({ content }) => {
+    throw new Failure('APPROVAL_REQUIRED', content.text);
+  };
+  const { ask, destructions } = await deactivated({ approvals: () => ({ take }) });
+  const asked = { key: BOX, version: 1, reason: 'test data' };
+  await expect(ask('DestroyKeyVersion', asked)).rejects.toThrow(/was restored.*--despite-gaps/);
+  const overrides = { despiteGaps: true, despiteReads: true };
+  fixture.policy = policyOf(`${OPERATORS_POLICY}${WITH_PEOPLE}`);
+  const { message } = await failureOf(ask('DestroyKeyVersion', { ...asked, ...overrides }));
+  const gap = expect.stringContaining(`${reader.origin} before 20`);
+  expect(JSON.parse(message)).toMatchObject({ ...overrides, without: [gap] });
+  fixture.policy = policyOf(OPERATORS_POLICY);
+  expect(await ask('DestroyKeyVersion', { ...asked, ...overrides })).toMatchObject({
+    unseen: expect.stringContaining('was restored'),
+  });
+  expect(fixture.log.of('method').at(-1).detail).toMatchObject({ ...overrides, without: gap });
+  expect(destructions.list()[0].done).toEqual([gap, 'despite reads']);
+  await destructions.close();
 });

@@ -2,15 +2,10 @@
 
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { uncountedReason } from '../../../keys/cluster/former-uses.ts';
 import type { SharedUses } from '../../../keys/cluster/shared-uses.ts';
 import { exposedDataKeysOf } from '../../../keys/consumers/exposed-data-keys.ts';
-import {
-  type LoggedUses,
-  outstandingOf,
-  sharingReason,
-  undercountReason,
-} from '../../../keys/consumers/outstanding-ciphertexts.ts';
+import { sharingReason, undercountReason } from '../../../keys/consumers/outstanding-ciphertexts.ts';
+import { type CountSources, outstandingIn, reasonsOf } from '../../../keys/destruction/data-loss.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import type { KeyCatalog, KeyVersion } from '../../../keys/key-catalog.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
@@ -21,7 +16,8 @@ import { describeVersion, type KeyDescriptionServices } from './key-description.
 export interface DestructionServices extends KeyApprovalServices, KeyDescriptionServices {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
   readonly destructions: Pick<Destructions, 'list' | 'check' | 'begin'>;
-  readonly reader: LoggedUses & Pick<LogReader, 'history'>;
+  readonly logEvidence: CountSources['logEvidence'];
+  readonly reader: CountSources['reader'] & Pick<LogReader, 'history'>;
   /** Undefined on a standalone broker. */
   readonly sharedUses?: SharedUses | undefined;
 }
@@ -38,66 +34,71 @@ export function serveKeyDestruction(
     if (version === undefined)
       throw new Failure('REQUEST_INVALID', `the key does not exist or has no version ${number}`);
     await auditRead(permission, { key: truncateForAudit(key), version: number });
-    const counted = await withCallSignal(
-      call,
-      (signal) =>
-        services.sharedUses?.outstanding(version, signal) ?? outstandingOf(services.reader, version, signal),
-    );
-    const lost = await lostHistoryOf(version, services.reader);
+    const counted = await withCallSignal(call, (signal) => outstandingIn(services, version, signal));
     const { exposedDataKeys, unseen } = await withCallSignal(call, (signal) =>
       exposureOf(version, services, signal),
     );
     const counts = { total: counted.total, workloads: counted.byWorkload, exposedDataKeys };
-    const { uncounted = [] } = counted;
-    if (uncounted.length > 0) {
-      const reasons = [...uncounted.map(uncountedReason), lost].filter(Boolean);
+    const { uncounted = [], gaps } = counted;
+    if (gaps.length > 0) {
       const uncountedMembers = uncounted.map(({ origin }) => origin);
-      return { ...counts, unseen: reasons.join('; '), historyIncomplete: true, uncountedMembers };
+      return { ...counts, unseen: reasonsOf(gaps), historyIncomplete: true, uncountedMembers };
     }
-    if (lost) return { ...counts, unseen: lost, historyIncomplete: true };
     return { ...counts, unseen: sharingReason(counted) || undercountReason(version) || unseen };
   });
 
   serve('Admin', 'DestroyKeyVersion', async (request, permission, call) => {
-    const { key, version, reason, abandon } = request;
+    const { key, version, reason, abandon, despiteGaps, despiteReads } = request;
     requireReason(reason);
-    const without = [...new Set(request.without)].sort();
-    const skipped = without.length === 0 ? {} : { without: truncateForAudit(without.join(' ')) };
     const asked = {
       key,
       version,
       abandoned: abandon,
-      without,
       by: operatorOf(permission),
       reason: truncateForAudit(reason),
     };
+    // Include these only when set, so that approvals given before the fields existed still match.
+    const overrides = { ...(despiteGaps && { despiteGaps }), ...(despiteReads && { despiteReads }) };
     // The entry omits the target state, so a crash during the count does not count as a started destruction.
     const { value, leafIndex } = await change(
       permission,
-      { version, why: truncateForAudit(reason), ...(abandon === 0 ? {} : { abandon }), ...skipped },
+      {
+        version,
+        why: asked.reason,
+        ...(abandon !== 0 && { abandon }),
+        ...withoutDetail(request.without),
+        ...overrides,
+      },
       async (note) => {
         // Check first, so that approvers are not asked to approve an impossible destruction.
-        await withCallSignal(call, (signal) => destructions.check(asked, signal));
-        return versionWithKeyApproval(
+        const gaps = await withCallSignal(call, (signal) =>
+          destructions.check({ ...asked, without: request.without, despiteGaps }, signal),
+        );
+        // Approvers sign each gap, so their approval does not cover one that appears later.
+        const without = gaps.map(({ id }) => id).sort();
+        note(withoutDetail(without));
+        const wanted = { version, abandon, ...(without.length > 0 && { without }), ...overrides };
+        const scheduled = await versionWithKeyApproval(
           services,
           permission,
-          {
-            method: 'Admin.DestroyKeyVersion',
-            key,
-            wanted: { version, abandon, ...(without.length > 0 && { without }) },
-          },
+          { method: 'Admin.DestroyKeyVersion', key, wanted },
           note,
-          () => destructions.begin(asked),
+          () => destructions.begin({ ...asked, without, despiteReads }),
         );
+        return { scheduled, gaps };
       },
       { key: truncateForAudit(key) },
     );
     return {
-      version: await describeVersion(value, services),
+      version: await describeVersion(value.scheduled, services),
       log: position(leafIndex),
-      unseen: (await lostHistoryOf(value, services.reader)) || undercountReason(value),
+      unseen: reasonsOf(value.gaps) || undercountReason(value.scheduled),
     };
   });
+}
+
+function withoutDetail(ids: readonly string[]): { readonly without?: string } {
+  return ids.length === 0 ? {} : { without: truncateForAudit([...new Set(ids)].sort().join(' ')) };
 }
 
 async function exposureOf(
@@ -123,18 +124,4 @@ async function exposureOf(
     ? 'data keys that were only rewrapped are not counted once their entries are pruned'
     : '';
   return { exposedDataKeys: here + elsewhere, unseen };
-}
-
-/** Says which part of the version's life the log lacks, or returns ''. Pruning loses nothing: it keeps the totals. */
-async function lostHistoryOf(
-  { purpose, createdAt }: KeyVersion,
-  reader: DestructionServices['reader'],
-): Promise<string> {
-  if (purpose !== 'encrypt') return '';
-  const gaps = await reader.history.gaps({ since: createdAt });
-  if (gaps.some(({ cause }) => cause === 'lost'))
-    return "the audit log has lost entries from this version's lifetime";
-  if (gaps.some(({ cause }) => cause === 'restored'))
-    return 'the broker was restored, and encryptions from before the restore may be missing';
-  return '';
 }

@@ -18,6 +18,8 @@ interface DestroyFlags extends ConnectionFlags {
   readonly reason: string;
   readonly abandon?: number;
   readonly without: string[];
+  readonly despiteGaps?: boolean;
+  readonly despiteReads?: boolean;
 }
 
 export function addKeyDestruction(keys: Command, context: CliContext): void {
@@ -71,7 +73,7 @@ function addDestroy(keys: Command, context: CliContext): void {
   const destroy = keys
     .command('destroy')
     .description(
-      'Schedule a deactivated or compromised key version for destruction. The version is disabled immediately, and destroyed on all its tokens after a week, or after the delay that the policy sets. Fails if ciphertexts still depend on it. For operators.',
+      'Schedule a deactivated or compromised key version for destruction. The version is disabled immediately, and destroyed on all its tokens after a week, or after the delay that the policy sets. Fails if ciphertexts still depend on it, or if a gap in the audit history may hide some. For operators.',
     )
     .argument('<key@version...>', 'key versions, such as payments/jwt@1')
     .requiredOption('--reason <text>', 'reason to record in the audit log')
@@ -86,12 +88,27 @@ function addDestroy(keys: Command, context: CliContext): void {
       collect,
       [],
     )
+    .option(
+      '--despite-gaps',
+      'accept the loss of ciphertexts that lost audit entries, a restore or former members may hide',
+    )
+    .option(
+      '--despite-reads',
+      'destroy the version even if callers try to decrypt with it during the waiting period',
+    )
     .addHelpText(
       'after',
       `\nExamples:\n  lastmile keys destroy payments/jwt@1 --reason 'replaced a year ago'\n  lastmile keys destroy payments/data@1 --abandon 12 --reason 'test data'\n`,
     )
     .action(async (ids: readonly string[], flags: DestroyFlags) => {
-      const { reason, abandon = 0, without } = flags;
+      const { reason, abandon = 0, without, despiteGaps, despiteReads } = flags;
+      const accepted = {
+        reason,
+        abandon,
+        without,
+        ...(despiteGaps && { despiteGaps }),
+        ...(despiteReads && { despiteReads }),
+      };
       const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
       if (abandon > 0 && wanted.size > 1)
         throw new CliError(EXIT.usage, '--abandon applies to a single key version: specify only one');
@@ -100,7 +117,7 @@ function addDestroy(keys: Command, context: CliContext): void {
           context,
           flags.json === true,
           [...wanted.keys()],
-          (id) => client.admin('DestroyKeyVersion', { ...wanted.get(id)!, reason, abandon, without }),
+          (id) => client.admin('DestroyKeyVersion', { ...parseKeyVersionArgument(id), ...accepted }),
           ({ version, unseen }, id) =>
             `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}${version?.destroyPostponed ? ` (${printable(version.destroyPostponed)})` : ''}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`}${version?.provenance === 'bound' ? SHARED_OBJECT : ''}`,
         ),

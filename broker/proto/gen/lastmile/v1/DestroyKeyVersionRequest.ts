@@ -8,6 +8,8 @@ export interface DestroyKeyVersionRequest {
   'reason'?: (string);
   'abandon'?: (number | string | Long);
   'without'?: (string)[];
+  'despiteGaps'?: (boolean);
+  'despiteReads'?: (boolean);
 }
 
 export interface DestroyKeyVersionRequest__Output {
@@ -16,4 +18,6 @@ export interface DestroyKeyVersionRequest__Output {
   'reason': (string);
   'abandon': (number);
   'without': (string)[];
+  'despiteGaps': (boolean);
+  'despiteReads': (boolean);
 }
