@@ -50,7 +50,6 @@ const program = new Command('npm run simulate --')
   )
   .option('--shrink', 'shrink the failure of a replay too')
   .option('--no-shrink', 'print failures at their full length')
-  .option('--strict', 'treat known faults as failures')
   .option('--trace', "print every request, command and line of the brokers' operational logs")
   .option('--json', 'print the report as JSON, and the rest on standard error')
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : USAGE_ERROR));
@@ -80,10 +79,8 @@ const shrunk = new Set<string>();
 for (const [name, scenario] of work()) {
   const result = await run(scenario, options.trace ? print : undefined);
   report.add(scenario, result);
-  const unexpected = result.failures.filter(({ knownFault }) => options.strict || knownFault === undefined);
-  const known = [...new Set(result.failures.map(({ knownFault }) => knownFault))].join(', ');
-  if (unexpected.length === 0) print(`${name} passes${known && `, apart from ${known}`}`);
-  for (const [signature, [failure]] of Map.groupBy(unexpected, signatureOf)) {
+  if (result.failures.length === 0) print(`${name} passes`);
+  for (const [signature, [failure]] of Map.groupBy(result.failures, signatureOf)) {
     const shrinks = (options.shrink ?? options.replay === undefined) && !shrunk.has(signature);
     shrunk.add(signature);
     if (shrinks) print(`${name} fails at step ${failure.scenario.steps.length}: shrinking`);

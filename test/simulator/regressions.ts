@@ -20,6 +20,19 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
   'an empty replacement HSM leaves no warning without advice': '2 replace-hsm:0:1 repair',
   'a member that cannot verify the snapshot says how to replace it':
     '2 snapshot:1 add-member stop:1 remove-member hours-pass hours-pass repair add-member hours-pass revert repair',
+  'repeated denials are counted at once': '1 sign-as-other:0:2 ask-denials ask-report',
+  "a broker that leaves remembers the other members' ciphertexts":
+    '2 encrypt:1 leave ask-outstanding repair ask-outstanding',
+  'a restore stops a destruction': '1 backup encrypt restore repair destroy:0:4 days-pass',
+  'a version that is still read is not destroyed':
+    '1 encrypt:1:16 copy:0:53 rotate:2:52 hours-pass:1:31 rewrap:1:33 destroy:1:55 read:0:68 days-pass:1:16 repair',
+  'a reverted member rejoins with a gap':
+    '2 snapshot:1 encrypt:1 revert ask-outstanding repair ask-outstanding',
+  'a reverted member that is cut off does not vouch for its freezes':
+    '2 snapshot:1 freeze partition:1:6 revert ask-freezes',
+  'a majority outvotes a wrong clock': '3 wrong-clock:2:9 repair',
+  'old downtime delays no budget': '1 downtime days-pass spend-daily:0:9 restart hours-pass:0:1 spend-daily',
+  'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 
 /** These reach RPCs and actions that the fixed seeds may miss. */

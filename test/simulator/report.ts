@@ -13,11 +13,9 @@ export class Report {
   /** These count the runs in which each name occurred. */
   readonly rpcs: Record<string, number> = {};
   readonly limits: Record<string, number> = {};
-  readonly knownFaults: Record<string, number> = {};
-  /** The violations that are not known faults. */
   readonly failures: string[] = [];
 
-  add({ steps }: Scenario, { effects, failures, rpcs, limits }: Run): void {
+  add({ steps }: Scenario, { effects, rpcs, limits }: Run): void {
     this.runs++;
     for (const [i, hadEffect] of effects.entries()) {
       const counts = this.actions[steps[i].action];
@@ -26,7 +24,6 @@ export class Report {
     }
     count(this.rpcs, rpcs);
     count(this.limits, limits);
-    count(this.knownFaults, new Set(failures.flatMap(({ knownFault }) => knownFault ?? [])));
   }
 
   format(seconds: number): string {
@@ -44,7 +41,6 @@ export class Report {
         .filter(([, { tried }]) => tried > 0)
         .map(([name, { tried, succeeded }]) => row(name, tried, succeeded)),
       `documented limits that applied (runs): ${listed(this.limits)}`,
-      `expected failures (runs): ${listed(this.knownFaults)}`,
       `${total} actions in ${this.runs} runs and ${Math.round(seconds)} s: ${this.failures.length} failed`,
     ].join('\n');
   }
@@ -54,7 +50,6 @@ function count(counts: Record<string, number>, names: Iterable<string>): void {
   for (const name of names) counts[name] = (counts[name] ?? 0) + 1;
 }
 
-export function formatFailure(name: string, { kind, text, knownFault, scenario }: Failure): string {
-  const replay = knownFault === undefined ? '--replay' : '--strict --replay';
-  return `${name} breaks check ${CHECKS[kind]} (${knownFault ?? kind}): ${text}\n  npm run simulate -- ${replay} '${formatScenario(scenario)}'`;
+export function formatFailure(name: string, { kind, text, scenario }: Failure): string {
+  return `${name} breaks check ${CHECKS[kind]} (${kind}): ${text}\n  npm run simulate -- --replay '${formatScenario(scenario)}'`;
 }

@@ -5,13 +5,11 @@ import fc from 'fast-check';
 import { ACTIONS } from './actions/groups.ts';
 import { setUp } from './actions/set-up.ts';
 import { trueTime } from './deployment/virtual-time.ts';
-import { knownFaultOf } from './known-faults.ts';
 import type { Violation } from './model/verdicts.ts';
 import { formatScenario, type Scenario, type Step, scenarios } from './scenario.ts';
 import { World } from './world.ts';
 
 export interface Failure extends Violation {
-  readonly knownFault: string | undefined;
   /** The steps up to the one that failed. */
   readonly scenario: Scenario;
 }
@@ -44,7 +42,7 @@ async function perform(world: World, { action, member, choice }: Step): Promise<
   return await ACTIONS[action].run({ world, host: hosts[member % hosts.length], pick });
 }
 
-/** Goes on past known faults, and stops after the first step that shows another. */
+/** Stops after the first step that shows a violation. */
 export async function run(scenario: Scenario, trace: (line: string) => void = () => undefined): Promise<Run> {
   Math.random = randomNumbers('jitter');
   using handlers = new DisposableStack();
@@ -61,13 +59,13 @@ export async function run(scenario: Scenario, trace: (line: string) => void = ()
     const soFar = { ...scenario, steps: scenario.steps.slice(0, effects.length) };
     for (const violation of verdicts.violations.splice(0)) {
       trace(`  violation: ${violation.text}`);
-      failures.push({ ...violation, knownFault: knownFaultOf(violation), scenario: soFar });
+      failures.push({ ...violation, scenario: soFar });
     }
   };
   await setUp(world, scenario.brokers).catch(onError);
   collect();
   for (const step of scenario.steps) {
-    if (failures.some(({ knownFault }) => knownFault === undefined)) break;
+    if (failures.length > 0) break;
     effects.push((await perform(world, step).catch(onError)) === true);
     collect();
   }
@@ -75,8 +73,8 @@ export async function run(scenario: Scenario, trace: (line: string) => void = ()
 }
 
 /** Tells failures apart, but not by the numbers and names that change while a scenario shrinks. */
-export function signatureOf({ knownFault, kind, text }: Failure): string {
-  return knownFault ?? `${kind}: ${text.replace(/\S*[\d/]\S*/g, '_').slice(0, 70)}`;
+export function signatureOf({ kind, text }: Failure): string {
+  return `${kind}: ${text.replace(/\S*[\d/]\S*/g, '_').slice(0, 70)}`;
 }
 
 export async function shrink(failure: Failure): Promise<Failure> {

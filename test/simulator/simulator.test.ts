@@ -6,21 +6,24 @@ import { join } from 'node:path';
 import { beforeAll, describe, expect, it } from 'vitest';
 import { CONTROL_TRAITS, METHODS } from '../../broker/proto/methods.ts';
 import { EXEMPTIONS, READS } from './exemptions.ts';
-import { KNOWN_FAULTS } from './known-faults.ts';
 import { LIMITS } from './model/limits.ts';
 import { RARE_PATHS, REGRESSIONS } from './regressions.ts';
 
 const HERE = import.meta.dirname;
-/** One process runs each list. The single seeds find known faults that the ranges miss. */
-const SEEDS = ['1-21,50', '22-42,1045'];
+/** One process runs each list. */
+const SEEDS = ['1-22', '23-44'];
 const KEPT = Object.entries({ ...REGRESSIONS, ...RARE_PATHS });
 
-function simulate(...args: string[]) {
+function simulate(args: string[], nodeOptions: string[] = []) {
   return new Promise((resolve, reject) => {
-    execFile(process.execPath, [join(HERE, 'main.ts'), '--json', ...args], (_error, out, err) => {
-      if (out === '') reject(new Error(err));
-      else resolve({ ...JSON.parse(out), printed: err });
-    });
+    execFile(
+      process.execPath,
+      [...nodeOptions, join(HERE, 'main.ts'), '--json', ...args],
+      (_error, out, err) => {
+        if (out === '') reject(new Error(err));
+        else resolve({ ...JSON.parse(out), printed: err });
+      },
+    );
   });
 }
 
@@ -31,36 +34,21 @@ const failuresOf = (report, index: number) =>
 describe('the simulator', () => {
   let seeded = [];
   let kept = {};
-  let known = {};
   const namesIn = (reports, field: string) => reports.flatMap((report) => Object.keys(report[field]));
 
   beforeAll(async () => {
-    seeded = await Promise.all(SEEDS.map((seeds) => simulate('--no-shrink', '--seeds', seeds)));
-    [kept, known] = await Promise.all([
-      simulate(...replays(KEPT.map(([, scenario]) => scenario))),
-      simulate('--strict', ...replays(Object.values(KNOWN_FAULTS).map(({ scenario }) => scenario))),
-    ]);
+    seeded = await Promise.all(SEEDS.map((seeds) => simulate(['--no-shrink', '--seeds', seeds])));
+    kept = await simulate(replays(KEPT.map(([, scenario]) => scenario)));
     for (const { printed } of seeded) process.stdout.write(printed.slice(printed.indexOf('ACTION')));
   }, 1_200_000);
 
-  it('finds no unknown violation with the fixed seeds', () => {
+  it('finds no violation with the fixed seeds', () => {
     expect(seeded.flatMap(({ failures }) => failures)).toEqual([]);
   });
 
   for (const [index, [name]] of KEPT.entries()) {
     it(`shows that ${name}`, () => expect(failuresOf(kept, index)).toEqual([]));
   }
-
-  for (const [index, name] of Object.keys(KNOWN_FAULTS).entries()) {
-    it.fails(`does not show the fault ${name}`, () => {
-      expect(failuresOf(known, index).join()).not.toContain(`(${name})`);
-    });
-  }
-
-  it('finds at least five known faults from the seeds alone', () => {
-    const found = new Set(namesIn(seeded, 'knownFaults'));
-    expect(found.size).toBeGreaterThanOrEqual(5);
-  });
 
   it('has no action that is always refused', () => {
     const neverSucceeds = (name) => [...seeded, kept].every(({ actions }) => actions[name].succeeded === 0);
@@ -76,10 +64,13 @@ describe('the simulator', () => {
   });
 });
 
-it('shrinks a failure to the steps that cause it', async () => {
-  const long = '2 encrypt hours-pass sign-as-other:0:2 rotate sign ask-denials read';
-  const { failures } = await simulate('--strict', '--shrink', '--replay', long);
-  expect(failures).toEqual([expect.stringContaining("--replay '1 sign-as-other:0:2 ask-denials:0:0'")]);
+it('finds a planted fault, and shrinks it to the steps that cause it', async () => {
+  const long = '2 sign hours-pass encrypt sign-as-other:0:2 read ask-outstanding';
+  const { failures } = await simulate(
+    ['--shrink', '--replay', long],
+    ['--import', join(HERE, 'planted-fault.ts')],
+  );
+  expect(failures).toEqual([expect.stringContaining("--replay '1 ask-outstanding:0:0'")]);
 });
 
 describe('the model', () => {

@@ -51,12 +51,15 @@ export class World implements AsyncDisposable {
   readonly deployment: Deployment;
   readonly model = new Model(trueTime);
   policy: PolicyChoices = { revision: 0, hasContractor: true };
-  backup: Copy | undefined;
+  /** `members` includes the former ones whose logs were not recorded yet. */
+  backup: (Copy & { readonly members: readonly Host[] }) | undefined;
   /** The model's `order` at the last revert, restore or leave. An earlier backup's state does not fit today's log. */
   branchedAt = 0;
   readonly snapshots = new Map<Host, Copy>();
   /** The former members whose logs are not recorded as final yet. */
   formerMembers: { readonly host: Host; readonly isLost: boolean }[] = [];
+  /** The model's `order` at the last heartbeat of each member that a peer has certainly received. */
+  readonly heardUntil = new Map<Host, number>();
   readonly #stoppedAt = new Map<Host, number>();
   #names = 0;
 
@@ -144,6 +147,7 @@ export class World implements AsyncDisposable {
     if (host.broker === undefined) return;
     this.model.situation.begin(how, host.name);
     this.#stoppedAt.set(host, trueTime());
+    if (how === 'crashed') this.model.crashed(host.name);
     if (how === 'crashed') await host.crash();
     else await host.stop();
   }
@@ -186,6 +190,9 @@ export class World implements AsyncDisposable {
     jump(ms);
     await sleep(SETTLE_MS);
     const { model } = this;
+    if (model.situation.isHealthy) {
+      for (const heard of this.deployment.running) this.heardUntil.set(heard, model.order);
+    }
     if (trueTime() - START > (RETENTION_DAYS - 3) * DAY) model.mayHaveGaps = true;
     if (model.situation.troubles.includes('wrong-clock')) this.noteWrongClock();
     const [host] = this.deployment.running;

@@ -74,7 +74,7 @@ async function destroyAgain(world: World, host: Host, versions: string): Promise
     const { answer } = await world.command(host, `keys outstanding ${version}`);
     await world.change(
       host,
-      `keys destroy ${version}${answer?.total > 0 ? ` --abandon ${answer.total}` : ''}`,
+      `keys destroy ${version} --despite-gaps${answer?.total > 0 ? ` --abandon ${answer.total}` : ''}`,
     );
   }
 }

@@ -96,7 +96,7 @@ export const DATA: Actions = {
     const newest = (await world.versions(host, KEYS.data)).at(-1)?.version;
     let count = 0;
     for (const item of world.model.holdings.of(KEYS.data)) {
-      if (item.version === newest || item.leftBehind !== undefined) continue;
+      if (item.version === newest || item.isLeftBehind) continue;
       if (await rewrap(world, host, item)) count++;
     }
     return count > 0;

@@ -12,7 +12,8 @@ export const BACKUPS: Actions = {
       host,
       `backup create ${name} --config ${host.path('lastmile.yaml')}`,
     );
-    if (code === 0) world.backup = { name, host, order: world.model.order };
+    const members = [...world.deployment.hosts, ...world.formerMembers.map((former) => former.host)];
+    if (code === 0) world.backup = { name, host, order: world.model.order, members };
     return code === 0;
   }),
 
@@ -37,7 +38,12 @@ export const BACKUPS: Actions = {
       return false;
     }
     host.origin = answer.origin;
-    await startAlone(world, host);
+    const others = backup.members.filter((other) => other !== backup.host);
+    await startAlone(
+      world,
+      host,
+      others.map((other) => ({ host: other, isLost: true })),
+    );
     return true;
   }),
 
@@ -80,14 +86,22 @@ export const SNAPSHOTS: Actions = {
     if (host === undefined) return false;
     const { name, order } = snapshots.get(host);
     snapshots.delete(host);
+    await world.pass(0);
     await world.stop(host, 'crashed');
     host.replaceData(name);
     world.branchedAt = ++model.order;
-    model.lose(
-      deployment.isCluster ? 'reverted-member' : 'reverted-broker',
-      (use) => use.order > order && use.host === host.name,
-    );
-    if (!deployment.isCluster) model.rewind(order, 'revertedBroker');
+    const isLost = (use) => use.order > order && use.host === host.name;
+    if (deployment.isCluster) {
+      model.lose('reverted-member', isLost);
+      model.overlook(
+        'sinceLastHeartbeat',
+        (use) => isLost(use) && use.order > (world.heardUntil.get(host) ?? 0),
+      );
+    } else {
+      model.lose('reverted-broker', isLost);
+      model.overlook('revertedBroker', isLost);
+      model.rewind(order, 'revertedBroker');
+    }
     model.spends.unseenAt = model.order;
     model.situation.begin('recovery');
     await world.start(host);

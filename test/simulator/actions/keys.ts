@@ -67,16 +67,19 @@ export const LIFECYCLE: Actions = {
   deactivate: transition(1, 'deactivate', ['active', 'suspended']),
   compromise: transition(1, 'compromise', ['active', 'deactivated', 'suspended']),
 
+  /** Destroys a version with the options that accept the loss of data. */
   abandon: action(1, async ({ world, host, pick }) => {
     const version = pick(
       (await world.versions(host, KEYS.data)).filter(({ state }) => state === 'deactivated'),
     );
     if (version === undefined) return false;
     const { answer } = await world.command(host, `keys outstanding ${version.name}`);
-    return (
-      answer?.total > 0 &&
-      (await world.change(host, `keys destroy ${version.name} --abandon ${answer.total}`))
-    );
+    const options = [
+      answer?.total > 0 && `--abandon ${answer.total}`,
+      answer?.historyIncomplete && '--despite-gaps',
+      pick([false, '--despite-reads']),
+    ];
+    return await world.change(host, ['keys destroy', version.name, ...options.filter(Boolean)].join(' '));
   }),
 
   'set-minimum': action(2, async ({ world, host }) => {

@@ -82,22 +82,30 @@ export const MEMBERS: Actions = {
     const { deployment, model } = world;
     if (!deployment.isCluster || host.broker === undefined) return false;
     const isNothingLost = model.situation.isHealthy && pick([true, false]);
-    for (const other of deployment.hosts.filter((one) => one !== host)) await world.stop(other);
+    const others = deployment.hosts.filter((one) => one !== host);
+    for (const other of others) await world.stop(other);
     await sleep(SETTLE_MS);
     await world.stop(host);
     const line = `cluster leave --config ${host.path('lastmile.yaml')}${isNothingLost ? ' --nothing-lost' : ''}`;
     if (!(await world.change(host, line))) return false;
     model.lose('leave', (use) => use.host !== host.name && use.lostBy !== 'restore');
-    await startAlone(world, host);
+    await startAlone(world, host, [
+      ...world.formerMembers,
+      ...others.map((other) => ({ host: other, isLost: false })),
+    ]);
     return true;
   }),
 };
 
 /** Makes `host` the only broker, after a restore or after it has left its cluster. */
-export async function startAlone(world: World, host: Host): Promise<void> {
+export async function startAlone(
+  world: World,
+  host: Host,
+  formerMembers: World['formerMembers'],
+): Promise<void> {
   host.cluster = undefined;
   world.setHosts([host]);
-  world.formerMembers = [];
+  world.formerMembers = formerMembers;
   world.branchedAt = ++world.model.order;
   world.snapshots.clear();
   world.model.situation.begin('recovery');

@@ -16,13 +16,12 @@ async function askEveryBroker(
   world: World,
   line: string,
   check: (answer: Answer, json: unknown) => void,
-  causes?: string[],
 ): Promise<boolean> {
   let isAnswered = false;
   for (const host of world.deployment.running) {
     const result = await world.command(host, line);
     const answer = new Answer(world.model, host.name, result);
-    if (!answer.checkExit(causes)) continue;
+    if (!answer.checkExit()) continue;
     check(answer, result.answer);
     isAnswered = true;
   }
@@ -86,16 +85,11 @@ export const QUESTIONS: Actions = {
   /** The command exits 4 if it concludes that no broker made the signature. */
   'find-signature': action(1, async ({ world, pick }) => {
     const item = pick(
-      world.model.holdings.of(KEYS.code).filter(({ madeBy }) => madeBy.lostBy !== 'reverted-broker'),
+      world.model.holdings.of(KEYS.code).filter(({ madeBy }) => madeBy.unnoticed === undefined),
     );
     if (item === undefined) return false;
     const file = world.deployment.write('signature', item.bytes);
-    return await askEveryBroker(
-      world,
-      `audit find --signature ${file}`,
-      () => undefined,
-      [item.madeBy.lostBy].filter(Boolean),
-    );
+    return await askEveryBroker(world, `audit find --signature ${file}`, () => undefined);
   }),
 
   'verify-log': action(0.3, ({ world }) => askEveryBroker(world, 'audit verify', () => undefined)),

@@ -91,7 +91,7 @@ export const REPAIRS: Actions = {
       if (situation.isHealthy) await checkServing(world);
     }
     const remaining = await followAdvice(world);
-    for (const warning of new Set(remaining)) verdicts.violation('alarm-stays', warning, troubles);
+    for (const warning of new Set(remaining)) verdicts.violation('alarm-stays', warning);
     if (remaining.length > 0) return false;
     situation.endAll();
     await checkServing(world);

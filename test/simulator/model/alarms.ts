@@ -28,7 +28,7 @@ export function warningsOf({ warnings, policyRefusal }): string[] {
 const LATE = /^the schedule is stalled|is not destroyed yet/;
 /** The reasons for late work that operators cause, or that the manual states. */
 const DELAYS =
-  /is paused|is frozen|is draining|is suspended|has not seen that much time pass|former member|would be lost/;
+  /is paused|is frozen|is draining|is suspended|has not seen that much time pass|former member|would be lost|is still read|--despite-gaps/;
 
 export function alarmsOf(status): string[] {
   const warnings = warningsOf(status);

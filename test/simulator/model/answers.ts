@@ -2,7 +2,7 @@
 
 import type { Model } from './model.ts';
 import { type CommandResult, hasSucceeded, mayHaveRun, type Use } from './outcome.ts';
-import { HOUR, LIFETIME_MAX } from './terms.ts';
+import { LIFETIME_MAX } from './terms.ts';
 
 const VERIFICATION_FAILED = 4;
 const INCOMPLETE = 5;
@@ -20,7 +20,7 @@ export class Answer {
   }
 
   /** Returns true if the command claims a complete answer. Nobody tampers with anything, so exit code 4 is false. */
-  checkExit(causes: readonly string[] = []): boolean {
+  checkExit(): boolean {
     const { code, printed, answer } = this.#result;
     const { verdicts, situation } = this.#model;
     // An accepted gap, or a count that may be higher, exits 0 and still says so.
@@ -32,7 +32,7 @@ export class Answer {
             gaps.length + acceptedGaps.length === 0 && unseen === '',
         );
     const text = `${this.#where} exits ${code}: ${printed.slice(-400)}`;
-    if (code === VERIFICATION_FAILED) verdicts.violation('false-answer', text, causes);
+    if (code === VERIFICATION_FAILED) verdicts.violation('false-answer', text);
     else if (!situation.isHealthy) return false;
     else if (code !== INCOMPLETE) verdicts.violation('refused', text);
     else if (!this.#model.mayHaveGaps || !READS_HISTORY.test(this.#result.line))
@@ -59,7 +59,7 @@ export class Answer {
 
   /** The count is an upper bound, because it includes ciphertexts that their owners deleted. */
   checkOutstanding(key: string, version: number): void {
-    const needed = this.#model.holdings.of(key, version).filter(({ leftBehind }) => leftBehind === undefined);
+    const needed = this.#model.holdings.of(key, version).filter(({ isLeftBehind }) => !isLeftBehind);
     const madeBy = new Set(needed.map((item) => item.madeBy));
     this.#checkCount(this.#result.answer.total, [...madeBy], Number.POSITIVE_INFINITY);
   }
@@ -67,11 +67,7 @@ export class Answer {
   checkDenials(workload: string, counted: number): void {
     const requests = this.#model.uses.filter((use) => use.workload === workload);
     const denied = requests.filter(({ refusal }) => refusal?.reason === 'POLICY_DENIED');
-    // Brokers sum up repeats in memory. A count that misses even a first denial is another fault.
-    const isRepeat = (use: Use) =>
-      denied.some(({ host, order, at }) => host === use.host && order < use.order && use.at - at < HOUR);
-    const marked = denied.map((use) => (isRepeat(use) ? { ...use, lostBy: use.lostBy ?? 'repeated' } : use));
-    this.#checkCount(counted, marked, requests.length);
+    this.#checkCount(counted, denied, requests.length);
   }
 
   checkLifetimeBudget(): void {
@@ -98,17 +94,14 @@ export class Answer {
     if (counted > atMost)
       verdicts.violation('false-count', `${this.#where} counts ${counted}, of at most ${atMost}`);
     if (counted >= certain.length) return;
-    const noticeable = certain.filter(({ lostBy }) => lostBy !== 'reverted-broker');
+    const noticeable = certain.filter(({ unnoticed }) => unnoticed === undefined);
     if (counted >= noticeable.length) {
-      verdicts.excuse('revertedBroker');
+      verdicts.excuse(certain.find(({ unnoticed }) => unnoticed).unnoticed);
       return;
     }
-    const losses = noticeable.flatMap(({ lostBy }) => lostBy ?? []);
-    const causes = counted + losses.length >= noticeable.length ? losses : [];
     verdicts.violation(
       'false-count',
       `${this.#where} exits 0 and counts ${counted}, instead of ${noticeable.length}`,
-      causes,
     );
   }
 }

@@ -25,7 +25,14 @@ const EFFECTS: [RegExp, (change: Change, ...words: string[]) => void][] = [
   [/^keys (?:resume|deactivate|compromise|destroy) (\S+)/, ({ lift }, version) => lift(`suspend ${version}`)],
   [/^keys (?:resume|compromise) (\S+)/, ({ lift }, version) => lift(`destroy ${version}`)],
   [/^keys compromise (\S+)/, ({ model }, version) => model.holdings.giveUp(version)],
-  [/^keys destroy (\S+).* --(?:abandon|without)/, ({ model }, version) => model.holdings.giveUp(version)],
+  [
+    /^keys destroy (\S+).* --(?:abandon|without|despite-gaps)/,
+    ({ model }, version) => model.holdings.giveUp(version),
+  ],
+  [
+    /^keys destroy (\S+)(.*)/,
+    ({ model }, version, options) => model.holdings.scheduled(version, options.includes('--despite-reads')),
+  ],
   [/^keys destroy (\S+)@(\d+)/, giveUpSignatures],
   [/^keys min-decrypt-version (\S+)@(\d+)( --lower)?/, setMinimum],
   [/^approvals approve (\S+)/, ({ model, person }, id) => model.spends.approvals.get(id).voters.add(person)],

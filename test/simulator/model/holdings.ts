@@ -1,6 +1,8 @@
 /** Check 1: what a workload holds still decrypts or verifies, unless an operator gave it up. */
 
+import type { Limit } from './limits.ts';
 import type { Item, Use } from './outcome.ts';
+import { KEYS } from './terms.ts';
 import type { Verdicts } from './verdicts.ts';
 
 export class Holdings {
@@ -8,6 +10,8 @@ export class Holdings {
   readonly destroyedVersions = new Set<string>();
   readonly #verdicts: Verdicts;
   readonly #givenUp = new Set<string>();
+  /** By version: the decryptions refused in its waiting period. Absent if an operator has overridden them. */
+  readonly #refusedReads = new Map<string, Use[]>();
 
   constructor(verdicts: Verdicts) {
     this.#verdicts = verdicts;
@@ -28,7 +32,7 @@ export class Holdings {
   rewrapped(old: Item, next: Item): void {
     this.items = this.items.map((item) => (item === old ? next : item));
     for (const copy of this.items) {
-      if (copy.bytes === old.bytes) copy.leftBehind = 'unread';
+      if (copy.bytes === old.bytes) copy.isLeftBehind = true;
     }
   }
 
@@ -37,11 +41,16 @@ export class Holdings {
     this.#givenUp.add(version);
   }
 
-  check({ input, operation, response, refusal, host }: Use): void {
+  scheduled(version: string, isDespiteReads: boolean): void {
+    if (isDespiteReads) this.#refusedReads.delete(version);
+    else this.#refusedReads.set(version, []);
+  }
+
+  check(use: Use): void {
+    const { input, operation, response, refusal, host } = use;
     if (input === undefined) return;
-    // These two outcomes show that a broker looked at the ciphertext's version.
-    const wasSeen = response !== undefined || refusal.reason === 'KEY_UNUSABLE';
-    if (input.leftBehind !== undefined && wasSeen) input.leftBehind = 'read';
+    if (input.key === KEYS.data && refusal?.message.includes('destroy-scheduled'))
+      this.#refusedReads.get(`${input.key}@${input.version}`)?.push(use);
     if (operation !== 'decrypt' || response === undefined) return;
     if (Buffer.compare(response.plaintext, input.content) === 0) return;
     this.#verdicts.violation('data-unreadable', `${host} returned another plaintext`);
@@ -49,21 +58,23 @@ export class Holdings {
 
   /** Call this when a broker shows a version as destroyed. */
   destroyed(key: string, version: number): void {
-    this.destroyedVersions.add(`${key}@${version}`);
+    const name = `${key}@${version}`;
+    this.destroyedVersions.add(name);
+    for (const read of this.#refusedReads.get(name) ?? [])
+      this.#lose(`${name} is destroyed, but was still read`, read.unnoticed);
+    this.#refusedReads.delete(name);
     const lost = this.of(key, version);
     this.forget(key, version);
-    if (this.#givenUp.has(`${key}@${version}`)) return;
-    for (const { leftBehind, madeBy } of lost) {
-      if (leftBehind === 'unread') this.#verdicts.excuse('oldCopies');
-      else if (madeBy.lostBy === 'reverted-broker') this.#verdicts.excuse('revertedBroker');
-      else {
-        const cause = leftBehind === 'read' ? 'copy-still-read' : madeBy.lostBy;
-        this.#verdicts.violation(
-          'data-destroyed',
-          `${key}@${version} is destroyed, but a workload still needs it`,
-          cause ? [cause] : [],
-        );
-      }
-    }
+    if (this.#givenUp.has(name)) return;
+    for (const { isLeftBehind, madeBy } of lost)
+      this.#lose(
+        `${name} is destroyed, but a workload still needs it`,
+        isLeftBehind ? 'oldCopies' : madeBy.unnoticed,
+      );
+  }
+
+  #lose(text: string, limit: Limit | undefined): void {
+    if (limit === undefined) this.#verdicts.violation('data-destroyed', text);
+    else this.#verdicts.excuse(limit);
   }
 }

@@ -5,6 +5,10 @@
 export const LIMITS = {
   /** A single broker cannot notice that its disk was reverted, so everything since the snapshot is lost. */
   revertedBroker: 'runbooks/snapshot-reverted.md#impact',
+  /** A reverted member cannot notice the loss of entries that none of its heartbeats had reported. */
+  sinceLastHeartbeat: 'concepts/cluster-consistency.md#reverted-members',
+  /** A crash loses the count of the last two minutes' repeated denials. */
+  countedDenials: 'concepts/audit-log.md#denial-floods',
   /** A restore loses the restrictions, policies, imports and pool keys that are newer than the backup, and prints its date. */
   changesAfterBackup: 'guides/backup-restore.md#state-after-a-restore',
   /** Without a majority of correct clocks to compare with, a broker believes its machine's. */

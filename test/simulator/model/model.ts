@@ -50,6 +50,19 @@ export class Model {
     }
   }
 
+  /** Records that a documented limit lets the audit entries of some uses vanish without a gap. */
+  overlook(limit: Limit, applies: (use: Use) => boolean): void {
+    for (const use of this.uses.filter(applies)) use.unnoticed ??= limit;
+  }
+
+  crashed(host: string): void {
+    const denied = this.uses.filter((use) => use.host === host && use.refusal?.reason === 'POLICY_DENIED');
+    const recent = denied.filter(({ at }) => this.now() - at <= 2 * MINUTE);
+    const isRepeat = (use: Use) =>
+      denied.some(({ order, at }) => order < use.order && use.at - at <= 2 * MINUTE);
+    this.overlook('countedDenials', (use) => recent.includes(use) && isRepeat(use));
+  }
+
   /** Records that the deployment has forgotten what operators did after `order`. */
   rewind(order: number, limit: Limit): void {
     this.verdicts.excuse(limit);
@@ -73,7 +86,7 @@ export class Model {
   #wrongTime({ host }: Use, what: string): void {
     const isWrong = this.situation.has('wrong-clock', host);
     if (isWrong && !this.situation.canOutvoteClock) this.verdicts.excuse('wrongClock');
-    else this.verdicts.violation('wrong-time', `${host} ${what}`, isWrong ? ['outvoted-clock'] : []);
+    else this.verdicts.violation('wrong-time', `${host} ${what}`);
   }
 
   #checkRefusal(use: Use): void {
@@ -84,16 +97,14 @@ export class Model {
     if (use.lacksActiveVersion && operation !== 'decrypt' && this.restrictions.mayHaveDisabled(key)) return;
     const text = `${host} refused ${operation} with ${key} for ${workload}: ${refusal.reason}: ${refusal.message}`;
     if (refusal.reason === 'RATE_LIMITED') {
-      const isDelayed = workload === 'nightly' && this.spends.unseenAt >= 0 && text.includes('opens late');
-      this.verdicts.violation('budget-withheld', text, isDelayed ? ['old-unseen-time'] : []);
+      this.verdicts.violation('budget-withheld', text);
       return;
     }
     if (input !== undefined && this.situation.isHealthy) {
       this.verdicts.violation('data-unreadable', `${text} (version ${input.version})`);
       return;
     }
-    const isCutOff = refusal.reason === 'STATE_UNAVAILABLE' && this.situation.has('vacuum');
-    this.verdicts.violation('refused', text, isCutOff ? ['vacuum'] : []);
+    this.verdicts.violation('refused', text);
   }
 
   #mustServe({ host, workload, operation }: Use): boolean {

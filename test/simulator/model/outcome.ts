@@ -1,5 +1,7 @@
 /** What callers send and receive. */
 
+import type { Limit } from './limits.ts';
+
 export interface Refusal {
   readonly reason?: string;
   readonly message: string;
@@ -25,7 +27,7 @@ export interface CommandResult {
 }
 
 /** The ways in which a deployment can lose the audit entry of a use. */
-export type Loss = 'repeated' | 'restore' | 'leave' | 'lost-disk' | 'reverted-member' | 'reverted-broker';
+export type Loss = 'restore' | 'leave' | 'lost-disk' | 'reverted-member' | 'reverted-broker';
 
 /** One request of a workload. */
 export interface Use extends Outcome {
@@ -48,6 +50,8 @@ export interface Use extends Outcome {
   /** True if the broker that refused it shows no active version of the key, or one that only decrypts. */
   readonly lacksActiveVersion?: boolean;
   lostBy?: Loss;
+  /** The documented limit under which its audit entry may have vanished without a gap. */
+  unnoticed?: Limit;
 }
 
 /** A ciphertext, MAC or signature that a workload keeps. */
@@ -59,7 +63,7 @@ export interface Item {
   readonly content: Uint8Array;
   readonly madeBy: Use;
   /** Set if another copy of this ciphertext was rewrapped. */
-  leftBehind?: 'unread' | 'read';
+  isLeftBehind?: boolean;
 }
 
 export function hasSucceeded({ response }: Outcome): boolean {

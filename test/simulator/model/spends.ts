@@ -107,15 +107,7 @@ export class Spends {
     if (today.length <= DAILY_MAX) return;
     // The rest of a delayed period can be spent on the day that the next one opens. Each wrong date can open another.
     const periods = this.#excusesPeriod(use, spent) ? 2 + this.wrongDates : 1;
-    const previous = spent.findLast(({ at }) => dayOf(at) < dayOf(use.at));
-    const rest = previous === undefined ? 0 : DAILY_MAX - onDayOf(previous, spent).length;
-    const mayBeDelayed = this.unseenAt >= 0 && today.length <= DAILY_MAX + rest;
-    this.#requireAtMost(
-      periods * DAILY_MAX,
-      today,
-      "today's budget",
-      mayBeDelayed ? ['old-unseen-time'] : [],
-    );
+    this.#requireAtMost(periods * DAILY_MAX, today, "today's budget");
   }
 
   #checkApproval(use: Use, signed: Use[]): void {
@@ -155,13 +147,13 @@ export class Spends {
     return [...Map.groupBy(same, (use) => use.retryOf ?? use).values()].map(([first]) => first);
   }
 
-  #requireAtMost(max: number, spent: Use[], what: string, causes: string[] = []): void {
+  #requireAtMost(max: number, spent: Use[], what: string): void {
     if (spent.length <= max) return;
     if (spent.filter(({ lostBy }) => lostBy !== 'reverted-broker').length <= max) {
       this.#verdicts.excuse('revertedBroker');
       return;
     }
-    this.#verdicts.violation('spent-twice', `${what} allows ${max} uses, and had ${spent.length}`, causes);
+    this.#verdicts.violation('spent-twice', `${what} allows ${max} uses, and had ${spent.length}`);
   }
 }
 

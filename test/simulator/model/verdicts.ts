@@ -22,16 +22,14 @@ export const CHECKS = {
 export interface Violation {
   readonly kind: keyof typeof CHECKS;
   readonly text: string;
-  /** The circumstances that could account for all of it. They tell a known fault from a new one. */
-  readonly causes: readonly string[];
 }
 
 export class Verdicts {
   readonly violations: Violation[] = [];
   readonly appliedLimits = new Set<Limit>();
 
-  violation(kind: Violation['kind'], text: string, causes: Iterable<string> = []): void {
-    this.violations.push({ kind, text, causes: [...new Set(causes)] });
+  violation(kind: Violation['kind'], text: string): void {
+    this.violations.push({ kind, text });
   }
 
   excuse(limit: Limit): void {
