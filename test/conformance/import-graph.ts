@@ -17,6 +17,7 @@ const LAYERS = [
 
 const ALGORITHMS = 'hsm-adapters/algorithms.ts';
 const ADAPTER = ['hsm-adapters/adapter.ts', 'hsm-adapters/firmware.ts', ALGORITHMS];
+const OPEN_HISTORY = 'broker/cli/investigation/query/open-history.ts';
 const PROCESSES = 'hsm-adapters/processes/';
 const CONFIG_SCHEMA = [
   'broker/server/config/',
@@ -158,6 +159,27 @@ const IMPORTERS: Record<string, string[]> = {
   ],
   // Callers ask `members.ts` or `RollbackTarget`, so that the row decides who is too old.
   'broker/state/capabilities/table.ts': ['broker/state/capabilities/', 'broker/server/upgrade/rollback.ts'],
+  // Commands get their logs from `withHistory`, so that every answer has its gaps.
+  'broker/cli/investigation/query/archived-log.ts': [OPEN_HISTORY],
+  'broker/cli/investigation/query/broker-queries.ts': [
+    OPEN_HISTORY,
+    // These follow one log, fetch cited entries, or list the recent callers of one broker.
+    'broker/cli/commands/audit/query/tail.ts',
+    'broker/cli/commands/findings/findings.ts',
+    'broker/cli/commands/ca/remote-holders.ts',
+  ],
+  'broker/audit/query/index/search.ts': [
+    'broker/audit/',
+    OPEN_HISTORY,
+    'broker/cli/investigation/query/archived-log.ts',
+    // Verifies the copy against the member's last heartbeat instead.
+    'broker/cli/commands/cluster/final-copy.ts',
+  ],
+  // `History` chooses the checks for gaps. An impact assessment also tells gaps in its window from earlier ones.
+  'broker/audit/history/gap-search.ts': ['broker/audit/history/', 'broker/incident/impact/'],
+  'broker/audit/history/whole-copy.ts': ['broker/audit/history/'],
+  // A bundle is verified without its log.
+  'broker/audit/history/log-gaps.ts': ['broker/audit/history/', 'broker/cli/commands/audit/bundle/check.ts'],
   // The other side of a process boundary is reached through its pipe.
   'broker/api/gateway/child/': [],
   'broker/api/egress/child/': [],

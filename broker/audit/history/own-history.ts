@@ -1,8 +1,9 @@
 /** Tells a broker what its own audit log lacks. */
 
 import { widestGaps } from '../query/accepted-gaps.ts';
-import { gapsIn, logStartOf, WITH_ALSO } from '../query/completeness.ts';
+import { logStartOf } from '../query/log-start.ts';
 import type { AcceptedGap, LogQueries, LogStart } from '../query/queries.ts';
+import { gapsIn, WITH_ALSO } from './log-gaps.ts';
 import type { Gap, Period } from './verdict.ts';
 
 interface OwnLog {

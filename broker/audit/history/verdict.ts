@@ -37,6 +37,15 @@ export function verdictOf(gaps: readonly Gap[], claim: Claim): Verdict {
   return { status: noted.length > 0 ? 'accepted' : 'complete', blocking, noted };
 }
 
+/** An empty listing means "none". */
+export function claimOf(found: number): Claim {
+  return found === 0 ? 'absence' : 'listing';
+}
+
+export function messagesOf(gaps: readonly Gap[]): string[] {
+  return [...new Set(gaps.map(({ message }) => message))];
+}
+
 export function unreadGaps(messages: readonly string[] = []): Gap[] {
   return messages.map((message) => ({ cause: 'unread', message }));
 }

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
+import { gapsIn } from '../history/log-gaps.ts';
 import { PrunedSummary } from '../retention/pruned-summary.ts';
 import { acceptedGapIn, copiedGapEntry, coveringGap, widestGaps } from './accepted-gaps.ts';
-import { gapsIn } from './completeness.ts';
 
 const time = (ms: number) => new Date(ms).toISOString();
 const interval = (since: number, until: number, origin = 'a') => ({

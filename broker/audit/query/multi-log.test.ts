@@ -1,7 +1,7 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import { signatureDraft } from '../../../test/fakes/aged-log.ts';
 import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
-import { findGaps } from './completeness.ts';
+import { History } from '../history/history.ts';
 import { mergedLog, originOf } from './multi-log.ts';
 import { allPages, countAll } from './queries.ts';
 
@@ -43,11 +43,12 @@ it('sums counts across logs', async () => {
 
 it('a query across several audit logs reports a broker that could not be read, and names the log that was pruned', async () => {
   const pruned = { ...logs[1].log, page: async () => ({ start: { prunedBefore: 256 } }) };
-  const log = mergedLog([
+  const history = new History([
     { ...logs[0], unread: ['c is missing'] },
     { origin: 'b', log: pruned },
   ]);
-  expect(await findGaps([{ origin: '', log }], [], {}, '')).toMatchObject([
-    [{ message: 'c is missing' }, { message: expect.stringMatching(/^b: .*pruned/) }],
+  expect(await history.gaps({ about: 'selected-logs' })).toMatchObject([
+    { message: expect.stringMatching(/^b: .*pruned/) },
+    { message: 'c is missing' },
   ]);
 });

@@ -16,8 +16,11 @@ import {
 } from './queries.ts';
 
 export interface NamedLog {
+  /** Empty for a single broker, until `withOrigin` asks it. */
   readonly origin: string;
   readonly log: LogQueries;
+  /** Set for a copy. */
+  readonly directory?: string | undefined;
   /** True for a copy from a backup, whose broker may have written later entries. */
   readonly isBackup?: boolean;
   /** Describes the entries that a copy has not published. */
@@ -26,8 +29,31 @@ export interface NamedLog {
   readonly verifiedRootAt?: (size: number) => Promise<string | undefined>;
   /** The control address, if the client profile lists the broker. */
   readonly address?: string;
-  /** On the first log of a cluster: one message for each broker that was not read. `findGaps` reports them. */
+  /** On the first log of a cluster: one message for each broker that was not read. */
   readonly unread?: readonly string[];
+}
+
+/** @param fallback names the log of a broker that reports no origin */
+export async function withOrigin<Log extends NamedLog>(one: Log, fallback = 'the first'): Promise<Log> {
+  if (one.origin !== '') return one;
+  const { origin } = await one.log.page({}, { before: 0, limit: 1 });
+  return { ...one, origin: origin || fallback };
+}
+
+export type Interceptor = <T extends Coverage>(origin: string, query: () => Promise<T>) => Promise<T>;
+
+/** Runs every query of the log through `run`. */
+export function intercepted<Log extends NamedLog>(one: Log, run: Interceptor): Log {
+  const log: LogQueries = {
+    origin: one.log.origin,
+    page: (...query) => run(one.origin, () => one.log.page(...query)),
+    count: (...query) => run(one.origin, () => one.log.count(...query)),
+  };
+  return { ...one, log };
+}
+
+export function areMerged(logs: readonly NamedLog[]): boolean {
+  return logs.length > 1 || logs[0]?.address !== undefined;
 }
 
 export function unqueriedOrigins(

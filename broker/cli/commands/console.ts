@@ -4,7 +4,7 @@ import { type Command, InvalidArgumentError } from 'commander';
 import { shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Backend } from '../console/page.ts';
-import { withArchivedCluster } from '../investigation/query/cluster.ts';
+import { clientOf, withHistory } from '../investigation/query/open-history.ts';
 import { type ConnectionFlags, withConnection } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
@@ -21,7 +21,8 @@ export function addConsole(program: Command, context: CliContext): void {
       const { serveConsole } = await import('../console/server.ts');
       const { onProgress: _onProgress, ...quiet } = context;
       const backend: Backend = {
-        withClient: (use) => withArchivedCluster(quiet, flags, ({ client, log }) => use(client, log)),
+        withClient: (use) =>
+          withHistory(quiet, flags, undefined, (opened) => use(clientOf(opened), opened.history)),
         commandOptions: commandOptions(command),
       };
       // Reports a wrong profile now. Every other failure is shown on the page, where a reload can clear it.

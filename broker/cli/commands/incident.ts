@@ -2,13 +2,12 @@
 
 import { type Command, InvalidArgumentError } from 'commander';
 import { timeOrAgo } from '../input/time.ts';
-import { withLogOptions } from '../investigation/query/open-log.ts';
-import { alsoOption, type MultiLogFlags } from '../investigation/query/several-logs.ts';
+import { alsoOption, type HistoryFlags, withLogOptions } from '../investigation/query/open-history.ts';
 import { gatherReport } from '../reports/gather.ts';
 import { type ReportFlags, withReportOptions, writeReport } from '../reports/report-output.ts';
 import type { CliContext } from '../shared/context.ts';
 
-type Flags = MultiLogFlags & ReportFlags & Partial<Record<'since' | 'detectedAt', string>>;
+type Flags = HistoryFlags & ReportFlags & Partial<Record<'since' | 'detectedAt', string>>;
 
 function reference(text: string): string {
   if (/[\p{L}\p{N}]/u.test(text) && text.length <= 100) return text.trim();

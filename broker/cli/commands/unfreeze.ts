@@ -5,7 +5,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { CUT_OFF } from '../../state/cut-offs.ts';
 import { collect } from '../input/arguments.ts';
-import { alsoOption, withQueryableLogs } from '../investigation/query/several-logs.ts';
+import { alsoOption, clientOf, withHistory } from '../investigation/query/open-history.ts';
 import { applyToEach } from '../shared/apply-to-each.ts';
 import { withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -112,10 +112,12 @@ function withSources(
   command: Command,
   use: (sources: Sources) => Promise<void>,
 ): Promise<void> {
-  return withQueryableLogs(context, flags, command, (logs, client) => {
-    if (client === undefined) throw new Error("the first log is not a broker's");
-    return use({ client, search: (workload, time) => searchCredentials(logs, workload, time) });
-  });
+  return withHistory(context, flags, command, (opened) =>
+    use({
+      client: clientOf(opened),
+      search: (workload, time) => searchCredentials(opened.history, workload, time),
+    }),
+  );
 }
 
 function liftedText(lifted: Lifted): string {

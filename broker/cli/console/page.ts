@@ -1,6 +1,8 @@
 /** Runs the view for an address, and renders its document or its failure with the console's navigation. */
 
-import { logsOf } from '../../audit/query/multi-log.ts';
+import type { History } from '../../audit/history/history.ts';
+import { messagesOf } from '../../audit/history/verdict.ts';
+import type { NamedLog } from '../../audit/query/multi-log.ts';
 import type { LogQueries } from '../../audit/query/queries.ts';
 import { EXIT } from '../../common/errors/cli-error.ts';
 import { notice, paragraph } from '../document/builders.ts';
@@ -16,7 +18,7 @@ import type { ReadClient } from './views/view.ts';
 
 export interface Backend {
   /** Connects for one page, so a restarted broker or a renewed identity needs only a reload. */
-  withClient<T>(use: (client: ReadClient, log: LogQueries) => Promise<T>): Promise<T>;
+  withClient<T>(use: (client: ReadClient, history: History) => Promise<T>): Promise<T>;
   /** Shell-quoted options for suggested commands, each with a leading space. */
   readonly commandOptions: string;
 }
@@ -86,13 +88,14 @@ export async function renderPage(
   if (view === undefined) return page(404, problem('Page not found', `The console has no view at ${path}.`));
   try {
     const period = periodOf(params, Date.now());
-    const document = await backend.withClient(async (full, log) => {
-      const { address, unread = [] } = logsOf(log)[0]!;
-      if (address) scope = `, ${logsOf(log).length} ${logsOf(log).length === 1 ? 'broker' : 'brokers'}`;
-      const shown = await view({ client: readOnly(full), log, period, params, upload });
-      return { ...shown, gaps: [...new Set([...unread, ...shown.gaps])] };
+    const { found, gaps } = await backend.withClient((client, history) => {
+      const show = (log: LogQueries, { length }: readonly NamedLog[]) => {
+        if (history.isMerged) scope = `, ${length} ${length === 1 ? 'broker' : 'brokers'}`;
+        return view({ client: readOnly(client), log, period, params, upload });
+      };
+      return history.ask(show, { about: 'selected-brokers' });
     });
-    return page(200, document);
+    return page(200, { ...found, gaps: [...new Set([...messagesOf(gaps), ...found.gaps])] });
   } catch (error) {
     const report = failureReportOf(error);
     if (report === undefined) throw error;

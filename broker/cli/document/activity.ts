@@ -1,13 +1,12 @@
 /** Counts key uses and denials over a period, and lists the reasons why such an answer is incomplete. */
 
-import type { Period } from '../../audit/history/verdict.ts';
-import { findGaps } from '../../audit/query/completeness.ts';
+import { History, type Question } from '../../audit/history/history.ts';
+import { messagesOf, type Period, verdictOf } from '../../audit/history/verdict.ts';
 import { NOT_KEY_USE, UNSERVED_REASONS } from '../../audit/query/denials.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { logsOf } from '../../audit/query/multi-log.ts';
-import type { Coverage, LogQueries } from '../../audit/query/queries.ts';
-import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
+import type { LogQueries } from '../../audit/query/queries.ts';
 import { countRequests, type RequestCounts } from '../../audit/query/request-counts.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
 import type { Timeline } from './document.ts';
@@ -109,22 +108,18 @@ export async function countWithGaps(
   filter: Filter,
   by: readonly Dimension[],
 ): Promise<RequestCounts & { readonly gaps: string[] }> {
-  const counts = await countForPage(log, filter, by);
-  const gaps = await coverageGaps(log, counts, filter);
+  const { found: counts, gaps } = await askForPage(log, filter, (all) => countForPage(all, filter, by));
   if (counts.shortfall) gaps.push(counts.shortfall);
   return { ...counts, gaps };
 }
 
-/** Covers a pruned, restored or truncated log, a scoped role, and the other logs of a cluster. */
-export async function coverageGaps(log: LogQueries, answer: Coverage, period: Period): Promise<string[]> {
-  const gaps = await findGaps([{ origin: '', log }], [answer], period, 'query it with --directory DIR');
-  gaps.push(await gapsOfRecordedPeers(logsOf(log), answer, period));
-  const others = answer.otherOrigins ?? [];
-  return [
-    ...gaps.flat().map(({ message }) => message),
-    ...(answer.scoped ? ['your role can see only part of the audit log'] : []),
-    ...(others.length > 0
-      ? [`the logs of the cluster's other brokers are not included: ${others.join(', ')}`]
-      : []),
-  ];
+/** A page also shows what did not happen, so an accepted gap leaves it incomplete. */
+export async function askForPage<T>(
+  log: LogQueries,
+  { since, until }: Period,
+  read: (log: LogQueries) => Promise<T>,
+): Promise<{ readonly found: T; readonly gaps: string[] }> {
+  const question: Question = { about: 'all-entries', since, until, include: 'query it with --directory DIR' };
+  const { found, gaps } = await new History(logsOf(log)).ask(read, question);
+  return { found, gaps: messagesOf(verdictOf(gaps, 'absence').blocking) };
 }

@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import type { ControlClient } from '../../client/control-client.ts';
 import { parseFindingId } from '../investigation/query/cluster-client.ts';
-import { type MultiLogFlags, withQueryableLogs } from '../investigation/query/several-logs.ts';
+import { type HistoryFlags, withHistory } from '../investigation/query/open-history.ts';
 import type { CliContext } from '../shared/context.ts';
 import { type Finding, type Logs, unlessDenied } from './log-records.ts';
 
@@ -13,17 +13,17 @@ export function gatherReport<Report extends { findings: Finding[]; gaps: string[
   command: Command,
   gather: (logs: Logs, client?: ControlClient) => Promise<Report>,
 ) {
-  const flags = command.opts<MultiLogFlags>();
-  return withQueryableLogs(context, flags, command, async (logs, client) => {
-    const report = await gather(logs, logs[0]!.client);
+  const flags = command.opts<HistoryFlags>();
+  return withHistory(context, flags, command, async ({ history, brokers: [first], client }) => {
+    const report = await history.report((logs) => gather(logs, logs[0]?.client));
     const live = await client
       ?.audit('ListFindings', { includeAcknowledged: true })
       .catch(unlessDenied(report.gaps, 'Audit.ListFindings', "the detector's state and latest figures"));
     // In a cluster, `otherOrigins` also has the brokers whose log was read but whose findings were not.
-    if (live && logs[0]!.address && (live.state === 'stalled' || live.otherOrigins.length > 0))
+    if (live && first?.address && (live.state === 'stalled' || live.otherOrigins.length > 0)) {
       report.gaps.push(...live.problems.filter((problem) => !report.gaps.includes(problem)));
-    else if (live?.state === 'stalled') report.gaps.push(...live.problems.slice(0, 1));
-    const at = (leaf: number, origin = logs[0]!.origin): string => `${origin} ${leaf}`;
+    } else if (live?.state === 'stalled') report.gaps.push(...live.problems.slice(0, 1));
+    const at = (leaf: number, origin = first?.origin): string => `${origin} ${leaf}`;
     const latest = new Map(
       live?.findings.map((one) => [at(one.leafIndex, parseFindingId(one.id).origin), one]),
     );

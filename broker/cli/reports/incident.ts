@@ -1,6 +1,8 @@
 /** Reconstructs an incident from the audit entries whose reason contains its reference. */
 
-import { gapAdvice, gapText } from '../../audit/query/gap-advice.ts';
+import { gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
+import { History } from '../../audit/history/history.ts';
+import { messagesOf, verdictOf } from '../../audit/history/verdict.ts';
 import { commandName, lastmile, shellWord } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { type Assessment, type LogFacts, mergeFacts } from '../../incident/impact/assessment.ts';
@@ -8,8 +10,13 @@ import { KEY_FREEZE } from '../../incident/impact/freezes.ts';
 import { assessImpact } from '../../incident/impact/impact.ts';
 import { sumOf, USED } from '../../incident/impact/log-snapshot.ts';
 import { holdsCredentials } from '../../incident/impact/recovery.ts';
-import type { Citation, ImpactQuery, ImpactReport, Suspect } from '../../incident/impact/report.ts';
-import { SUSPECT_KINDS } from '../../incident/impact/report.ts';
+import {
+  type Citation,
+  type ImpactQuery,
+  type ImpactReport,
+  SUSPECT_KINDS,
+  type Suspect,
+} from '../../incident/impact/report.ts';
 import { checkSources } from '../../incident/impact/sources.ts';
 import { CUT_OFF, parseCutOff } from '../../state/cut-offs.ts';
 import { containmentOf } from '../investigation/impact/containment.ts';
@@ -60,7 +67,7 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   const own = quoted.filter((one) => !(isFreeze(one) && one.by === 'lastmile')).sort(byTime);
   const [first] = own;
   if (first === undefined) {
-    const unsearched = await records.gapsOf(logs, {});
+    const unsearched = messagesOf(await new History(logs).gaps({ about: 'report' }));
     if (unsearched.length > 0) throw unknownReference(reference, unsearched);
     const sources = await checkSources(logs, {});
     throw unknownReference(reference, [...sources.gaps, ...sources.doubts]);
@@ -128,18 +135,19 @@ export async function gatherIncident(logs: Logs, query: IncidentQuery, now: numb
   const { impact, queries, usesBefore } = await assessSubjects(logs, subjects, { since, firstSignAt, now });
   // An unfreeze without its freeze shows that the incident began before the entries that are left.
   const isOlder = subjects.some(({ frozen, unfrozen }) => unfrozen && !frozen);
-  const missing = await records.logGapsOf(logs, {
+  const missing = await new History(logs).gaps({
+    about: 'report',
     since: isOlder ? '' : [since, from, start.time].sort()[0],
   });
   const gaps = missing.map(gapText);
-  const older = gaps.length === 0 ? await records.logGapsOf(logs, {}, false) : [];
+  const older = gaps.length === 0 ? await new History(logs).gaps({ about: 'other-period' }) : [];
   for (const { name } of subjects.filter(({ kind }) => kind === 'trust-domain'))
     gaps.push(`the impact on trust domain ${name} is not assessed: run ${lastmile`audit impact --ca FILE`}`);
   if (queries.length === 0 && gaps.length === 0) gaps.push(...(await checkSources(logs, { since })).gaps);
   const doubts = subjects
     .filter((one) => !isKnown(one) && one.kind !== 'claim')
     .map(({ kind, name }) => `${`${kind} ${name}`.trim()} is not assessed`);
-  if (older.some(({ accepted }) => accepted === undefined)) {
+  if (verdictOf(older, 'listing').status === 'incomplete') {
     doubts.push('older commands with this reference would be missing');
   }
   const merged = mergeFacts(queries.flat(), EXAMPLES, { gaps, doubts });

@@ -1,22 +1,11 @@
 /** Reads the changes, findings and counts that reports list, and says what could not be read. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { type Gap, type Period, unreadGaps } from '../../audit/history/verdict.ts';
-import { recordedMembers } from '../../audit/query/cluster-members.ts';
-import {
-  findGaps,
-  logStartOf,
-  WITH_ALSO,
-  withAcceptancesOf,
-  withOrigins,
-} from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
+import type { NamedLog } from '../../audit/query/multi-log.ts';
 import { allEntries } from '../../audit/query/queries.ts';
-import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
 import { countRequests } from '../../audit/query/request-counts.ts';
-import { gapsOfCopy } from '../../audit/query/whole-copy.ts';
 import { describeFinding, FINDING_OPERATION, type FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import { severityOf } from '../../incident/anomaly/severity.ts';
 import type { Citation } from '../../incident/impact/report.ts';
@@ -171,59 +160,6 @@ export function unlessDenied(gaps: string[], method: string, missing: string) {
     if (!isDenial(error)) throw error;
     gaps.push(`your role may not call ${method}, so ${missing} are missing`);
   };
-}
-
-/** Returns the messages of `logGapsOf`. */
-export async function gapsOf(logs: Logs, period: Period, withScope = true): Promise<string[]> {
-  return (await logGapsOf(logs, period, withScope)).map(({ message }) => message);
-}
-
-/**
- * Returns the reasons why the logs may lack entries of the period. Call it last, because retention may prune meanwhile.
- * @param withScope includes the gaps that affect every period alike: a scoped role and other brokers' logs
- */
-export async function logGapsOf(logs: Logs, period: Period, withScope = true): Promise<Gap[]> {
-  const answers = await Promise.all(logs.map(({ log }) => log.page({}, { limit: 1 })));
-  const found = await findGaps(logs, answers, period, WITH_ALSO);
-  const gaps = (logs[0]!.address ? withOrigins(logs, found) : found.flat()).filter(
-    ({ cause }) => withScope || cause !== 'unread',
-  );
-  const starts = await Promise.all(logs.map(({ log }, i) => logStartOf(log, answers[i]!)));
-  // `findGaps` covers the copy of a predecessor.
-  const copies = logs
-    .filter((_, i) => answers[i]?.origin === undefined)
-    .filter(({ origin }) => !starts.some(({ predecessor }) => predecessor === origin));
-  gaps.push(...(await gapsOfCopies(logs, copies, period)));
-  if (!withScope) return gaps;
-  const unread: string[] = [];
-  if (answers.some(({ scoped }) => scoped)) {
-    unread.push(
-      'your role can read only part of the log: uses, freezes and rotations outside it are omitted',
-    );
-  }
-  const queried = logs.map(({ origin }) => origin);
-  const otherOrigins = unqueriedOrigins(queried, answers);
-  if (otherOrigins.length > 0 && !logs[0]!.unread) {
-    unread.push(
-      `the logs of the cluster's brokers ${otherOrigins.join(', ')} are not included: list them in the client profile's \`controls\`, or name each with --also`,
-    );
-  }
-  const peers = await gapsOfRecordedPeers(logs, { otherOrigins }, period, WITH_ALSO);
-  return [...gaps, ...unreadGaps(unread), ...peers];
-}
-
-async function gapsOfCopies(logs: Logs, copies: Logs, period: Period): Promise<Gap[]> {
-  if (copies.length === 0) return [];
-  const { since, former } = await recordedMembers(logs, period);
-  const gaps: Gap[] = [];
-  for (const copy of copies) {
-    const member = former.get(copy.origin);
-    if (member !== undefined && !since.has(copy.origin)) continue;
-    const last = (await copy.log.page({}, { limit: 1 })).entries[0]?.entry;
-    if (period.until !== undefined && period.until <= (last?.time ?? '')) continue;
-    gaps.push(...(await gapsOfCopy(copy, last, member)));
-  }
-  return await withAcceptancesOf(logs, gaps, period);
 }
 
 /** Describes a change in a few words, such as `Freeze workload spiffe://…`. */

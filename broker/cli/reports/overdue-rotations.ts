@@ -3,6 +3,7 @@
 import { termsByKey } from '../../../policy/load/load-keys.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
+import { History } from '../../audit/history/history.ts';
 import type { Gap } from '../../audit/history/verdict.ts';
 import { countAcrossLogs } from '../../audit/query/multi-log.ts';
 import type { ControlClient } from '../../client/control-client.ts';
@@ -11,7 +12,7 @@ import { formatTime } from '../document/format.ts';
 import { reviewedPolicy } from '../investigation/query/reviewed-policy.ts';
 import type { CliContext } from '../shared/context.ts';
 import { isDenial } from '../shared/denied-request.ts';
-import { changesOf, type Logs, logGapsOf, unlessDenied } from './log-records.ts';
+import { changesOf, type Logs, unlessDenied } from './log-records.ts';
 import { isRotationOnTime } from './rotation-on-time.ts';
 
 /** As in automatic rotation, these do not count against `afterUses`. */
@@ -69,7 +70,8 @@ export async function overdueRotations(
     const since = activeOf(key)?.createdAt;
     if (since === undefined) continue;
     const message = `${doubt(key)} since ${since}: supply that part, or rotate the key`;
-    for (const gap of await logGapsOf(logs, { since }, false)) onUncounted({ ...gap, message });
+    const missing = await new History(logs).gaps({ about: 'other-period', since });
+    for (const gap of missing) onUncounted({ ...gap, message });
   }
   const keys = limited.flatMap((key) => {
     if (!versions.has(key) || (isCut && !catalog)) gaps.push(doubt(key));

@@ -1,8 +1,9 @@
 /** Summarizes a period of the audit log, and the equally long period before it. */
 
-import type { Gap } from '../../audit/history/verdict.ts';
+import { gapAdvice, gapText } from '../../audit/history/gap-advice.ts';
+import { History } from '../../audit/history/history.ts';
+import { claimOf, type Gap, messagesOf, verdictOf } from '../../audit/history/verdict.ts';
 import { UNSERVED_REASONS } from '../../audit/query/denials.ts';
-import { gapAdvice, gapText } from '../../audit/query/gap-advice.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import { REJECTED, withoutRejections } from '../../audit/query/rejections.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
@@ -10,18 +11,8 @@ import type { Reason } from '../../proto/reasons.ts';
 import { activity, type ClosedPeriod } from '../document/activity.ts';
 import type { Timeline } from '../document/document.ts';
 import { formatTime } from '../document/format.ts';
-import { blockingGaps } from '../investigation/query/completeness.ts';
 import { emergencyUsesOf } from './emergency-uses.ts';
-import {
-  byTime,
-  type Change,
-  changesOf,
-  countsOf,
-  findingsOf,
-  gapsOf,
-  type Logs,
-  logGapsOf,
-} from './log-records.ts';
+import { byTime, type Change, changesOf, countsOf, findingsOf, type Logs } from './log-records.ts';
 import type { overdueRotations } from './overdue-rotations.ts';
 import { headlineOf } from './periodic-headline.ts';
 import { trustChangesOf } from './trust-changes.ts';
@@ -66,12 +57,12 @@ export function addGaps(
   rows: number,
   advise: typeof gapAdvice = gapAdvice,
 ): void {
-  const open = blockingGaps(found, rows);
+  const { blocking, noted } = verdictOf(found, claimOf(rows));
   const add = (list: string[], texts: readonly string[]) =>
     list.push(...new Set(texts).difference(new Set(list)));
-  add(report.gaps, open.map(gapText));
-  add(report.acceptedGaps, found.filter((gap) => !open.includes(gap)).map(gapText));
-  add(report.gapAdvice, advise(open));
+  add(report.gaps, blocking.map(gapText));
+  add(report.acceptedGaps, noted.map(gapText));
+  add(report.gapAdvice, advise(blocking));
 }
 
 export async function gatherPeriod(logs: Logs, period: ClosedPeriod, now: number = Date.now()) {
@@ -101,9 +92,11 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod, now: number
   const emergencyUses = await emergencyUsesOf(logs, period);
   const { headline, containment } = await headlineOf(logs, period, emergencyUses, now);
   const omissions: Omissions = { gaps: [], acceptedGaps: [], gapAdvice: [] };
-  addGaps(omissions, await logGapsOf(logs, period), current.totals.uses);
+  const history = new History(logs);
+  addGaps(omissions, await history.gaps({ about: 'report', ...period }), current.totals.uses);
   // A gap of both periods, such as a scope, still allows a comparison of the visible parts.
-  const missing = [...startsAfter(since), ...(await gapsOf(logs, earlier, false))];
+  const earlierGaps = await history.gaps({ about: 'other-period', ...earlier });
+  const missing = [...startsAfter(since), ...messagesOf(earlierGaps)];
   const previous = { ...earlier, totals: missing.length > 0 ? null : before.totals, gaps: missing };
   const isUnproven = headline.tone === 'good' && omissions.gaps.length + omissions.acceptedGaps.length > 0;
   const caveat = omissions.gaps.length > 0 ? 'The report is incomplete.' : 'The period has an accepted gap.';

@@ -1,6 +1,6 @@
 /** Finds changes to trust files and lastmile.yaml by comparing runtime manifests, which also covers restarts. */
 
-import { logStartOf } from '../../audit/query/completeness.ts';
+import { logStartOf } from '../../audit/query/log-start.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import { type Change, changesOf, type Logs } from './log-records.ts';
 

@@ -8,7 +8,7 @@ import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promi
 import { isDeepStrictEqual } from 'node:util';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
-import { logStartOf } from '../../audit/query/completeness.ts';
+import { logStartOf } from '../../audit/query/log-start.ts';
 import { allEntries } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import type { Log } from '../../common/telemetry/log.ts';

@@ -164,7 +164,7 @@ describe('the extent of the search', () => {
   it('is not complete without the log of a removed member', async () => {
     await using cluster = await spread([manifestWith([]), use('thief', 'sign')], ['a', 'b'], () => 0);
     const since = new Date(cluster.now - 1).toISOString();
-    expect(await searchOf([cluster.logs[0]])).toEqual(because('incomplete', 'logs of b'));
+    expect(await searchOf([cluster.logs[0]])).toEqual(because('incomplete', 'log of b'));
     expect(await searchOf([cluster.logs[0]], { since })).toEqual(because('uncertain', 'left the cluster'));
   });
 

@@ -4,9 +4,10 @@
  */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { GapSearch } from '../../audit/history/gap-search.ts';
 import type { Gap } from '../../audit/history/verdict.ts';
-import { findGaps, WITH_ALSO } from '../../audit/query/completeness.ts';
 import type { Filter } from '../../audit/query/filter.ts';
+import type { NamedLog } from '../../audit/query/multi-log.ts';
 import { isRejection, REJECTED } from '../../audit/query/rejections.ts';
 import { type Tally, tally } from './activity.ts';
 import { affectedKeys, type HarmedVersion, harmedVersions, worstHarms } from './affected-keys.ts';
@@ -36,7 +37,7 @@ import {
   type Window,
 } from './report.ts';
 import { type AcrossLogs, dataKeysOf, stillValid, type Unwrapped, unwrappedIn, useOf } from './results.ts';
-import { checkSources, type Source } from './sources.ts';
+import { checkSources } from './sources.ts';
 import { describeSuspects, type ResolvedSuspect, resolveSuspects, unionOf } from './suspects.ts';
 
 /** What the search of every other log needs to know from this one. */
@@ -55,25 +56,22 @@ interface Assessed extends LogFacts {
 
 /** Returns one report per log, matching freezes, keys and revocations across all logs. `now` is in Unix milliseconds. */
 export async function assessImpact(
-  logs: readonly Source[],
+  logs: readonly NamedLog[],
   query: ImpactQuery,
   now: number,
 ): Promise<readonly Assessed[]> {
   const { since, until } = query;
   const snapshots = await LogSnapshot.openAll(logs);
-  const coverages = snapshots.map(({ coverage }) => coverage);
-  const windowGaps = await findGaps(logs, coverages, query, WITH_ALSO);
-  const historyGaps = await findGaps(logs, coverages, {}, WITH_ALSO);
+  const reported = new Map(logs.map(({ origin }, i) => [origin, snapshots[i]?.coverage ?? {}]));
+  const inWindow = new GapSearch(logs, { since, until, reported });
+  const ever = new GapSearch(logs, { reported });
+  const windowGaps = await Promise.all(logs.map((one) => inWindow.startOf(one)));
+  const historyGaps = await Promise.all(logs.map((one) => ever.startOf(one)));
   const sources = await checkSources(logs, query);
   const shared = { affected: new Map<LogSnapshot, Filter>(), unwrapped: new Map<LogSnapshot, Unwrapped>() };
   for (const [i, snapshot] of snapshots.entries()) {
-    snapshot.historyGaps = (historyGaps[i] ?? []).filter(({ cause }) => cause !== 'unread');
-    snapshot.checkWindow(
-      logs[i]!.origin,
-      query,
-      windowGaps[i]!.filter(({ cause }) => cause !== 'unread'),
-      sources.upToDate.has(logs[i]!.origin),
-    );
+    snapshot.historyGaps = historyGaps[i] ?? [];
+    snapshot.checkWindow(logs[i]!.origin, query, windowGaps[i] ?? [], sources.upToDate.has(logs[i]!.origin));
   }
   const changes = await Promise.all(snapshots.map(freezeChanges));
   const freezes = changes.map(activeFreezes);

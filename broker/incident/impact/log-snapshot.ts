@@ -2,11 +2,12 @@
 
 import { operationsReturning } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { gapText } from '../../audit/history/gap-advice.ts';
+import { SCOPED_ROLE } from '../../audit/history/gap-search.ts';
 import type { Gap } from '../../audit/history/verdict.ts';
-import { logStartOf } from '../../audit/query/completeness.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { gapText } from '../../audit/query/gap-advice.ts';
+import { logStartOf } from '../../audit/query/log-start.ts';
 import { mergeByTime, type NamedLog } from '../../audit/query/multi-log.ts';
 import {
   addTo,
@@ -189,10 +190,7 @@ export class LogSnapshot {
   }
 
   #check({ scoped, prunedBefore }: Coverage): void {
-    if (scoped)
-      this.gaps.add(
-        'your role can read only part of the log: uses, freezes and rotations outside it are omitted',
-      );
+    if (scoped) this.gaps.add(SCOPED_ROLE);
     if (prunedBefore !== this.coverage.prunedBefore)
       this.gaps.add('entries were pruned while the report was being generated');
   }

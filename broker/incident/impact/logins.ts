@@ -2,8 +2,9 @@
 
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { acceptAdvice } from '../../audit/history/gap-advice.ts';
+import { verdictOf } from '../../audit/history/verdict.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { acceptAdvice } from '../../audit/query/gap-advice.ts';
 import { commandName } from '../../common/command-hint.ts';
 import type { CertificateSummary } from '../../state/tables/certificate-rows.ts';
 import {
@@ -87,7 +88,7 @@ function noteMissingHistory(snapshot: LogSnapshot): void {
   const { historyGaps, containmentUnknown, containmentAssumes, notes } = snapshot;
   if (historyGaps.length === 0) return;
   const check = commandName('certificates list');
-  if (historyGaps.every(({ accepted }) => accepted !== undefined)) {
+  if (verdictOf(historyGaps, 'listing').status === 'accepted') {
     containmentAssumes.add(`no login or CA from the accepted gap is still valid (check ${check})`);
     return;
   }

@@ -1,6 +1,7 @@
 /** Finds out when the owner got a workload or subject back, and which later requests are still the attacker's. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { verdictOf } from '../../audit/history/verdict.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { severityOf } from '../anomaly/severity.ts';
@@ -184,7 +185,7 @@ async function noteEarlierAlerts(log: LogSnapshot, scope: Scope): Promise<void> 
 function noteAcceptedGaps({ snapshot, suspect }: Scope): void {
   if (suspect.kind !== 'workload') return;
   const gaps = snapshot.all.flatMap(({ historyGaps }) => historyGaps);
-  if (gaps.every(({ accepted }) => accepted === undefined)) return;
+  if (verdictOf(gaps, 'listing').noted.length === 0) return;
   snapshot.containmentAssumes.add(
     `no stolen key of ${suspect.name} was used only in the accepted gap (such a key is not frozen)`,
   );

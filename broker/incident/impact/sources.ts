@@ -1,18 +1,12 @@
 /** Checks that the logs of an assessment are all that there are, and that none is an outdated copy. */
 
-import type { Gap } from '../../audit/history/verdict.ts';
-import { hasUnnamedPeers, recordedMembers, wasMemberSince } from '../../audit/query/cluster-members.ts';
-import { logStartOf, withAcceptancesOf } from '../../audit/query/completeness.ts';
-import { acceptAdvice, gapText } from '../../audit/query/gap-advice.ts';
-import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
-import { gapsOfRecordedPeers } from '../../audit/query/recorded-peers.ts';
-import { gapsOfCopy } from '../../audit/query/whole-copy.ts';
+import { acceptAdvice, gapText } from '../../audit/history/gap-advice.ts';
+import { GapSearch } from '../../audit/history/gap-search.ts';
+import { type Gap, verdictOf } from '../../audit/history/verdict.ts';
+import { hasUnnamedPeers, wasMemberSince } from '../../audit/query/cluster-members.ts';
+import { logStartOf } from '../../audit/query/log-start.ts';
+import type { NamedLog } from '../../audit/query/multi-log.ts';
 import type { Window } from './report.ts';
-
-export interface Source extends NamedLog {
-  /** Set for a copy. */
-  readonly directory?: string | undefined;
-}
 
 interface SourceCheck {
   readonly gaps: string[];
@@ -25,36 +19,33 @@ interface SourceCheck {
   readonly upToDate: Set<string>;
 }
 
-export async function checkSources(logs: readonly Source[], window: Window): Promise<SourceCheck> {
+export async function checkSources(logs: readonly NamedLog[], window: Window): Promise<SourceCheck> {
   const check: SourceCheck = { gaps: [], acceptable: [], doubts: [], assumptions: [], upToDate: new Set() };
   const heads = await Promise.all(
     logs.map(async (source) => ({ source, page: await source.log.page({}, { limit: 1 }) })),
   );
   const pages = heads.map(({ page }) => page);
-  const origins = logs.map(({ origin }) => origin);
-  const members = await recordedMembers(logs, window);
+  const reported = new Map(heads.map(({ source, page }) => [source.origin, page]));
+  const inWindow = new GapSearch(logs, { ...window, reported });
+  const ever = new GapSearch(logs, { reported });
+  const missing = [
+    ...(await inWindow.unreached()),
+    ...(await inWindow.peers()),
+    ...(await inWindow.members()),
+  ];
+  check.gaps.push(...missing.map(gapText));
+  check.acceptable.push(...missing.filter(({ interval }) => interval !== undefined));
 
-  const unread = logs[0]?.unread;
-  const reported = unqueriedOrigins(origins, pages);
-  const known = new Set([...origins, ...reported]);
-  const lost = await lostLogs(logs, window);
-  const named = new Set([...known, ...lost.map(({ interval }) => interval?.origin)]);
-  // `unread` already names the members that running brokers report.
-  const missing = [...(unread ? [] : reported), ...members.since.difference(named)];
-  check.gaps.push(...(unread ?? []), ...lost.map(gapText));
-  check.acceptable.push(...lost);
-  if (missing.length > 0)
-    check.gaps.push(
-      `the logs of ${missing.join(', ')}, brokers of the same cluster, are not included: name each with --also`,
-    );
-  await checkEarlierMembers(logs, members.ever.difference(members.since).difference(known), check);
+  const members = await inWindow.membership();
+  const earlier = members.ever.difference(members.since).difference(reported);
+  await checkEarlierMembers(ever, earlier, check);
 
   if (await isMembershipUnknown(logs))
     (logs.length === 1 ? check.gaps : check.doubts).push(
       "these copies do not name their cluster's members, so check that --also names every other member's log",
     );
 
-  // `findGaps` checks the copy of a log that a restore replaced.
+  // `GapSearch.startOf` checks the copy of a log that a restore replaced.
   const starts = await Promise.all(heads.map(({ source, page }) => logStartOf(source.log, page, [])));
   const replaced = starts.flatMap(({ predecessor }) => predecessor || []);
   const end = window.until ?? window.since ?? '';
@@ -63,7 +54,7 @@ export async function checkSources(logs: readonly Source[], window: Window): Pro
     const { origin, directory } = source;
     const isRunning = page.origin !== undefined;
     const member = members.former.get(origin);
-    const [gap] = await withAcceptancesOf(logs, await gapsOfCopy(source, page.entries[0]?.entry, member), {});
+    const [gap] = await ever.endOf(source);
     const isGapEarlier =
       member !== undefined && gap?.interval !== undefined && !wasMemberSince(member, window);
     const isWholeFormer = member !== undefined && (gap === undefined || isGapEarlier);
@@ -75,13 +66,7 @@ export async function checkSources(logs: readonly Source[], window: Window): Pro
   return check;
 }
 
-/** Returns a gap for each log of the window that is recorded as lost. */
-async function lostLogs(logs: readonly Source[], window: Window): Promise<Gap[]> {
-  const gaps = await gapsOfRecordedPeers(logs, {}, window);
-  return gaps.filter(({ interval }) => interval !== undefined);
-}
-
-function noteShortfall(gap: Gap, logs: readonly Source[], window: Window, check: SourceCheck): void {
+function noteShortfall(gap: Gap, logs: readonly NamedLog[], window: Window, check: SourceCheck): void {
   // The window of a single copy ends where the copy does, but a freeze may have been lifted since.
   const isInWindow = logs.length > 1 && window.until === undefined;
   (isInWindow ? check.gaps : check.doubts).push(gapText(gap));
@@ -90,17 +75,18 @@ function noteShortfall(gap: Gap, logs: readonly Source[], window: Window, check:
 
 /** An administrator's acceptance turns the doubt about entries from before the window into an assumption. */
 function noteEarlierGap(gap: Gap, what: string, check: SourceCheck): void {
-  if (gap.accepted !== undefined) check.assumptions.push(`nothing in ${what} still gives access`);
+  const { status } = verdictOf([gap], 'listing');
+  if (status === 'accepted') check.assumptions.push(`nothing in ${what} still gives access`);
   else check.doubts.push([gap.message, ...acceptAdvice([gap])].join('; '));
 }
 
 async function checkEarlierMembers(
-  logs: readonly Source[],
+  ever: GapSearch,
   origins: ReadonlySet<string>,
   check: SourceCheck,
 ): Promise<void> {
   if (origins.size === 0) return;
-  const gaps = await gapsOfRecordedPeers(logs, {}, {});
+  const gaps = await ever.members();
   for (const origin of origins) {
     const message = `the log of ${origin}, which left the cluster before the window, is not included`;
     const lost = gaps.find(({ interval }) => interval?.origin === origin);
@@ -108,7 +94,7 @@ async function checkEarlierMembers(
   }
 }
 
-async function isMembershipUnknown(logs: readonly Source[]): Promise<boolean> {
+async function isMembershipUnknown(logs: readonly NamedLog[]): Promise<boolean> {
   if (logs.some(({ directory }) => directory === undefined)) return false;
   return (await Promise.all(logs.map(hasUnnamedPeers))).every(Boolean);
 }

@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import { z } from 'zod';
 import { AuditError } from '../../audit/entry/entry.ts';
-import { acceptsLoss, HISTORY_ENTRY } from '../../audit/query/completeness.ts';
+import { acceptsLoss, HISTORY_ENTRY } from '../../audit/query/log-start.ts';
 import { allEntries, firstEntries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';

@@ -7,7 +7,7 @@ import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { isGeneratedLabel } from '../../../hsm-adapters/profiles/identifiers.ts';
 import { profileOf } from '../../../hsm-adapters/profiles/token-profile.ts';
 import type { GuessLimit, PolicySet } from '../../../policy/decision.ts';
-import { HISTORY_ENTRY } from '../../audit/query/completeness.ts';
+import { HISTORY_ENTRY } from '../../audit/query/log-start.ts';
 import { firstEntries } from '../../audit/query/queries.ts';
 import { LOG_SUBJECT, type Sequencer } from '../../audit/sequencer.ts';
 import { commandName, lastmile } from '../../common/command-hint.ts';

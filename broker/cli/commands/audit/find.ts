@@ -2,9 +2,8 @@
 
 import type { Command } from 'commander';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
+import { type Gap, unreadGaps, verdictOf } from '../../../audit/history/verdict.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { logsOf } from '../../../audit/query/multi-log.ts';
 import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -26,20 +25,24 @@ import {
   type SearchItem,
   type SearchItemFlags,
 } from '../../investigation/find/search-items.ts';
-import {
-  gapsOfLog,
-  requireComplete,
-  requireCompleteListing,
-} from '../../investigation/query/completeness.ts';
 import { type Format, formatOption } from '../../investigation/query/entry-records.ts';
 import { filterFromOptions, withFilterOptions } from '../../investigation/query/filter-options.ts';
-import { gapsOfFormerMembers, gapsOfMembers } from '../../investigation/query/member-logs.ts';
-import { coverageText, withLogOptions } from '../../investigation/query/open-log.ts';
-import { alsoOption, type MultiLogFlags, withClusterLog } from '../../investigation/query/several-logs.ts';
+import {
+  coverageText,
+  requireComplete,
+  requireCompleteListing,
+} from '../../investigation/query/gap-output.ts';
+import {
+  alsoOption,
+  type HistoryFlags,
+  type OpenHistory,
+  withHistory,
+  withLogOptions,
+} from '../../investigation/query/open-history.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 
-interface Flags extends MultiLogFlags, SearchItemFlags {
+interface Flags extends HistoryFlags, SearchItemFlags {
   readonly format: Format;
   readonly since?: string;
 }
@@ -68,11 +71,8 @@ export function addAuditFind(audit: Command, context: CliContext): void {
     .action(async (flags: Flags) => {
       const within = { ...filterFromOptions(command), since: flags.since };
       const sought = await readSearchItems(context, flags);
-      const { findings, generations, ...coverage } = await withClusterLog(
-        context,
-        flags,
-        command,
-        (log, _client, omitted = []) => search(log, sought, within, omitted),
+      const { findings, generations, ...coverage } = await withHistory(context, flags, command, (opened) =>
+        search(opened, sought, within),
       );
       if (flags.json === true) await write(context.stdout, json({ findings, generations, ...coverage }));
       else {
@@ -85,33 +85,37 @@ export function addAuditFind(audit: Command, context: CliContext): void {
   withLogOptions(withFilterOptions(withListOptions(command)), context);
 }
 
-/** @param omitted describes the entries that a copy has not published */
-async function search(
-  log: LogQueries,
-  sought: readonly SearchItem[],
-  within: Filter,
-  omitted: readonly string[],
-) {
-  const found = await lookUp(log, sought, within);
-  const gaps = await gapsOfLog(log, found, within);
-  const missed = sought.filter((_, i) => found.findings[i]?.verdict === 'not-found');
-  if (missed.length > 0) gaps.push(...unreadGaps(omitted));
-  const gapsOf = missed.length > 0 ? gapsOfMembers : gapsOfFormerMembers;
-  gaps.push(...(await gapsOf(logsOf(log), found, within)));
-  const isWholeLog = !found.scoped && !found.otherOrigins?.length && gaps.length === 0;
-  const attribute = attributor(log);
-  const findings: JudgedFinding[] = [];
-  for (const [i, finding] of found.findings.entries()) {
-    const attributions = [];
-    for (const entry of finding.entries) attributions.push(await attribute(entry));
-    findings.push({ ...finding, ...judge(finding, sought[i], isWholeLog), attributions });
-  }
+async function search({ history, brokers }: OpenHistory, sought: readonly SearchItem[], within: Filter) {
+  // Whoever names several logs of a running cluster asks about all of it.
+  const ifAllFound = history.isMerged && brokers.length > 0 ? 'visible-entries' : 'matches';
+  const { found, gaps } = await history.ask(
+    (log) => trace(log, sought, within),
+    ({ findings }) => ({
+      about: findings.some(({ verdict }) => verdict === 'not-found') ? 'all-entries' : ifAllFound,
+      since: within.since,
+    }),
+  );
+  const isWholeLog = verdictOf(gaps, 'absence').status === 'complete';
+  const findings = found.findings.map((one, i) => ({ ...one, ...judge(one, sought[i], isWholeLog) }));
+  const missed = sought.filter((_, i) => findings[i]?.verdict === 'not-found');
   gaps.push(...unreadGaps(missed.flatMap(({ doubt }) => doubt ?? [])));
   for (const { name, verdict } of findings.filter((finding) => isPartial(finding.verdict))) {
     const part = verdict === 'data-key-only' ? 'a data key' : 'a signature';
     gaps.push(...unreadGaps([`${name} has ${part} from this broker, but its content was not checked`]));
   }
-  return { ...found, findings, gaps, generations: await generationsOf(log, findings) };
+  return { ...found, findings, gaps };
+}
+
+async function trace(log: LogQueries, sought: readonly SearchItem[], within: Filter) {
+  const found = await lookUp(log, sought, within);
+  const attribute = attributor(log);
+  const findings = [];
+  for (const finding of found.findings) {
+    const attributions = [];
+    for (const entry of finding.entries) attributions.push(await attribute(entry));
+    findings.push({ ...finding, attributions });
+  }
+  return { ...found, findings, generations: await generationsOf(log, findings) };
 }
 
 function judge(

@@ -1,12 +1,12 @@
 /** Implements `lastmile audit impact`, which reports the scope of a compromise. */
 
 import type { Command } from 'commander';
+import { gapAdvice } from '../../../audit/history/gap-advice.ts';
 import type { Gap } from '../../../audit/history/verdict.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { gapAdvice } from '../../../audit/query/gap-advice.ts';
+import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { allPages, type LogQueries } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import type { Source } from '../../../incident/impact/sources.ts';
 import { writeOutput } from '../../input/files.ts';
 import { containmentOf } from '../../investigation/impact/containment.ts';
 import { reportText } from '../../investigation/impact/report-text.ts';
@@ -15,13 +15,12 @@ import {
   type SelectorFlags,
   withImpactSelectors,
 } from '../../investigation/impact/selectors.ts';
-import { withLogOptions, withQueryableLog } from '../../investigation/query/open-log.ts';
 import {
   alsoOption,
-  type MultiLogFlags,
-  readsSeveralLogs,
-  withQueryableLogs,
-} from '../../investigation/query/several-logs.ts';
+  type HistoryFlags,
+  withHistory,
+  withLogOptions,
+} from '../../investigation/query/open-history.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 
@@ -47,13 +46,13 @@ Examples:
   lastmile audit impact --firmware '<7.8.4' --key payments/jwt@1 --json
 `,
     )
-    .action(async (flags: SelectorFlags & MultiLogFlags & { readonly entries?: string }) => {
+    .action(async (flags: SelectorFlags & HistoryFlags & { readonly entries?: string }) => {
       if (flags.entries === '-')
         throw new CliError(EXIT.usage, '--entries needs a file, because the report goes to standard output');
       const query = await parseImpactQuery(context, flags);
       const { assessImpact } = await import('../../../incident/impact/impact.ts');
       const { mergeFacts } = await import('../../../incident/impact/assessment.ts');
-      const assess = async (logs: readonly Source[]): Promise<void> => {
+      const assess = async (logs: readonly NamedLog[]) => {
         const assessed = await assessImpact(logs, query, Date.now());
         const reports = assessed.map(({ report }) => report);
         const merged = mergeFacts(assessed, flags.limit);
@@ -68,15 +67,12 @@ Examples:
             yield* linesOf(logs[i]!.log, affected, report.logSize);
         }
         if (flags.entries !== undefined) await writeOutput(context, flags.entries, lines(), 0o600);
-        requireNoGaps(
-          gaps,
-          assessed.flatMap(({ windowGaps }) => windowGaps),
-        );
+        return { gaps, windowGaps: assessed.flatMap(({ windowGaps }) => windowGaps) };
       };
-      if (readsSeveralLogs(context, flags)) return await withQueryableLogs(context, flags, command, assess);
-      await withQueryableLog(context, flags, command, (log) =>
-        assess([{ origin: '', log, directory: flags.directory }]),
+      const { gaps, windowGaps } = await withHistory(context, flags, command, ({ history }) =>
+        history.report(assess),
       );
+      requireNoGaps(gaps, windowGaps);
     });
   withLogOptions(command, context);
 }

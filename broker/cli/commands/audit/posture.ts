@@ -4,7 +4,8 @@ import type { Command } from 'commander';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
-import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../../investigation/query/several-logs.ts';
+import { alsoOption, type HistoryFlags, withHistory } from '../../investigation/query/open-history.ts';
+import type { OpenLog } from '../../investigation/query/open-log.ts';
 import type { postureReport } from '../../reports/posture/report.ts';
 import { formatOf, type ReportFlags, withReportOptions, writeReport } from '../../reports/report-output.ts';
 import { withConnection } from '../../shared/connection.ts';
@@ -28,12 +29,12 @@ export function addAuditPosture(audit: Command, context: CliContext): void {
       '\nExamples:\n  lastmile audit posture --out posture.json\n  lastmile audit posture --baseline posture.json\n',
     )
     .action(
-      async ({ baseline: file, ...flags }: MultiLogFlags & ReportFlags & { readonly baseline?: string }) => {
+      async ({ baseline: file, ...flags }: HistoryFlags & ReportFlags & { readonly baseline?: string }) => {
         const { parseBaseline } = await import('../../reports/posture/baseline.ts');
         const { collectPosture } = await import('../../reports/posture/facts.ts');
         const { lineageOf } = await import('../../reports/posture/lineage.ts');
         const { postureDocument, postureReport } = await import('../../reports/posture/report.ts');
-        const report = await withQueryableLogs(context, flags, command, async (logs) => {
+        const check = async (logs: readonly OpenLog[]) => {
           const origins = logs.map(({ origin }) => origin);
           const lineage = await lineageOf(logs);
           const baseline =
@@ -41,7 +42,8 @@ export function addAuditPosture(audit: Command, context: CliContext): void {
               ? undefined
               : parseBaseline(await readTextFile(context, file, MAX_BASELINE_BYTES), file, origins, lineage);
           return postureReport(await collectPosture(context, logs, lineage, Date.now()), baseline, lineage);
-        });
+        };
+        const report = await withHistory(context, flags, command, ({ history }) => history.report(check));
         // A report in a file may never be read.
         if ((flags.out ?? '-') !== '-' && flags.json !== true)
           for (const hint of report.hints) await write(context.stderr, `hint: ${hint}\n`);

@@ -1,15 +1,14 @@
 /** Defines `lastmile audit report`, which summarizes a period. */
 
 import type { Command } from 'commander';
-import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
+import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
 import { requireRange, timeOrAgo } from '../../input/time.ts';
-import { withLogOptions } from '../../investigation/query/open-log.ts';
-import { alsoOption, type MultiLogFlags } from '../../investigation/query/several-logs.ts';
+import { alsoOption, type HistoryFlags, withLogOptions } from '../../investigation/query/open-history.ts';
 import { gatherReport } from '../../reports/gather.ts';
 import { formatOf, type ReportFlags, withReportOptions, writeReport } from '../../reports/report-output.ts';
 import type { CliContext } from '../../shared/context.ts';
 
-type Flags = MultiLogFlags & ReportFlags & Partial<Record<'since' | 'until', string>>;
+type Flags = HistoryFlags & ReportFlags & Partial<Record<'since' | 'until', string>>;
 
 export function addAuditReport(audit: Command, context: CliContext): void {
   const command: Command = audit

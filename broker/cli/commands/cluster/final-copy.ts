@@ -2,7 +2,8 @@
 
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
 import { sumsOf } from '../../../audit/publish/pruned-sums.ts';
-import { logStartOf } from '../../../audit/query/completeness.ts';
+import { Search } from '../../../audit/query/index/search.ts';
+import { logStartOf } from '../../../audit/query/log-start.ts';
 import { type FormerLog, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { readPruned } from '../../../audit/tlog/pruned.ts';
 import { verifyLog } from '../../../audit/tlog/verify/verify-log.ts';
@@ -11,9 +12,12 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { FinalTotalsBuilder } from '../../../keys/cluster/final-totals.ts';
 import type { FinalLog, VersionTotals } from '../../../state/tables/final-log-rows.ts';
 import type { ReadableEntries } from '../../input/log-entries.ts';
-import { BACKUP_MARKER, logWithUnpublished, rootAt } from '../../investigation/query/dead-log.ts';
-import { withRetainedLog } from '../../investigation/query/open-log.ts';
-import type { ConnectionFlags } from '../../shared/connection.ts';
+import {
+  BACKUP_MARKER,
+  logWithUnpublished,
+  rootAt,
+  withIndexedCopy,
+} from '../../investigation/query/log-copy.ts';
 import type { CliContext } from '../../shared/context.ts';
 
 interface FinalCopy extends Omit<FinalLog, 'origin'> {
@@ -24,14 +28,13 @@ interface FinalCopy extends Omit<FinalLog, 'origin'> {
 /** @throws CliError with exit code 4 if the copy is damaged or another log, or 5 if it lacks entries */
 export async function readFinalCopy(
   context: CliContext,
-  connection: ConnectionFlags,
   directory: string,
   member: FormerLog,
   verifierKeys: readonly string[] | undefined,
 ): Promise<FinalCopy> {
   const files = await logWithUnpublished(context, directory, member.origin);
-  const flags = { ...connection, directory, files };
-  return await withRetainedLog(context, flags, undefined, async (log) => {
+  return await withIndexedCopy(context, files, undefined, async ({ index, source }) => {
+    const log = new Search(index, source);
     const builder = await verified(files, verifierKeys);
     const size = await files.treeSize();
     await requireKnownEntries(files, size, member);

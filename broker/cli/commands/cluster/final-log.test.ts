@@ -149,7 +149,7 @@ describe('`cluster final-log`', () => {
 
 describe.each([
   ['keys uses box@1', 'box@1: 12 uses'],
-  ['audit query --key box --key-version 1 --count', '12'],
+  ['audit query --key box --key-version 1 --kind key-use --count', '12'],
 ])('`%s` finds something at a survivor', (line, text) => {
   const also = (directory: string) => run(`${line} --also ./${directory}`);
   const incomplete = (why: string) => ({ code: 5, err: expect.stringContaining(why) });

@@ -6,7 +6,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { VersionTotals } from '../../../state/tables/final-log-rows.ts';
 import { readVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
-import { originIn } from '../../investigation/query/dead-log.ts';
+import { originIn } from '../../investigation/query/log-copy.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
@@ -57,7 +57,7 @@ async function recordCopy(context: CliContext, directory: string, flags: Flags):
   if (origin === undefined) throw new CliError(EXIT.usage, `${directory} is not the directory of a log`);
   const verifierKeys = await readVerifierKeys(context, flags.verifierKey);
   const member = await withControlClient(context, flags, (client) => formerMember(client, origin));
-  const { totals, isClosed, ...final } = await readFinalCopy(context, flags, directory, member, verifierKeys);
+  const { totals, isClosed, ...final } = await readFinalCopy(context, directory, member, verifierKeys);
   const request = { ...final, origin, reason: flags.reason };
   const { log } = await withControlClient(context, flags, async (client) => {
     const pages = paginate(totals);

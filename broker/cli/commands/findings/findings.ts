@@ -9,6 +9,7 @@ import type { AnomalyFinding__Output } from '../../../proto/gen/lastmile/v1/Anom
 import type { ListFindingsResponse__Output } from '../../../proto/gen/lastmile/v1/ListFindingsResponse.ts';
 import { patternText, responseText, severityText } from '../../document/finding-text.ts';
 import { paragraph, wrappedFields } from '../../investigation/impact/layout.ts';
+import { brokerQueries } from '../../investigation/query/broker-queries.ts';
 import { withCluster } from '../../investigation/query/cluster.ts';
 import type { Broker } from '../../investigation/query/cluster-client.ts';
 import { type ConnectionFlags, withConnection } from '../../shared/connection.ts';
@@ -109,7 +110,8 @@ interface CitedEntry {
 }
 
 /** An entry that is pruned, or that the role may not read, has only its leaf index. */
-async function citedEntries({ log }: Broker, leaves: readonly number[]): Promise<CitedEntry[]> {
+async function citedEntries({ client }: Broker, leaves: readonly number[]): Promise<CitedEntry[]> {
+  const log = brokerQueries(client);
   const cited: CitedEntry[] = [];
   try {
     for (const leaf of leaves) {

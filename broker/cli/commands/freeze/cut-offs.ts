@@ -1,6 +1,6 @@
 /** Stores, relaxes and lifts a workload's cut-off. */
 
-import { gapText } from '../../../audit/query/gap-advice.ts';
+import { gapText } from '../../../audit/history/gap-advice.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import {

@@ -1,5 +1,6 @@
 import { afterEach, expect, it, vi } from 'vitest';
-import * as cluster from '../../investigation/query/cluster.ts';
+import { History } from '../../../audit/history/history.ts';
+import * as opener from '../../investigation/query/open-history.ts';
 import { type Frozen, followUp } from './freeze-follow-up.ts';
 
 afterEach(() => vi.restoreAllMocks());
@@ -12,9 +13,9 @@ async function follow(entry: object): Promise<Frozen> {
       entries: 'credential' in filter ? [{ entry: { time: 'then', ...entry } }] : [],
     }),
   ];
-  const brokers = pages.map((page) => ({ log: { page } }));
-  vi.spyOn(cluster, 'withCluster').mockImplementation((_context, _flags, use) =>
-    use({ brokers, missing: [] } as never),
+  const history = new History(pages.map((page, i) => ({ origin: `log${i}`, log: { page } })));
+  vi.spyOn(opener, 'withHistory').mockImplementation((_context, _flags, _command, use) =>
+    use({ history } as never),
   );
   const admin = async (_: string, { credentialKey }: { credentialKey: string }) => ({
     credentialKeys: credentialKey === '' ? [] : [credentialKey],

@@ -1,9 +1,10 @@
 /** Follows a batch of freezes: freezes the keys that are still unknown, then reports what each freeze matched. */
 
+import type { History } from '../../../audit/history/history.ts';
 import { findCredentialKey } from '../../../audit/query/credential-key.ts';
 import { firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
-import { withCluster } from '../../investigation/query/cluster.ts';
+import { withHistory } from '../../investigation/query/open-history.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, write } from '../../shared/output.ts';
@@ -52,19 +53,19 @@ export async function followUp(
   for (const one of keyless()) await freezeKey(one);
   const explained = new Map<Frozen, string>();
   const timeout = Math.min(flags.timeout, SEARCH_MS);
-  await withCluster(context, { ...flags, timeout }, async ({ brokers, missing }) => {
-    const limitedLogs = () => brokers.map(({ log }) => withTimeLimit(log));
+  await withHistory(context, { ...flags, timeout, skipsArchives: true }, undefined, async (opened) => {
     for (const one of keyless()) {
-      const key = await firstFound(limitedLogs().map((log) => keyOf(log, one.subject)));
+      const key = await firstIn(opened.history.withTimeLimit(SEARCH_MS), (log) => keyOf(log, one.subject));
       if (key !== undefined) await freezeKey(one, key);
     }
-    const logs = limitedLogs();
+    const history = opened.history.withTimeLimit(SEARCH_MS);
     const serialOf = async (token: string) =>
       (await client.admin('ListTokens', {})).tokens.find(({ name }) => name === token)?.serial || token;
-    for (const one of all)
-      one.match = await findMatch({ logs, missing, serialOf }, one.kind, one.subject, one.credentialKeys);
+    for (const one of all) {
+      one.match = await findMatch({ history, serialOf }, one.kind, one.subject, one.credentialKeys);
+    }
     for (const one of keyless()) {
-      const text = await firstFound(logs.map((log) => sharedKeyWarning(log, one.subject)));
+      const text = await firstIn(history, (log) => sharedKeyWarning(log, one.subject));
       if (text !== undefined) explained.set(one, text);
     }
   }).catch((error: Error) => {
@@ -103,20 +104,11 @@ async function sharedKeyWarning(log: LogQueries, digest: string): Promise<string
   );
 }
 
-/** One broker's failure must not hide another's answer. */
-async function firstFound(searches: readonly Promise<string | undefined>[]): Promise<string | undefined> {
-  const found = await Promise.all(searches.map((search) => search.catch(() => undefined)));
+/** Ignores a log that fails. The caller warns if nothing is found, and `findMatch` reports the gaps. */
+async function firstIn(history: History, search: (log: LogQueries) => Promise<string | undefined>) {
+  const { found } = await history.ask(
+    (_log, logs) => Promise.all(logs.map(({ log }) => search(log).catch(() => undefined))),
+    { about: 'selected-brokers' },
+  );
   return found.find((one) => one !== undefined);
-}
-
-function withTimeLimit(log: LogQueries): LogQueries {
-  const deadline = performance.now() + SEARCH_MS;
-  const inTime = <T>(query: () => Promise<T>) =>
-    performance.now() < deadline
-      ? query()
-      : Promise.reject(new Error(`it stopped after ${SEARCH_MS / 1000} s`));
-  return {
-    page: (...query) => inTime(() => log.page(...query)),
-    count: (...query) => inTime(() => log.count(...query)),
-  };
 }

@@ -1,4 +1,5 @@
 import { expect, it } from 'vitest';
+import { History } from '../../../audit/history/history.ts';
 import type { LogQueries } from '../../../audit/query/queries.ts';
 import { findMatch, matchText } from './freeze-match.ts';
 
@@ -15,7 +16,11 @@ async function hint(log: LogQueries, kind: string, subject: string): Promise<str
   return matchText(
     kind,
     subject,
-    await findMatch({ logs: [log], missing: [], serialOf: async (name) => name }, kind, subject),
+    await findMatch(
+      { history: new History([{ origin: '', log }]), serialOf: async (name) => name },
+      kind,
+      subject,
+    ),
   );
 }
 

@@ -1,8 +1,10 @@
 /** Searches the audit log for the subject of a freeze, with the caller's own rights, so that a wrong name is noticed. */
 
 import { claimSpellings } from '../../../../policy/names/claim-name.ts';
-import { gapsIn, WITH_ALSO } from '../../../audit/query/completeness.ts';
+import type { History } from '../../../audit/history/history.ts';
+import type { Gap } from '../../../audit/history/verdict.ts';
 import { claimDimension, type Dimension } from '../../../audit/query/dimensions.ts';
+import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { countAll, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { editDistance } from '../../../common/text/edit-distance.ts';
 
@@ -15,9 +17,7 @@ export interface Match {
 }
 
 interface MatchSources {
-  readonly logs: readonly LogQueries[];
-  /** One message for each broker of the client profile that was not reached. */
-  readonly missing: readonly string[];
+  readonly history: History;
   readonly serialOf: (token: string) => Promise<string>;
 }
 
@@ -47,49 +47,52 @@ export async function findMatch(
   subject: string,
   keys: readonly string[] = [],
 ): Promise<Match> {
-  const gaps = new Set(sources.missing);
+  const gaps = new Set<string>();
   const noteFailure = (error: Error) => void gaps.add(error.message);
   const serial = kind === 'token' ? await sources.serialOf(subject).catch(noteFailure) : undefined;
   const { dimensions, values, prefix = '' } = searchFor(kind, serial ?? subject);
   async function fromEach<T>(
+    logs: readonly NamedLog[],
     query: (log: LogQueries, dimension: Dimension) => Promise<readonly T[]>,
   ): Promise<T[]> {
-    const queries = sources.logs.flatMap((log) =>
-      dimensions.map((one) => query(log, one).catch(noteFailure)),
-    );
+    const queries = logs.flatMap(({ log }) => dimensions.map((one) => query(log, one).catch(noteFailure)));
     return (await Promise.all(queries)).flatMap((found) => found ?? []);
   }
 
-  const times = await fromEach(async (log, dimension) => {
-    const page = await firstEntries(log, { [dimension]: [...values, ...keys] }, { limit: 1 });
-    if (page.scoped) gaps.add('your role can read only part of the log');
-    if (sources.missing.length === 0 && (page.otherOrigins?.length ?? 0) >= sources.logs.length)
-      gaps.add(
-        "the other brokers' logs were not read: list them in the client profile's `controls`, and omit --control",
-      );
-    const time = page.entries[0]?.entry.time;
-    for (const { cause } of gapsIn(page.start ?? page, { since: time }, WITH_ALSO))
-      gaps.add(cause === 'restored' ? 'the log starts at a restore' : `entries were ${cause}`);
-    return time === undefined ? [] : [time];
-  });
-  if (times.length > 0) return { lastSeen: times.sort().at(-1), gaps: [...gaps] };
-
-  const groups = await fromEach(async (log, dimension) => (await countAll(log, {}, [dimension])).groups);
-  if (kind === 'trust-domain') {
-    const members = groups.filter((group) => group.values[0]?.startsWith(`spiffe://${subject}/`));
-    return {
-      lastSeen: members
-        .map(({ lastAt }) => lastAt)
-        .sort()
-        .at(-1),
-      gaps: [...gaps],
-    };
+  async function search(logs: readonly NamedLog[]): Promise<Omit<Match, 'gaps'>> {
+    const times = await fromEach(logs, async (log, dimension) => {
+      const { entries } = await firstEntries(log, { [dimension]: [...values, ...keys] }, { limit: 1 });
+      return entries.map(({ entry }) => entry.time);
+    });
+    if (times.length > 0) return { lastSeen: times.sort().at(-1) };
+    const groups = await fromEach(logs, async (log, one) => (await countAll(log, {}, [one])).groups);
+    if (kind === 'trust-domain') {
+      const members = groups.filter((group) => group.values[0]?.startsWith(`spiffe://${subject}/`));
+      const latest = members.map(({ lastAt }) => lastAt);
+      return { lastSeen: latest.sort().at(-1) };
+    }
+    const names = groups.flatMap((group) => group.values[0] || []);
+    const nearest = nearestOf(subject.slice(prefix.length), names);
+    return { nearest: nearest && prefix + nearest };
   }
-  const nearest = nearestOf(
-    subject.slice(prefix.length),
-    groups.flatMap((group) => group.values[0] || []),
-  );
-  return { nearest: nearest && prefix + nearest, gaps: [...gaps] };
+
+  // A match stands even if the search for gaps fails.
+  let match: Omit<Match, 'gaps'> = {};
+  const answer = await sources.history
+    .ask(
+      async (_log, logs) => {
+        match = await search(logs);
+      },
+      () => ({ about: 'all-entries', since: match.lastSeen, include: 'query it with --directory DIR' }),
+    )
+    .catch(noteFailure);
+  for (const gap of answer?.gaps ?? []) gaps.add(shortText(gap));
+  return { ...match, gaps: [...gaps] };
+}
+
+function shortText({ cause, message }: Gap): string {
+  if (cause === 'unread') return message;
+  return cause === 'restored' ? 'the log starts at a restore' : `entries were ${cause}`;
 }
 
 function searchFor(kind: string, subject: string): Search {

@@ -1,5 +1,6 @@
 import { afterAll, describe, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
+import { History } from '../../../audit/history/history.ts';
 import { admitKeys } from './cut-offs.ts';
 import { unfreezeWithNewCredentials } from './new-credentials.ts';
 import { searchCredentials } from './seen-credentials.ts';
@@ -31,7 +32,7 @@ function contain(logs: object[], { admitted = [], ...listed } = {}) {
     changes.push([method, kind, subject, since].join(' ').trim());
     return { log: null };
   };
-  const search = (workload: string, time: string) => searchCredentials(logs, workload, time);
+  const search = (workload: string, time: string) => searchCredentials(new History(logs), workload, time);
   return {
     changes,
     result: unfreezeWithNewCredentials({ client: { admin }, search }, API, admitted, 'INC-1'),
@@ -158,7 +159,7 @@ it('admits a key to a cut-off only if no log shows it before the freeze, and war
       { otherOrigins: ['b'] },
     ),
   ];
-  const search = (workload: string, time: string) => searchCredentials(logs, workload, time);
+  const search = (workload: string, time: string) => searchCredentials(new History(logs), workload, time);
   const admit = (key: string) => admitKeys({ client: { admin }, search }, API, [key], 'INC-1');
   await expect(admit('old')).rejects.toThrow('before the freeze');
   expect(changes).toEqual([]);

@@ -4,8 +4,8 @@
  * if any step fails, and the command can be repeated.
  */
 
-import type { Gap } from '../../../audit/history/verdict.ts';
-import { acceptAdvice, gapText } from '../../../audit/query/gap-advice.ts';
+import { acceptAdvice, gapText } from '../../../audit/history/gap-advice.ts';
+import { type Gap, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ListFreezesResponse__Output } from '../../../proto/gen/lastmile/v1/ListFreezesResponse.ts';
@@ -108,8 +108,8 @@ function unknownKeyWarnings(suspect: readonly SeenCredential[]): string[] {
 
 /** A gap that an administrator has accepted does not keep the workload frozen. */
 function requireWholeSearch(gaps: readonly Gap[], workload: string, warnings: readonly string[]): void {
-  const open = new Set(gaps.filter(({ accepted }) => accepted === undefined).map(({ message }) => message));
-  if (open.size === 0) return;
+  const { status, blocking } = verdictOf(gaps, 'listing');
+  if (status !== 'incomplete') return;
   const advice = [
     'the cut-off is stored, and the keys that were found are frozen',
     'repeat the command when every broker responds, with --also DIR for each other log',
@@ -120,7 +120,7 @@ function requireWholeSearch(gaps: readonly Gap[], workload: string, warnings: re
   ];
   throw new CliError(
     EXIT.incomplete,
-    `workload ${printable(workload)} stays frozen, because the search for its keys is incomplete: ${[...open].join('; ')}`,
+    `workload ${printable(workload)} stays frozen, because the search for its keys is incomplete: ${messagesOf(blocking).join('; ')}`,
     { advice: advice.join('\n') },
   );
 }

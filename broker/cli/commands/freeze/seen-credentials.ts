@@ -1,12 +1,10 @@
 /** Searches audit logs for every credential of one workload. */
 
 import type { Attested } from '../../../../policy/names/attested.ts';
-import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
-import { formerMembersIn, unqueriedOrigins } from '../../../audit/query/multi-log.ts';
-import { allEntries, type Counts, countAll, type Group } from '../../../audit/query/queries.ts';
-import { gapsOfLogs, gapsOfPeers } from '../../investigation/query/completeness.ts';
-import { gapsOfMembers } from '../../investigation/query/member-logs.ts';
-import type { OpenLog } from '../../investigation/query/several-logs.ts';
+import type { History } from '../../../audit/history/history.ts';
+import type { Gap } from '../../../audit/history/verdict.ts';
+import type { NamedLog } from '../../../audit/query/multi-log.ts';
+import { allEntries, countAll, type Group } from '../../../audit/query/queries.ts';
 
 export interface SeenCredential {
   /** The SHA-256 to freeze. */
@@ -26,10 +24,17 @@ const SKEW_MS = 120_000;
 
 /** Returns each key once, and only those tokens that a cut-off at `time` would not refuse. */
 export async function searchCredentials(
-  logs: readonly OpenLog[],
+  history: History,
   workload: string,
   time: string,
 ): Promise<CredentialSearch> {
+  const { found, gaps } = await history.ask((_log, logs) => credentialsIn(logs, workload, time), {
+    about: 'all-entries',
+  });
+  return { seen: found, gaps };
+}
+
+async function credentialsIn(logs: readonly NamedLog[], workload: string, time: string) {
   const counts = await Promise.all(
     logs.map(({ log }) => countAll(log, { workload }, ['credential', 'credentialKey'])),
   );
@@ -39,7 +44,7 @@ export async function searchCredentials(
   for (const one of all.sort((a, b) => a.firstAt.localeCompare(b.firstAt))) {
     earliest.getOrInsert(one.digest, one);
   }
-  return { seen: [...earliest.values()], gaps: await gapsOfSearch(logs, counts) };
+  return [...earliest.values()];
 }
 
 /** A key that one entry records applies to the credential in every log. */
@@ -58,7 +63,11 @@ function keysIn(groups: readonly Group[]): SeenCredential[] {
 }
 
 /** An issuer with a fast clock can date a token after the freeze, although it was used before. */
-async function tokensDatedAfter({ log }: OpenLog, workload: string, time: string): Promise<SeenCredential[]> {
+async function tokensDatedAfter(
+  { log }: NamedLog,
+  workload: string,
+  time: string,
+): Promise<SeenCredential[]> {
   const since = new Date(Date.parse(time) - SKEW_MS).toISOString();
   const tokens: SeenCredential[] = [];
   for await (const { entry } of allEntries(log, {
@@ -75,18 +84,4 @@ async function tokensDatedAfter({ log }: OpenLog, workload: string, time: string
     }
   }
   return tokens;
-}
-
-async function gapsOfSearch(logs: readonly OpenLog[], counts: readonly Counts[]): Promise<Gap[]> {
-  const origins = logs.map(({ origin }) => origin);
-  const otherOrigins = unqueriedOrigins(origins, counts);
-  const isScoped = counts.some(({ scoped }) => scoped);
-  return [
-    ...(await gapsOfLogs(logs, counts, {})),
-    // With `controls`, `gapsOfLogs` has named the absent members.
-    ...(logs[0]?.unread === undefined ? gapsOfPeers({ otherOrigins }) : []),
-    ...(await gapsOfMembers(logs, { otherOrigins, ...formerMembersIn(counts) }, {})),
-    ...unreadGaps(logs.flatMap(({ omitted }) => omitted ?? [])),
-    ...unreadGaps(isScoped ? ['your role can read only part of the log'] : []),
-  ];
 }

@@ -129,7 +129,7 @@ describe('lastmile inventory', () => {
   it.each([
     ['were pruned', { start: { prunedBefore: 9 } }],
     ['created by a restore', { start: { restoredAt: '2026-01-01T00:00:00.000Z' } }],
-    ['only part of the audit log', { scoped: true }],
+    ['only part of the log', { scoped: true }],
     ['other brokers', { otherOrigins: ['example.org/b'] }],
   ])('exits 5 and marks the CBOM incomplete if the audit history is partial: %s', async (why, answer) => {
     shell.answers('Count', answer);

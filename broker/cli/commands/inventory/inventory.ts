@@ -2,21 +2,15 @@
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { isKeyName, isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
+import type { History } from '../../../audit/history/history.ts';
 import { unreadGaps } from '../../../audit/history/verdict.ts';
-import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
-import { logsOf } from '../../../audit/query/multi-log.ts';
-import type { LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
-import { requireCompleteListing } from '../../investigation/query/completeness.ts';
-import {
-  alsoOption,
-  type MultiLogFlags,
-  type OpenLog,
-  withClusterLog,
-} from '../../investigation/query/several-logs.ts';
+import { requireCompleteListing } from '../../investigation/query/gap-output.ts';
+import { alsoOption, type HistoryFlags, withHistory } from '../../investigation/query/open-history.ts';
 import { confirm } from '../../shared/confirm.ts';
 import { asOperator, withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
@@ -27,7 +21,7 @@ import { type AdoptionPlan, MAX_PREFIX_LENGTH, planAdoption } from './adoption-p
 import { cbomOf } from './cbom.ts';
 import { addUses, type Inventory, readInventory, summarise } from './token-inventory.ts';
 
-interface InventoryFlags extends MultiLogFlags {
+interface InventoryFlags extends HistoryFlags {
   readonly token: readonly string[];
   readonly cbom?: string;
   readonly adopt?: boolean;
@@ -60,18 +54,14 @@ export function addInventory(program: Command, context: CliContext): void {
     .action(async (flags: InventoryFlags) => {
       if (flags.adopt !== true && (flags.prefix ?? flags.dryRun ?? flags.yes) !== undefined)
         throw new CliError(EXIT.usage, '--prefix, --dry-run and --yes need --adopt');
-      await withClusterLog(context, flags, command, async (log, client) => {
+      await withHistory(context, flags, command, async ({ history, brokers }) => {
+        const [client, ...peers] = brokers.map((one) => one.client);
         if (client === undefined) throw new TypeError('the first log of an inventory must be a broker');
-        const brokers: readonly OpenLog[] = logsOf(log);
         // The broker that adopts a key must reach its token.
-        const inventory = await readInventory(
-          client,
-          flags.token,
-          flags.adopt ? [] : brokers.slice(1).flatMap((one) => one.client ?? []),
-        );
+        const inventory = await readInventory(client, flags.token, flags.adopt ? [] : peers);
         await (flags.adopt === true
           ? adopt(context, flags, client, inventory)
-          : list(context, flags, log, inventory));
+          : list(context, flags, history, inventory));
         // The objects come from the tokens, and `addUses` concludes nothing from an accepted gap.
         const gaps = [...unreadGaps(inventory.omissions), ...inventory.gaps];
         requireCompleteListing(context, gaps, inventory.tokens.length, acceptAdvice);
@@ -91,10 +81,10 @@ function keyPrefix(text: string): string {
 async function list(
   context: CliContext,
   flags: InventoryFlags,
-  log: LogQueries,
+  history: History,
   inventory: Inventory,
 ): Promise<void> {
-  const { isComplete } = await addUses(log, inventory);
+  const { isComplete } = await addUses(history, inventory);
   if (flags.cbom !== undefined)
     await writeOutput(context, flags.cbom, [Buffer.from(json(cbomOf(inventory)))]);
   if (flags.cbom === '-') return;

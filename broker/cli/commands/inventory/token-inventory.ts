@@ -1,15 +1,13 @@
 /** Collects the objects on a broker's tokens, and their uses from its audit log. */
 
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
-import type { Gap } from '../../../audit/history/verdict.ts';
-import { logsOf } from '../../../audit/query/multi-log.ts';
+import type { History } from '../../../audit/history/history.ts';
+import { type Gap, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { countAll, type LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { TokenObject__Output } from '../../../proto/gen/lastmile/v1/TokenObject.ts';
-import { gapsOfLog } from '../../investigation/query/completeness.ts';
-import { gapsOfMembers } from '../../investigation/query/member-logs.ts';
 
 export interface InventoryObject extends TokenObject__Output {
   readonly token: string;
@@ -98,24 +96,20 @@ function isPostQuantum(keyType: string, bits: number): boolean | null {
 
 /** Fills in `users` and `lastUsedAt` of managed objects. Both describe the key version, on any of its tokens. */
 export async function addUses(
-  log: LogQueries,
+  history: History,
   { objects, omissions, gaps }: Inventory,
 ): Promise<{ readonly isComplete: boolean }> {
   const filter = { kind: 'key-use', decision: 'allow' };
-  const counts = await countAll(log, filter, ['key', 'version', 'workload']).catch((error: unknown) => {
+  const count = (log: LogQueries) => countAll(log, filter, ['key', 'version', 'workload']);
+  const answer = await history.ask(count, { about: 'all-entries' }).catch((error: unknown) => {
     if (!(error instanceof LastmileError)) throw error;
     omissions.push(`uses were not read from the audit log (${error.reason}: ${error.message})`);
   });
-  if (counts === undefined) return { isComplete: false };
-  gaps.push(...(await gapsOfLog(log, { start: {}, ...counts }, {})));
-  gaps.push(...(await gapsOfMembers(logsOf(log), counts, {})));
-  if (counts.scoped) omissions.push('your role can read only part of the audit log');
-  if (counts.otherOrigins !== undefined)
-    omissions.push(
-      `uses at the cluster's other brokers are in their logs: ${counts.otherOrigins.join(', ')}`,
-    );
-  const byVersion = Map.groupBy(counts.groups, ({ values: [key, version] }) => `${key}@${version}`);
-  const hasAcceptedGap = gaps.some(({ accepted }) => accepted !== undefined);
+  if (answer === undefined) return { isComplete: false };
+  gaps.push(...answer.gaps);
+  omissions.push(...messagesOf(gaps.filter(({ cause, interval }) => cause === 'unread' && !interval)));
+  const byVersion = Map.groupBy(answer.found.groups, ({ values: [key, version] }) => `${key}@${version}`);
+  const hasAcceptedGap = verdictOf(gaps, 'listing').noted.length > 0;
   // The broker signs checkpoints with its own keys, and writes no `key-use` entry for that.
   for (const object of objects.filter(({ key }) => key !== '' && !isReservedKeyName(key))) {
     const uses = byVersion.get(`${object.key}@${object.version}`) ?? [];
@@ -128,7 +122,7 @@ export async function addUses(
         .sort()
         .at(-1) ?? '';
   }
-  return { isComplete: gaps.length === 0 && !counts.scoped && counts.otherOrigins === undefined };
+  return { isComplete: verdictOf(gaps, 'absence').status === 'complete' };
 }
 
 /** A key pair counts once on each token that holds it. A public key object counts only if it has no private key. */

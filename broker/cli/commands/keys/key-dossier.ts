@@ -5,7 +5,7 @@ import { type Command, Option } from 'commander';
 import { isKeyName } from '../../../../policy/names/key-name.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
-import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../../investigation/query/several-logs.ts';
+import { alsoOption, type HistoryFlags, withHistory } from '../../investigation/query/open-history.ts';
 import { assess } from '../../reports/dossier/assess.ts';
 import { collectFacts } from '../../reports/dossier/collect.ts';
 import { type Dossier, dossierDocument } from '../../reports/dossier/dossier-document.ts';
@@ -34,20 +34,17 @@ export function addKeyDossier(keys: Command, context: CliContext): void {
       'after',
       '\nExamples:\n  lastmile keys dossier payments/jwt\n  lastmile keys dossier payments/jwt --out dossier.html\n',
     )
-    .action(async (key: string, flags: MultiLogFlags & ReportFlags) => {
+    .action(async (key: string, flags: HistoryFlags & ReportFlags) => {
       if (!isKeyName(key))
         throw new CliError(EXIT.usage, `\`${key}\` is not a key name`, {
           advice: 'give a name such as payments/jwt, without a version',
         });
-      const dossier = await withQueryableLogs(
-        context,
-        flags,
-        command,
-        async (logs, client): Promise<Dossier> => {
+      const dossier = await withHistory(context, flags, command, ({ history, client }) =>
+        history.report(async (logs): Promise<Dossier> => {
           const facts = await collectFacts(client!, logs, key);
           const receipts = await fetchReceipts(context, logs, facts);
           return { createdAt: new Date().toISOString(), ...assess(facts), ...facts, receipts };
-        },
+        }),
       );
       const { out = '-' } = flags;
       const document = dossierDocument(dossier, out === '-' ? 'FILE' : basename(out));

@@ -1,19 +1,18 @@
 /** Defines `lastmile keys prepare`, `keys uses` and the commands that change a key version's state. */
 
 import type { Command } from 'commander';
-import type { Gap } from '../../../audit/history/verdict.ts';
+import { claimOf, type Gap, verdictOf } from '../../../audit/history/verdict.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../../proto/methods.ts';
 import { collect } from '../../input/arguments.ts';
-import { withCluster } from '../../investigation/query/cluster.ts';
-import { blockingGaps, requireComplete } from '../../investigation/query/completeness.ts';
-import { alsoOption, type MultiLogFlags } from '../../investigation/query/several-logs.ts';
+import { requireComplete } from '../../investigation/query/gap-output.ts';
+import { alsoOption, type HistoryFlags, withHistory } from '../../investigation/query/open-history.ts';
 import { applyToEach } from '../../shared/apply-to-each.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
-import { fetchKeyUses, usesText, withUseLogs } from './key-uses.ts';
+import { fetchKeyUses, usesText } from './key-uses.ts';
 import { type NextAlgorithmFlags, withNextAlgorithm } from './next-algorithm.ts';
 
 interface StateCommand {
@@ -131,20 +130,16 @@ function addUses(keys: Command, context: CliContext): void {
     .addOption(alsoOption())
     .addHelpText('after', '\nExample:\n  lastmile keys uses payments/jwt@1 --since 30d\n')
     .action(
-      async (
-        ids: readonly string[],
-        flags: MultiLogFlags & { readonly since?: string },
-        asGiven: Command,
-      ) => {
+      async (ids: readonly string[], flags: HistoryFlags & { readonly since?: string }, asGiven: Command) => {
         const gaps: Gap[] = [];
-        await withUseLogs(context, flags, asGiven, (cluster) =>
+        await withHistory(context, flags, asGiven, ({ history }) =>
           applyToEach(
             context,
             flags.json === true,
             ids,
             async (id) => {
-              const uses = await fetchKeyUses(cluster, parseKeyVersionArgument(id), flags.since);
-              gaps.push(...blockingGaps(uses.gaps, uses.totals.length));
+              const uses = await fetchKeyUses(history, parseKeyVersionArgument(id), flags.since);
+              gaps.push(...verdictOf(uses.gaps, claimOf(uses.totals.length)).blocking);
               return uses;
             },
             usesText,
@@ -243,8 +238,8 @@ function addStateCommand(keys: Command, context: CliContext, name: string, verb:
             ? {
                 name: 'uses',
                 ask: (_outcome, id) =>
-                  withCluster(context, flags, (cluster) =>
-                    fetchKeyUses(cluster, wanted.get(id)!, flags.since),
+                  withHistory(context, { ...flags, skipsArchives: true }, undefined, ({ history }) =>
+                    fetchKeyUses(history, wanted.get(id)!, flags.since),
                   ),
                 textOf: usesText,
                 later: (id) => lastmile`keys uses ${id}`,

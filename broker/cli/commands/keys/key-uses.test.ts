@@ -1,6 +1,8 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { CommandLine } from '../../../../test/fakes/command-line.ts';
 import { refusal } from '../../../../test/fakes/fake-broker.ts';
+import { History } from '../../../audit/history/history.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
 import { fetchKeyUses } from './key-uses.ts';
 
 let shell: CommandLine;
@@ -70,10 +72,12 @@ it('an invalid --since does not block `keys compromise`, but fails `keys uses`',
 /** A role that may not query the log knows a broker only by its address. */
 function brokerAt(address, otherOrigins) {
   const totals = [{ workload: 'w', operation: 'sign', released: 1, failed: 0 }];
+  const deny = () => Promise.reject(new LastmileError('POLICY_DENIED', 'no', { performed: 'no' }));
   return {
     origin: address,
-    log: {},
-    client: { audit: async () => ({ totals, otherOrigins, continueBefore: 0 }) },
+    unread: [],
+    log: { page: deny },
+    client: { admin: deny, audit: async () => ({ totals, otherOrigins, continueBefore: 0 }) },
   };
 }
 
@@ -82,7 +86,7 @@ it.each([
   ['the same broker', ['b'], 1, 1],
 ])('counts each key use once if two configured addresses lead to %s', async (_, others, released, length) => {
   const brokers = [brokerAt('first:1', ['b']), brokerAt('second:1', others)];
-  const { totals, gaps } = await fetchKeyUses({ brokers, missing: [] }, { key: 'k', version: 1 });
+  const { totals, gaps } = await fetchKeyUses(new History(brokers), { key: 'k', version: 1 });
   expect(totals).toMatchObject([{ released }]);
   expect(gaps).toHaveLength(length);
 });

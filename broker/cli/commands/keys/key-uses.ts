@@ -1,28 +1,21 @@
 /** Counts and formats the uses of a key version for `keys uses` and `keys compromise`. */
 
-import { type Command, InvalidArgumentError } from 'commander';
-import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
-import { findGaps, gapsIn } from '../../../audit/query/completeness.ts';
-import { gapText } from '../../../audit/query/gap-advice.ts';
-import { formerMembersIn } from '../../../audit/query/multi-log.ts';
+import { InvalidArgumentError } from 'commander';
+import { gapText } from '../../../audit/history/gap-advice.ts';
+import type { History, Question } from '../../../audit/history/history.ts';
+import { claimOf, type Gap, verdictOf } from '../../../audit/history/verdict.ts';
+import { isPrunedIn } from '../../../audit/query/log-start.ts';
+import { unqueriedOrigins } from '../../../audit/query/multi-log.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';
 import { pagesOf } from '../../../audit/reader/paged-log.ts';
 import { useTotals } from '../../../audit/reader/use-totals.ts';
+import type { ControlClient } from '../../../client/control-client.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { UseTotal__Output } from '../../../proto/gen/lastmile/v1/UseTotal.ts';
 import { timeOrAgo } from '../../input/time.ts';
-import { type Cluster, withArchivedCluster } from '../../investigation/query/cluster.ts';
-import type { Broker } from '../../investigation/query/cluster-client.ts';
-import { blockingGaps, gapsOfPeers } from '../../investigation/query/completeness.ts';
-import { gapsOfFormerMembers, gapsOfMembers } from '../../investigation/query/member-logs.ts';
-import { omittedLogsText } from '../../investigation/query/open-log.ts';
-import {
-  type MultiLogFlags,
-  type OpenLog,
-  withQueryableLogs,
-} from '../../investigation/query/several-logs.ts';
-import type { CliContext } from '../../shared/context.ts';
+import { omittedLogsText } from '../../investigation/query/gap-output.ts';
+import type { OpenLog } from '../../investigation/query/open-log.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 import { printable, table } from '../../shared/output.ts';
 
@@ -40,10 +33,6 @@ interface Uses {
   readonly otherOrigins?: readonly string[];
 }
 
-interface UseLogs extends Pick<Cluster, 'brokers' | 'missing'> {
-  readonly copies?: readonly OpenLog[];
-}
-
 type UseQuery = Pick<Uses, 'key' | 'version' | 'since'>;
 
 /** One log's part of the answer. */
@@ -52,83 +41,60 @@ interface Part extends Coverage {
   readonly totals: readonly UseTotal__Output[];
 }
 
-/** Opens the cluster's brokers and the logs of `--also`. */
-export function withUseLogs<T>(
-  context: CliContext,
-  flags: MultiLogFlags,
-  command: Command,
-  use: (logs: UseLogs) => Promise<T>,
-): Promise<T> {
-  if (flags.also.length === 0) return withArchivedCluster(context, flags, use);
-  return withQueryableLogs(context, flags, command, (logs) =>
-    use({
-      brokers: logs.filter((one): one is Broker => one.client !== undefined),
-      missing: logs[0]?.unread ?? [],
-      copies: logs.filter(({ client }) => client === undefined),
-    }),
-  );
-}
-
 /** Parses `--since` (`typedSince`) only here, so that a typo cannot stop `keys compromise` from disabling the key. */
 export async function fetchKeyUses(
-  logs: UseLogs,
+  history: History<OpenLog>,
   of: Pick<Uses, 'key' | 'version'>,
   typedSince: string | undefined,
 ): Promise<Uses> {
-  const { brokers, missing, copies = [] } = logs;
   const query = { ...of, since: typedSince === undefined ? '' : parseSince(typedSince) };
-  const byBroker = new Map<string, Part>();
-  for (const broker of brokers) {
-    const part = await countWithArchive(broker, query);
-    // Without permission to query the log, only the list of its peers identifies a broker.
-    byBroker.getOrInsert(part.otherOrigins?.toSorted().join() || broker.origin, part);
-  }
-  const parts = [...byBroker.values()];
-  for (const copy of copies) parts.push(await countInCopy(copy, query));
-  const totals = joinTotals(parts.flatMap((part) => part.totals));
-
-  const include = `run ${lastmile`keys uses ${`${of.key}@${of.version}`} --also DIR`}`;
-  const sources = parts.map(({ source }) => ({ ...source, unread: [] }));
-  const gaps = [...unreadGaps(missing), ...(await findGaps(sources, parts, query, include)).flat()];
-  const peers = parts.findLast((part) => part.otherOrigins?.length)?.otherOrigins ?? [];
-  const otherOrigins = peers.filter((origin) => !copies.some((copy) => copy.origin === origin));
-  const isAlone = brokers[0]?.origin === '';
-  if (isAlone && totals.length === 0) gaps.push(...gapsOfPeers({ otherOrigins }));
-
-  const isAllClear = totals.length === 0 && gaps.length === 0;
-  const gapsOf = isAllClear || copies.length > 0 ? gapsOfMembers : gapsOfFormerMembers;
-  const acceptedGaps = parts.flatMap(({ start }) => start?.acceptedGaps ?? []);
-  const answer = { otherOrigins, ...formerMembersIn(parts), start: { acceptedGaps } };
-  const unreadSince = (since: string) => gapsOf([...brokers, ...copies], answer, { since }, include);
-  const unread = await unreadSince(query.since);
+  const questionOf = (parts: readonly Part[]): Question => ({
+    about: history.isMerged || totalsOf(parts).length === 0 ? 'visible-entries' : 'matches',
+    since: query.since,
+    include: `run ${lastmile`keys uses ${`${of.key}@${of.version}`} --also DIR`}`,
+    reported: new Map(parts.map((part) => [part.source.origin, part])),
+  });
+  const answer = await history.ask(
+    (_log, logs) => Promise.all(logs.map((one) => countIn(one, query))),
+    questionOf,
+  );
+  const parts = answer.found;
+  let { gaps } = answer;
   // A member that left before the version existed cannot have used it.
-  const createdAt = unread.length === 0 ? '' : await creationTime(brokers, of);
-  gaps.push(...(createdAt > query.since ? await unreadSince(createdAt) : unread));
-  if (!isAlone && missing.length === 0 && byBroker.size <= otherOrigins.length) {
-    const message = `the client profile's \`controls\` reach only ${byBroker.size} of ${otherOrigins.length + 1} brokers`;
-    gaps.push(...unreadGaps([message]));
+  const isUnread = ({ cause }: Gap) => cause === 'unread';
+  const createdAt = gaps.some(isUnread) ? await creationTime(parts[0]?.source.client, of) : '';
+  if (createdAt > query.since) {
+    const later = await history.gaps({ ...questionOf(parts), since: createdAt });
+    gaps = [...gaps.filter((gap) => !isUnread(gap)), ...later.filter(isUnread)];
   }
+  const otherOrigins = history.isMerged ? [] : unqueriedOrigins([], parts);
   return {
     ...query,
     scoped: parts.some(({ scoped }) => scoped),
     gaps,
-    ...(isAlone && otherOrigins.length > 0 && { otherOrigins }),
-    totals,
+    ...(otherOrigins.length > 0 && { otherOrigins }),
+    totals: totalsOf(parts),
   };
 }
 
-/** A broker does not search its archive, so the entries are counted here if the period reaches into it. */
-async function countWithArchive(source: Broker & OpenLog, query: UseQuery): Promise<Part> {
-  const part = await countAtBroker(source, query);
-  if (source.archivedBefore === undefined) return part;
-  const isPruned = gapsIn(part.start ?? {}, query, '').some(({ cause }) => cause === 'pruned');
-  return isPruned ? await countInCopy(source, query) : part;
+/** Counts each broker once. Without permission to query the log, only the list of its peers identifies it. */
+function totalsOf(parts: readonly Part[]): UseTotal__Output[] {
+  const distinct = new Map(parts.map((part) => [part.otherOrigins?.toSorted().join() || part, part]));
+  return joinTotals([...distinct.values()].flatMap(({ totals }) => totals));
 }
 
-async function countAtBroker(source: Broker, query: UseQuery): Promise<Part> {
+/** A broker does not search its archive, so the entries are counted here if the period reaches into it. */
+async function countIn(source: OpenLog, query: UseQuery): Promise<Part> {
+  if (source.client === undefined) return await countInCopy(source, query);
+  const part = await countAtBroker(source, source.client, query);
+  if (source.archivedBefore === undefined) return part;
+  return isPrunedIn(part.start ?? {}, query) ? await countInCopy(source, query) : part;
+}
+
+async function countAtBroker(source: OpenLog, client: ControlClient, query: UseQuery): Promise<Part> {
   const totals: UseTotal__Output[] = [];
   for (let before = 0; ; ) {
-    const page = await source.client.audit('CountUses', { ...query, before });
+    const page = await client.audit('CountUses', { ...query, before });
     totals.push(...page.totals);
     before = page.continueBefore;
     if (before !== 0) continue;
@@ -168,11 +134,11 @@ function joinTotals(totals: readonly UseTotal__Output[]): UseTotal__Output[] {
 
 /** Returns an empty string if the role may not read the key. */
 async function creationTime(
-  [broker]: Cluster['brokers'],
+  client: ControlClient | undefined,
   { key, version }: Pick<Uses, 'key' | 'version'>,
 ): Promise<string> {
-  const listed = await broker?.client
-    .admin('GetKey', { key })
+  const listed = await client
+    ?.admin('GetKey', { key })
     .catch((error: unknown) => (isDenial(error) ? undefined : Promise.reject(error)));
   return listed?.versions.find((one) => one.version === version)?.createdAt ?? '';
 }
@@ -189,7 +155,7 @@ function parseSince(text: string): string {
 export function usesText({ key, version, since, totals, scoped, gaps, otherOrigins = [] }: Uses): string {
   const count = totals.reduce((sum, { released, failed }) => sum + released + failed, 0);
   const part = scoped ? ', in the part of the audit log that your role can read' : '';
-  const blocking = blockingGaps(gaps, totals.length);
+  const { blocking } = verdictOf(gaps, claimOf(totals.length));
   const incomplete = gaps
     .map((gap) => `\n${blocking.includes(gap) ? 'INCOMPLETE' : 'note'}: ${printable(gapText(gap))}`)
     .join('');

@@ -4,40 +4,31 @@ import { type Command, Option } from 'commander';
 import { Simulation, type SimulationReport } from '../../../../policy/replay/replay.ts';
 import { SuggestionBuilder } from '../../../../policy/replay/suggest.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { type Gap, unreadGaps } from '../../../audit/history/verdict.ts';
+import type { Answer } from '../../../audit/history/history.ts';
 import { acceptedGapIn } from '../../../audit/query/accepted-gaps.ts';
-import {
-  acceptsLoss,
-  gapsIn,
-  lostHistoryAfter,
-  restoreIn,
-  WITH_ALSO,
-} from '../../../audit/query/completeness.ts';
-import { logsOf, mergeByTime } from '../../../audit/query/multi-log.ts';
-import type { AcceptedGap, LogLoss, LogStart } from '../../../audit/query/queries.ts';
+import { acceptsLoss, lostHistoryAfter, restoreIn } from '../../../audit/query/log-start.ts';
+import { mergeByTime } from '../../../audit/query/multi-log.ts';
+import type { AcceptedGap, Coverage, LogLoss, LogQueries, LogStart } from '../../../audit/query/queries.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
-import { entriesSince, logFromBroker, logFromDirectory, withReadProgress } from '../../input/log-entries.ts';
+import { entriesSince, withReadProgress } from '../../input/log-entries.ts';
 import { policyOf } from '../../input/policy-file.ts';
 import { timeOrAgo } from '../../input/time.ts';
-import { gapsOfCluster, withCluster } from '../../investigation/query/cluster.ts';
-import { gapsOfLog, incompleteText, requireComplete } from '../../investigation/query/completeness.ts';
-import { originOfFiles } from '../../investigation/query/dead-log.ts';
-import { gapsOfMembers } from '../../investigation/query/member-logs.ts';
+import { incompleteText, requireComplete } from '../../investigation/query/gap-output.ts';
+import { originOfFiles } from '../../investigation/query/log-copy.ts';
 import {
   alsoOption,
-  type MultiLogFlags,
-  type OpenLog,
-  withClusterLog,
-} from '../../investigation/query/several-logs.ts';
+  type HistoryFlags,
+  selectsOneBroker,
+  withHistory,
+} from '../../investigation/query/open-history.ts';
+import type { OpenLog } from '../../investigation/query/open-log.ts';
 import { withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { identify } from '../../shared/members.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
-import { rejectConnectionOptions } from '../../shared/unused-options.ts';
 
-type ReplayedLog = Parameters<typeof entriesSince>[0];
-
-interface ReplayFlags extends MultiLogFlags {
+interface ReplayFlags extends HistoryFlags {
   readonly since: string;
 }
 
@@ -73,10 +64,8 @@ function addSimulate(policy: Command, context: CliContext): void {
     .addOption(alsoOption())
     .addHelpText('after', '\nExample:\n  lastmile policy simulate policy.new.yaml --since 30d\n')
     .action(async (file: string, flags: ReplayFlags, asGiven: Command) => {
-      if (flags.directory !== undefined)
-        rejectConnectionOptions(asGiven, '--directory does not contact a broker');
       const simulation = new Simulation(await policyOf(context, file));
-      const { gaps, logCount } = await forEachEntry(context, flags, asGiven, (entry) =>
+      const { gaps, found: logCount } = await forEachEntry(context, flags, asGiven, (entry) =>
         simulation.add(entry),
       );
       const report = simulation.report();
@@ -113,8 +102,6 @@ function addSuggest(policy: Command, context: CliContext): void {
       '\nExample:\n  lastmile policy suggest --since 30d --workload spiffe://example.org/ns/payments/sa/api\n',
     )
     .action(async (flags: SuggestFlags, asGiven: Command) => {
-      if (flags.directory !== undefined)
-        rejectConnectionOptions(asGiven, '--directory does not contact a broker');
       const builder = new SuggestionBuilder(flags.workload.length === 0 ? {} : { workloads: flags.workload });
       const { gaps } = await forEachEntry(context, flags, asGiven, (entry) => builder.add(entry));
       const suggestion = builder.suggest();
@@ -126,21 +113,22 @@ function addSuggest(policy: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/** Passes the period's entries of every broker to `take`, by time. `gaps` are the parts of the period that were not read. */
+/** Passes the period's entries of every broker to `take`, by time. Returns the number of logs. */
 async function forEachEntry(
   context: CliContext,
   flags: ReplayFlags,
   command: Command,
   take: (entry: unknown) => void,
-): Promise<{ readonly gaps: readonly Gap[]; readonly logCount: number }> {
-  const gaps: Gap[] = [];
-  async function* entriesOf(log: ReplayedLog): AsyncGenerator<{ entry: Entry }> {
+): Promise<Answer<number>> {
+  // A role may be able to read the entries, but not to query them.
+  const reported = new Map<string, Partial<Coverage>>();
+  async function* entriesOf({ origin, client, files }: OpenLog): AsyncGenerator<{ entry: Entry }> {
     // If the period starts before a restore, the restore's own entry is in it and shows where the log has a gap.
     let start: LogStart | undefined;
     let losses: LogLoss[] = [];
     const accepted: LogLoss[] = [];
     const acceptedGaps: AcceptedGap[] = [];
-    for await (const found of entriesSince(withReadProgress(context, log), flags.since)) {
+    for await (const found of entriesSince(withReadProgress(context, files), flags.since)) {
       const entry = found as Entry;
       start ??= restoreIn(entry);
       losses = lostHistoryAfter(losses, entry);
@@ -150,37 +138,19 @@ async function forEachEntry(
       yield { entry };
     }
     const known = { ...start, losses: [...losses, ...accepted], acceptedGaps };
-    if (gapsIn(known, flags, WITH_ALSO).length === 0) return;
-    gaps.push(...gapsIn({ ...known, origin: (await originOfFiles(log)) ?? '' }, flags, WITH_ALSO));
+    const needsOrigin = start !== undefined || known.losses.length > 0;
+    const named = needsOrigin && { origin: (await originOfFiles(files)) ?? '' };
+    reported.set(origin, { ...(client && (await identify(client))), start: { ...known, ...named } });
   }
-  const read = async (logs: readonly ReplayedLog[]) => {
+  async function replay(_log: LogQueries, logs: readonly OpenLog[]): Promise<number> {
     for await (const { entry } of mergeByTime(logs.map(entriesOf), true)) take(entry);
-    return { gaps, logCount: logs.length };
-  };
-  if (flags.also.length > 0) {
-    return await withClusterLog(context, flags, command, async (log, _client, omitted) => {
-      const logs: readonly OpenLog[] = logsOf(log);
-      const { logCount } = await read(
-        logs.map(({ client, files, directory = '' }) =>
-          client ? logFromBroker(client) : (files ?? logFromDirectory(context, directory)),
-        ),
-      );
-      // These replace the gaps of the single logs, because one log may be another's predecessor.
-      const merged = await gapsOfLog(log, await log.page({}, { limit: 1 }), flags);
-      return {
-        logCount,
-        gaps: [...merged, ...unreadGaps(omitted), ...(await gapsOfMembers(logs, {}, flags))],
-      };
-    });
+    return logs.length;
   }
-  if (flags.directory !== undefined) return await read([logFromDirectory(context, flags.directory)]);
-  return await withCluster(context, flags, async (cluster) => {
-    const { logCount } = await read(cluster.brokers.map(({ client }) => logFromBroker(client)));
-    gaps.push(...(await gapsOfCluster(cluster, flags)));
-    if (gaps.length === 0 && flags.control === undefined)
-      gaps.push(...(await gapsOfMembers(cluster.brokers, {}, flags)));
-    return { logCount, gaps };
-  });
+  const ofCluster = flags.also?.length ? 'all-entries' : 'visible-entries';
+  const about = selectsOneBroker(flags) ? 'selected-logs' : ofCluster;
+  return await withHistory(context, { ...flags, skipsArchives: true }, command, ({ history }) =>
+    history.ask(replay, { about, since: flags.since, reported }),
+  );
 }
 
 const SEVERAL_LOGS =

@@ -104,6 +104,10 @@ function entry(leaf: number): Buffer {
   const isAllowed = leaf % 10 !== 0;
   return Buffer.from(
     JSON.stringify({
+      v: 1,
+      seq: leaf,
+      salt: '',
+      prev: '',
       leaf,
       time: new Date(START + leaf * 60_000).toISOString(),
       kind: 'key-use',

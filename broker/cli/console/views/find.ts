@@ -2,7 +2,7 @@
 
 import { logsOf } from '../../../audit/query/multi-log.ts';
 import { CliError } from '../../../common/errors/cli-error.ts';
-import { coverageGaps } from '../../document/activity.ts';
+import { askForPage } from '../../document/activity.ts';
 import { code, notice } from '../../document/builders.ts';
 import type { Block, Document, Section } from '../../document/document.ts';
 import { EXPLANATIONS, VERDICT_LABELS } from '../../investigation/find/findings-text.ts';
@@ -29,14 +29,15 @@ export async function find({ log, upload }: ViewRequest): Promise<Document> {
   if (!upload?.name)
     return { title: 'Search', subtitle: 'Choose a file first', gaps: [], sections: [UPLOAD_FORM] };
   const { signatures, notes } = signaturesOf(upload);
-  const answer = await lookUp(log, [ofDigests(upload.name, upload.digests), ...signatures], {});
-  const [file, ...signed] = answer.findings;
+  const sought = [ofDigests(upload.name, upload.digests), ...signatures];
+  const answer = await askForPage(log, {}, (all) => lookUp(all, sought, {}));
+  const [file, ...signed] = answer.found.findings;
   // Any binary file could be a bare signature, so report signatures only if one matches or the format is certain.
   const isSignature =
     signed.some(({ count }) => count > 0) ||
     signatures.some(({ input, verifyWith }) => input.length > 0 || verifyWith !== undefined);
   const results = isSignature ? [...signed, ...(file!.count > 0 ? [file!] : [])] : [file!];
-  const gaps = [...(await coverageGaps(log, answer, {})), ...(file!.count > 0 ? [] : notes)];
+  const gaps = [...answer.gaps, ...(file!.count > 0 ? [] : notes)];
   const scope = logsOf(log)[0]?.address ? 'cluster' : 'broker';
   return {
     title: 'Signer',

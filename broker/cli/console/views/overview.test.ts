@@ -74,7 +74,7 @@ it.each([
   [{ start: { prunedBefore: 9 } }, 'were pruned'],
   [{ start: { restoredAt: '2999-01-01T00:00:00.000Z' } }, 'created by a restore'],
   [{ start: { losses: [{ leaf: 7, since: '', until: '2999-01-01T00:00:00.000Z' }] } }, 'may be lost'],
-  [{ scoped: true }, 'only part of the audit log'],
+  [{ scoped: true }, 'only part of the log'],
   [{ otherOrigins: ['example.org/b'] }, 'example.org/b'],
 ])(
   "marks the console's overview as incomplete, with the reason, if the audit query reports the missing data %j",

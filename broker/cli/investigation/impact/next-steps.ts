@@ -10,7 +10,7 @@ import type {
   SuspectReport,
   UnfrozenCredential,
 } from '../../../incident/impact/report.ts';
-import { ARCHIVE_HINT } from '../query/open-log.ts';
+import { ARCHIVE_HINT } from '../query/gap-output.ts';
 import { recordSteps } from './record-harm.ts';
 import { trustSteps } from './remaining-trust.ts';
 

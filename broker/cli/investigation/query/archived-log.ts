@@ -2,69 +2,53 @@
 
 import { resolve } from 'node:path';
 import { requireBundleOf } from '../../../audit/publish/pruned-prefix.ts';
-import { logStartOf } from '../../../audit/query/completeness.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import { openCopy } from '../../../audit/query/index/copy.ts';
 import { Search } from '../../../audit/query/index/search.ts';
-import type { NamedLog } from '../../../audit/query/multi-log.ts';
+import { logStartOf } from '../../../audit/query/log-start.ts';
 import type { Coverage, LeafRange, LogQueries } from '../../../audit/query/queries.ts';
 import { Archive, archivePath } from '../../../audit/retention/archive.ts';
 import { PRUNED } from '../../../audit/tlog/pruned.ts';
-import { MissingError, type PublishedLog, requireTile } from '../../../audit/tlog/published.ts';
+import { MissingError, requireTile } from '../../../audit/tlog/published.ts';
 import { parseTilePath, TILE_WIDTH } from '../../../audit/tlog/tile.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 import { readIfPresent, StorageError } from '../../../audit/write/storage.ts';
-import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { messageOf } from '../../../common/unknown.ts';
-import {
-  logFromBroker,
-  logFromDirectory,
-  type ReadableEntries,
-  toLogReadError,
-} from '../../input/log-entries.ts';
+import { toLogReadError } from '../../input/log-entries.ts';
 import type { ConnectionFlags } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
 import { configuredArchives, findArchive } from './archive-location.ts';
-
-/** Has a `client` if it is a broker's, and a `directory` if it is a copy. */
-export interface LogSource extends NamedLog {
-  readonly client?: ControlClient | undefined;
-  readonly directory?: string | undefined;
-  readonly files?: ReadableEntries;
-  /** Entries before this leaf index come from an archive. */
-  readonly archivedBefore?: number;
-}
+import type { OpenLog } from './open-log.ts';
 
 export interface ArchiveFlags extends ConnectionFlags {
   /** Replaces the configured archives. */
   readonly archive?: readonly string[];
+  /** Set by a command that cannot use archived entries, or cannot wait for them. */
+  readonly skipsArchives?: boolean;
 }
 
 type Bounds = Readonly<Record<'from' | 'before', number>>;
-
-export function filesOf(context: CliContext, { client, directory, files }: LogSource): PublishedLog {
-  return client ? logFromBroker(client) : (files ?? logFromDirectory(context, directory!));
-}
 
 /**
  * Adds the archives of `--archive`, or else the configured ones. Every bundle that is read from an archive is checked
  * against its log's tree. If a configured archive cannot be opened, its log keeps the gap that pruning left.
  */
-export async function withArchives<T, Source extends LogSource>(
+export async function withArchives<T>(
   context: CliContext,
-  logs: readonly Source[],
+  logs: readonly OpenLog[],
   flags: ArchiveFlags,
-  use: (logs: readonly Source[]) => Promise<T>,
+  use: (logs: readonly OpenLog[]) => Promise<T>,
 ): Promise<T> {
+  if (flags.skipsArchives) return await use(logs);
   const { archive: given = [] } = flags;
   const configured = given.length > 0 ? [] : configuredArchives(context, flags);
   if (given.length === 0 && configured.length === 0) return await use(logs);
   using opened = new DisposableStack();
   try {
     const named = await namedArchives(context, logs, given);
-    const extended: Source[] = [];
+    const extended: OpenLog[] = [];
     for (const source of logs) {
       const directory = named.get(source.origin);
       if (directory === undefined) extended.push(await withConfigured(context, source, configured, opened));
@@ -79,7 +63,7 @@ export async function withArchives<T, Source extends LogSource>(
 /** Returns the directories by the origin of their logs. */
 async function namedArchives(
   context: CliContext,
-  logs: readonly LogSource[],
+  logs: readonly OpenLog[],
   directories: readonly string[],
 ): Promise<ReadonlyMap<string, string>> {
   const named = new Map<string, string>();
@@ -96,12 +80,12 @@ async function namedArchives(
 }
 
 /** The archive has every entry, so a role with a scope does not use it. */
-async function withConfigured<Source extends LogSource>(
+async function withConfigured(
   context: CliContext,
-  source: Source,
+  source: OpenLog,
   directories: readonly string[],
   opened: DisposableStack,
-): Promise<Source> {
+): Promise<OpenLog> {
   if (directories.length === 0) return source;
   try {
     const page = await source.log.page({}, { before: 0, limit: 1 });
@@ -116,12 +100,12 @@ async function withConfigured<Source extends LogSource>(
   }
 }
 
-async function withArchive<Source extends LogSource>(
+async function withArchive(
   context: CliContext,
-  source: Source,
+  source: OpenLog,
   directory: string,
   opened: DisposableStack,
-): Promise<Source> {
+): Promise<OpenLog> {
   const archive = archiveIn(context, directory);
   const end = (await source.log.page({}, { before: 0, limit: 1 })).prunedBefore;
   const [first = end] = await archive.segments().catch(asMissing);
@@ -137,7 +121,7 @@ async function withArchive<Source extends LogSource>(
     const bytes = await reading.catch(asMissing);
     if (bytes === undefined) throw new MissingError(`${name} is missing`);
     if (index === undefined) return bytes;
-    const hashes = await requireTile(filesOf(context, source), { level: 0, index, width: TILE_WIDTH });
+    const hashes = await requireTile(source.files, { level: 0, index, width: TILE_WIDTH });
     requireBundleOf(hashes, bytes, name);
     return bytes;
   };

@@ -9,7 +9,7 @@ import type { ListFindingsRequest } from '../../../proto/gen/lastmile/v1/ListFin
 
 export type ClusterClient = Pick<ControlClient, 'admin' | 'audit'>;
 
-export interface Broker extends NamedLog {
+export interface Broker extends Pick<NamedLog, 'origin' | 'address'> {
   readonly client: ControlClient;
 }
 

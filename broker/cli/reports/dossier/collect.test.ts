@@ -22,7 +22,7 @@ async function dossierWith(coverage) {
 it.each([
   ['were pruned', { start: { prunedBefore: 256, retainedSince: LATER } }],
   ['created by a restore', { start: { restoredAt: LATER, predecessor: 'old' } }],
-  ['brokers other are not included', { otherOrigins: ['other'] }],
+  ['the logs of other', { otherOrigins: ['other'] }],
 ])(
   '`keys dossier` exits 5 (incomplete) if the audit log is partial, with the explanation "%s"',
   async (gap, coverage) => {

@@ -1,10 +1,11 @@
 /** Collects the facts about one key from the catalog and the audit logs. */
 
 import type { Custody } from '../../../../hsm-adapters/supervisor/pin-custody.ts';
+import { acceptAdvice } from '../../../audit/history/gap-advice.ts';
+import { History } from '../../../audit/history/history.ts';
 import type { Gap } from '../../../audit/history/verdict.ts';
 import { UNSERVED_REASONS } from '../../../audit/query/denials.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { acceptAdvice } from '../../../audit/query/gap-advice.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { RECORD_OPERATION } from '../../../audit/tlog/reconciled/record.ts';
 import { SET_ARCHIVE } from '../../investigation/query/archive-location.ts';
@@ -147,7 +148,7 @@ export async function collectFacts(client: ClusterClient, whole: records.Logs, k
     ({ version, provenance }) => provenance !== 'adopted' && creationOf({ events }, version),
   );
   const since = isWhole ? versions.map((one) => one.createdAt).sort()[0] : undefined;
-  gaps.push(...(await records.logGapsOf(whole, { since })).map(withWayOut));
+  gaps.push(...(await new History(whole).gaps({ about: 'report', since })).map(withWayOut));
   const pinCustody = await pinCustodyOf(logs, [...serials]);
   const history = { pinCustody, events, selfTests, users, denials, reconciliation, findings, quarantines };
   const sizes = logs.map(({ log: _log, ...size }) => size);

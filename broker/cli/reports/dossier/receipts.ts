@@ -13,8 +13,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readTextFile } from '../../input/files.ts';
 import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
-import { filesOf } from '../../investigation/query/archived-log.ts';
-import type { OpenLog } from '../../investigation/query/several-logs.ts';
+import type { OpenLog } from '../../investigation/query/open-log.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../../shared/check-receipt.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, table, write } from '../../shared/output.ts';
@@ -56,11 +55,7 @@ export async function fetchReceipts(context: CliContext, logs: readonly OpenLog[
   for (const { origin, leaf } of [...cited.values()].slice(0, MAX_RECEIPTS)) {
     context.onProgress?.(`receipt ${receipts.length + 1} of ${cited.size}`);
     try {
-      const { bytes, receipt } = await prove(
-        context,
-        logs.find((one) => one.origin === origin) ?? logs[0]!,
-        leaf,
-      );
+      const { bytes, receipt } = await prove(logs.find((one) => one.origin === origin) ?? logs[0]!, leaf);
       if (bytes && receipt) receipts.push({ origin, leaf, entry: Buffer.from(bytes).toString(), receipt });
       else why = 'no signed checkpoint covers them';
     } catch (error) {
@@ -98,13 +93,12 @@ function signedSize(checkpoint: string): number {
 }
 
 /** Asks the broker for a receipt. For a copy or an archived entry, builds it from the tree and the last checkpoint. */
-async function prove(context: CliContext, source: OpenLog, leafIndex: number) {
-  const { client, log, archivedBefore = 0 } = source;
+async function prove(source: OpenLog, leafIndex: number) {
+  const { client, log, files, archivedBefore = 0 } = source;
   if (client && leafIndex >= archivedBefore) {
     const { entry, receipt } = await client.audit('GetEntry', { leafIndex });
     return { bytes: entry?.entry, receipt };
   }
-  const files = filesOf(context, source);
   const checkpoint = Buffer.from((await files.read('checkpoint')) ?? []).toString();
   const size = signedSize(checkpoint);
   if (leafIndex >= size) return {};

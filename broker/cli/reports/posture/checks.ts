@@ -3,7 +3,7 @@
 import type { LoadedRule } from '../../../../policy/load/load-rule.ts';
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
-import { acceptedGapId } from '../../../audit/query/completeness.ts';
+import { acceptedGapId } from '../../../audit/query/log-start.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { DEFAULT_MARK } from '../../../server/config/security-drift.ts';
 import { DAY_MS, type PostureFacts, UNUSED_DAYS } from './facts.ts';

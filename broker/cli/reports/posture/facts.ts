@@ -1,14 +1,16 @@
 /** Reads what the posture checks judge. A fact that cannot be read is undefined, and adds to `gaps`. */
 
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
-import { acceptedGapsOf } from '../../../audit/query/completeness.ts';
+import { History } from '../../../audit/history/history.ts';
+import { messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
+import { acceptedGapsOf } from '../../../audit/query/log-start.ts';
 import { firstEntries } from '../../../audit/query/queries.ts';
 import { LastmileError } from '../../../client/client.ts';
+import type { OpenLog } from '../../investigation/query/open-log.ts';
 import { reviewedPolicy } from '../../investigation/query/reviewed-policy.ts';
-import type { OpenLog } from '../../investigation/query/several-logs.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
-import { changesOf, countsOf, findingsOf, gapsOf } from '../log-records.ts';
+import { changesOf, countsOf, findingsOf } from '../log-records.ts';
 import { overdueRotations } from '../overdue-rotations.ts';
 import { isEarlierOrigin, type Lineage } from './lineage.ts';
 
@@ -58,16 +60,16 @@ export async function collectPosture(
   const restored = { ...lineage, former: [] };
   const present = logs.filter(({ origin, client }) => client || !isEarlierOrigin(origin, restored));
   // A scope or a missing broker affects even an empty period.
-  const missing = await gapsOf(present, { since: new Date(now).toISOString() });
+  const missing = await new History(present).gaps({ about: 'report', since: new Date(now).toISOString() });
   return {
     now,
-    gaps: [...gaps, ...missing],
+    gaps: [...gaps, ...messagesOf(missing)],
     loaded,
     policy: loaded && compileLoadedPolicy(loaded, ''),
     versions,
     brokers,
     /** False if other brokers, or entries beyond the role's scope, were not read. */
-    isWhole: missing.length === 0,
+    isWhole: verdictOf(missing, 'absence').status === 'complete',
     overdue: rotations?.keys ? { keys: rotations.keys, gaps: rotationGaps } : undefined,
     history,
     acceptedGaps,
@@ -85,6 +87,6 @@ async function historyOf(logs: readonly OpenLog[], now: number) {
     usedRules: new Set(uses.map(({ rule }) => rule)),
     isYoung: oldest.every(({ entries }) => entries.every(({ entry }) => entry.time > since)),
     bypasses: (await findingsOf(logs, closing, { kind: 'token' })).filter((one) => !one.acknowledged),
-    gaps: await gapsOf(logs, { since }),
+    gaps: messagesOf(await new History(logs).gaps({ about: 'report', since })),
   };
 }

@@ -1,7 +1,6 @@
 /** Implements `lastmile audit bundle`, which exports one workload's entries with proofs for offline verification. */
 
 import { type Command, Option } from 'commander';
-import { unreadGaps } from '../../../../audit/history/verdict.ts';
 import { formerMembersIn } from '../../../../audit/query/multi-log.ts';
 import type { Coverage, LogStart } from '../../../../audit/query/queries.ts';
 import { commandName, lastmile } from '../../../../common/command-hint.ts';
@@ -11,9 +10,8 @@ import { type OriginsFlags, readOriginsOption, withOrigins } from '../../../inpu
 import { timeOrAgo } from '../../../input/time.ts';
 import { verifierKeyOption } from '../../../input/verifier-key.ts';
 import { witnessPolicyOption } from '../../../input/witness-policy.ts';
-import { withCluster } from '../../../investigation/query/cluster.ts';
-import { requireComplete } from '../../../investigation/query/completeness.ts';
-import { gapsOfFormerMembers } from '../../../investigation/query/member-logs.ts';
+import { requireComplete } from '../../../investigation/query/gap-output.ts';
+import { withHistory } from '../../../investigation/query/open-history.ts';
 import {
   type ConnectionFlags,
   flagsForOtherBroker,
@@ -70,27 +68,32 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       const trust = await readBundleTrust(context, flags);
       const origins = (await readOriginsOption(context, flags))?.note;
       const file = flags.out ?? `audit-${new Date().toISOString().replace(/[-:.]/g, '')}.bundle`;
-      const starts = new Map<string, LogStart>();
-      const answers: Pick<Coverage, 'formerMembers'>[] = [];
-      const { brokers, missing } = await withCluster(context, flags, async (cluster) => cluster);
-      const [control, ...others] = brokers.flatMap(({ address }) => address ?? []);
-      const listed =
-        control === undefined
-          ? flags
-          : { ...flags, control, also: [...new Set([control, ...others, ...flags.also])].slice(1) };
-      const namedKeys = await withBrokers(context, listed, starts, answers, async (brokers) => {
-        const wanted = { ...flags, subject: flags.workload, now: Date.now() };
-        const fetched = await fetchBundle(brokers, wanted, origins);
-        // The file is private because evidence may contain more personal data than entries do.
-        const bytes = await writeOutput(context, file, fetched.chunks, 0o600);
-        await write(context.stderr, `wrote ${file}, ${bytes} bytes\n`);
-        return fetched.namedKeys;
+      const own = { ...flags, also: [], skipsArchives: true };
+      await withHistory(context, own, undefined, async ({ history, brokers }) => {
+        const starts = new Map<string, LogStart>();
+        const answers: Pick<Coverage, 'formerMembers'>[] = [];
+        const [control, ...others] = brokers.flatMap(({ address }) => address ?? []);
+        const listed =
+          control === undefined
+            ? flags
+            : { ...flags, control, also: [...new Set([control, ...others, ...flags.also])].slice(1) };
+        const namedKeys = await withBrokers(context, listed, starts, answers, async (brokers) => {
+          const wanted = { ...flags, subject: flags.workload, now: Date.now() };
+          const fetched = await fetchBundle(brokers, wanted, origins);
+          // The file is private because evidence may contain more personal data than entries do.
+          const bytes = await writeOutput(context, file, fetched.chunks, 0o600);
+          await write(context.stderr, `wrote ${file}, ${bytes} bytes\n`);
+          return fetched.namedKeys;
+        });
+        await verifyAndReportBundle(context, file, flags, trust, namedKeys, starts);
+        const include = `a bundle cannot include it, so query its copy with ${lastmile`audit query --directory DIR`}`;
+        // The bundle's verification has judged the start of each log.
+        const reported = new Map(
+          brokers.map(({ origin }) => [origin, { start: {}, ...formerMembersIn(answers) }]),
+        );
+        const about = flags.control === undefined ? 'matches' : 'selected-logs';
+        requireComplete(await history.gaps({ about, since: flags.from, include, reported }));
       });
-      await verifyAndReportBundle(context, file, flags, trust, namedKeys, starts);
-      const advice = `a bundle cannot include it, so query its copy with ${lastmile`audit query --directory DIR`}`;
-      const former = flags.control === undefined ? formerMembersIn(answers) : {};
-      const unread = await gapsOfFormerMembers([], former, { since: flags.from }, advice);
-      requireComplete([...unreadGaps(missing), ...unread]);
     });
   withConnection(withOrigins(command), context, PAGE_TIMEOUT_SECONDS);
 }

@@ -2,8 +2,8 @@
 
 import type { CheckedUse } from '../../../../approvals/audit/logged-use.ts';
 import { citedApproval, countingPolicy } from '../../../../approvals/audit/used-approval.ts';
+import { gapsIn } from '../../../../audit/history/log-gaps.ts';
 import type { Gap } from '../../../../audit/history/verdict.ts';
-import { gapsIn } from '../../../../audit/query/completeness.ts';
 import { requestsIn } from '../../../../audit/query/denials.ts';
 import type { LogStart } from '../../../../audit/query/queries.ts';
 import { BundleError, type Chunks } from '../../../../audit/tlog/bundle/records.ts';

@@ -8,7 +8,7 @@ import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { readChunks } from '../../../input/files.ts';
 import { readVerifierKeys } from '../../../input/verifier-key.ts';
 import { readTrustOptions, type TrustFlags } from '../../../input/witness-policy.ts';
-import { requireComplete } from '../../../investigation/query/completeness.ts';
+import { requireComplete } from '../../../investigation/query/gap-output.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { fields, json, table, write } from '../../../shared/output.ts';
 import { rejectConnectionOptions, rejectUnusedOptions } from '../../../shared/unused-options.ts';

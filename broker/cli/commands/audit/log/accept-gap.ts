@@ -1,7 +1,7 @@
 /** Implements `lastmile audit accept-gap`, which accepts that a log lacks the entries of an interval. */
 
 import type { Command } from 'commander';
-import { sinceAfter } from '../../../../audit/query/gap-advice.ts';
+import { sinceAfter } from '../../../../audit/history/gap-advice.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { absoluteTime } from '../../../input/time.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';

@@ -31,6 +31,7 @@ beforeEach(() => {
   cli.answers('GetAccess', { policy: Buffer.from(POLICY), now: '2026-06-01T00:00:00.000Z' });
   cli.answers('RecordRelint', {});
   cli.answers('Reconcile', {});
+  cli.answers('GetKey', {});
 });
 
 it.each([

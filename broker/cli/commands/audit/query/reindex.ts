@@ -3,7 +3,14 @@
 import type { Command } from 'commander';
 import type { ControlClient } from '../../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
-import { type LogFlags, withLog, withLogOptions } from '../../../investigation/query/open-log.ts';
+import { logFromDirectory } from '../../../input/log-entries.ts';
+import { withIndexedCopy } from '../../../investigation/query/log-copy.ts';
+import {
+  type HistoryFlags,
+  rejectUnusedLogOptions,
+  withLogOptions,
+} from '../../../investigation/query/open-history.ts';
+import { withControlClient } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { json, write } from '../../../shared/output.ts';
 import { positionText } from '../../../shared/progress.ts';
@@ -19,7 +26,7 @@ export function addAuditReindex(audit: Command, context: CliContext): void {
       'after',
       '\nExamples:\n  lastmile audit reindex\n  lastmile audit reindex --directory /mnt/evidence/log --index log.index\n',
     )
-    .action(async (flags: LogFlags) => {
+    .action(async (flags: HistoryFlags) => {
       if (flags.directory !== undefined && flags.index === undefined)
         throw new CliError(
           EXIT.usage,
@@ -28,14 +35,9 @@ export function addAuditReindex(audit: Command, context: CliContext): void {
             advice: 'give --index FILE',
           },
         );
+      rejectUnusedLogOptions(command, flags);
       const begun = performance.now();
-      const logSize = await withLog(context, flags, command, {
-        broker: (client) => rebuildAtBroker(context, client),
-        async copy({ index, source }) {
-          await index.rebuild(source);
-          return source.size();
-        },
-      });
+      const logSize = await rebuild(context, flags);
       const seconds = Math.round((performance.now() - begun) / 100) / 10;
       await write(
         context.stdout,
@@ -48,6 +50,17 @@ export function addAuditReindex(audit: Command, context: CliContext): void {
 }
 
 /** Returns the size of the log. */
+function rebuild(context: CliContext, flags: HistoryFlags): Promise<number> {
+  if (flags.directory === undefined) {
+    return withControlClient(context, flags, (client) => rebuildAtBroker(context, client));
+  }
+  const files = logFromDirectory(context, flags.directory);
+  return withIndexedCopy(context, files, flags.index, async ({ index, source }) => {
+    await index.rebuild(source);
+    return source.size();
+  });
+}
+
 async function rebuildAtBroker(context: CliContext, client: ControlClient): Promise<number> {
   for (let fromLeaf = 0; ; ) {
     const { continueFrom, logSize } = await client.admin('RebuildAuditIndex', { fromLeaf });

@@ -16,7 +16,7 @@ import {
 } from '../../../investigation/query/entry-records.ts';
 import { entryTable } from '../../../investigation/query/entry-table.ts';
 import { filterFromOptions, withFilterOptions } from '../../../investigation/query/filter-options.ts';
-import { coverageText } from '../../../investigation/query/open-log.ts';
+import { coverageText } from '../../../investigation/query/gap-output.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { printable, write } from '../../../shared/output.ts';

@@ -13,8 +13,12 @@ import { LastmileError } from '../../../../client/transport/errors.ts';
 import { lastmile } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import type { ReconcileResponse__Output } from '../../../../proto/gen/lastmile/v1/ReconcileResponse.ts';
-import { type Cluster, gapsOfCluster, withCluster } from '../../../investigation/query/cluster.ts';
-import { incompleteText, requireComplete } from '../../../investigation/query/completeness.ts';
+import { incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';
+import {
+  type OpenHistory,
+  selectsOneBroker,
+  withHistory,
+} from '../../../investigation/query/open-history.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../../shared/connection.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { json, printable, table, write } from '../../../shared/output.ts';
@@ -32,7 +36,12 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile audit reconcile\n')
     .action(async (flags: ConnectionFlags) => {
-      const { each, gaps } = await withCluster(context, flags, (cluster) => reconcileAll(cluster, flags));
+      const { each, gaps } = await withHistory(
+        context,
+        { ...flags, skipsArchives: true },
+        undefined,
+        (opened) => reconcileAll(opened, flags),
+      );
       const answer = merged(each.map((one) => one.answer));
       const texts = each.map((one) => (one.origin && lines([`${one.origin}:`])) + reportText(one.answer));
       await write(
@@ -79,19 +88,21 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
 }
 
 /** Each broker compares only its own log and workers. One broker's failure must not hide another's finding. */
-async function reconcileAll(cluster: Cluster, flags: ConnectionFlags) {
+async function reconcileAll({ history, brokers }: OpenHistory, flags: ConnectionFlags) {
   const each = [];
   const gaps: Gap[] = [];
-  for (const { origin, address, client } of cluster.brokers) {
+  for (const { origin, address, client } of brokers) {
     try {
       each.push({ origin, address, answer: await client.audit('Reconcile', {}) });
     } catch (error) {
-      if (cluster.brokers.length === 1 || !(error instanceof LastmileError)) throw error;
+      if (brokers.length === 1 || !(error instanceof LastmileError)) throw error;
       if (error.reason === 'POLICY_DENIED') throw error;
       gaps.push({ cause: 'unread', message: `${origin} was not reconciled: ${error.message}` });
     }
   }
-  return { each, gaps: [...gaps, ...(await gapsOfCluster(cluster, flags))] };
+  const about = selectsOneBroker(flags) ? 'selected-brokers' : 'all-brokers';
+  const include = 'reconcile it with --control';
+  return { each, gaps: [...gaps, ...(await history.gaps({ about, include }))] };
 }
 
 function merged(answers: readonly ReconcileResponse__Output[]): ReconcileResponse__Output {

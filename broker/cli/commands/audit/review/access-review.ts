@@ -1,26 +1,31 @@
 /** Implements `lastmile audit access-review`, which compares permitted key access with actual use. */
 
 import type { Command } from 'commander';
+import type { LoadedPolicy } from '../../../../../policy/load/load.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS } from '../../../../../policy/operations.ts';
 import { reviewAccess, type SeenAccess, type Usage } from '../../../../../policy/review/access-review.ts';
 import { type KeyAbility, type Permission, Permissions } from '../../../../../policy/review/permissions.ts';
+import { verdictOf } from '../../../../audit/history/verdict.ts';
 import { type Dimension, valuesOf } from '../../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../../audit/query/filter.ts';
 import { findMigrations, MIGRATION_OPERATIONS, type Migrator } from '../../../../audit/query/migrations.ts';
-import { logsOf } from '../../../../audit/query/multi-log.ts';
 import { countAll, type LogQueries } from '../../../../audit/query/queries.ts';
 import { commandName } from '../../../../common/command-hint.ts';
 import { timeOrAgo } from '../../../input/time.ts';
-import { gapsOfPeers, incompleteText, requireComplete } from '../../../investigation/query/completeness.ts';
-import { gapsOfMembers } from '../../../investigation/query/member-logs.ts';
-import { coverageText, withLogOptions } from '../../../investigation/query/open-log.ts';
+import { coverageText, incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';
+import {
+  alsoOption,
+  type HistoryFlags,
+  type OpenHistory,
+  withHistory,
+  withLogOptions,
+} from '../../../investigation/query/open-history.ts';
 import { type Access, reviewedPolicy, section } from '../../../investigation/query/reviewed-policy.ts';
-import { alsoOption, type MultiLogFlags, withClusterLog } from '../../../investigation/query/several-logs.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { fields, json, write } from '../../../shared/output.ts';
-import { periodCoverage } from './pruned-period.ts';
+import { reviewPeriod } from './pruned-period.ts';
 
-interface Flags extends MultiLogFlags {
+interface Flags extends HistoryFlags {
   readonly since?: string;
   readonly policy?: string;
 }
@@ -41,18 +46,24 @@ export function addAccessReview(audit: Command, context: CliContext): void {
     .addOption(alsoOption())
     .addHelpText('after', '\nExample:\n  lastmile audit access-review --since 90d\n')
     .action(async (flags: Flags, asGiven: Command) => {
-      const report = await withClusterLog(context, flags, asGiven, async (log, client) =>
-        review(context, flags, log, await client?.audit('GetAccess', {})),
-      );
+      const report = await withHistory(context, flags, asGiven, (opened) => review(context, flags, opened));
       await write(context.stdout, flags.json === true ? json(report) : reviewText(report));
       requireComplete(report.gaps);
     });
   withLogOptions(command, context);
 }
 
-async function review(context: CliContext, flags: Flags, log: LogQueries, access: Access | undefined) {
+async function review(context: CliContext, flags: Flags, { history, client }: OpenHistory) {
   const { since = timeOrAgo('90d') } = flags;
+  const access = await client?.audit('GetAccess', {});
   const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
+  const about = 'visible-entries';
+  const report = await reviewPeriod(history, { about, since }, (log) => compare(log, loaded, access, since));
+  const ever = verdictOf(await history.gaps({ about }), 'absence');
+  return { policy: hash, since, ...report, isWholeHistory: ever.status === 'complete' };
+}
+
+async function compare(log: LogQueries, loaded: LoadedPolicy, access: Access | undefined, since: string) {
   const {
     groups: subjects,
     total: _entries,
@@ -92,19 +103,8 @@ async function review(context: CliContext, flags: Flags, log: LogQueries, access
     'rule',
     'workload',
   ]);
-  const period = await periodCoverage(log, { since });
-  const peers = [...gapsOfPeers(coverage), ...(await gapsOfMembers(logsOf(log), coverage, { since }))];
-  const earlier = [
-    ...(await periodCoverage(log, {})).gaps,
-    ...(await gapsOfMembers(logsOf(log), coverage, {})),
-  ];
   return {
-    policy: hash,
-    since,
     ...coverage,
-    ...period,
-    gaps: [...period.gaps, ...peers],
-    isWholeHistory: peers.length === 0 && earlier.length === 0,
     keysFrom: access === undefined ? 'log' : 'catalog',
     frozenRules: (access?.frozen ?? []).filter(({ kind }) => kind === 'rule').map(({ subject }) => subject),
     ...reviewAccess(permissions, seen, access === undefined ? Date.now() : Date.parse(access.now)),

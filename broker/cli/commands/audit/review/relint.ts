@@ -4,25 +4,27 @@ import { hash as digest } from 'node:crypto';
 import type { Command } from 'commander';
 import { compileLoadedPolicy } from '../../../../../policy/decide/compile.ts';
 import { withoutSchedules } from '../../../../../policy/review/without-schedules.ts';
-import { logsOf } from '../../../../audit/query/multi-log.ts';
-import type { LogQueries } from '../../../../audit/query/queries.ts';
-import type { ControlClient } from '../../../../client/control-client.ts';
 import { commandName } from '../../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../../common/errors/cli-error.ts';
 import { collect } from '../../../input/arguments.ts';
 import { requireRange, timeOrAgo } from '../../../input/time.ts';
-import { gapsOfPeers, incompleteText, requireComplete } from '../../../investigation/query/completeness.ts';
-import { gapsOfMembers } from '../../../investigation/query/member-logs.ts';
-import { coverageText, withLogOptions } from '../../../investigation/query/open-log.ts';
+import { coverageText, incompleteText, requireComplete } from '../../../investigation/query/gap-output.ts';
+import {
+  alsoOption,
+  type HistoryFlags,
+  type OpenHistory,
+  selectsOneBroker,
+  withHistory,
+  withLogOptions,
+} from '../../../investigation/query/open-history.ts';
 import { reviewedPolicy, section } from '../../../investigation/query/reviewed-policy.ts';
-import { alsoOption, type MultiLogFlags, withClusterLog } from '../../../investigation/query/several-logs.ts';
 import type { CliContext } from '../../../shared/context.ts';
 import { fields, json, write } from '../../../shared/output.ts';
 import { installedLinters, type LinterFlags } from './linters.ts';
-import { periodCoverage } from './pruned-period.ts';
+import { reviewPeriod } from './pruned-period.ts';
 import type { Finding } from './relinting.ts';
 
-interface Flags extends MultiLogFlags, LinterFlags {
+interface Flags extends HistoryFlags, LinterFlags {
   readonly since: string;
   readonly until?: string;
   readonly policy?: string;
@@ -70,9 +72,7 @@ export function addRelint(audit: Command, context: CliContext): void {
           EXIT.usage,
           'zlint needs the certificates, but the log has only their digests: give them with --certificates',
         );
-      const report = await withClusterLog(context, flags, asGiven, (log, client) =>
-        run(context, flags, log, client),
-      );
+      const report = await withHistory(context, flags, asGiven, (opened) => run(context, flags, opened));
       await write(context.stdout, flags.json === true ? json(report) : reportText(report));
       if (report.withFindings > 0)
         throw new CliError(
@@ -86,7 +86,7 @@ export function addRelint(audit: Command, context: CliContext): void {
   withLogOptions(command, context);
 }
 
-async function run(context: CliContext, flags: Flags, log: LogQueries, client: ControlClient | undefined) {
+async function run(context: CliContext, flags: Flags, { history, client }: OpenHistory) {
   // Import lazily: these modules load the ASN.1 libraries, which would slow the start of other commands.
   const [{ relint }, { certificatesIn }] = await Promise.all([
     import('./relinting.ts'),
@@ -104,19 +104,15 @@ async function run(context: CliContext, flags: Flags, log: LogQueries, client: C
   const period = { since: flags.since, until: flags.until };
   const policy = compileLoadedPolicy(withoutSchedules(loaded, now), hash);
   const files = await certificatesIn(context, flags.certificates);
-  const { findings, unchecked, ...counts } = await relint(log, period, { policy, linters, files, now });
-  const covered = await periodCoverage(log, period);
-  const peers =
-    flags.control === undefined
-      ? [...gapsOfPeers(counts), ...(await gapsOfMembers(logsOf(log), counts, period))]
-      : [];
+  const about = selectsOneBroker(flags) ? 'selected-logs' : 'visible-entries';
+  const { findings, unchecked, ...counts } = await reviewPeriod(history, { about, ...period }, (log) =>
+    relint(log, period, { policy, linters, files, now }),
+  );
   const summary = {
     ...period,
     policy: hash,
     linters: linters.map(({ about }) => about),
     ...counts,
-    ...covered,
-    gaps: [...covered.gaps, ...peers],
     notChecked: new Set(
       unchecked.flatMap(({ entries, origin }) => entries.map((leaf) => `${leaf}@${origin}`)),
     ).size,

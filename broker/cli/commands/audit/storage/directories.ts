@@ -14,7 +14,7 @@ import {
   type FoundArchive,
   findArchive,
 } from '../../../investigation/query/archive-location.ts';
-import { originIn } from '../../../investigation/query/dead-log.ts';
+import { originIn } from '../../../investigation/query/log-copy.ts';
 import type { CliContext } from '../../../shared/context.ts';
 
 export interface DirectoryFlags {

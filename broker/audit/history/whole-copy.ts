@@ -2,10 +2,10 @@
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { Entry } from '../entry/entry-format.ts';
-import type { Gap } from '../history/verdict.ts';
-import { intervalOf } from './completeness.ts';
-import type { NamedLog } from './multi-log.ts';
-import type { FormerLog } from './queries.ts';
+import type { NamedLog } from '../query/multi-log.ts';
+import type { FormerLog } from '../query/queries.ts';
+import { intervalOf } from './log-gaps.ts';
+import type { Gap } from './verdict.ts';
 
 /**
  * Returns why the copy may lack entries, or undefined if it is complete. A former member's copy must verify, reach the
@@ -37,19 +37,19 @@ async function shortfallOf(
 }
 
 /**
- * Returns `shortfallOf` as a gap, for `withAcceptancesOf`. It can be accepted only if the copy is a former member's,
+ * Returns `shortfallOf` as a gap. It can be accepted only if the copy is a former member's,
  * verifies, and merely ends early.
  */
-export async function gapsOfCopy(
+export async function gapOfCopy(
   copy: NamedLog,
   last: Entry | undefined,
   member: FormerLog | undefined,
-): Promise<Gap[]> {
+): Promise<Gap | undefined> {
   const message = await shortfallOf(copy, last, member);
-  if (message === undefined) return [];
-  if (member === undefined || last === undefined) return [{ cause: 'unread', message }];
-  if (!(await isValidPrefix(copy, last.leaf + 1, member))) return [{ cause: 'unread', message }];
-  return [{ cause: 'unread', message, ...intervalOf(copy.origin, last.time, member.leftAt) }];
+  if (message === undefined) return undefined;
+  if (member === undefined || last === undefined) return { cause: 'unread', message };
+  if (!(await isValidPrefix(copy, last.leaf + 1, member))) return { cause: 'unread', message };
+  return { cause: 'unread', message, ...intervalOf(copy.origin, last.time, member.leftAt) };
 }
 
 async function isValidPrefix(

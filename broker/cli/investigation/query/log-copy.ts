@@ -1,18 +1,26 @@
-/** Reads and verifies the log directory of a broker that will never run again. */
+/** Reads, indexes and verifies the directory of a log, without its broker. */
 
 import { resolve } from 'node:path';
+import { type OpenCopy, openCopy } from '../../../audit/query/index/copy.ts';
 import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
-import { encodeBase64 } from '../../../audit/tlog/hash.ts';
+import { encodeBase64, TlogError } from '../../../audit/tlog/hash.ts';
 import { treeRoot } from '../../../audit/tlog/proof.ts';
-import { requireTile } from '../../../audit/tlog/published.ts';
+import { type PublishedLog, requireTile } from '../../../audit/tlog/published.ts';
 import { nodesFromTiles, tileWidth } from '../../../audit/tlog/tile.ts';
 import { verifyLog } from '../../../audit/tlog/verify/verify-log.ts';
 import { unpublishedFiles } from '../../../audit/unpublished.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
+import { readSegment, SEGMENTS, segmentGeneration } from '../../../audit/write/segment.ts';
 import { StorageError } from '../../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { logFromDirectory, type ReadableEntries, toLogReadError } from '../../input/log-entries.ts';
+import {
+  logFromDirectory,
+  type ReadableEntries,
+  toLogReadError,
+  withReadProgress,
+} from '../../input/log-entries.ts';
 import type { CliContext } from '../../shared/context.ts';
+import { printable } from '../../shared/output.ts';
 
 /** Marks a copy that came from a backup, whose broker may have written later entries. */
 export const BACKUP_MARKER = 'backup';
@@ -68,4 +76,56 @@ export function originIn(context: CliContext, directory: string): Promise<string
 export async function originOfFiles({ read }: Pick<ReadableEntries, 'read'>): Promise<string | undefined> {
   const head = (await read('treehead')) ?? (await read('checkpoint'));
   return head && Buffer.from(head).toString().split('\n', 1)[0];
+}
+
+/** `omitted` describes the copy's unpublished entries. Without `indexFile`, the index is temporary. */
+export async function withIndexedCopy<T>(
+  context: CliContext,
+  files: ReadableEntries,
+  indexFile: string | undefined,
+  use: (copy: OpenCopy, omitted: readonly string[]) => Promise<T>,
+): Promise<T> {
+  const log = withReadProgress(context, files);
+  const path = indexFile === undefined ? undefined : resolve(context.cwd, indexFile);
+  const warn = (message: string, error: unknown) =>
+    context.stderr.write(`${message}: ${printable(String(error))}\n`);
+  try {
+    const size = await log.treeSize();
+    const omitted: string[] = [];
+    const end = await endOfSegments(log, (message, error) => omitted.push(`${message}: ${error}`));
+    if (end > size)
+      omitted.push(
+        `entries ${size} to ${end - 1} are only in segments/ and are not included: their broker had not published them yet`,
+      );
+    for (const message of omitted) context.stderr.write(`${printable(message)}\n`);
+    using copy = await openCopy(log, size, path, warn).catch((cause: unknown) => {
+      if (cause instanceof TlogError || cause instanceof CliError || path === undefined) throw cause;
+      throw new CliError(EXIT.usage, `cannot use ${indexFile} as an index: ${(cause as Error).message}`, {
+        advice: 'name a new file; one command at a time can use it',
+        cause,
+      });
+    });
+    return await use(copy, omitted);
+  } catch (error) {
+    throw toLogReadError(error, log);
+  }
+}
+
+/** Returns the leaf index after the write-ahead segments. It can exceed the tree size of a running or killed broker. */
+async function endOfSegments(
+  log: PublishedLog,
+  onWarning: (message: string, error: unknown) => void,
+): Promise<number> {
+  let end = 0;
+  try {
+    for (const name of (await log.list?.(SEGMENTS)) ?? []) {
+      if (segmentGeneration(name) === undefined) continue;
+      const bytes = await log.read(`${SEGMENTS}/${name}`);
+      const last = bytes && readSegment(bytes).batches.at(-1);
+      if (last !== undefined) end = Math.max(end, last.firstLeaf + last.entries.length);
+    }
+  } catch (error) {
+    onWarning(`${SEGMENTS}/ may contain newer entries that are not included`, error);
+  }
+  return end;
 }

@@ -1,7 +1,7 @@
 /** Tells the user the way out of a gap. A command that does not use `requireComplete` prints `gapAdvice` itself. */
 
 import { lastmile } from '../../common/command-hint.ts';
-import type { Gap } from '../history/verdict.ts';
+import type { Gap } from './verdict.ts';
 
 /** Returns the command that accepts each gap that can be accepted, and the `--since` that avoids all such gaps. */
 export function gapAdvice(gaps: readonly Gap[]): string[] {

@@ -1,0 +1,64 @@
+/** Prints the gaps of an answer, and turns its verdict into the exit code. */
+
+import { gapAdvice, gapText } from '../../../audit/history/gap-advice.ts';
+import { claimOf, type Gap, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
+import type { Coverage } from '../../../audit/query/queries.ts';
+import { commandName } from '../../../common/command-hint.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { printable } from '../../shared/output.ts';
+import { SET_ARCHIVE } from './archive-location.ts';
+
+export const ARCHIVE_HINT: string = `to include archived entries, ${SET_ARCHIVE}; or use ${commandName('audit restore')} to add them to a copy of the log, and query it with --directory`;
+
+export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<Coverage, 'logSize'>): string {
+  return (
+    (scoped ? 'your role can read only part of the log, and this result covers only that part\n' : '') +
+    (prunedBefore > 0
+      ? `entries before ${prunedBefore} were pruned and may be missing from this result\n${ARCHIVE_HINT}\n`
+      : '') +
+    omittedLogsText(otherOrigins)
+  );
+}
+
+export function omittedLogsText(origins: readonly string[]): string {
+  return origins.length === 0
+    ? ''
+    : `not included: the logs of ${printable(origins.join(', '))}, brokers of the same cluster\n`;
+}
+
+/** Returns the lines that open a text report, so that no conclusion stands above its caveat. */
+export function incompleteText(gaps: readonly Gap[]): string {
+  return gaps.map(({ message }) => `INCOMPLETE: ${printable(message)}\n`).join('');
+}
+
+/**
+ * For a negative conclusion, such as "none" or "unused". Call this after printing the result.
+ * @throws CliError with exit code 5 if there is a gap, even an accepted one
+ */
+export function requireComplete(gaps: readonly Gap[], advise: typeof gapAdvice = gapAdvice): void {
+  if (verdictOf(gaps, 'absence').status === 'complete') return;
+  const advice = [...(gaps.some(({ cause }) => cause === 'pruned') ? [ARCHIVE_HINT] : []), ...advise(gaps)];
+  throw new CliError(
+    EXIT.incomplete,
+    `the result is incomplete: ${messagesOf(gaps).join('; ')}`,
+    advice.length > 0 ? { advice: advice.join('\n') } : {},
+  );
+}
+
+/**
+ * For a listing, which concludes nothing from what it lacks: an accepted gap is only a note on standard error.
+ * An empty listing means "none", so it needs a complete log. Call this after printing the result.
+ * @param found the number of rows, or the total of a count
+ * @throws CliError with exit code 5 if the verdict is `incomplete`
+ */
+export function requireCompleteListing(
+  context: Pick<CliContext, 'stderr'>,
+  gaps: readonly Gap[],
+  found: number,
+  advise: typeof gapAdvice = gapAdvice,
+): void {
+  const { blocking, noted } = verdictOf(gaps, claimOf(found));
+  for (const note of new Set(noted.map(gapText))) context.stderr.write(`note: ${printable(note)}\n`);
+  requireComplete(blocking, advise);
+}

@@ -1,0 +1,188 @@
+/** Opens the audit history that a command's options select: brokers, copies of logs, and their archives. */
+
+import { type Command, Option } from 'commander';
+import { History } from '../../../audit/history/history.ts';
+import { recordedMembers } from '../../../audit/query/cluster-members.ts';
+import { Search } from '../../../audit/query/index/search.ts';
+import { intercepted, withOrigin } from '../../../audit/query/multi-log.ts';
+import { LastmileError } from '../../../client/transport/errors.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import { collect } from '../../input/arguments.ts';
+import { logFromBroker, logFromDirectory, toLogReadError } from '../../input/log-entries.ts';
+import {
+  flagsForOtherBroker,
+  listedBrokers,
+  withConnection,
+  withControlClient,
+} from '../../shared/connection.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { isDenial } from '../../shared/denied-request.ts';
+import { rejectConnectionOptions, rejectUnusedOptions } from '../../shared/unused-options.ts';
+import { type ArchiveFlags, withArchives } from './archived-log.ts';
+import { brokerQueries } from './broker-queries.ts';
+import { type Cluster, withCluster } from './cluster.ts';
+import { type Broker, type ClusterClient, clusterClient } from './cluster-client.ts';
+import { BACKUP_MARKER, logWithUnpublished, originIn, verifiedRoots, withIndexedCopy } from './log-copy.ts';
+import type { OpenLog } from './open-log.ts';
+
+export interface HistoryFlags extends ArchiveFlags {
+  readonly directory?: string | undefined;
+  readonly index?: string | undefined;
+  readonly also?: readonly string[];
+}
+
+export interface OpenHistory {
+  readonly history: History<OpenLog>;
+  /** The running brokers among the logs. */
+  readonly brokers: readonly Broker[];
+  /** Reads from all of `brokers`. Undefined if the first log is a copy. */
+  readonly client: ClusterClient | undefined;
+}
+
+export function withLogOptions(command: Command, context: CliContext): Command {
+  command
+    .option('--directory <dir>', 'query a copy of the log instead of the broker; the copy is not verified')
+    .option('--index <file>', "store the copy's index in this file, to speed up later queries");
+  return withConnection(command, context, 30);
+}
+
+export function alsoOption(): Option {
+  return new Option(
+    '--also <log>',
+    "another log to include, such as another broker's or one from before a restore: host:port of a control listener, a client profile, or a directory (must contain a slash); repeatable",
+  )
+    .argParser(collect)
+    .default([], 'none');
+}
+
+/** For a command without `--directory`. */
+export function clientOf({ client }: OpenHistory): ClusterClient {
+  if (client === undefined) throw new TypeError("the first log is not a broker's");
+  return client;
+}
+
+/** True if the user asks about one broker's log, and not about its cluster. */
+export function selectsOneBroker({ control, also = [] }: HistoryFlags): boolean {
+  return control !== undefined && also.length === 0;
+}
+
+/** Checks only the first log, because an option that a later log ignores may be meant for that one. */
+export function rejectUnusedLogOptions(command: Command, { directory, index }: HistoryFlags): void {
+  if (directory !== undefined) rejectConnectionOptions(command, '--directory does not contact a broker');
+  else if (index !== undefined) {
+    rejectUnusedOptions(command, ['index'], 'without --directory the broker uses its own index');
+  }
+}
+
+/** @throws CliError with exit code 2 if a log is named twice, 5 if its files are missing, or 4 if one is damaged */
+export function withHistory<T>(
+  context: CliContext,
+  flags: HistoryFlags,
+  command: Command | undefined,
+  use: (opened: OpenHistory) => Promise<T>,
+): Promise<T> {
+  if (command !== undefined) rejectUnusedLogOptions(command, flags);
+  const { also = [], archive = [] } = flags;
+  const listed = listedBrokers(context, flags);
+  // A broker that `--also` adds is not missing from the cluster.
+  const addresses = also.filter((name) => listed.length > 0 && !name.includes('/') && name.includes(':'));
+  const others = also.filter((name) => !addresses.includes(name));
+
+  function openNext(logs: readonly OpenLog[], [name, ...rest]: readonly string[]): Promise<T> {
+    if (name === undefined) return withArchives(context, logs, flags, (whole) => use(historyOf(whole)));
+    return withLog(context, flagsFor(flags, name), logs, async (next) =>
+      openNext(withAdded(logs, await withOrigin(next, name), [...listed, ...also]), rest),
+    );
+  }
+
+  if (listed.length > 0) {
+    return withCluster(
+      context,
+      flags,
+      (cluster) => openNext(logsOfCluster(context, cluster), others),
+      addresses,
+    );
+  }
+  // A single broker is not asked for its origin, because the role may lack `Audit.Query`.
+  const needsOrigin = also.length > 0 || archive.length > 0;
+  return withLog(context, flags, [], async (first) =>
+    openNext([needsOrigin ? await withOrigin(first) : first], others),
+  );
+}
+
+/** @param name a value of `--also` */
+function flagsFor(flags: HistoryFlags, name: string): HistoryFlags {
+  const connection = { ...flags, directory: undefined, index: undefined };
+  return name.includes('/') ? { ...connection, directory: name } : flagsForOtherBroker(connection, name);
+}
+
+/** A copy may stand in for a member whose address the user did not name. That member's own log replaces it. */
+function withAdded(logs: readonly OpenLog[], next: OpenLog, named: readonly string[]): readonly OpenLog[] {
+  const same = logs.find(({ origin }) => origin === next.origin);
+  if (same === undefined) return [...logs, next];
+  if (same.address !== undefined && (next.client !== undefined || !named.includes(same.address))) return logs;
+  throw new CliError(EXIT.usage, `the log of ${next.origin} is named twice: its entries would count twice`);
+}
+
+function logsOfCluster({ onProgress }: CliContext, { brokers, missing }: Cluster): OpenLog[] {
+  return brokers.map((broker, i) => {
+    const source = { log: brokerQueries(broker.client, onProgress), files: logFromBroker(broker.client) };
+    return intercepted({ ...broker, ...source, ...(i === 0 && { unread: missing }) }, withNamedError);
+  });
+}
+
+/** Names a broker that fails partway through a read. */
+function withNamedError<T>(origin: string, query: () => Promise<T>): Promise<T> {
+  return query().catch((cause: unknown) => {
+    if (!(cause instanceof LastmileError)) throw cause;
+    const message = `${origin} was not read: ${cause.message}`;
+    if (['POLICY_DENIED', 'REQUEST_INVALID'].includes(cause.reason)) throw Object.assign(cause, { message });
+    throw new CliError(EXIT.incomplete, message, { cause });
+  });
+}
+
+function historyOf(logs: readonly OpenLog[]): OpenHistory {
+  const history = new History(logs);
+  const brokers = logs.filter((one): one is OpenLog & Broker => one.client !== undefined);
+  const { client, unread } = logs[0] ?? {};
+  const isCluster = client !== undefined && (unread !== undefined || brokers.length > 1);
+  return { history, brokers, client: isCluster ? clusterClient(brokers, unread ?? []) : client };
+}
+
+async function withLog<T>(
+  context: CliContext,
+  flags: HistoryFlags,
+  earlier: readonly OpenLog[],
+  use: (log: OpenLog) => Promise<T>,
+): Promise<T> {
+  if (flags.directory === undefined) {
+    return await withControlClient(context, flags, (client) => {
+      const files = logFromBroker(client);
+      return use({ origin: '', log: brokerQueries(client, context.onProgress), client, files }).catch(
+        (error: unknown) => Promise.reject(toLogReadError(error, files)),
+      );
+    });
+  }
+  const copy = await copyIn(context, flags.directory, earlier);
+  return await withIndexedCopy(context, copy.files, flags.index, ({ index, source }, omitted) => {
+    const log = Object.assign(new Search(index, source), { origin: copy.origin });
+    return use({ ...copy, log, omitted });
+  });
+}
+
+/** A former member's final log includes the entries that it had not published when it crashed. */
+async function copyIn(context: CliContext, directory: string, earlier: readonly OpenLog[]) {
+  const published = logFromDirectory(context, directory);
+  try {
+    const origin = (await originIn(context, directory)) ?? '';
+    const isBackup = (await published.read(BACKUP_MARKER)) !== undefined;
+    const members = await recordedMembers(earlier, {}).catch((error: unknown) =>
+      isDenial(error) ? undefined : Promise.reject(error),
+    );
+    const isFinal = Boolean(members?.former.get(origin)?.finalRoot);
+    const files = isFinal ? await logWithUnpublished(context, directory, origin) : published;
+    return { origin, directory, isBackup, isFinal, files, verifiedRootAt: verifiedRoots(files) };
+  } catch (error) {
+    throw toLogReadError(error, published);
+  }
+}
