@@ -7,6 +7,7 @@ import { withPriority } from '../common/telemetry/journal.ts';
 import { VERSION } from '../common/telemetry/version.ts';
 import { withoutSecretArguments } from '../common/text/secret-path.ts';
 import { TOP_LEVEL_COMMANDS } from './command-list.ts';
+import { failIfListing } from './shared/caveats.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
 import { deniedAs } from './shared/denied-request.ts';
@@ -114,6 +115,11 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     }
     warnings.add(warning);
   };
+  let hasCaveat = false;
+  const onCaveat = (caveat: string): void => {
+    hasCaveat = true;
+    warn(caveat);
+  };
   // Report on standard error, so that standard output has the same format with and without a cluster.
   const end = async (failure?: { readonly json: object; readonly text: string }): Promise<void> => {
     const report = {
@@ -128,7 +134,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
   const progress = new ProgressLine(context);
   try {
     const verb = argv.find((word) => word !== 'help' && !word.startsWith('-')) ?? '';
-    const hooks = { warn, onConfirmation: confirmations.record, onProgress: progress.update };
+    const hooks = { warn, onCaveat, onConfirmation: confirmations.record, onProgress: progress.update };
     const program = await buildProgram({ ...context, ...hooks }, verb, argv);
     let invoked: Command | undefined;
     program.hook('preAction', (_, command) => {
@@ -143,6 +149,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       .finally(() => progress.stop())
       .catch((error: unknown) => deniedAs(requestOf(invoked))(error));
     confirmations.requireAll();
+    if (hasCaveat) failIfListing(invoked);
     await end();
     return EXIT.ok;
   } catch (error) {

@@ -41,6 +41,8 @@ export class ControlClient implements AsyncDisposable {
   readonly #transport: ControlTransport;
   /** In a cluster, reports which brokers have applied a change, before the call resolves. Must not throw. */
   onConfirmation: ((confirmation: Confirmation__Output) => void) | undefined;
+  /** In a cluster, reports why a response may be incomplete, before the call resolves. Must not throw. */
+  onCaveat: ((caveat: string) => void) | undefined;
   /** The DER certificate that the broker presented on the latest connection. */
   brokerCertificate: Buffer | undefined;
 
@@ -82,9 +84,10 @@ export class ControlClient implements AsyncDisposable {
     const method = unaryMethod<In & object, Out & object>(service, name, messages);
     const decode = (bytes: Uint8Array): Out & object => {
       const answer = method.response.decode(bytes);
-      if (this.onConfirmation === undefined) return answer;
-      const { confirmation } = confirmed.decode(bytes);
-      if (confirmation) this.onConfirmation(confirmation);
+      if (this.onConfirmation === undefined && this.onCaveat === undefined) return answer;
+      const { confirmation, caveat } = confirmed.decode(bytes);
+      if (confirmation) this.onConfirmation?.(confirmation);
+      if (caveat) this.onCaveat?.(caveat);
       return answer;
     };
     const response = { ...method.response, decode };

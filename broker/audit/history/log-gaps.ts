@@ -21,6 +21,7 @@ export function gapsIn(start: LogStart, period: Period, include: string, copy?: 
   const gaps = [
     ...prunedGap(start, period),
     ...lostGaps(start, period),
+    ...uncomparedGap(start, period),
     ...restoredGap(start, period, include, copy),
   ];
   return withAcceptances(gaps, start.acceptedGaps ?? [], period);
@@ -41,6 +42,12 @@ function lostGaps({ origin, losses = [] }: LogStart, { since = '', until }: Peri
       message: `entries ${loss.since && `from ${loss.since} `}until ${loss.until} may be lost, because #${loss.leaf} records a missing, truncated or changed log. Look in another copy of the log, or in a sink's export`,
       ...intervalOf(origin, loss.since, loss.until),
     }));
+}
+
+function uncomparedGap({ uncomparedUntil }: LogStart, { since = '' }: Period): Gap[] {
+  if (!uncomparedUntil || since > uncomparedUntil) return [];
+  const message = `entries before ${uncomparedUntil} may be missing, because the broker has not yet compared its log with its last heartbeat, which would show a reverted disk. Repeat the query once it has synchronised with its cluster`;
+  return [{ cause: 'unread', message }];
 }
 
 /** The missing entries are the predecessor's, so an acceptance names that log. */

@@ -17,6 +17,7 @@ export class OwnHistory {
   /** `refresh` replaces the object, so that a search that began earlier cannot store its result. */
   #searched: { known?: LogStart } = {};
   #sharedGaps: () => readonly AcceptedGap[] = () => [];
+  #uncompared: () => Pick<LogStart, 'uncomparedUntil'> = () => ({});
 
   constructor(log: OwnLog) {
     this.#log = log;
@@ -34,12 +35,18 @@ export class OwnHistory {
     const start = await logStartOf(whole, await whole.page({}, { before: 0 }), searched.known?.losses);
     searched.known ??= start;
     const acceptedGaps = widestGaps([...(searched.known.acceptedGaps ?? []), ...this.#sharedGaps()]);
-    return { ...start, origin: this.#log.origin, acceptedGaps };
+    return { ...start, ...this.#uncompared(), origin: this.#log.origin, acceptedGaps };
   }
 
   /** Call it after appending an entry that records a loss or accepts a gap. */
   refresh(): void {
     this.#searched = {};
+  }
+
+  /** Counts the time before now as a gap while `isUncompared` returns true. See `Cluster.isUncompared`. */
+  doubtWhile(isUncompared: () => boolean): void {
+    const uncomparedUntil = new Date().toISOString();
+    this.#uncompared = () => (isUncompared() ? { uncomparedUntil } : {});
   }
 
   /** Adds a cluster's accepted gaps, because they reach this broker's log a moment after its replica. */

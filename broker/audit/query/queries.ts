@@ -44,6 +44,8 @@ export interface LogStart {
   readonly predecessor?: string;
   /** Time of the last entry of the predecessor that the restore read. */
   readonly knownUntil?: string;
+  /** When a cluster member started, while it cannot tell whether its disk was reverted before that. */
+  readonly uncomparedUntil?: string;
   readonly losses?: readonly LogLoss[];
   /** Includes those of other logs: a predecessor, and the cluster's present and former members. */
   readonly acceptedGaps?: readonly AcceptedGap[];

@@ -155,6 +155,7 @@ export async function openControlClient(context: CliContext, flags: ConnectionFl
   const connect = context.connectControl ?? (await import('../../client/control-client.ts')).connectControl;
   const client = await connect(connectOptions(context, flags, 'control'));
   client.onConfirmation = context.onConfirmation;
+  client.onCaveat = context.onCaveat;
   return client;
 }
 

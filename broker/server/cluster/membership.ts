@@ -106,6 +106,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
   }).catch((error: unknown) => {
     throw withRemovalStatus(error, store, origin);
   });
+  options.audit.reader.history.doubtWhile(() => member.isUncompared);
   const listed = () => list;
   announceMemberList(member, listed);
   return {

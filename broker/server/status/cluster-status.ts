@@ -8,7 +8,7 @@ import type { ClusterMetrics } from '../../common/telemetry/metric-table.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { BrokerStatus } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
 import { howToRemove, membersWithout } from '../../state/capabilities/members.ts';
-import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer } from '../../state/cluster/cluster.ts';
+import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer, UNCOMPARED } from '../../state/cluster/cluster.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
 import { absenceWarnings, absentOrigins } from './absence-status.ts';
 
@@ -92,6 +92,7 @@ export class ClusterStatus implements Disposable {
       found.push(
         `replicated state cannot be changed, and limits, guards and approvals cannot be used: ${writeBlockedReason}`,
       );
+    if (cluster.isUncompared) found.push(UNCOMPARED);
     found.push(...absenceWarnings(cluster.absences()));
     if (ageMs > graceMs) found.push(graceExceededMessage(freshness));
     else if (ageMs >= STALE_REPLICA_MS)

@@ -10,6 +10,9 @@ import type { Durability } from './journal.ts';
 export const ASYNCHRONOUS_STANDBY =
   'a failover may lose recorded uses: the shared database has only asynchronous standbys; make one synchronous, or list it in cluster.database.never_promoted if it is never promoted';
 
+export const UNCOMPARED =
+  "this broker's answers may be incomplete until it has synchronised with its cluster: since its start, it could not check for missed changes or a reverted disk";
+
 /** Another broker in the cluster, as of its last heartbeat. */
 export interface Peer {
   readonly origin: string;

@@ -21,7 +21,7 @@ export const ALWAYS: BrokerCode = {
     ...under('broker/api/gateway/', 'protocol refusal parent/'),
     ...under('broker/', 'approvals/ audit/ common/ identity/ keys/ keyuse/ proto/ state/'),
     ...under('broker/cli/', 'command-list program commands/serve'),
-    ...under('broker/cli/shared/', 'common-options confirmations denied-request lazy local-tasks'),
+    ...under('broker/cli/shared/', 'caveats common-options confirmations denied-request lazy local-tasks'),
     ...under('broker/cli/shared/', 'output progress secret-options unused-options'),
     'broker/client/default-instance',
     ...under('broker/incident/', 'anomaly/ findings/ reconciliation/'),
@@ -30,10 +30,7 @@ export const ALWAYS: BrokerCode = {
       'metrics-listener new-broker old-broker preconditions serve serving standby stop-excluded',
     ),
     ...under('broker/server/', 'config/ policy/ process/ recovery/ reload/ status/ upgrade/ wiring/'),
-    ...under(
-      'broker/server/cluster/',
-      'control-addresses former-members replica-wiring version-skew',
-    ),
+    ...under('broker/server/cluster/', 'control-addresses former-members replica-wiring version-skew'),
     'broker/server/policy/cluster/policy-compression',
     ...under(
       'hsm-adapters/',

@@ -1,11 +1,12 @@
-/** Tests freeze confirmation and a database partition on two real brokers. The tests run in order. */
+/** Tests freeze confirmation, a database partition and a reverted disk on two real brokers. The tests run in order. */
 
-import { appendFile } from 'node:fs/promises';
+import { appendFile, chmod, cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import { ALERTS } from '../../fakes/alert-rules.ts';
 import { type ClusterBroker, type RunningCluster, startCluster } from '../../fakes/cluster.ts';
+import { runLastmile } from '../../fakes/instance.ts';
 import { BILLING, entries, refusal } from '../../fakes/instance-clients.ts';
 import { editYaml, reload } from '../../fakes/instance-config.ts';
 import { probe } from '../../fakes/scraper.ts';
@@ -120,6 +121,21 @@ test('a broker partitioned beyond its grace period rejects signing and `unfreeze
   expect(await outcome(b)).toBe('KEY_UNUSABLE');
 });
 
+test('a broker that started without the database says that its answers may be incomplete', async () => {
+  expect(await b.type('freezes')).toMatchObject({
+    code: 5,
+    out: expect.stringContaining('payments/jwt'),
+    err: expect.stringContaining('answers may be incomplete'),
+  });
+  expect(await b.type('tokens list')).toMatchObject({
+    code: 0,
+    err: expect.stringContaining('may be incomplete'),
+  });
+  expect((await b.type('status')).out).toContain('answers may be incomplete');
+  const { code, out, err } = await b.type('audit query --operation decrypt');
+  expect([code, out + err]).toEqual([5, expect.stringContaining('has not yet compared its log')]);
+});
+
 test('brokers exchange their freezes after the partition heals', async () => {
   b.path.mend();
   await soon(() => outcome(a)).toBe('KEY_UNUSABLE');
@@ -127,4 +143,28 @@ test('brokers exchange their freezes after the partition heals', async () => {
   await using auditor = await b.operator('auditor');
   await soon(() => entries(auditor, { operation: 'freezes.sent' })).toHaveLength(1);
   await soon(async () => (await b.type('status --all')).code).toBe(0);
+});
+
+test('a member whose disk was reverted starts only after `audit accept`, and then reports the gap', async () => {
+  const copy = async (from: string, to: string): Promise<void> => {
+    for (const name of ['state', 'audit']) {
+      await rm(join(b.directory, to, name), { recursive: true, force: true });
+      await cp(join(b.directory, from, name), join(b.directory, to, name), { recursive: true });
+      await chmod(join(b.directory, to, name), 0o700);
+    }
+  };
+  await b.stop();
+  await copy('.', 'snapshot');
+  await b.start();
+  await b.stop();
+  await copy('snapshot', '.');
+  await expect(b.start()).rejects.toThrow(/data was reverted.*lastmile audit accept/);
+  const offline = (line: string) =>
+    runLastmile([...line.split(' '), '--reason', 'drill', '--instance', b.directory]);
+  await expect(offline('cluster leave')).rejects.toThrow('data was reverted');
+  expect(await offline('audit accept')).toContain('data was reverted');
+  await b.start();
+  expect((await b.type('freezes')).code).toBe(0);
+  const { code, out, err } = await b.type('audit query --operation decrypt');
+  expect([code, out + err]).toEqual([5, expect.stringContaining('may be lost')]);
 });

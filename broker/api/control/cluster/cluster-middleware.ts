@@ -8,13 +8,16 @@ import { codec } from '../../../proto/codec.ts';
 import type { Confirmed } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
 import type { UnconfirmedBroker } from '../../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
 import type { Method } from '../../../proto/methods.ts';
-import type { Cluster, Peer } from '../../../state/cluster/cluster.ts';
+import { type Cluster, type Peer, UNCOMPARED } from '../../../state/cluster/cluster.ts';
 import { type Freshness, staleReplicaFailure } from '../../../state/cluster/freshness.ts';
 import type { Handler } from '../../wire/handler.ts';
 import { effectOf } from './method-effects.ts';
 
 interface ClusterMiddlewareOptions {
-  readonly cluster: Pick<Cluster, 'origin' | 'writeBlockedReason' | 'unsentCount' | 'confirmed'>;
+  readonly cluster: Pick<
+    Cluster,
+    'origin' | 'writeBlockedReason' | 'unsentCount' | 'confirmed' | 'isUncompared'
+  >;
   readonly freshness: Freshness;
   readonly graceOf: (peer: Peer) => number;
   readonly callerValidator: Pick<CallerValidator, 'refuse' | 'rejectionReason'>;
@@ -66,14 +69,21 @@ export function clusterMiddleware(
     try {
       if (grants && freshness.isBeyondGrace())
         throw await callerValidator.refuse(caller, call, name, staleReplicaFailure());
+      const hasCaveat = cluster.isUncompared && takesCaveat(method);
       const answer = await handler(caller, call, payload);
       // Concatenated protobuf messages decode as one message with the fields of both.
-      return isShared ? Buffer.concat([answer, await confirmation(call, takesAway, isOperator())]) : answer;
+      if (isShared) return Buffer.concat([answer, await confirmation(call, takesAway, isOperator())]);
+      return hasCaveat ? Buffer.concat([answer, confirmedCodec.encode({ caveat: UNCOMPARED })]) : answer;
     } catch (error) {
       const isOfCluster = error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
       throw isOfCluster && isOperator() ? withCause(error) : error;
     }
   };
+}
+
+/** The status has the caveat among its warnings instead, and audit queries among their gaps. */
+function takesCaveat({ service, name }: Method): boolean {
+  return service !== 'Audit' && name !== 'GetStatus';
 }
 
 /**

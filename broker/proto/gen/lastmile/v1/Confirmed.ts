@@ -3,9 +3,11 @@
 import type { Confirmation as _lastmile_v1_Confirmation, Confirmation__Output as _lastmile_v1_Confirmation__Output } from '../../lastmile/v1/Confirmation.ts';
 
 export interface Confirmed {
+  'caveat'?: (string);
   'confirmation'?: (_lastmile_v1_Confirmation | null);
 }
 
 export interface Confirmed__Output {
+  'caveat': (string);
   'confirmation': (_lastmile_v1_Confirmation__Output | null);
 }

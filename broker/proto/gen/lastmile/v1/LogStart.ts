@@ -13,6 +13,7 @@ export interface LogStart {
   'losses'?: (_lastmile_v1_LogLoss)[];
   'origin'?: (string);
   'acceptedGaps'?: (_lastmile_v1_AcceptedGap)[];
+  'uncomparedUntil'?: (string);
 }
 
 export interface LogStart__Output {
@@ -24,4 +25,5 @@ export interface LogStart__Output {
   'losses': (_lastmile_v1_LogLoss__Output)[];
   'origin': (string);
   'acceptedGaps': (_lastmile_v1_AcceptedGap__Output)[];
+  'uncomparedUntil': (string);
 }
