@@ -132,10 +132,11 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
       (text) => text !== undefined,
     );
     if (what !== 'credential') return { log, warnings };
-    for (const origin of services.peersWithoutKeyFreezes?.() ?? [])
+    for (const origin of services.peersWithoutKeyFreezes?.() ?? []) {
       warnings.push(
         `${origin} runs an earlier version that cannot enforce the freeze of a key, so other certificates for the key still work there: upgrade it, or freeze the workload`,
       );
+    }
     const credentialKeys = key === subject ? [key] : services.freezes.keysFrozenWith(subject);
     return { log, warnings, credentialKeys, enforcesKeys: true };
   });
