@@ -77,14 +77,23 @@ interface Authentication {
 }
 
 interface OpenRequest {
+  /** The name under which the request is queued and counted. */
+  readonly id: string;
+  readonly method: Method;
+  readonly request: IncomingRequest;
+  readonly reply: Reply;
+  /** The connection's peer, until the request begins with an authenticated caller. */
+  origin: Caller | ConnectedPeer;
   /** `performance.now()`. */
   readonly since: number;
   /** True once the request has left the queue. */
   isBegun: boolean;
-  readonly calls: Call[];
+  call: Call | undefined;
+  /** Why the request failed. A stream message that fails is still sent as a successful reply. */
+  reason: Reason | undefined;
   isCancelled: boolean;
   /** Set while the response is throttled. Sends it immediately. */
-  answerNow?: (() => void) | undefined;
+  answerNow: (() => void) | undefined;
 }
 
 /** Dispatches each request and always reports the outcome as a status. No input makes it throw. */
@@ -125,7 +134,7 @@ export class Router {
   hurry(): Promise<void> {
     this.#isHurried = true;
     for (const [, open] of this.#open) {
-      for (const call of open.calls) call.hurry();
+      open.call?.hurry();
       open.answerNow?.();
     }
     return this.#open.size === 0 ? Promise.resolve() : new Promise((resolve) => this.#whenIdle.push(resolve));
@@ -164,7 +173,8 @@ export class Router {
 
   /** Ends a request's wait for approval as at a shutdown. Other work runs on, because the broker does. */
   endWait(reply: Reply): void {
-    for (const call of this.#open.get(reply)?.calls ?? []) if (call.waitsForApproval) call.hurry();
+    const call = this.#open.get(reply)?.call;
+    if (call?.waitsForApproval) call.hurry();
   }
 
   cancel(reply: Reply): void {
@@ -174,7 +184,7 @@ export class Router {
       return;
     }
     open.isCancelled = true;
-    for (const call of open.calls) call.cancel();
+    open.call?.cancel();
     open.answerNow?.();
   }
 
@@ -202,7 +212,19 @@ export class Router {
       if (method.service !== 'Health') this.#options.onEnd?.(method, 'BUSY', 0);
       return;
     }
-    const own: OpenRequest = { since: performance.now(), isBegun: false, calls: [], isCancelled: false };
+    const own: OpenRequest = {
+      id,
+      method,
+      request,
+      reply,
+      origin: connected,
+      since: performance.now(),
+      isBegun: false,
+      call: undefined,
+      reason: undefined,
+      isCancelled: false,
+      answerNow: undefined,
+    };
     this.#open.set(reply, own);
     this.#scheduler.add(id, () => {
       // The request was cancelled while queued.
@@ -211,14 +233,7 @@ export class Router {
         this.#options.onEnd?.(method, 'CANCELLED', performance.now() - own.since);
         return false;
       }
-      this.#begin(
-        id,
-        method,
-        authentication ?? this.#authenticate(connected, request, method),
-        request,
-        reply,
-        own,
-      );
+      this.#begin(own, authentication ?? this.#authenticate(connected, request, method));
       return true;
     });
   }
@@ -243,91 +258,77 @@ export class Router {
       this.#options.onAuthenticated?.(connection, identity.spiffeId.id);
   }
 
-  #begin(
-    id: string,
-    method: Method,
-    authentication: Authentication,
-    request: IncomingRequest,
-    reply: Reply,
-    own: OpenRequest,
-  ): void {
-    const origin = authentication.caller ?? authentication.connected;
+  /** Dispatches a request that has left the queue. Every outcome leads to `#end`, and from there to `#send`. */
+  #begin(own: OpenRequest, authentication: Authentication): void {
+    const { caller, connected } = authentication;
     own.isBegun = true;
-    const newCall = (deadline: number, traceparent?: string): Call => {
-      const call = new Call(deadline, reply.trace?.ifSampled(traceparent));
-      if (this.#isHurried) call.hurry();
-      own.calls.push(call);
-      return call;
-    };
-    // Release only when the work ends, because a cancelled request may still hold its bytes.
-    const over = (): void => {
-      this.#forget(reply);
-      this.#workloads.release(id, bytesOf(request), method);
-      // Check after every response, because a denied stream message is a normal response. Unauthenticated peers share
-      // one quota, so it is not applied to them: a flood must not lock out clients that need to attest.
-      if (origin.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(origin, Date.now()))
-        this.#options.onOverQuota(request.connection);
-    };
-    const end = (reason: Reason | undefined, answer: () => void): void => {
-      if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - own.since);
-      if (reply.trace !== undefined) reply.trace.reason = reason;
-      const isLongWatch = method.isWatch && performance.now() - own.since >= LONG_WATCH_MS;
-      // A TPM's GetChallenge makes the verifier work for a peer that has proved nothing yet.
-      const isTpmStep = method.name === 'GetChallenge' && request.payload.length > 0;
-      const isMetered =
-        reason === undefined && !isTpmStep && (isLongWatch || !UNMETERED_METHODS.has(method.name));
-      // Never throttle a cancelled request, or its caller could make the broker hold it indefinitely.
-      const waitMs = isMetered || own.isCancelled || this.#isHurried ? 0 : this.#throttleDelay(id, method);
-      const answered = (): void => {
-        answer();
-        over();
-      };
-      if (waitMs === 0) {
-        answered();
-        return;
-      }
-      const timer = setTimeout(() => {
-        own.answerNow = undefined;
-        answered();
-      }, waitMs);
-      const answerNow = (): void => {
-        clearTimeout(timer);
-        own.answerNow = undefined;
-        this.#scheduler.refundRefusal(id);
-        answered();
-      };
-      own.answerNow = answerNow;
-    };
-    if (method.service === 'Health' && authentication.caller !== undefined) {
-      end(undefined, () => this.#health(request.payload, reply));
+    own.origin = caller ?? connected;
+    if (own.method.service === 'Health' && caller !== undefined) {
+      this.#end(own, () => this.#health(own.request.payload, own.reply));
       return;
     }
-    // A denied stream message is sent as a successful reply, so capture its reason here.
-    let inStream: Reason | undefined;
-    const onStreamFailure = ({ reason }: Failure): void => {
-      inStream = reason;
-    };
-    let answer: Promise<Uint8Array>;
+    const succeed = (bytes: Uint8Array): void => this.#end(own, () => own.reply.ok(bytes));
+    const fail = (error: unknown): Promise<void> => this.#fail(own, caller, failureOf(error));
     try {
-      answer = this.#dispatch(method, authentication, newCall, request, onStreamFailure);
+      this.#dispatch(own, authentication).then(succeed, fail);
     } catch (error) {
-      answer = Promise.reject(error);
+      void fail(error);
     }
-    answer.then(
-      (bytes) => end(inStream, () => reply.ok(bytes)),
-      (error: unknown) => {
-        const failure = failureOf(error);
-        if (failure.reason === 'INTERNAL')
-          this.#options.onInternalError(method.path, failure.cause ?? failure);
-        if (authentication.caller !== undefined && !(failure instanceof Unreadable)) {
-          end(failure.reason, () => refuse(reply, this.#withLink(failure)));
-          return;
-        }
-        recordRefusal(this.#options, method, origin, failure).then((told) =>
-          end(told.reason, () => refuse(reply, told)),
-        );
-      },
-    );
+  }
+
+  /** Handlers audit their own refusals. The router audits requests that had no caller or could not be read. */
+  async #fail(own: OpenRequest, caller: Caller | undefined, cause: Failure): Promise<void> {
+    let failure = this.#noteFailure(own, cause);
+    if (caller === undefined || cause instanceof Unreadable) {
+      failure = await recordRefusal(this.#options, own.method, own.origin, cause);
+      own.reason = failure.reason;
+    }
+    this.#end(own, () => refuse(own.reply, failure));
+  }
+
+  /** Returns the failure to send. */
+  #noteFailure(own: OpenRequest, failure: Failure): Failure {
+    own.reason = failure.reason;
+    if (own.reason === 'INTERNAL') this.#options.onInternalError(own.method.path, failure.cause ?? failure);
+    return this.#withLink(failure);
+  }
+
+  /** Reports the outcome, and sends the response at once or after its throttle delay. */
+  #end(own: OpenRequest, answer: () => void): void {
+    const { id, method, reply, reason } = own;
+    if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - own.since);
+    if (reply.trace !== undefined) reply.trace.reason = reason;
+    // Never throttle a cancelled request, or its caller could make the broker hold it indefinitely.
+    const waitMs = isMetered(own) || own.isCancelled || this.#isHurried ? 0 : this.#throttleDelay(id, method);
+    if (waitMs === 0) {
+      this.#send(own, answer);
+      return;
+    }
+    const timer = setTimeout(() => this.#send(own, answer), waitMs);
+    own.answerNow = () => {
+      clearTimeout(timer);
+      this.#scheduler.refundRefusal(id);
+      this.#send(own, answer);
+    };
+  }
+
+  #send(own: OpenRequest, answer: () => void): void {
+    const { id, method, request, reply, origin } = own;
+    own.answerNow = undefined;
+    answer();
+    // Release only when the work ends, because a cancelled request may still hold its bytes.
+    this.#forget(reply);
+    this.#workloads.release(id, bytesOf(request), method);
+    // Check after every response, because a denied stream message is a normal response. Unauthenticated peers share
+    // one quota, so it is not applied to them: a flood must not lock out clients that need to attest.
+    if (origin.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(origin, Date.now()))
+      this.#options.onOverQuota(request.connection);
+  }
+
+  #newCall(own: OpenRequest, deadline = own.request.deadline, traceparent?: string): Call {
+    own.call = new Call(deadline, own.reply.trace?.ifSampled(traceparent));
+    if (this.#isHurried) own.call.hurry();
+    return own.call;
   }
 
   /** Adds `metadata.link` to a failure that names an approval, whichever method needed it. */
@@ -346,19 +347,13 @@ export class Router {
   }
 
   /** May throw or reject. Not `async`, which would hold about half a kilobyte per request. */
-  #dispatch(
-    method: Method,
-    { connected, caller, refusal }: Authentication,
-    newCall: (deadline: number, traceparent?: string) => Call,
-    request: IncomingRequest,
-    onStreamFailure: (failure: Failure) => void,
-  ): Promise<Uint8Array> {
+  #dispatch(own: OpenRequest, { connected, caller, refusal }: Authentication): Promise<Uint8Array> {
+    const { method, request } = own;
     if (refusal !== undefined) throw refusal;
     if (caller === undefined || method.service === 'Attestation') {
       const { attestation } = this.#options;
       if (attestation === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
-      if (caller !== undefined)
-        return attestation.GetIdentity(caller, newCall(request.deadline), request.payload);
+      if (caller !== undefined) return attestation.GetIdentity(caller, this.#newCall(own), request.payload);
       if (method.name === 'GetChallenge') return attestation.GetChallenge(connected, request.payload);
       return attestation.Attest(connected, request.payload).then(({ bytes, identity }) => {
         this.#authenticated(request, connected, identity);
@@ -369,15 +364,10 @@ export class Router {
     if (method.name === 'SignStream') {
       return this.#options.keyUse.signStream(
         caller,
-        newCall,
+        (deadline, traceparent) => this.#newCall(own, deadline, traceparent),
         request.deadline,
         request.payload,
-        (failure) => {
-          onStreamFailure(failure);
-          if (failure.reason === 'INTERNAL')
-            this.#options.onInternalError(method.path, failure.cause ?? failure);
-          return this.#withLink(failure);
-        },
+        (failure) => this.#noteFailure(own, failure),
       );
     }
     const handler =
@@ -387,7 +377,7 @@ export class Router {
     if (handler === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
     const around =
       method.service === 'KeyUse' ? undefined : this.#options.clusterMiddleware?.(method, handler);
-    return (around ?? handler)(caller, newCall(request.deadline), request.payload);
+    return (around ?? handler)(caller, this.#newCall(own), request.payload);
   }
 
   #health(payload: Uint8Array, reply: Reply): void {
@@ -400,6 +390,15 @@ export class Router {
       refuse(reply, asFailure(error));
     }
   }
+}
+
+/** True if the request succeeded under a rule or waited long, so that its response is not throttled. */
+function isMetered({ method, request, reason, since }: OpenRequest): boolean {
+  if (reason !== undefined) return false;
+  // A TPM's GetChallenge makes the verifier work for a peer that has proved nothing yet.
+  if (method.name === 'GetChallenge' && request.payload.length > 0) return false;
+  if (method.isWatch && performance.now() - since >= LONG_WATCH_MS) return true;
+  return !UNMETERED_METHODS.has(method.name);
 }
 
 /** The API is public, so reflection needs no role and is not audited. @throws Unreadable */
