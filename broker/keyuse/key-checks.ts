@@ -5,11 +5,20 @@ import type { Decision, PolicySet } from '../../policy/decision.ts';
 import type { Operation } from '../../policy/operations.ts';
 import { operationsReturning, PURPOSE_OF } from '../../policy/operations.ts';
 import { ciphertextRejected, Failure } from '../common/errors/failure.ts';
+import type { Caller } from '../identity/caller.ts';
+import { actsFor } from '../identity/caller-facts.ts';
 import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
 import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
 import type { Reason } from '../proto/reasons.ts';
 import { isRolledBack } from '../state/tables/key-rows.ts';
-import { type Permitted, type RefusalHandler, Refused, throwRefusal, type Use } from './use.ts';
+import {
+  type KeyPermitted,
+  type Permitted,
+  type RefusalHandler,
+  Refused,
+  throwRefusal,
+  type Use,
+} from './use.ts';
 
 /** Operations that only check existing output, and so still work with a version that may no longer produce any. */
 const READING = operationsReturning('verdict');
@@ -17,9 +26,26 @@ const DECRYPTING = operationsReturning('plaintext');
 
 type Step = Pick<Use, 'operation' | 'opened' | 'isSelfCertification'>;
 
+export function allowedOperations(
+  policy: PolicySet,
+  { identity }: Caller,
+  key: string,
+): readonly Operation[] {
+  return policy.usableOperations(identity.spiffeId.id, key, actsFor(identity));
+}
+
+/** True if some rule lets the caller use the key, so that the caller may know whether it exists. */
+export function hasRuleFor(policy: PolicySet, caller: Caller, key: string): boolean {
+  return allowedOperations(policy, caller, key).length > 0;
+}
+
 /** True if the step decrypts, in which case the ciphertext selects the key version. */
 export function isDecrypting({ operation, opened }: Step): boolean {
   return DECRYPTING.has(operation) || (operation === 're-encrypt' && opened === undefined);
+}
+
+export function isRawDecryption(use: Use): boolean {
+  return use.operation === 'decrypt-raw' || (use.decisionInputs.isRawMigration === true && isDecrypting(use));
 }
 
 function isReading(step: Step): boolean {
@@ -197,9 +223,9 @@ export function resolveKeyAlgorithm(
       'the key only decrypts: its use count outside Lastmile is unknown; rotate it to encrypt',
     );
   if (purpose !== PURPOSE_OF[operation]) return refuse('REQUEST_INVALID', `the key is for ${purpose}`);
-  const isRaw = operation === 'decrypt-raw' || (use.decisionInputs.isRawMigration && isDecrypting(use));
-  if (isRaw && !readsRaw(version))
+  if (isRawDecryption(use) && !readsRaw(version)) {
     onRefusal(new Refused(use, ciphertextRejected(), decision, {}, 'raw AES needs an adopted key version'));
+  }
   // The ciphertext names its own algorithm, which is checked against the key when the ciphertext is parsed.
   if (isDecrypting(use)) return algorithms[0];
   if (use.algorithm === '' && algorithms.length > 1) {
@@ -213,4 +239,13 @@ export function resolveKeyAlgorithm(
   return jose !== undefined && algorithms.includes(jose)
     ? jose
     : refuse('REQUEST_INVALID', `algorithm does not fit the key, which is for ${algorithms.join(', ')}`);
+}
+
+/** Derives the encrypting half of a re-encryption from the decrypting half, using the active version. @throws Refused */
+export function permitReEncryption(catalog: KeyCatalog, opening: KeyPermitted): KeyPermitted {
+  const { key, decision } = opening;
+  const use = { ...opening, opened: opening.version };
+  const version = catalog.find(key, 0);
+  if (version === undefined) throw new Refused(use, noActiveVersion(key, catalog), decision);
+  return { ...use, version, jose: resolveKeyAlgorithm({ ...use, algorithm: '' }, version, decision) };
 }

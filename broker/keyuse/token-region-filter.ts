@@ -6,7 +6,6 @@ import { ANY_REGION } from '../../policy/names/region.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
 import type { TokenKeys } from '../keys/token-keys.ts';
-import type { UseReservation } from './enforcement/reservation.ts';
 import type { Permitted } from './use.ts';
 
 type Rules = Pick<Allowance, 'rule' | 'rules'>;
@@ -30,14 +29,13 @@ export class TokenRegionFilter {
       : this.#outOfReach(version);
   }
 
-  /** Returns the serials of the tokens that the pool may choose under the rule that was charged. @throws Failure */
-  within({ version, only }: Permitted, { allowance, rule }: UseReservation): ReadonlySet<string> | undefined {
-    return this.#isRestricted(version) ? this.#serials(version, only, allowance ?? { rule }) : only;
-  }
-
-  /** Like `within`, for the broker's own signatures, to which only residency applies. @throws Failure */
-  withinResidency(version: KeyVersion, only: ReadonlySet<string>): ReadonlySet<string> | undefined {
-    return this.#isRestricted(version) ? this.#serials(version, only, undefined) : only;
+  /** Returns the serials of the tokens that the pool may choose. Without `rules`, only residency applies. @throws Failure */
+  within(version: KeyVersion | undefined, only: Permitted['only'], rules?: Rules): Permitted['only'] {
+    if (!this.#isRestricted(version)) return only;
+    const holders = this.#holders(version).filter(({ knownSerial = '' }) => only?.has(knownSerial) ?? true);
+    const reached = holders.filter((token) => this.#mayUse(token, version, rules));
+    if (reached.length === 0 && holders.length > 0) throw this.#outOfReach(version, holders);
+    return new Set(reached.flatMap(({ knownSerial }) => knownSerial ?? []));
   }
 
   /** Runs just before a send: the policy or the token's region may have changed during a wait. @throws Failure */
@@ -51,13 +49,6 @@ export class TokenRegionFilter {
     return (
       regions.own !== undefined || (version !== undefined && regions.residencyOf(version.name) !== undefined)
     );
-  }
-
-  #serials(version: KeyVersion | undefined, only: ReadonlySet<string> | undefined, rules: Rules | undefined) {
-    const holders = this.#holders(version).filter(({ knownSerial = '' }) => only?.has(knownSerial) ?? true);
-    const reached = holders.filter((token) => this.#mayUse(token, version, rules));
-    if (reached.length === 0 && holders.length > 0) throw this.#outOfReach(version, holders);
-    return new Set(reached.flatMap(({ knownSerial }) => knownSerial ?? []));
   }
 
   #holders(version: KeyVersion | undefined): readonly TokenAdapter[] {

@@ -1,6 +1,6 @@
 /** The types that describe a key use at each stage of the request path in steps/use-key.ts. */
 
-import type { OperationContext, TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import type { OperationContext } from '../../hsm-adapters/adapter.ts';
 import type { Algorithm } from '../../hsm-adapters/algorithms.ts';
 import type { Decision, DecisionInputs } from '../../policy/decision.ts';
 import type { Operation } from '../../policy/operations.ts';
@@ -32,8 +32,8 @@ export interface Intent extends Pick<DecisionInputs, 'encryption' | 'isRawMigrat
   readonly typed?: DecisionInputs['typed'];
   /** For typed signing, when the result expires, in Unix milliseconds. */
   readonly expiresAt?: number | undefined;
-  /** True if the current policy would still build or accept the same content, for the use's algorithm. */
-  readonly isContentCurrent?: ((algorithm: string) => boolean) | undefined;
+  /** True if the current policy would still build or accept the same content, for the use's key and algorithm. */
+  readonly isContentCurrent?: ((permitted: Permitted) => boolean) | undefined;
   /** True if the broker built the content to certify the version's own public key, which a prepared version may sign. */
   readonly isSelfCertification?: boolean | undefined;
 }
@@ -73,17 +73,15 @@ export interface KeyPermitted extends Permitted {
   readonly jose: Algorithm;
 }
 
-/** The data for a permitted use's audit entry, whether it succeeds or fails. */
-export interface ReservedUse {
-  readonly permitted: Permitted;
+export interface Reserved<P = Permitted> {
+  readonly permitted: P;
   readonly reservation: UseReservation;
-  readonly attempts: readonly Attempt[];
-  readonly input: DigestedContent | undefined;
 }
 
-/** A use that a token has completed and that has not been audited yet. */
-export interface Performed<T> extends ReservedUse {
-  readonly value: T;
+/** The data for a permitted use's audit entry, whether it succeeds or fails. */
+export interface ReservedUse extends Reserved {
+  readonly attempts: readonly Attempt[];
+  readonly input: DigestedContent | undefined;
 }
 
 /** Runs an operation's token calls for one attempt. */
@@ -99,13 +97,17 @@ export interface TokenWork<T> {
   readonly input: DigestedContent | undefined;
   readonly run: TokenOperation<T>;
   /** Returns what is wrong with a result. The result is then withheld, and its token is quarantined. */
-  readonly check?: (value: T, token: TokenAdapter) => string | undefined | Promise<string | undefined>;
+  readonly check?: (value: T, tokenSerial: string) => string | undefined | Promise<string | undefined>;
   /** Returns the content for approvers, if there is any to show. */
   readonly shown?: () => ContentForApprovers;
   /** Set if no token accepts the input. The use then fails before it spends a budget or an approval. */
   readonly rejection?: Failure | undefined;
-  /** Set if the use creates a guess-limited record, for the audit entry. */
-  readonly maxDecryptions?: number | undefined;
+  /** What the operation adds to the use, for the audit entry. */
+  readonly recorded?: Pick<Permitted, 'guesses' | 'maxDecryptions' | 'opened'> | undefined;
+  /** Called once a failure is audited. Returns the error for the caller. */
+  readonly onFailure?: (failure: Failure) => unknown;
+  /** Plans the encrypting half of a re-encryption, under the same reservation and audit entry. @throws Refused */
+  readonly secondHalf?: (value: T) => { readonly permitted: KeyPermitted; readonly work: TokenWork<T> };
 }
 
 /** A refusal that has not been audited yet. Carries the data for the audit entry and the error for the caller. */

@@ -108,6 +108,8 @@ describe('the import check', () => {
     ['broker/api/control/token-service.ts', 'broker/approvals/request/approval-requirement.ts'],
     ['broker/api/control/token-service.ts', 'broker/approvals/approval-service.ts'],
     ['broker/server/policy/policy-holder.ts', 'broker/server/policy/proposal.ts'],
+    ['broker/keyuse/operations/signing.ts', 'broker/keyuse/steps/attempt.ts'],
+    ['broker/keyuse/operations/signing.ts', 'broker/keys/tokens/token-pool.ts'],
     ['broker/keys/key-state.ts', 'broker/identity/caller.ts'],
     ['broker/api/gateway/child/gateway.ts', 'broker/common/errors/failure.ts'],
     ['broker/api/gateway/child/gateway.ts', 'broker/api/gateway/parent/gateway-process.ts'],

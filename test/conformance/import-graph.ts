@@ -180,6 +180,12 @@ const IMPORTERS: Record<string, string[]> = {
   'broker/audit/history/whole-copy.ts': ['broker/audit/history/'],
   // A bundle is verified without its log.
   'broker/audit/history/log-gaps.ts': ['broker/audit/history/', 'broker/cli/commands/audit/bundle/check.ts'],
+  // Operations get `useKey` from their assembly, and cannot take or skip a single step.
+  'broker/keyuse/steps/': [
+    'broker/api/workload/key-use.ts',
+    'broker/keyuse/issuer-signing.ts',
+    'broker/keyuse/operation.ts',
+  ],
   // The other side of a process boundary is reached through its pipe.
   'broker/api/gateway/child/': [],
   'broker/api/egress/child/': [],
@@ -244,6 +250,18 @@ const IMPORTERS: Record<string, string[]> = {
   zod: ['broker/', 'policy/source/', 'policy/schema/', 'policy/replay/'],
 };
 
+/** Folders that may not import the listed prefixes. */
+const EXCLUDED: Record<string, string[]> = {
+  // An operation reaches a token only as the `GuardedToken` that `useKey` hands it.
+  'broker/keyuse/operations/': [
+    'broker/keys/token-keys.ts',
+    'broker/keys/tokens/',
+    'broker/keyuse/enforcement/enforcer.ts',
+    'broker/keyuse/issuer-signing.ts',
+    'hsm-adapters/supervisor/',
+  ],
+};
+
 const isUnder = (path: string, prefixes: string[]) => prefixes.some((prefix) => path.startsWith(prefix));
 const moduleOf = (path: string) => (path.startsWith('broker/') ? path.split('/')[1] : undefined);
 const layerOf = (module: string) => LAYERS.findIndex((layer) => layer.includes(module));
@@ -260,6 +278,9 @@ export function violation({ from, to }: Arrow): string | undefined {
   for (const [folder, allowed] of Object.entries(CONFINED)) {
     if (isPackage || !from.startsWith(folder) || isUnder(to, [folder, ...allowed])) continue;
     return `${folder} may import only ${[folder, ...allowed].join(', ')}`;
+  }
+  for (const [folder, excluded] of Object.entries(EXCLUDED)) {
+    if (from.startsWith(folder) && isUnder(to, excluded)) return `${folder} may not import ${to}`;
   }
   const [importer, imported] = [moduleOf(from), moduleOf(to)];
   if (importer === undefined) return undefined;

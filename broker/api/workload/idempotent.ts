@@ -8,6 +8,7 @@ import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { RequestSecret } from '../../keyuse/idempotency/request-secret.ts';
 import type { ResponseCache } from '../../keyuse/idempotency/response-cache.ts';
 import type { RequestDigests } from '../../keyuse/idempotency/retry-state.ts';
+import { hasRuleFor } from '../../keyuse/key-checks.ts';
 import { canonicalEncoder } from '../../proto/canonical.ts';
 import { GENERATES_SECRET } from '../../proto/generated-secrets.ts';
 
@@ -48,14 +49,11 @@ export type IdempotentRunner = <T extends object>(
  */
 function mayHoldPasscode(
   { key = '', associatedData }: IdempotentRequest,
-  { identity }: Caller,
+  caller: Caller,
   policy: () => PolicySet,
 ): boolean {
-  return (
-    associatedData !== undefined &&
-    policy().guessLimitOf(key) !== undefined &&
-    policy().usableOperations(identity.spiffeId.id, key, actsFor(identity)).length > 0
-  );
+  if (associatedData === undefined) return false;
+  return policy().guessLimitOf(key) !== undefined && hasRuleFor(policy(), caller, key);
 }
 
 function carriesSecret(name: string, { associatedData }: IdempotentRequest): boolean {

@@ -4,13 +4,14 @@ import type { SignatureVerifier } from '../../common/crypto/signature-verifier.t
 import { CallerValidator, type CallerValidatorOptions } from '../../identity/caller-validator.ts';
 import type { PlannedCertificate } from '../../identity/x509/needs-origin.ts';
 import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
+import { messageLimit } from '../../keys/tokens/placement.ts';
 import { Quarantine } from '../../keys/tokens/quarantine.ts';
 import { UseSnapshots } from '../../keyuse/cached-use.ts';
 import { ResponseCache } from '../../keyuse/idempotency/response-cache.ts';
 import type { IdempotencyStores } from '../../keyuse/idempotency/retry-state.ts';
-import { KeyUseDryRun } from '../../keyuse/operations/dry-run.ts';
+import { IssuerSigning } from '../../keyuse/issuer-signing.ts';
+import type { OperationParts } from '../../keyuse/operation.ts';
 import { Encryption } from '../../keyuse/operations/encryption.ts';
-import { IssuerSigning } from '../../keyuse/operations/issuer-signing.ts';
 import { KeyClaims } from '../../keyuse/operations/key-claims.ts';
 import { KeyConfirmation, type KeyConfirmationOptions } from '../../keyuse/operations/key-confirmation.ts';
 import { KeyLookup } from '../../keyuse/operations/key-lookup.ts';
@@ -21,8 +22,10 @@ import { SignatureCheck } from '../../keyuse/operations/signature-check.ts';
 import { Signing } from '../../keyuse/operations/signing.ts';
 import { type OnIssued, TypedSigning } from '../../keyuse/operations/typed-signing.ts';
 import { Verification } from '../../keyuse/operations/verification.ts';
+import { KeyUseDryRun } from '../../keyuse/steps/dry-run.ts';
 import type { StepOptions, StepParts } from '../../keyuse/steps/parts.ts';
 import { authoriseRetry } from '../../keyuse/steps/repeat.ts';
+import { useKey } from '../../keyuse/steps/use-key.ts';
 import { SuccessorWait } from '../../keyuse/successor-wait.ts';
 import { TokenRegionFilter } from '../../keyuse/token-region-filter.ts';
 import { type IdempotentRunner, idempotentRunners } from './idempotent.ts';
@@ -64,24 +67,25 @@ export class KeyUse {
   readonly #responseCache: ResponseCache;
 
   constructor(options: KeyUseOptions) {
-    const { catalog, clock, policy, requests, enforcer, verifier } = options;
+    const { clock, policy, requests, enforcer, verifier } = options;
     this.callerValidator = new CallerValidator(options);
     this.needsOrigin = options.needsOrigin;
-    const parts = stepParts({ ...options, callerValidator: this.callerValidator });
+    const steps = stepParts({ ...options, callerValidator: this.callerValidator });
+    const parts = operationParts(steps);
     const check = new SignatureCheck(verifier, options.isSampled);
     this.signing = new Signing(parts, check);
-    this.typedSigning = new TypedSigning(parts, check, this.callerValidator, policy, options.onIssued);
-    this.ownSigning = new IssuerSigning(options, check);
-    this.verification = new Verification(parts, verifier, enforcer);
-    this.encryption = new Encryption(parts, options.encryptions, enforcer.guesses, policy);
+    this.typedSigning = new TypedSigning(parts, check, options.onIssued);
+    this.ownSigning = new IssuerSigning(steps, check);
+    this.verification = new Verification(parts, verifier);
+    this.encryption = new Encryption(parts, options.encryptions, enforcer.guesses);
     this.macs = new MessageAuthentication(parts);
     this.random = new RandomBytes(parts);
-    this.lookup = new KeyLookup(parts, policy, catalog, options.consumers);
-    this.watch = new KeyWatch({ ...options, parts });
-    this.confirmation = new KeyConfirmation(parts, options);
+    this.lookup = new KeyLookup(parts);
+    this.watch = new KeyWatch({ ...parts, rotationOf: options.rotationOf });
+    this.confirmation = new KeyConfirmation({ ...parts, confirmations: options.confirmations });
     this.claims = new KeyClaims(parts);
     this.pools = options.keyPools;
-    this.dryRun = new KeyUseDryRun(parts, policy, enforcer);
+    this.dryRun = new KeyUseDryRun(steps);
     this.#responseCache = new ResponseCache({
       requests,
       now: () => clock.now(),
@@ -105,4 +109,12 @@ function stepParts(options: StepOptions): StepParts {
     authoriseRetry: (cached, caller, call) => authoriseRetry(parts, cached, caller, call),
   };
   return parts;
+}
+
+function operationParts(steps: StepParts): OperationParts {
+  return {
+    ...steps,
+    messageLimit: (version) => messageLimit(steps.keys, version),
+    useKey: useKey.bind(undefined, steps) as OperationParts['useKey'],
+  };
 }

@@ -30,7 +30,7 @@ class RecordingKeyUse {
     },
     refuse: async (_caller, _call, { operation, key }, failure) => {
       this.refused.push({ operation, key, reason: failure.reason });
-      return failure;
+      throw failure;
     },
   };
 

@@ -46,16 +46,14 @@ export function typedHandlers(
     SignJwt: operationHandler(
       keyUse,
       'SignJwt',
-      async (caller, call, request) => {
-        const typed = await buildRequest(caller, call, 'sign-jwt', request, () =>
+      (caller, call, request) =>
+        buildAndSign(caller, call, 'sign-jwt', request, () =>
           jwtRequest(
             request,
             momentOf(call),
             sources.notBeforeOf(caller.identity.spiffeId.id, request.key, actsFor(caller.identity)),
           ),
-        );
-        return keyUse.typedSigning.sign(caller, call, typed);
-      },
+        ),
       (done) => ({
         jwt: Buffer.from(done.result).toString('ascii'),
         version: done.version,
@@ -65,9 +63,9 @@ export function typedHandlers(
     SignCertificate: operationHandler(
       keyUse,
       'SignCertificate',
-      async (caller, call, request) => {
+      (caller, call, request) => {
         const { key, version, algorithm, profile, lifetimeSeconds } = request;
-        const typed = await buildRequest(caller, call, 'sign-certificate', request, async () => {
+        return buildAndSign(caller, call, 'sign-certificate', request, async () => {
           const { certificateRequest, isProfileEquivalent } = await loadCertificateCode();
           const activeProfile = (): CertificateProfile | undefined => {
             const found = sources.profileOf(profile);
@@ -90,7 +88,6 @@ export function typedHandlers(
           });
           return at(momentOf(call));
         });
-        return keyUse.typedSigning.sign(caller, call, typed);
       },
       (done) => ({
         certificate: done.result,
@@ -101,21 +98,16 @@ export function typedHandlers(
     SignDsse: operationHandler(
       keyUse,
       'SignDsse',
-      async (caller, call, request) => {
-        const typed = await buildRequest(caller, call, 'sign-dsse', request, () => dsseRequest(request));
-        return keyUse.typedSigning.sign(caller, call, typed);
-      },
+      (caller, call, request) => buildAndSign(caller, call, 'sign-dsse', request, () => dsseRequest(request)),
       (done) => ({ envelope: done.result, version: done.version, log: log(done.leafIndex) }),
     ),
     SignSshCertificate: operationHandler(
       keyUse,
       'SignSshCertificate',
-      async (caller, call, request) => {
-        const typed = await buildRequest(caller, call, 'sign-ssh-certificate', request, () =>
+      (caller, call, request) =>
+        buildAndSign(caller, call, 'sign-ssh-certificate', request, () =>
           sshCertificateRequest(request, caller.identity.spiffeId.id, momentOf(call)),
-        );
-        return keyUse.typedSigning.sign(caller, call, typed);
-      },
+        ),
       (done) => {
         const certificate = Buffer.from(done.result).toString('ascii');
         const serial = String(parseSshCertificate(certificate).serial);
@@ -124,25 +116,27 @@ export function typedHandlers(
     ),
   };
 
-  /** Builds the typed request. A failure is audited before it is returned, like any other key use denial. */
-  async function buildRequest(
+  /** A failure to build the request is audited before it is returned, like any other key use denial. */
+  async function buildAndSign(
     caller: Caller,
     call: Call,
     operation: TypedRequest['operation'],
     request: { readonly key: string; readonly algorithm: string },
     make: () => TypedRequest | Promise<TypedRequest>,
-  ): Promise<TypedRequest> {
+  ): ReturnType<KeyUse['typedSigning']['sign']> {
     const { key, algorithm } = request;
     const asked = { operation, key, algorithm };
     if (!keyUse.typedSigning.mayRequest(caller, operation, key)) {
-      throw await keyUse.typedSigning.refuse(caller, call, asked, denied());
+      return keyUse.typedSigning.refuse(caller, call, asked, denied());
     }
+    let typed: TypedRequest;
     try {
-      return await make();
+      typed = await make();
     } catch (error) {
       if (!(error instanceof Failure)) throw error;
-      throw await keyUse.typedSigning.refuse(caller, call, asked, error);
+      return keyUse.typedSigning.refuse(caller, call, asked, error);
     }
+    return keyUse.typedSigning.sign(caller, call, typed);
   }
 }
 

@@ -1,7 +1,7 @@
 // @module-tag heavy
 
 import { X509Certificate } from 'node:crypto';
-import { afterAll, afterEach, beforeEach, expect, it } from 'vitest';
+import { afterAll, afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { ROOT, spkiOf } from '../../../test/fakes/certificate-fixture.ts';
 import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
@@ -92,8 +92,12 @@ it('signs nothing with a pool key', async () => {
 
 it('signs no CSR if the key is frozen while the request waits for a token', async () => {
   await prepare();
+  const choose = fixture.pool.choose.bind(fixture.pool);
+  vi.spyOn(fixture.pool, 'choose').mockImplementationOnce(async (...all) => {
+    await fixture.freezes.put({ kind: 'key', subject: KEY, reason: 'incident', by: 'alice', since: '' });
+    return choose(...all);
+  });
   const refused = failureOf(ask());
-  await fixture.freezes.put({ kind: 'key', subject: KEY, reason: 'incident', by: 'alice', since: '' });
   expect([(await refused).reason, signatures()]).toEqual(['CONFLICT', 0]);
 });
 

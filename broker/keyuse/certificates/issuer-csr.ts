@@ -8,7 +8,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type KeyVersion, kidOf } from '../../keys/key-catalog.ts';
 import { distinct, distinctPublicKeys } from '../../keys/public-keys.ts';
-import type { IssuerSigning } from '../operations/issuer-signing.ts';
+import type { IssuerSigning } from '../issuer-signing.ts';
 import { type CsrNames, type CsrTemplate, requestedTemplate } from './csr-names.ts';
 import { encoded, integer, sequence, signed, tagged } from './issuance/der.ts';
 import { type Issuer, issuersOf } from './issuance/issuer.ts';

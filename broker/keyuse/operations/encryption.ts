@@ -11,7 +11,6 @@ import {
   RepeatedRejection,
   withPerformed,
 } from '../../../hsm-adapters/adapter.ts';
-import type { PolicySet } from '../../../policy/decision.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { toFailure } from '../../common/errors/adapter-failure.ts';
@@ -21,22 +20,16 @@ import { encryptForPublicKey, sha256Text } from '../../keys/algorithms.ts';
 import { associatedDataFor, ciphertextHeader, joinCiphertext, TAG_BYTES } from '../../keys/ciphertext.ts';
 import { type EncryptionCounter, RecentIvs } from '../../keys/gcm-limits.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
-import { messageLimit } from '../../keys/tokens/placement.ts';
 import type { EncryptionContext } from '../../proto/context-limits.ts';
 import { type Guess, type GuessCounter, withAttemptsLeft } from '../enforcement/guess-counter.ts';
 import type { GuardedToken } from '../guarded-token.ts';
 import type { Call } from '../idempotency/call.ts';
+import { permitReEncryption } from '../key-checks.ts';
+import type { OperationParts } from '../operation.ts';
 import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-validation.ts';
-import { conclude, failed } from '../steps/conclude.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { perform, performReserved, rejectUnreserved } from '../steps/perform.ts';
-import { permitReEncryption } from '../steps/permit.ts';
-import { audited } from '../steps/refuse.ts';
-import { useKey } from '../steps/use-key.ts';
 import {
   type CompletedUse,
   type KeyPermitted,
-  type Performed,
   Refused,
   type TokenOperation,
   type TokenWork,
@@ -45,9 +38,9 @@ import {
   type DecryptRequest,
   modulusBytes,
   type PermittedCiphertext,
-  permitCiphertext,
+  readCiphertext,
   withContext,
-} from './permit-ciphertext.ts';
+} from './read-ciphertext.ts';
 
 const EMPTY = new Uint8Array();
 /** Two SHA-256 digests and two bytes (RFC 8017, section 7.1.1). */
@@ -98,22 +91,15 @@ interface Encrypted {
  * Counts each use of an AES-GCM key before calling the token.
  */
 export class Encryption {
-  readonly #parts: StepParts;
+  readonly #parts: OperationParts;
   readonly #encryptions: EncryptionCounter;
   readonly #guesses: GuessCounter;
-  readonly #policy: () => PolicySet;
   readonly #ivs = new RecentIvs();
 
-  constructor(
-    parts: StepParts,
-    encryptions: EncryptionCounter,
-    guesses: GuessCounter,
-    policy: () => PolicySet,
-  ) {
+  constructor(parts: OperationParts, encryptions: EncryptionCounter, guesses: GuessCounter) {
     this.#parts = parts;
     this.#encryptions = encryptions;
     this.#guesses = guesses;
-    this.#policy = policy;
   }
 
   encrypt(
@@ -123,7 +109,7 @@ export class Encryption {
   ): Promise<CompletedUse & { readonly ciphertext: Uint8Array }> {
     const { plaintext, associatedData } = request;
     const bytes = plaintext.length;
-    return useKey(this.#parts, caller, call, {
+    return this.#parts.useKey(caller, call, {
       intent: withContext(call, request, { operation: 'encrypt', request, content: 'plaintext', bytes }),
       problem: () => {
         if (bytes <= MAX_PLAINTEXT_BYTES) return associatedDataProblem(associatedData);
@@ -138,7 +124,7 @@ export class Encryption {
   generateDataKey(caller: Caller, call: Call, request: DataKeyRequest): Promise<GeneratedDataKey> {
     const { key, version, associatedData, shared = false } = request;
     const bytes = request.length === 0 ? 32 : request.length;
-    return useKey(this.#parts, caller, call, {
+    return this.#parts.useKey(caller, call, {
       intent: withContext(call, request, {
         operation: 'generate-data-key',
         request: { key, algorithm: '', version },
@@ -169,80 +155,78 @@ export class Encryption {
     call: Call,
     request: DecryptRequest,
   ): Promise<CompletedUse & { readonly plaintext: Uint8Array }> {
-    return audited(this.#parts, async () => {
-      const readable = permitCiphertext(this.#parts, caller, call, request, 'decrypt');
-      const opened = await this.#decrypt(readable);
-      const plaintext = opened.value;
-      const leafIndex = await conclude(this.#parts, opened, { kind: 'plaintext', bytes: plaintext.length });
-      return { plaintext, version: readable.permitted.version.version, leafIndex };
+    const { check, ...read } = readCiphertext(this.#parts, call, request, 'decrypt');
+    return this.#parts.useKey(caller, call, {
+      ...read,
+      plan: (permitted, use) => this.#planDecryption(check(permitted, use)),
+      outcome: ({ plaintext }) => ({
+        result: { plaintext },
+        output: { kind: 'plaintext', bytes: plaintext.length },
+      }),
     });
   }
 
   /** Re-encrypts under the active version. The plaintext is never returned, and is wiped afterwards. */
-  reEncrypt(
+  async reEncrypt(
     caller: Caller,
     call: Call,
     request: DecryptRequest,
   ): Promise<CompletedUse & { readonly ciphertext: Uint8Array }> {
-    return audited(this.#parts, async () => {
-      const readable = permitCiphertext(this.#parts, caller, call, request, 're-encrypt');
-      if (request.discard === true) return this.#discard(readable);
-      const { associatedData } = request;
-      // Check first that the encrypting half is possible, so that nothing is decrypted in vain.
-      const { algorithm, sealed } = readable.parsed;
-      const knownBytes = algorithm === 'A256GCM' ? sealed.length - TAG_BYTES : 0;
-      const sealing = this.#permitSealing(readable.permitted, 0, associatedData);
-      const tooLong = this.#checkLength(sealing, knownBytes, associatedData);
-      if (tooLong !== undefined) return rejectUnreserved(this.#parts, sealing, tooLong);
-      const opened = await this.#decrypt(readable);
-      try {
-        return await this.#encryptOpened(readable, opened, associatedData);
-      } finally {
-        opened.value.fill(0);
-      }
-    });
-  }
-
-  /** Decrypts first, so that only a caller that could have re-encrypted a ciphertext can take it out of the count. */
-  async #discard(readable: PermittedCiphertext): Promise<CompletedUse & { readonly ciphertext: Uint8Array }> {
-    const opened = await this.#decrypt(readable);
-    opened.value.fill(0);
-    const leafIndex = await conclude(this.#parts, opened, undefined, { discarded: true });
-    return { ciphertext: EMPTY, version: readable.permitted.version.version, leafIndex };
+    const { check, ...read } = readCiphertext(this.#parts, call, request, 're-encrypt');
+    if (request.discard === true) {
+      // Decrypt first, so that only a caller that could have re-encrypted a ciphertext can take it out of the count.
+      return this.#parts.useKey(caller, call, {
+        ...read,
+        plan: (permitted, use) => this.#planDecryption(check(permitted, use)),
+        outcome: ({ plaintext }) => {
+          plaintext.fill(0);
+          return { result: { ciphertext: EMPTY }, detail: { discarded: true } };
+        },
+      });
+    }
+    const opened: Uint8Array[] = [];
+    try {
+      return await this.#parts.useKey(caller, call, {
+        ...read,
+        plan: (permitted, use) =>
+          this.#planReEncryption(check(permitted, use), request.associatedData, opened),
+        outcome: ({ ciphertext }) => ({ result: { ciphertext }, output: describeCiphertext(ciphertext) }),
+      });
+    } finally {
+      for (const plaintext of opened) plaintext.fill(0);
+    }
   }
 
   /** @throws Refused */
   #permitSealing(opening: KeyPermitted, bytes: number, associatedData: Uint8Array): KeyPermitted {
-    const permitted = permitReEncryption(this.#parts, opening);
+    const permitted = permitReEncryption(this.#parts.catalog, opening);
     assertEncryptable(permitted, bytes, associatedData);
     return permitted;
   }
 
-  /** The two halves of a re-encryption are one use, with one reservation and one audit entry. @throws Failure, audited */
-  async #encryptOpened(
+  /** Adds the plaintext to `opened`, to be wiped. @throws Refused */
+  #planReEncryption(
     readable: PermittedCiphertext,
-    opened: Performed<Uint8Array>,
     associatedData: Uint8Array,
-  ): Promise<CompletedUse & { readonly ciphertext: Uint8Array }> {
-    const parts = this.#parts;
-    const plaintext = opened.value;
-    let permitted: KeyPermitted;
-    try {
-      const sealing = this.#permitSealing(readable.permitted, plaintext.length, associatedData);
-      permitted = { ...sealing, decision: opened.permitted.decision };
-    } catch (error) {
-      throw error instanceof Refused ? await failed(parts, opened, error.failure) : error;
-    }
-    const content = (): Uint8Array => digestNow('sha256', readable.record, 'buffer');
-    const run = this.#encryptor(permitted, associatedData, () => plaintext, content);
-    const sealed = await performReserved(
-      parts,
-      { ...opened, permitted },
-      { input: opened.input, run, check: findingOf },
-    );
-    const { ciphertext } = sealed.value;
-    const leafIndex = await conclude(parts, sealed, describeCiphertext(ciphertext));
-    return { ciphertext, version: permitted.version.version, leafIndex };
+    opened: Uint8Array[],
+  ): TokenWork<Encrypted> {
+    const decryption = this.#planDecryption(readable);
+    // Check first that the encrypting half is possible, so that nothing is decrypted in vain.
+    const { algorithm, sealed } = readable.parsed;
+    const knownBytes = algorithm === 'A256GCM' ? sealed.length - TAG_BYTES : 0;
+    const sealing = this.#permitSealing(readable.permitted, 0, associatedData);
+    const rejection = this.#checkLength(sealing, knownBytes, associatedData);
+    if (rejection !== undefined) return { ...decryption, rejection, recorded: sealing };
+    return {
+      ...decryption,
+      secondHalf: ({ plaintext }) => {
+        opened.push(plaintext);
+        const permitted = this.#permitSealing(readable.permitted, plaintext.length, associatedData);
+        const content = (): Uint8Array => digestNow('sha256', readable.record, 'buffer');
+        const run = this.#encryptor(permitted, associatedData, () => plaintext, content);
+        return { permitted, work: { input: decryption.input, run, check: findingOf } };
+      },
+    };
   }
 
   /** @throws Refused */
@@ -253,6 +237,7 @@ export class Encryption {
     associatedData: Uint8Array,
   ): TokenWork<Encrypted> {
     assertEncryptable(permitted, input.bytes, associatedData);
+    const guessLimit = this.#parts.policy().guessLimitOf(permitted.key);
     return {
       input,
       run: this.#encryptor(permitted, associatedData, source, (plaintext) =>
@@ -260,7 +245,7 @@ export class Encryption {
       ),
       check: findingOf,
       rejection: this.#checkLength(permitted, input.bytes, associatedData),
-      maxDecryptions: this.#policy().guessLimitOf(permitted.key)?.max,
+      recorded: guessLimit && { maxDecryptions: guessLimit.max },
     };
   }
 
@@ -270,7 +255,7 @@ export class Encryption {
     if (jose !== 'A256GCM') return undefined;
     const header = ciphertextHeader(jose, version.name, version.version);
     const bound = associatedDataFor(header, associatedData, decisionInputs.encryption);
-    const limit = messageLimit(this.#parts.keys, version);
+    const limit = this.#parts.messageLimit(version);
     if (length + bound.length <= limit) return undefined;
     return toFailure(new MessageTooLong({ algorithm: jose, data: { length } }, limit, bound.length));
   }
@@ -282,7 +267,7 @@ export class Encryption {
     source: (token: GuardedToken, context: OperationContext) => Uint8Array | Promise<Uint8Array>,
     contentSha256: (plaintext: Uint8Array) => Uint8Array,
   ): TokenOperation<Encrypted> {
-    const isGuessLimited = this.#policy().guessLimitOf(version.name) !== undefined;
+    const isGuessLimited = this.#parts.policy().guessLimitOf(version.name) !== undefined;
     const header = ciphertextHeader(jose, version.name, version.version, isGuessLimited);
     const bound = associatedDataFor(header, associatedData, decisionInputs.encryption);
     return async (token, { object }, context) => {
@@ -351,12 +336,7 @@ export class Encryption {
     return { plaintext, ciphertext, finding: roundTripFinding(opened, plaintext, version) };
   }
 
-  #decrypt({
-    permitted,
-    parsed,
-    record,
-    associatedData,
-  }: PermittedCiphertext): Promise<Performed<Uint8Array>> {
+  #planDecryption({ permitted, parsed, record, associatedData }: PermittedCiphertext): TokenWork<Encrypted> {
     const { algorithm, iv, sealed } = parsed;
     const ciphertextDigest = digestNow('sha256', record, 'buffer');
     const sha256 = ciphertextDigest.toString('base64url');
@@ -365,13 +345,14 @@ export class Encryption {
     /** The epoch of a guess that a token refused. The failover repeats that guess, and is not charged again. */
     let refusedEpoch: number | undefined;
     // Every other attempt is charged, whichever rule allowed it. A policy change before the send starts it again.
-    const attempt: TokenOperation<Uint8Array> = async (token, { object }, context) => {
-      const limit = this.#policy().guessLimitOf(permitted.key);
+    const run: TokenOperation<Encrypted> = async (token, { object }, context) => {
+      const limit = this.#parts.policy().guessLimitOf(permitted.key);
       const isNewGuess = limit !== undefined && limit.epoch !== refusedEpoch;
       if (isNewGuess) guesses.push(await this.#guesses.take(permitted.key, limit, sha256));
       try {
         token.reserve(() => ciphertextDigest);
-        return await token.decrypt({ object, algorithm, iv, sealed, associatedData }, context);
+        const plaintext = await token.decrypt({ object, algorithm, iv, sealed, associatedData }, context);
+        return { plaintext, ciphertext: record, finding: undefined };
       } catch (error) {
         if (!isNewGuess) throw error;
         if (!token.hasUsedKey || isBeforeModule(error)) {
@@ -382,13 +363,12 @@ export class Encryption {
         throw asPossiblyPerformed(error);
       }
     };
-    return perform(this.#parts, { ...permitted, guesses }, { input, run: attempt }).catch(
-      (error: unknown) => {
-        const last = guesses.at(-1);
-        if (last !== undefined) this.#guesses.recordFailure(last, sha256);
-        throw withAttemptsLeft(error, last);
-      },
-    );
+    const onFailure = (failure: Failure): unknown => {
+      const last = guesses.at(-1);
+      if (last !== undefined) this.#guesses.recordFailure(last, sha256);
+      return withAttemptsLeft(failure, last);
+    };
+    return { input, run, recorded: { guesses }, onFailure };
   }
 }
 

@@ -8,29 +8,18 @@ import {
   poolKeyType,
 } from '../../../policy/names/pool-key-name.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
-import { auditFailure } from '../../audit/entry/audit-failure.ts';
-import { auditedChange } from '../../audit/entry/audited-change.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
-import type { KeyVersion } from '../../keys/key-catalog.ts';
 import { CLAIM_OPERATION } from '../../keys/pools/key-pools.ts';
 import type { PoolClaim } from '../../state/tables/pool-claim-rows.ts';
-import { nothingToShow } from '../content-for-approvers.ts';
 import type { Call } from '../idempotency/call.ts';
-import { beginUse } from '../steps/begin.ts';
-import { conclude, failed } from '../steps/conclude.ts';
-import { decide, evaluate, hasRuleFor } from '../steps/decide.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { permit } from '../steps/permit.ts';
-import { recheck } from '../steps/recheck.ts';
-import { audited } from '../steps/refuse.ts';
-import { reserve } from '../steps/reserve.ts';
-import { validateRequest } from '../steps/validate.ts';
-import { type CompletedUse, type KeyPermitted, Refused, type Use } from '../use.ts';
-import { baseUseEntry } from '../use-entry.ts';
+import { hasRuleFor } from '../key-checks.ts';
+import type { OperationParts, RecordAccess } from '../operation.ts';
+import { type CompletedUse, Refused, type Use } from '../use.ts';
+import { lookupIntent } from './usable-keys.ts';
 
 const MAX_ID_BYTES = 128;
 const MAX_LABEL_BYTES = 255;
@@ -53,54 +42,47 @@ interface Claimed extends CompletedUse {
 /** The fields of a claim that the request determines. */
 type Claimant = Pick<PoolClaim, 'workload' | 'request' | 'id' | 'label'>;
 
-/** The request lost a race for its key, and tries another. */
-class LostRace extends Failure {}
-
 export class KeyClaims {
-  readonly #parts: StepParts;
+  readonly #parts: OperationParts;
   /** Serializes the claims on each pool, which would otherwise all race for its newest key. */
   readonly #work = new SerialWork();
 
-  constructor(parts: StepParts) {
+  constructor(parts: OperationParts) {
     this.#parts = parts;
   }
 
   /** @throws Failure, already audited */
-  serve(caller: Caller, call: Call, request: ClaimRequest): Promise<Claimed> {
-    return audited(this.#parts, async () => {
-      const done = await (request.release === ''
-        ? this.#claim(caller, call, request)
-        : this.#release(caller, call, request));
-      await this.#parts.keyPools.propagated();
-      return done;
-    });
+  async serve(caller: Caller, call: Call, request: ClaimRequest): Promise<Claimed> {
+    const done = await (request.release === ''
+      ? this.#claim(caller, call, request)
+      : this.#release(caller, call, request));
+    await this.#parts.keyPools.propagated();
+    return done;
   }
 
   #claim(caller: Caller, call: Call, request: ClaimRequest): Promise<Claimed> {
-    const parts = this.#parts;
     const { pool } = request;
     const algorithm = canonicalAlgorithmName(request.algorithm);
     const type = poolKeyType(algorithm, request.rsaBits);
     // The policy decides before any key is looked up, so it first sees the name of a key number 0.
     const key = type === undefined || pool === '' ? pool : poolKeyName({ pool, type, number: 0 });
-    const use = beginUse(parts, caller, call, {
-      operation: 'claim-key',
-      request: { key, algorithm },
-      content: 'none',
-      bytes: 0,
+    return this.#parts.useKey(caller, call, {
+      intent: { operation: 'claim-key', request: { key, algorithm }, content: 'none', bytes: 0 },
+      problem: () => (type === undefined ? POOL_KEY_TYPES : claimProblem(request)),
+      answer: (use, access) => {
+        this.#authorise(use, access);
+        if (!this.#maySign(use)) {
+          const why = 'no rule lets the workload sign with the keys of this pool';
+          throw new Refused(use, denied(), access.decide(use), {}, why);
+        }
+        return this.#work.inTurn(key, () => this.#claimNext(use, access, request, type ?? ''));
+      },
     });
-    validateRequest(parts, use, () => (type === undefined ? POOL_KEY_TYPES : claimProblem(request)));
-    this.#authorise(use);
-    if (!this.#maySign(use)) {
-      const why = 'no rule lets the workload sign with the keys of this pool';
-      throw new Refused(use, denied(), decide(parts, use), {}, why);
-    }
-    return this.#work.inTurn(key, () => this.#claimNext(use, request, type ?? ''));
   }
 
   /** A claim outlasts a delegation, so a workload claims and releases only as itself. @throws Refused */
-  #authorise(use: Use): void {
-    const decision = decide(this.#parts, use);
+  #authorise(use: Use, access: RecordAccess): void {
+    const decision = access.decide(use);
     if (actsFor(use.caller.identity) !== undefined) {
       throw new Refused(use, denied(), decision, {}, 'a key cannot be claimed on behalf of a subject');
     }
@@ -116,61 +98,32 @@ export class KeyClaims {
     return allowed.some((operation) => SIGNING.has(operation));
   }
 
-  async #claimNext(use: Use, request: ClaimRequest, type: string): Promise<Claimed> {
+  async #claimNext(use: Use, access: RecordAccess, request: ClaimRequest, type: string): Promise<Claimed> {
     const { keyPools } = this.#parts;
     const claimant = claimantOf(use.caller, request);
     const candidates = keyPools.unclaimed(request.pool, type);
     for (;;) {
       // After a lost race, the winner may be another try of this request.
       const earlier = keyPools.claimOfRequest(claimant.workload, claimant.request);
-      if (earlier !== undefined) return this.#repeat(use, earlier, claimant);
+      if (earlier !== undefined) return this.#repeat(use, access, earlier, claimant);
       const next = candidates.next();
-      if (next.done === true) throw new Refused(use, emptyPool(request), decide(this.#parts, use));
-      const permitted = this.#permitted(use, next.value);
-      if (permitted === undefined) continue;
-      const claimed = await this.#take(permitted, claimant);
-      if (claimed !== undefined) return claimed;
+      if (next.done === true) throw new Refused(use, emptyPool(request), access.decide(use));
+      const { name: key, version } = next.value;
+      const ofKey = { ...use, key };
+      if (!this.#maySign(ofKey)) continue;
+      const claim: PoolClaim = { key, state: 'claimed', version, ...claimant };
+      const leafIndex = await access.claim(ofKey, claim, changeOf(claim));
+      if (leafIndex !== undefined) return { key, version, leafIndex };
     }
   }
 
-  /** Returns undefined if the caller could not use this key, such as for a deny rule or its algorithms. */
-  #permitted(use: Use, { name, version }: KeyVersion): KeyPermitted | undefined {
-    const ofKey = { ...use, key: name };
-    if (!this.#maySign(ofKey)) return undefined;
-    const refusals: Refused[] = [];
-    const permitted = permit(this.#parts, ofKey, version, (refused) => void refusals.push(refused));
-    return refusals.length === 0 ? permitted : undefined;
-  }
-
-  /** Returns undefined if the key was taken or restricted meanwhile. */
-  async #take(permitted: KeyPermitted, claimant: Claimant): Promise<Claimed | undefined> {
-    const parts = this.#parts;
-    const { key } = permitted;
-    const { version } = permitted.version;
-    const claim: PoolClaim = { key, state: 'claimed', version, ...claimant };
-    const reservation = await reserve(parts, permitted, nothingToShow);
-    const reserved = { permitted, reservation, attempts: [], input: undefined };
-    try {
-      await this.#change(claim, async () => {
-        const change = recheck(parts, permitted, reservation);
-        if (change instanceof Failure) throw change.reason === 'KEY_UNUSABLE' ? lostRace() : change;
-        if (change !== undefined) throw new Failure('BUSY', 'the policy has just changed: try again');
-        if (!(await parts.keyPools.take(claim))) throw lostRace();
-      });
-    } catch (error) {
-      if (error instanceof LostRace) {
-        await reservation.settle('no');
-        return undefined;
-      }
-      throw await failed(parts, reserved, error instanceof Failure ? error : auditFailure(error, 'no'));
-    }
-    const leafIndex = await conclude(parts, reserved, undefined, { id: claim.id, label: claim.label });
-    return { key, version, leafIndex };
-  }
-
-  /** Answers a retry from the stored claim, and charges nothing. */
-  async #repeat(first: Use, earlier: PoolClaim, { id, label }: Claimant): Promise<Claimed> {
-    const parts = this.#parts;
+  /** Answers a retry from the stored claim. */
+  async #repeat(
+    first: Use,
+    access: RecordAccess,
+    earlier: PoolClaim,
+    { id, label }: Claimant,
+  ): Promise<Claimed> {
     const { key, version } = earlier;
     const isSameKind = key.replace(/\d+$/, '') === first.key.replace(/\d+$/, '');
     if (!isSameKind || earlier.id !== id || earlier.label !== label) {
@@ -180,64 +133,43 @@ export class KeyClaims {
       );
     }
     const use = { ...first, key };
-    const decision = decide(parts, use);
+    const decision = access.decide(use);
     if (earlier.state === 'released') {
       const text = 'the key that this request_id claimed has been released: send a new request_id';
       throw new Refused(use, new Failure('KEY_UNUSABLE', text), decision);
     }
-    try {
-      const { leafIndex } = await parts.audit.append({
-        ...baseUseEntry(use, parts.generation(), 'allow'),
-        version,
-        performed: 'no',
-        rule: decision.rule,
-        policy: decision.policyHash,
-      });
-      return { key, version, leafIndex };
-    } catch (error) {
-      throw auditFailure(error, 'yes');
-    }
+    return { key, version, leafIndex: await access.repeat(use, decision, version) };
   }
 
-  async #release(caller: Caller, call: Call, request: ClaimRequest): Promise<Claimed> {
-    const parts = this.#parts;
+  #release(caller: Caller, call: Call, request: ClaimRequest): Promise<Claimed> {
+    const { useKey, keyPools } = this.#parts;
     const key = request.release;
-    const use = beginUse(parts, caller, call, {
-      operation: 'claim-key',
-      recordedAs: 'release-key',
-      request: { key, algorithm: '' },
-      content: 'none',
-      bytes: 0,
+    return useKey(caller, call, {
+      intent: { ...lookupIntent('release-key', key), operation: 'claim-key' },
+      problem: () => releaseProblem(request),
+      answer: async (use, access) => {
+        const claim = this.#releasable(use, access);
+        const change = changeOf({ ...claim, state: 'released' });
+        const leafIndex = await access.change(use, change, () => keyPools.release(claim));
+        return { key, version: claim.version, leafIndex };
+      },
     });
-    validateRequest(parts, use, () => releaseProblem(request));
-    // A release ends a key's use for good, so it needs the same identity and conditions as a claim.
-    const algorithms = hasRuleFor(parts, caller, key)
-      ? (parts.catalog.versions(key)[0]?.algorithms ?? [])
-      : [];
-    const uses = algorithms.map((algorithm) => ({ ...use, algorithm }));
-    const allowed = uses.find((one) => evaluate(parts, one, one.decisionInputs).effect === 'allow');
-    this.#authorise(allowed ?? use);
-    const found = parts.keyPools.stateOf(key);
-    if (!('workload' in found) || found.workload !== caller.identity.spiffeId.id) {
-      throw new Refused(
-        use,
-        new Failure('KEY_UNUSABLE', 'only the workload that claimed a key can release it'),
-      );
-    }
-    const leafIndex = await this.#change({ ...found, state: 'released' }, () =>
-      parts.keyPools.release(found),
-    );
-    return { key, version: found.version, leafIndex };
   }
 
-  /** Runs a change between two audit entries, so that no crash leaves a claim that the audit log lacks. */
-  async #change({ key, workload, ...detail }: PoolClaim, run: () => Promise<void>): Promise<number> {
-    const { leafIndex } = await auditedChange(
-      this.#parts.audit,
-      { kind: 'method', subject: workload, operation: CLAIM_OPERATION, key, decision: 'allow', detail },
-      run,
+  /** A release permanently ends a key's use, so it needs the same identity and conditions as a claim. @throws Refused */
+  #releasable(use: Use, access: RecordAccess): PoolClaim {
+    const { policy, catalog, keyPools } = this.#parts;
+    const { caller, key } = use;
+    const algorithms = hasRuleFor(policy(), caller, key) ? (catalog.versions(key)[0]?.algorithms ?? []) : [];
+    const uses = algorithms.map((algorithm) => ({ ...use, algorithm }));
+    const allowed = uses.find((one) => access.isAllowed(one));
+    this.#authorise(allowed ?? use, access);
+    const found = keyPools.stateOf(key);
+    if ('workload' in found && found.workload === caller.identity.spiffeId.id) return found;
+    throw new Refused(
+      use,
+      new Failure('KEY_UNUSABLE', 'only the workload that claimed a key can release it'),
     );
-    return leafIndex;
   }
 }
 
@@ -261,8 +193,8 @@ function claimantOf({ identity }: Caller, { requestId, id, label }: ClaimRequest
   return { workload: identity.spiffeId.id, request: hex(requestId), id: hex(id), label: hex(label) };
 }
 
-function lostRace(): Failure {
-  return new LostRace('CONFLICT', 'the key is no longer unused');
+function changeOf({ key: _key, workload: _workload, ...detail }: PoolClaim) {
+  return { operation: CLAIM_OPERATION, detail };
 }
 
 function emptyPool({ pool, algorithm, rsaBits }: ClaimRequest): Failure {

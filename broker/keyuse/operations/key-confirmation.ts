@@ -2,20 +2,17 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { matchesPattern, spiffeIdSegments } from '../../../policy/rule/pattern.ts';
-import { auditedChange } from '../../audit/entry/audited-change.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import type { Call } from '../idempotency/call.ts';
-import { beginUse } from '../steps/begin.ts';
-import type { StepOptions, StepParts } from '../steps/parts.ts';
-import { audited } from '../steps/refuse.ts';
-import { validateRequest } from '../steps/validate.ts';
+import type { OperationParts } from '../operation.ts';
 import { Refused } from '../use.ts';
+import { lookupIntent } from './usable-keys.ts';
 
-export interface KeyConfirmationOptions extends Pick<StepOptions, 'policy' | 'audit'> {
-  readonly confirmations?: () => Pick<Rotations, 'isConfirmable' | 'confirm'>;
+export interface KeyConfirmationOptions extends OperationParts {
+  readonly confirmations?: (() => Pick<Rotations, 'isConfirmable' | 'confirm'>) | undefined;
 }
 
 /** A workload confirms only as itself, never on behalf of a subject. */
@@ -28,11 +25,9 @@ export function mayConfirm(policy: PolicySet, { identity }: Caller, key: string)
 }
 
 export class KeyConfirmation {
-  readonly #parts: StepParts;
   readonly #options: KeyConfirmationOptions;
 
-  constructor(parts: StepParts, options: KeyConfirmationOptions) {
-    this.#parts = parts;
+  constructor(options: KeyConfirmationOptions) {
     this.#options = options;
   }
 
@@ -42,37 +37,20 @@ export class KeyConfirmation {
     call: Call,
     { key, version }: { readonly key: string; readonly version: number },
   ): Promise<void> {
-    const parts = this.#parts;
-    const { policy, audit, confirmations } = this.#options;
-    return audited(parts, async () => {
-      const use = beginUse(parts, caller, call, {
-        operation: 'verify',
-        recordedAs: 'confirm-key-version',
-        request: { key, version, algorithm: '' },
-        content: 'none',
-        bytes: 0,
-      });
-      validateRequest(parts, use);
-      const rotations = confirmations?.();
-      if (rotations === undefined || !mayConfirm(policy(), caller, key)) throw new Refused(use, denied());
-      try {
-        if (!rotations.isConfirmable(key, version)) return;
-      } catch (error) {
-        throw error instanceof Failure ? new Refused(use, error) : error;
-      }
-      const subject = caller.identity.spiffeId.id;
-      await auditedChange(
-        audit,
-        {
-          kind: 'method',
-          subject,
-          operation: 'KeyUse.ConfirmKeyVersion',
-          key,
-          decision: 'allow',
-          detail: { version },
-        },
-        () => rotations.confirm(key, version),
-      );
+    const { useKey, policy, confirmations } = this.#options;
+    return useKey(caller, call, {
+      intent: lookupIntent('confirm-key-version', key, version),
+      answer: async (use, access) => {
+        const rotations = confirmations?.();
+        if (rotations === undefined || !mayConfirm(policy(), caller, key)) throw new Refused(use, denied());
+        try {
+          if (!rotations.isConfirmable(key, version)) return;
+        } catch (error) {
+          throw error instanceof Failure ? new Refused(use, error) : error;
+        }
+        const change = { operation: 'KeyUse.ConfirmKeyVersion', detail: { version } };
+        await access.change(use, change, () => rotations.confirm(key, version));
+      },
     });
   }
 }

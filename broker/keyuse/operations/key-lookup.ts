@@ -7,20 +7,16 @@ import { parsePoolKeyName } from '../../../policy/names/pool-key-name.ts';
 import type { Operation } from '../../../policy/operations.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { actsFor } from '../../identity/caller-facts.ts';
-import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
-import type { KeyCatalog, KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
+import type { KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
 import { newestOwn } from '../../keys/new-key-request.ts';
 import type { Call } from '../idempotency/call.ts';
+import { hasRuleFor } from '../key-checks.ts';
+import type { OperationParts } from '../operation.ts';
 import { acceptsProblem } from '../request-validation.ts';
-import { beginUse } from '../steps/begin.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { audited } from '../steps/refuse.ts';
-import { validateRequest } from '../steps/validate.ts';
-import { Refused } from '../use.ts';
+import { Refused, type Use } from '../use.ts';
 import { mayConfirm } from './key-confirmation.ts';
 import { publishedKeysOf } from './key-watch.ts';
-import { candidateNames, ITEMS_PER_TURN, namesProblem, operationsOn } from './usable-keys.ts';
+import { candidateNames, ITEMS_PER_TURN, lookupIntent, namesProblem, operationsOn } from './usable-keys.ts';
 
 interface Published {
   readonly version: KeyVersion;
@@ -64,106 +60,91 @@ interface PoolKeyView {
 
 /** Reveals nothing about keys for which the caller has no rule, not even their existence. Only refusals are audited. */
 export class KeyLookup {
-  readonly #parts: StepParts;
-  readonly #policy: () => PolicySet;
-  readonly #catalog: KeyCatalog;
-  readonly #consumers: KeyConsumers;
+  readonly #parts: OperationParts;
 
-  constructor(parts: StepParts, policy: () => PolicySet, catalog: KeyCatalog, consumers: KeyConsumers) {
+  constructor(parts: OperationParts) {
     this.#parts = parts;
-    this.#policy = policy;
-    this.#catalog = catalog;
-    this.#consumers = consumers;
   }
 
   /** If the public keys differ per token, each verifies only some of the version's signatures. */
   publicKey(caller: Caller, call: Call, request: PublicKeyRequest): Promise<Published> {
-    return audited(this.#parts, async () => {
-      const use = beginUse(this.#parts, caller, call, {
-        operation: 'verify',
-        recordedAs: 'get-public-key',
-        request: { key: request.key, version: request.version, algorithm: '' },
-        content: 'none',
-        bytes: 0,
-      });
-      validateRequest(this.#parts, use, () => publicKeyProblem(request));
-      const usable = this.#policy().usableOperations(
-        caller.identity.spiffeId.id,
-        request.key,
-        actsFor(caller.identity),
-      );
-      const version = isReservedKeyName(request.key)
-        ? undefined
-        : this.#catalog.find(request.key, request.version);
-      if (usable.length === 0 || version === undefined) {
-        throw new Refused(use, denied());
-      }
-      const [first, ...rest] = publishedKeysOf(version);
-      if (first === undefined)
-        throw new Refused(use, new Failure('REQUEST_INVALID', 'this key has no public key'));
-      const newest = newestOwn(this.#catalog.versions(version.name));
-      const next =
-        request.version === 0 && newest?.state === 'pre-activation'
-          ? { version: newest.version, keys: publishedKeysOf(newest) }
-          : undefined;
-      return this.#noteLookup(caller, request, { version, keys: [first, ...rest], next });
+    return this.#parts.useKey(caller, call, {
+      intent: lookupIntent('get-public-key', request.key, request.version),
+      problem: () => publicKeyProblem(request),
+      answer: (use) => this.#noteLookup(caller, request, this.#published(use, request)),
     });
+  }
+
+  /** @throws Refused */
+  #published(use: Use, request: PublicKeyRequest): Published {
+    const { policy, catalog } = this.#parts;
+    const isVisible = hasRuleFor(policy(), use.caller, use.key) && !isReservedKeyName(use.key);
+    const version = isVisible ? catalog.find(use.key, request.version) : undefined;
+    if (version === undefined) throw new Refused(use, denied());
+    const [first, ...rest] = publishedKeysOf(version);
+    if (first === undefined) {
+      throw new Refused(use, new Failure('REQUEST_INVALID', 'this key has no public key'));
+    }
+    const newest = newestOwn(catalog.versions(version.name));
+    const next =
+      request.version === 0 && newest?.state === 'pre-activation'
+        ? { version: newest.version, keys: publishedKeysOf(newest) }
+        : undefined;
+    return { version, keys: [first, ...rest], next };
   }
 
   /** Tells rotations which version the caller now knows. A passive caller gets the rotation's state instead. */
   #noteLookup(caller: Caller, request: PublicKeyRequest, published: Published): Published {
     const { accepts = [], withNext = false, holder = '' } = request;
     const { version, next } = published;
+    const { policy, catalog, consumers } = this.#parts;
     const known = withNext ? (next ?? version) : version;
     const workload = caller.identity.spiffeId.id;
     const key = version.name;
-    const needs = this.#policy().keyTerms(key)?.rotation.needs ?? '';
+    const needs = policy().keyTerms(key)?.rotation.needs ?? '';
     if (request.passive === true) {
-      if (holder !== '' && needs === '') this.#consumers.leased(workload, caller, key, known.version, holder);
-      const activeVersions = this.#catalog
+      if (holder !== '' && needs === '') consumers.leased(workload, caller, key, known.version, holder);
+      const activeVersions = catalog
         .versions(key)
         .flatMap((one) => (one.state === 'active' ? one.version : []));
       return {
         ...published,
-        rotation: { activeVersions, needs, mayConfirm: mayConfirm(this.#policy(), caller, key) },
+        rotation: { activeVersions, needs, mayConfirm: mayConfirm(policy(), caller, key) },
       };
     }
-    if (holder === '') this.#consumers.looked(workload, caller, key, known.version, accepts);
-    else this.#consumers.held(workload, caller, key, known.version, holder, needs === '');
+    if (holder === '') consumers.looked(workload, caller, key, known.version, accepts);
+    else consumers.held(workload, caller, key, known.version, holder, needs === '');
     return published;
   }
 
   /** An empty `named` lists all usable keys. */
   usableKeys(caller: Caller, call: Call, named: readonly string[] = []): Promise<readonly UsableKey[]> {
-    return audited(this.#parts, async () => {
-      const use = beginUse(this.#parts, caller, call, {
-        operation: 'verify',
-        recordedAs: 'list-keys',
-        request: { key: '', algorithm: '' },
-        content: 'none',
-        bytes: 0,
-      });
-      validateRequest(this.#parts, use, () => namesProblem(named));
-      for (;;) {
-        const policy = this.#policy();
-        const usable = await this.#usableUnder(policy, caller, named);
-        // A freeze or a new policy may have arrived during a long listing.
-        validateRequest(this.#parts, use);
-        if (policy === this.#policy()) return usable;
-      }
+    return this.#parts.useKey(caller, call, {
+      intent: lookupIntent('list-keys'),
+      problem: () => namesProblem(named),
+      answer: async (use, access) => {
+        for (;;) {
+          const policy = this.#parts.policy();
+          const usable = await this.#usableUnder(policy, caller, named);
+          // A freeze or a new policy may have arrived during a long listing.
+          access.revalidate(use);
+          if (policy === this.#parts.policy()) return usable;
+        }
+      },
     });
   }
 
   async #usableUnder(policy: PolicySet, caller: Caller, named: readonly string[]): Promise<UsableKey[]> {
     const usable: UsableKey[] = [];
+    const { catalog } = this.#parts;
     let items = 0;
-    for (const name of candidateNames(policy, this.#catalog, caller, named)) {
+    for (const name of candidateNames(policy, catalog, caller, named)) {
       if (++items % ITEMS_PER_TURN === 0) await nextTurn();
-      const operations = operationsOn(policy, this.#catalog, caller, name);
+      const operations = operationsOn(policy, catalog, caller, name);
       if (operations.length === 0) continue;
       const pool = this.#poolKeyView(caller, name);
       // A claimed key is listed even while it is suspended, because a signer replaces a key that it cannot find.
-      const version = this.#catalog.find(name, pool?.version ?? 0);
+      const version = catalog.find(name, pool?.version ?? 0);
       if (version !== undefined && version.state !== 'destroyed') usable.push({ version, operations, pool });
     }
     return usable;

@@ -1,27 +1,22 @@
 /** Lets a caller long-poll its keys' versions, states, public keys and activation times, to see changes early. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import type { PolicySet } from '../../../policy/decision.ts';
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { literalPrefix, prefixesOf } from '../../../policy/rule/pattern.ts';
 import { SerialWork } from '../../common/serial-work.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
-import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
-import { type KeyCatalog, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
+import { type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
 import { isWithdrawn } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import type { Rotation } from '../../keys/rotation/rotation-state.ts';
 import { isRetired } from '../../state/tables/key-rows.ts';
 import type { Call } from '../idempotency/call.ts';
+import type { OperationParts, RecordAccess } from '../operation.ts';
 import { acceptsProblem } from '../request-validation.ts';
-import { beginUse } from '../steps/begin.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { audited } from '../steps/refuse.ts';
-import { validateRequest } from '../steps/validate.ts';
 import type { Use } from '../use.ts';
 import { mayConfirm } from './key-confirmation.ts';
-import { candidateNames, ITEMS_PER_TURN, namesProblem, operationsOn } from './usable-keys.ts';
+import { candidateNames, ITEMS_PER_TURN, lookupIntent, namesProblem, operationsOn } from './usable-keys.ts';
 
 /** The limit per response. Clients accept 4 MiB, which is also gRPC's default. */
 const MAX_RESPONSE_BYTES = 4_000_000;
@@ -55,11 +50,7 @@ interface KeyUpdates {
   readonly leftOff: number;
 }
 
-export interface KeyWatchOptions {
-  readonly parts: StepParts;
-  readonly policy: () => PolicySet;
-  readonly catalog: KeyCatalog;
-  readonly consumers: KeyConsumers;
+export interface KeyWatchOptions extends OperationParts {
   readonly rotationOf: (key: string) => Pick<Rotation, 'version' | 'step' | 'dueAt' | 'isPaused'> | undefined;
 }
 
@@ -106,37 +97,29 @@ export class KeyWatch {
    * reveals nothing about other keys. An empty `asked.keys` watches all usable keys.
    */
   news(caller: Caller, call: Call, asked: WatchRequest): Promise<KeyUpdates> {
-    return audited(this.#options.parts, async () => {
-      const { accepts = [], passive = false } = asked;
-      for (let isFirst = true; ; isFirst = false) {
-        const use = this.#validated(caller, call, asked);
-        await this.#fillCaches(caller, asked.keys);
-        // Runs after each wait, so that a caller that was frozen meanwhile gets no more updates.
-        validateRequest(this.#options.parts, use);
-        // Nothing is awaited between the snapshot and `#waitForChange`, so no change is missed.
-        const news = this.#snapshot(caller, asked.keys);
-        const isOver = call.aborted || performance.now() >= call.answerBy;
-        if (news.cursor !== asked.cursor || isOver) return this.#answer(caller, call, asked, news);
-        // The cursor proves that the caller knows the current state, even if this call never returns.
-        if (isFirst && !passive) this.#recordConsumer(caller, news, accepts, true);
-        await this.#waitForChange(caller, call, asked.keys);
-        await this.#yieldTurn();
-      }
+    return this.#options.useKey(caller, call, {
+      intent: lookupIntent('watch-keys'),
+      problem: () => watchProblem(asked) ?? acceptsProblem(asked.accepts ?? []),
+      answer: (use, access) => this.#waitForNews(use, access, asked),
     });
   }
 
-  /** @throws Refused */
-  #validated(caller: Caller, call: Call, asked: WatchRequest): Use {
-    const { parts } = this.#options;
-    const use = beginUse(parts, caller, call, {
-      operation: 'verify',
-      recordedAs: 'watch-keys',
-      request: { key: '', algorithm: '' },
-      content: 'none',
-      bytes: 0,
-    });
-    validateRequest(parts, use, () => watchProblem(asked) ?? acceptsProblem(asked.accepts ?? []));
-    return use;
+  async #waitForNews(use: Use, access: RecordAccess, asked: WatchRequest): Promise<KeyUpdates> {
+    const { caller, call } = use;
+    const { accepts = [], passive = false } = asked;
+    for (let isFirst = true; ; isFirst = false) {
+      await this.#fillCaches(caller, asked.keys);
+      // Runs after each wait, so that a caller that was frozen meanwhile gets no more updates.
+      access.revalidate(use);
+      // Nothing is awaited between the snapshot and `#waitForChange`, so no change is missed.
+      const news = this.#snapshot(caller, asked.keys);
+      const isOver = call.aborted || performance.now() >= call.answerBy;
+      if (news.cursor !== asked.cursor || isOver) return this.#answer(caller, call, asked, news);
+      // The cursor proves that the caller knows the current state, even if this call never returns.
+      if (isFirst && !passive) this.#recordConsumer(caller, news, accepts, true);
+      await this.#waitForChange(caller, call, asked.keys);
+      await this.#yieldTurn();
+    }
   }
 
   #answer(caller: Caller, call: Call, asked: WatchRequest, news: KeyUpdates): KeyUpdates {
@@ -252,13 +235,7 @@ export class KeyWatch {
   }
 }
 
-function watchProblem({
-  cursor,
-  keys,
-}: {
-  readonly cursor: string;
-  readonly keys: readonly string[];
-}): string | undefined {
+function watchProblem({ cursor, keys }: WatchRequest): string | undefined {
   const problem = namesProblem(keys);
   if (problem !== undefined) return problem;
   if (!keys.every((name) => isKeyName(name))) return 'a key name is malformed';

@@ -1,7 +1,6 @@
 /** Verifies each signature before it is returned, because a faulty signature can leak the private key. */
 
 import { randomInt } from 'node:crypto';
-import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { Algorithm, SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
@@ -30,12 +29,12 @@ export class SignatureCheck {
     { version, jose }: Pick<KeyPermitted, 'version' | 'jose'>,
     data: Uint8Array,
     signature: Uint8Array,
-    token: TokenAdapter,
+    tokenSerial: string,
   ): Promise<string | undefined> {
     const { curve } = FACTS[jose];
     let isValid = curve === undefined || signature.length === 2 * curve.bytes;
     if (isValid && (version.verify === 'always' || (version.verify === 'sampled' && this.#isSampled()))) {
-      const object = version.objects.find((candidate) => candidate.tokenSerial === token.info?.serial);
+      const object = version.objects.find((candidate) => candidate.tokenSerial === tokenSerial);
       const asked = verifierInput(jose, data);
       try {
         isValid =

@@ -2,9 +2,9 @@
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
+import { hasRuleFor } from '../key-checks.ts';
+import type { OperationParts } from '../operation.ts';
 import { type Content, contentProblem, needsAnyDigest } from '../request-validation.ts';
-import { hasRuleFor } from '../steps/decide.ts';
-import type { StepParts } from '../steps/parts.ts';
 import { type Intent, type KeyPermitted, Refused } from '../use.ts';
 
 interface ContentRequest {
@@ -17,7 +17,7 @@ interface ContentRequest {
 
 /** Checks the content before the policy. Without an algorithm, most of that has to wait for `assertContentFits`. */
 export function signedContentProblem(
-  parts: StepParts,
+  parts: OperationParts,
   caller: Caller,
   request: ContentRequest,
 ): string | undefined {
@@ -26,7 +26,11 @@ export function signedContentProblem(
 }
 
 /** Checks the content of a request without an algorithm, now that the key version has supplied one. @throws Refused */
-export function assertContentFits(parts: StepParts, permitted: KeyPermitted, request: ContentRequest): void {
+export function assertContentFits(
+  parts: OperationParts,
+  permitted: KeyPermitted,
+  request: ContentRequest,
+): void {
   if (request.algorithm !== '') return;
   const problem = problemFor(parts, permitted.caller, request, permitted.jose);
   if (problem === undefined) return;
@@ -35,7 +39,7 @@ export function assertContentFits(parts: StepParts, permitted: KeyPermitted, req
 
 /** Returns the check to repeat after a policy change, if the request may depend on `anyDigest`. */
 export function anyDigestRecheck(
-  parts: StepParts,
+  parts: OperationParts,
   caller: Caller,
   { key, algorithm, content }: ContentRequest,
 ): Intent['isContentCurrent'] {
@@ -43,11 +47,11 @@ export function anyDigestRecheck(
   const mayDepend =
     algorithm === '' ? takesAnyDigest(parts, caller, key) : needsAnyDigest(content, algorithm);
   if (!mayDepend) return undefined;
-  return (chosen) => !needsAnyDigest(content, chosen) || takesAnyDigest(parts, caller, key);
+  return ({ algorithm: chosen }) => !needsAnyDigest(content, chosen) || takesAnyDigest(parts, caller, key);
 }
 
 function problemFor(
-  parts: StepParts,
+  parts: OperationParts,
   caller: Caller,
   { key, content, der }: ContentRequest,
   algorithm: string,
@@ -57,6 +61,6 @@ function problemFor(
 }
 
 /** False for a caller without a rule for the key, which must learn nothing about it. */
-function takesAnyDigest(parts: StepParts, caller: Caller, key: string): boolean {
-  return hasRuleFor(parts, caller, key) && parts.policy().keyTerms(key)?.anyDigest === true;
+function takesAnyDigest(parts: OperationParts, caller: Caller, key: string): boolean {
+  return hasRuleFor(parts.policy(), caller, key) && parts.policy().keyTerms(key)?.anyDigest === true;
 }

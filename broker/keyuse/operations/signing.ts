@@ -6,6 +6,7 @@ import type { Certification } from '../../proto/openpgp-certification.ts';
 import { requestDigest } from '../../proto/statements.ts';
 import { contentForApprovers } from '../content-for-approvers.ts';
 import type { Call } from '../idempotency/call.ts';
+import type { OperationParts } from '../operation.ts';
 import {
   type Content,
   describeContent,
@@ -14,8 +15,6 @@ import {
   validated,
 } from '../request-validation.ts';
 import { SelfCertification } from '../self-certification.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { useKey } from '../steps/use-key.ts';
 import type { CompletedUse, KeyPermitted, TokenWork } from '../use.ts';
 import { contentDigestOf } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';
@@ -40,10 +39,10 @@ export interface Signed extends CompletedUse {
 }
 
 export class Signing {
-  readonly #parts: StepParts;
+  readonly #parts: OperationParts;
   readonly #check: SignatureCheck;
 
-  constructor(parts: StepParts, check: SignatureCheck) {
+  constructor(parts: OperationParts, check: SignatureCheck) {
     this.#parts = parts;
     this.#check = check;
   }
@@ -54,7 +53,7 @@ export class Signing {
     const { content, der, manifest } = request;
     call.isOfList = (manifest?.length ?? 0) > 0;
     const parts = this.#parts;
-    return useKey(parts, caller, call, {
+    return parts.useKey(caller, call, {
       intent: {
         operation: 'sign',
         request,
@@ -97,7 +96,7 @@ export class Signing {
         token.reserve(() => contentDigestOf(input));
         return token.sign({ object, algorithm: jose, data: handed }, context);
       },
-      check: (signature, token) => this.#check.findFault(permitted, data, signature, token),
+      check: (signature, serial) => this.#check.findFault(permitted, data, signature, serial),
       shown: () => ({
         ...(certification?.forApprovers() ?? contentForApprovers(content)),
         manifest: manifest?.length ? { list: manifest, input } : undefined,

@@ -2,7 +2,6 @@
 
 import { hash as digestNow } from 'node:crypto';
 import type { OperationContext } from '../../../hsm-adapters/adapter.ts';
-import type { PolicySet } from '../../../policy/decision.ts';
 import type { TypedOperation } from '../../../policy/operations.ts';
 import { claimSetsOf } from '../../approvals/request/verified-claims.ts';
 import { digestsOf } from '../../audit/entry/digests.ts';
@@ -11,48 +10,28 @@ import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { toFailure } from '../../common/errors/adapter-failure.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { actsFor, callerFields } from '../../identity/caller-facts.ts';
-import type { CallerValidator } from '../../identity/caller-validator.ts';
+import { callerFields } from '../../identity/caller-facts.ts';
 import { FACTS, releasedSignature } from '../../keys/algorithms.ts';
 import { kidOf } from '../../keys/key-catalog.ts';
 import { distinct } from '../../keys/public-keys.ts';
 import type { IssuedCertificate } from '../../state/tables/certificate-rows.ts';
-import { factsForApprovers, nothingToShow } from '../content-for-approvers.ts';
+import { factsForApprovers } from '../content-for-approvers.ts';
 import type { GuardedToken } from '../guarded-token.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { RetryState } from '../idempotency/retry-state.ts';
 import type { StoredResult } from '../idempotency/stored-request.ts';
+import { allowedOperations } from '../key-checks.ts';
+import type { KeyOperation, OperationParts, Outcome } from '../operation.ts';
 import { describeContent } from '../request-validation.ts';
-import { beginUse } from '../steps/begin.ts';
-import { conclude, failed } from '../steps/conclude.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { perform } from '../steps/perform.ts';
-import { loadEarlierTries, permit } from '../steps/permit.ts';
-import { recheck } from '../steps/recheck.ts';
-import { audited, refuse } from '../steps/refuse.ts';
-import { checkSameRun, repeatableResult } from '../steps/repeat.ts';
-import { reserve } from '../steps/reserve.ts';
-import { checkDates, validateRequest } from '../steps/validate.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../typed-request.ts';
-import {
-  type CompletedUse,
-  type KeyPermitted,
-  needsNoEnforcement,
-  Refused,
-  type ReservedUse,
-  type TokenWork,
-} from '../use.ts';
+import { type CompletedUse, type KeyPermitted, type Permitted, Refused, type TokenWork } from '../use.ts';
 import { contentDigestOf } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';
 
 /** The audit entry's `input` if the request fails before any content is built. */
 const NOTHING_BUILT: DigestedContent = { kind: 'message', bytes: 0 };
 
-type Result = CompletedUse & { readonly result: Uint8Array };
-
-interface Admitted {
-  readonly request: TypedRequest;
-  readonly permitted: KeyPermitted;
+interface SignedDocument {
+  readonly result: Uint8Array;
 }
 
 interface SignedContent extends Pick<BuiltContent, 'finish'> {
@@ -68,70 +47,35 @@ interface SignedContent extends Pick<BuiltContent, 'finish'> {
 export type OnIssued = (certificate: Omit<IssuedCertificate, 'issuedAt'>) => Promise<void>;
 
 export class TypedSigning {
-  readonly #parts: StepParts;
+  readonly #parts: OperationParts;
   readonly #check: SignatureCheck;
-  readonly #callerValidator: CallerValidator;
-  readonly #policy: () => PolicySet;
   readonly #onIssued: OnIssued;
 
-  constructor(
-    parts: StepParts,
-    check: SignatureCheck,
-    callerValidator: CallerValidator,
-    policy: () => PolicySet,
-    onIssued: OnIssued,
-  ) {
-    this.#onIssued = onIssued;
+  constructor(parts: OperationParts, check: SignatureCheck, onIssued: OnIssued) {
     this.#parts = parts;
     this.#check = check;
-    this.#callerValidator = callerValidator;
-    this.#policy = policy;
+    this.#onIssued = onIssued;
   }
 
-  sign(caller: Caller, call: Call, wanted: TypedRequest): Promise<Result> {
-    const parts = this.#parts;
-    return audited(parts, async () => {
-      let admitted: Admitted = { request: wanted, permitted: this.#permit(caller, call, wanted) };
-      const retry = call.request;
-      if (retry !== undefined) retry.isBuilt = true;
-      if (retry !== undefined && isStored(admitted)) {
-        admitted = await this.#asEarlierTry(caller, admitted, retry);
-      }
-      const { request, permitted } = admitted;
-      if (retry?.result !== undefined) return this.#returnStored(permitted, retry, retry.result);
-      const performed = await perform(parts, permitted, this.#plan(request, permitted));
-      // The machine may have been paused while the token signed.
-      const dating = checkDates(parts, permitted);
-      if (dating !== undefined) throw await failed(parts, performed, dating);
-      const { finish, certificate, input } = performed.value;
-      const signature = releasedSignature(permitted.jose, performed.value.signature);
-      const output = describeSignature(permitted.jose, signature);
-      const result = finish(signature);
-      const detail =
-        certificate === undefined ? performed.value.detail : { ...performed.value.detail, certificate };
-      if (certificate !== undefined) {
-        await this.#storeCertificate(caller, permitted, performed, certificate, {
-          bytes: result,
-          input,
-          output,
-          detail,
-        });
-      }
-      const leafIndex = await conclude(parts, performed, output, detail);
-      return { result, version: permitted.version.version, leafIndex };
-    });
+  sign(caller: Caller, call: Call, request: TypedRequest): Promise<CompletedUse & SignedDocument> {
+    return this.#parts.useKey(caller, call, this.#operation(request));
   }
 
-  /** A retry must sign the same bytes, so it takes the time and key version of the earlier try. @throws Refused */
-  async #asEarlierTry(caller: Caller, admitted: Admitted, retry: RetryState): Promise<Admitted> {
-    const { call, version } = admitted.permitted;
-    const { at } = retry;
-    await loadEarlierTries(retry, admitted.permitted);
-    const rebuilt = retry.at === at ? undefined : await admitted.request.rebuildAt?.(retry.at);
-    const isSameVersion = (retry.boundVersion ?? version.version) === version.version;
-    if (rebuilt === undefined && isSameVersion) return admitted;
-    const request = rebuilt ?? admitted.request;
-    return { request, permitted: this.#permit(caller, call, request) };
+  #operation(request: TypedRequest): KeyOperation<SignedContent, SignedDocument> {
+    const { operation, content = 'typed', bytes, type, facts, expiresAt } = request;
+    const isContentCurrent = ({ version }: Permitted): boolean =>
+      request.isContentCurrent?.(distinct(version?.objects ?? [])) !== false;
+    return {
+      intent: { operation, request, content, bytes, typed: { type, facts }, expiresAt, isContentCurrent },
+      restrict: (permitted, use) => {
+        if (!isContentCurrent(permitted)) throw new Refused(use, denied(), permitted.decision);
+        if (use.call.request !== undefined) use.call.request.isBuilt = true;
+        return restrictToSigners(request, permitted);
+      },
+      rebuildAt: async (at) => request.rebuildAt && this.#operation(await request.rebuildAt(at)),
+      plan: (permitted) => this.#plan(request, permitted),
+      outcome: (signed, permitted) => this.#outcome(signed, permitted),
+    };
   }
 
   #plan(request: TypedRequest, permitted: KeyPermitted): TokenWork<SignedContent> {
@@ -149,113 +93,58 @@ export class TypedSigning {
         const signature = await token.sign({ object, algorithm: jose, data: handed }, context);
         return { finish, certificate, detail, input, data, signature };
       },
-      check: ({ data, signature }, token) => this.#check.findFault(permitted, data, signature, token),
+      check: ({ data, signature }, serial) => this.#check.findFault(permitted, data, signature, serial),
       shown: () => factsForApprovers(request.type, request.forApprovers ?? request.facts),
     };
   }
 
-  /** Records a certificate before its release, so that it can be revoked and is never signed twice. @throws Failure, audited */
+  #outcome(signed: SignedContent, permitted: KeyPermitted): Outcome<SignedDocument> {
+    const { finish, certificate, input } = signed;
+    const signature = releasedSignature(permitted.jose, signed.signature);
+    const output = describeSignature(permitted.jose, signature);
+    const bytes = finish(signature);
+    const result = { result: bytes };
+    if (certificate === undefined) return { result, output, detail: signed.detail };
+    const detail = { ...signed.detail, certificate };
+    const store = () => this.#storeCertificate(permitted, certificate, { bytes, input, output, detail });
+    return { result, output, detail, store };
+  }
+
+  /** Records a certificate before its release, so that it can be revoked and is never signed twice. */
   async #storeCertificate(
-    caller: Caller,
-    { version, call, decisionInputs }: KeyPermitted,
-    performed: ReservedUse,
+    { caller, version, call, decisionInputs }: KeyPermitted,
     certificate: NonNullable<BuiltContent['certificate']>,
     result: StoredResult,
-  ): Promise<void> {
+  ): Promise<Failure | undefined> {
     const asker = callerFields(caller);
     const holder = { workload: asker.subject, credential: digestsOf(asker).join(' ') };
     try {
       await this.#onIssued({ ...certificate, ...holder, key: version.name, version: version.version });
       await call.request?.keep({ ...result, claimSets: claimSetsOf(decisionInputs.attested) });
+      return undefined;
     } catch (cause) {
       const reason = cause instanceof Failure && cause.reason === 'STATE_UNAVAILABLE' ? cause.reason : 'BUSY';
       const message = 'the certificate could not be stored, so it is withheld';
-      throw await failed(this.#parts, performed, new Failure(reason, message, { performed: 'yes', cause }));
+      return new Failure(reason, message, { performed: 'yes', cause });
     }
-  }
-
-  #permit(caller: Caller, call: Call, request: TypedRequest): KeyPermitted {
-    const { type, facts } = request;
-    const use = beginUse(this.#parts, caller, call, {
-      operation: request.operation,
-      request,
-      content: request.content ?? 'typed',
-      bytes: request.bytes,
-      typed: { type, facts },
-      expiresAt: request.expiresAt,
-      isContentCurrent: (): boolean =>
-        request.isContentCurrent?.(distinct(permitted.version.objects)) !== false,
-    });
-    validateRequest(this.#parts, use);
-    const permitted = permit(this.#parts, use, call.request?.boundVersion ?? request.version);
-    if (use.isContentCurrent?.(permitted.algorithm) === false) {
-      throw new Refused(use, denied(), permitted.decision);
-    }
-    return restrictToSigners(request, permitted);
-  }
-
-  /** Returns a result that was stored before a restart, and writes its audit entry if the earlier try did not. */
-  async #returnStored(
-    permitted: KeyPermitted,
-    request: RetryState,
-    { bytes, input, output, detail, claimSets = [] }: StoredResult,
-  ): Promise<Result> {
-    const otherRun = checkSameRun(this.#parts, permitted.decision, claimSets, permitted);
-    if (otherRun !== undefined) throw new Refused(permitted, otherRun, permitted.decision);
-    const { version } = permitted.version;
-    const recorded = request.earlier?.leafIndex;
-    if (recorded !== undefined) {
-      request.released = repeatableResult(this.#parts, permitted, recorded);
-      await request.released.handOut(permitted.caller, permitted.call);
-      return { result: bytes, version, leafIndex: recorded };
-    }
-    const reservation = await reserve(this.#parts, permitted, nothingToShow);
-    const change = recheck(this.#parts, permitted, reservation);
-    if (change instanceof Failure) {
-      await reservation.settle('no');
-      throw new Refused(permitted, change, permitted.decision);
-    }
-    const attempts = request.earlier?.attempts ?? [];
-    const leafIndex = await conclude(
-      this.#parts,
-      { attempts, permitted, reservation, input },
-      output,
-      detail,
-    );
-    return { result: bytes, version, leafIndex };
   }
 
   /** True if the caller has any rule for the operation and key. Check it first: parsing content costs more. */
   mayRequest(caller: Caller, operation: TypedOperation, key: string): boolean {
-    return (
-      this.#callerValidator.rejectionReason(caller) === undefined &&
-      this.#policy()
-        .usableOperations(caller.identity.spiffeId.id, key, actsFor(caller.identity))
-        .includes(operation)
-    );
+    if (this.#parts.callerValidator.rejectionReason(caller) !== undefined) return false;
+    return allowedOperations(this.#parts.policy(), caller, key).includes(operation);
   }
 
-  /** Audits a request whose content is invalid, and returns the error for the caller. */
-  async refuse(
+  /** Refuses a request whose content is invalid. @throws Failure, audited */
+  refuse(
     caller: Caller,
     call: Call,
     request: { readonly operation: TypedOperation; readonly key: string; readonly algorithm: string },
     failure: Failure,
-  ): Promise<Failure> {
-    const { operation, key } = request;
-    const use = beginUse(this.#parts, caller, call, { operation, request, content: 'typed', bytes: 0 });
-    // Only callers with a rule get the details, which could reveal the names of certificate profiles.
-    const mayAsk = this.mayRequest(caller, operation, key);
-    // Valid content can look invalid to a wrong clock.
-    const detailed = checkDates(this.#parts, use) ?? failure;
-    const answer = this.#callerValidator.rejectionReason(caller) ?? (mayAsk ? detailed : denied());
-    return refuse(this.#parts, new Refused(use, answer));
+  ): Promise<never> {
+    const intent = { operation: request.operation, request, content: 'typed', bytes: 0 } as const;
+    return this.#parts.useKey(caller, call, { intent, failure });
   }
-}
-
-/** True if an earlier try may have left a stored record: of a certificate, or of a reservation. */
-function isStored({ request, permitted }: Admitted): boolean {
-  return request.type === 'x509' || !needsNoEnforcement(permitted.decision);
 }
 
 /** Returns a function that builds the content for a token's public key. A second token with that key gets the same content. */

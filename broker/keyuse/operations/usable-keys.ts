@@ -5,12 +5,24 @@ import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { type Operation, PURPOSE_OF } from '../../../policy/operations.ts';
 import { literalPrefix, matchesPattern } from '../../../policy/rule/pattern.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { actsFor } from '../../identity/caller-facts.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { allowedOperations } from '../key-checks.ts';
+import type { Intent } from '../use.ts';
 
 const MAX_NAMES = 100;
 /** How many keys or versions a long listing prepares in one turn of the event loop. */
 export const ITEMS_PER_TURN = 32;
+
+/** Describes a request about keys for which rules have no operation of its own. */
+export function lookupIntent(recordedAs: string, key = '', version = 0): Intent {
+  return {
+    operation: 'verify',
+    recordedAs,
+    request: { key, version, algorithm: '' },
+    content: 'none',
+    bytes: 0,
+  };
+}
 
 export function namesProblem(named: readonly string[]): string | undefined {
   return named.length > MAX_NAMES ? `at most ${MAX_NAMES} keys can be named` : undefined;
@@ -36,11 +48,11 @@ export function candidateNames(
 export function operationsOn(
   policy: PolicySet,
   catalog: KeyCatalog,
-  { identity }: Caller,
+  caller: Caller,
   name: string,
 ): readonly Operation[] {
   if (isReservedKeyName(name)) return [];
-  const allowed = policy.usableOperations(identity.spiffeId.id, name, actsFor(identity));
+  const allowed = allowedOperations(policy, caller, name);
   if (allowed.length === 0) return [];
   const [first] = catalog.versions(name);
   if (first === undefined) return [];

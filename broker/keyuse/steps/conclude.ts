@@ -1,33 +1,30 @@
 /** Settles a permitted use's reservation and writes its audit entry. This keeps invariant 4 of `use-key.ts`. */
 
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
-import type { DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import { isVersionPinned } from '../key-checks.ts';
+import type { Outcome } from '../operation.ts';
 import type { Permitted, ReservedUse } from '../use.ts';
 import { DENIALS, permittedUseEntry, refusalDetail, withEarlierAttempts } from '../use-entry.ts';
 import type { StepParts } from './parts.ts';
 import { appendRefusal } from './refuse.ts';
 import { repeatableResult } from './repeat.ts';
-
-/** What a successful use returns, and what its audit entry says about that. */
-export interface Outcome<Result> {
-  readonly result: Result;
-  readonly output: DigestedContent | undefined;
-  readonly detail?: EntryDraft['detail'];
-}
+import { checkDates } from './validate.ts';
 
 /** Audits a successful use. Resolves to the leaf index once the entry is durable: return no result before. @throws Failure */
 export async function conclude(
   parts: StepParts,
   use: ReservedUse,
-  output: DigestedContent | undefined,
-  detail?: EntryDraft['detail'],
+  { output, detail, store }: Omit<Outcome<unknown>, 'result'>,
 ): Promise<number> {
   const { audit, generation, enforcer, pool } = parts;
   const { reservation, permitted, attempts } = use;
   const { call } = permitted;
   const { request } = call;
+  // The machine may have been paused while the token signed.
+  let withheld = checkDates(parts, permitted);
+  if (store !== undefined) withheld ??= await store();
+  if (withheld !== undefined) throw await failed(parts, use, withheld);
   call.trace?.enter('entry');
   const settled = reservation.settle('yes');
   if (settled !== undefined) await settled;

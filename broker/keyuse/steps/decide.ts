@@ -4,8 +4,6 @@ import { canonicalAlgorithmName } from '../../../hsm-adapters/algorithms.ts';
 import type { Decision, DecisionInputs } from '../../../policy/decision.ts';
 import { describeRuleDenial } from '../../../policy/replay/explain.ts';
 import { denied } from '../../common/errors/failure.ts';
-import type { Caller } from '../../identity/caller.ts';
-import { actsFor } from '../../identity/caller-facts.ts';
 import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
 import { type RefusalHandler, Refused, throwRefusal, type Use } from '../use.ts';
 import type { StepParts } from './parts.ts';
@@ -54,9 +52,4 @@ export function decisionIfFresh(parts: StepParts, use: Use, inputs: DecisionInpu
   if (parts.freshness === undefined) return undefined;
   const decision = evaluate(parts, use, inputs);
   return decision.effect === 'allow' ? decision : undefined;
-}
-
-/** True if some rule lets the caller use the key, so that the caller may know whether it exists. */
-export function hasRuleFor({ policy }: StepParts, { identity }: Caller, key: string): boolean {
-  return policy().usableOperations(identity.spiffeId.id, key, actsFor(identity)).length > 0;
 }

@@ -1,90 +1,112 @@
-/** Reserves a use's costs, and then runs it on at most two tokens. This keeps invariant 2 of `use-key.ts`. */
+/** Holds a workload's reservation while tokens work for it. This keeps invariant 2 of `use-key.ts`. */
 
-import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { Decision } from '../../../policy/decision.ts';
-import type { Failure } from '../../common/errors/failure.ts';
-import { nothingToShow } from '../content-for-approvers.ts';
+import type { Attempt, DigestedContent } from '../../audit/entry/entry.ts';
+import { Failure } from '../../common/errors/failure.ts';
 import { EmptyReservation, type UseReservation } from '../enforcement/reservation.ts';
-import { type Performed, type Permitted, Refused, type ReservedUse, type TokenWork } from '../use.ts';
-import { performedOf } from '../use-entry.ts';
-import { TokenAttempt } from './attempt.ts';
+import type { Call } from '../idempotency/call.ts';
+import { type Permitted, Refused, type Reserved, type ReservedUse, type TokenWork } from '../use.ts';
+import { performedOf, versionsOfAttempts } from '../use-entry.ts';
+import { type AttemptedUse, attemptOnTokens, PolicyChanged } from './attempt.ts';
 import { failed } from './conclude.ts';
 import type { StepParts } from './parts.ts';
+import { recheck } from './recheck.ts';
 import { reserve } from './reserve.ts';
 
-/** @throws Refused if the reservation fails; later, an already audited Failure */
-export function perform<T>(parts: StepParts, use: Permitted, work: TokenWork<T>): Promise<Performed<T>> {
-  const { input, rejection, maxDecryptions } = work;
-  if (rejection !== undefined) return rejectUnreserved(parts, use, rejection);
-  const permitted = maxDecryptions === undefined ? use : { ...use, maxDecryptions };
+type Work = Pick<TokenWork<unknown>, 'input' | 'shown' | 'recorded' | 'rejection'>;
+
+/** Returns synchronously if there is nothing to reserve. @throws Refused; Failure, audited */
+export function reserveUse(parts: StepParts, use: Permitted, work: Work): WorkloadUse | Promise<WorkloadUse> {
+  const permitted = work.recorded === undefined ? use : { ...use, ...work.recorded };
+  if (work.rejection !== undefined) return rejectUnreserved(parts, permitted, work.rejection);
   const { request } = permitted.call;
   if (request !== undefined) request.version = permitted.version?.version;
-  const begin = (reservation: UseReservation): Promise<Performed<T>> => {
-    // On a retry, the entry first lists the earlier attempts that have not been audited yet.
-    const attempts = request?.earlier?.attempts ?? [];
-    return performReserved(parts, { permitted, reservation, attempts, input }, work);
-  };
-  const reservation = reserve(parts, permitted, work.shown ?? nothingToShow);
-  return reservation instanceof Promise ? reservation.then(begin) : begin(reservation);
-}
-
-/** Makes attempts until one succeeds, with one failover after a token's fault. @throws Failure, already audited */
-export async function performReserved<T>(
-  parts: StepParts,
-  reserved: ReservedUse,
-  work: TokenWork<T>,
-): Promise<Performed<T>> {
-  let use = reserved;
-  let faultyToken: TokenAdapter | undefined;
-  for (;;) {
-    const attempt = new TokenAttempt(parts, use);
-    const outcome = await attempt.make(work, faultyToken);
-    use = attempt.use;
-    switch (outcome.kind) {
-      case 'succeeded':
-        return { ...use, value: outcome.value };
-      case 'stopped':
-        throw await failed(parts, use, outcome.failure);
-      case 'policy-changed':
-        use = await reserveAgain(parts, use, outcome.decision, work);
-        break;
-      case 'needs-other-token':
-        use = { ...use, permitted: { ...use.permitted, only: outcome.serials } };
-        break;
-      case 'token-fault':
-        if (faultyToken !== undefined || !outcome.mayFailOver) {
-          throw await failed(parts, use, outcome.report());
-        }
-        faultyToken = outcome.token;
-        break;
-    }
-  }
-}
-
-/** Releases the reservation and reserves under the new policy, which the audit entry must also cite. */
-async function reserveAgain<T>(
-  parts: StepParts,
-  use: ReservedUse,
-  decision: Decision,
-  work: TokenWork<T>,
-): Promise<ReservedUse> {
-  await use.reservation.settle(performedOf(use.attempts));
-  const permitted = { ...use.permitted, decision };
-  try {
-    return { ...use, permitted, reservation: await reserve(parts, permitted, work.shown ?? nothingToShow) };
-  } catch (error) {
-    if (!(error instanceof Refused) || use.attempts.length === 0) throw error;
-    // An attempt under the old policy may have used the key, so audit a failed use and not a plain refusal.
-    throw await failed(parts, use, error.failure);
-  }
+  const reservation = reserve(parts, permitted, work.shown);
+  if (!(reservation instanceof Promise)) return new WorkloadUse(parts, permitted, reservation, work);
+  return reservation.then((taken) => new WorkloadUse(parts, permitted, taken, work));
 }
 
 /** Audits a permitted use as a failure, not as a denial, and reserves nothing for it. @throws Failure */
-export async function rejectUnreserved(
-  parts: StepParts,
-  permitted: Permitted,
-  failure: Failure,
-): Promise<never> {
+async function rejectUnreserved(parts: StepParts, permitted: Permitted, failure: Failure): Promise<never> {
   const reservation = new EmptyReservation(permitted.decision.rule, undefined);
   throw await failed(parts, { permitted, reservation, attempts: [], input: undefined }, failure);
+}
+
+class WorkloadUse implements AttemptedUse, ReservedUse {
+  permitted: Permitted;
+  reservation: UseReservation;
+  attempts: readonly Attempt[];
+  input: DigestedContent | undefined;
+  readonly subject: string;
+  readonly #parts: StepParts;
+  readonly #shown: Work['shown'];
+
+  constructor(parts: StepParts, permitted: Permitted, reservation: UseReservation, { input, shown }: Work) {
+    this.permitted = permitted;
+    this.reservation = reservation;
+    // On a retry, the entry first lists the earlier attempts that have not been audited yet.
+    this.attempts = permitted.call.request?.earlier?.attempts ?? [];
+    this.input = input;
+    this.subject = permitted.caller.identity.spiffeId.id;
+    this.#parts = parts;
+    this.#shown = shown;
+  }
+
+  nextCall(): Call {
+    return this.permitted.call;
+  }
+
+  eligibleTokens(only: Permitted['only']): Permitted['only'] {
+    const { reservation, permitted } = this;
+    return this.#parts.regions.within(permitted.version, only, reservation.allowance ?? reservation);
+  }
+
+  recheck(hasUsedKey: boolean): void {
+    const { permitted, reservation } = this;
+    const change = recheck(this.#parts, permitted, reservation, hasUsedKey ? 'used' : 'before');
+    if (change instanceof Failure) throw change;
+    // After the key has been used, the rest is already paid for: checking the result, the second half of a
+    // re-encryption, or another version's MAC. It is enough that the new policy allows it, and nothing is reserved again.
+    if (hasUsedKey || permitted.opened !== undefined || permitted.triedBefore !== undefined) return;
+    if (change !== undefined) throw new PolicyChanged(this.#reserveAgain.bind(this, change));
+    if (this.#parts.sinks?.isStoppingKeyUse === true) {
+      throw new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind');
+    }
+  }
+
+  failed(failure: Failure): Promise<Failure> {
+    return failed(this.#parts, this, failure);
+  }
+
+  /** Continues a verification with another key version. */
+  turnToVersion({ permitted, reservation }: Reserved): void {
+    this.permitted = { ...permitted, triedBefore: versionsOfAttempts(this.permitted, this.attempts) };
+    this.reservation = reservation;
+  }
+
+  /** @throws Failure, audited */
+  async performSecondHalf<T>(plan: NonNullable<TokenWork<T>['secondHalf']>, value: T): Promise<T> {
+    try {
+      const { permitted, work } = plan(value);
+      this.permitted = { ...permitted, decision: this.permitted.decision };
+      return await attemptOnTokens(this.#parts, this, work);
+    } catch (error) {
+      throw error instanceof Refused ? await this.failed(error.failure) : error;
+    }
+  }
+
+  /** Releases the reservation and reserves under the new policy, which the audit entry must also cite. */
+  async #reserveAgain(decision: Decision): Promise<Failure | undefined> {
+    await this.reservation.settle(performedOf(this.attempts));
+    const permitted = { ...this.permitted, decision };
+    try {
+      this.reservation = await reserve(this.#parts, permitted, this.#shown);
+      this.permitted = permitted;
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof Refused) || this.attempts.length === 0) throw error;
+      // An attempt under the old policy may have used the key, so audit a failed use and not a plain refusal.
+      return error.failure;
+    }
+  }
 }

@@ -3,44 +3,35 @@
 import { canonicalAlgorithmName } from '../../../hsm-adapters/algorithms.ts';
 import { type Decision, RAW_SIGNING_DENIED } from '../../../policy/decision.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { ciphertextRejected, denied, Failure } from '../../common/errors/failure.ts';
+import { ciphertextRejected, denied } from '../../common/errors/failure.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
-import type { RetryState } from '../idempotency/retry-state.ts';
-import { isDecrypting, isInGrace, keyFrozen, noActiveVersion, resolveKeyAlgorithm } from '../key-checks.ts';
+import {
+  hasRuleFor,
+  isDecrypting,
+  isInGrace,
+  isRawDecryption,
+  keyFrozen,
+  noActiveVersion,
+  resolveKeyAlgorithm,
+} from '../key-checks.ts';
+import type { AnyKeyOperation } from '../operation.ts';
 import {
   type KeyPermitted,
-  needsNoEnforcement,
   type Permitted,
   type RefusalHandler,
   Refused,
   throwRefusal,
   type Use,
 } from '../use.ts';
-import { decide, hasRuleFor } from './decide.ts';
+import { decide } from './decide.ts';
 import type { StepParts } from './parts.ts';
 
-/**
- * Like `permit`, but uses the key version that an earlier try bound the request to. Reads the stored idempotency
- * record only if the decision has something to reserve or observe. @throws Refused
- */
-export function admit(parts: StepParts, use: Use, wanted: number): KeyPermitted | Promise<KeyPermitted> {
-  const { request } = use.call;
-  const permitted = permit(parts, use, request?.boundVersion ?? wanted);
-  if (request === undefined) return permitted;
-  if (request.earlier !== undefined) return permitted;
-  if (needsNoEnforcement(permitted.decision)) return permitted;
-  return loadEarlierTries(request, permitted).then(() =>
-    request.boundVersion === undefined ? permitted : permit(parts, use, request.boundVersion),
-  );
-}
-
-/** @throws Refused */
-export async function loadEarlierTries(request: RetryState, permitted: KeyPermitted): Promise<void> {
-  try {
-    await request.lookUp();
-  } catch (error) {
-    throw error instanceof Failure ? new Refused(permitted, error, permitted.decision) : error;
-  }
+/** Like `permit`, for the version that the ciphertext, an earlier try or the request selects. @throws Refused */
+export function admit(parts: StepParts, use: Use, operation: AnyKeyOperation): Permitted {
+  if (use.operation === 'random') return { ...use, decision: decide(parts, use), version: undefined };
+  const wanted = operation.version ?? use.call.request?.boundVersion ?? use.decisionInputs.version;
+  const permitted = permit(parts, isRawDecryption(use) ? withOnlyAlgorithm(parts, use, wanted) : use, wanted);
+  return operation.restrict?.(permitted, use) ?? permitted;
 }
 
 /**
@@ -115,7 +106,7 @@ function missingVersion({ catalog }: StepParts, use: Use, wanted: number, decisi
 export function withOnlyAlgorithm(parts: StepParts, use: Use, wanted: number): Use {
   if (use.algorithm !== '') return use;
   if (isReservedKeyName(use.key)) return use;
-  if (!hasRuleFor(parts, use.caller, use.key)) return use;
+  if (!hasRuleFor(parts.policy(), use.caller, use.key)) return use;
   const [algorithm, another] = parts.catalog.find(use.key, wanted)?.algorithms ?? [];
   if (algorithm === undefined || another !== undefined) return use;
   return { ...use, algorithm };
@@ -132,13 +123,4 @@ export function isForbiddenRawSigning(
   if (operation !== 'sign') return false;
   if (policy().takesRawSigning(key)) return false;
   return version?.rawSigning !== true;
-}
-
-/** Derives the encrypting half of a re-encryption from the decrypting half, using the active version. @throws Refused */
-export function permitReEncryption({ catalog }: StepParts, opening: KeyPermitted): KeyPermitted {
-  const { key, decision } = opening;
-  const use = { ...opening, opened: opening.version };
-  const version = catalog.find(key, 0);
-  if (version === undefined) throw new Refused(use, noActiveVersion(key, catalog), decision);
-  return { ...use, version, jose: resolveKeyAlgorithm({ ...use, algorithm: '' }, version, decision) };
 }

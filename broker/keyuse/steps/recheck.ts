@@ -87,7 +87,7 @@ function checkTimeWindow({ clock }: StepParts, { allowance }: UseReservation): F
 
 function decideAgain(parts: StepParts, permitted: Permitted): Failure | Decision {
   const { clock, freshness } = parts;
-  if (permitted.isContentCurrent?.(permitted.algorithm) === false) return denied();
+  if (permitted.isContentCurrent?.(permitted) === false) return denied();
   if (isForbiddenRawSigning(parts, permitted)) return denied();
   const inputs = { ...permitted.decisionInputs, now: clock.now(), clockDoubtMs: clock.uncertaintyMs() };
   const decision = evaluate(parts, permitted, inputs, freshness?.ageMs());

@@ -3,16 +3,9 @@
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { Refused, type Use } from '../use.ts';
+import type { Refused, Use } from '../use.ts';
 import { baseUseEntry, decisionInputFields, refusalDetail } from '../use-entry.ts';
 import type { StepParts } from './parts.ts';
-
-/** Runs one request. If it throws `Refused`, audits the refusal before rejecting with the error for the caller. */
-export function audited<T>(parts: StepParts, run: () => Promise<T>): Promise<T> {
-  return run().catch(async (error: unknown) => {
-    throw error instanceof Refused ? await refuse(parts, error) : error;
-  });
-}
 
 /** Audits a refusal and returns the error for the caller. If the entry cannot be written, returns that failure. */
 export function refuse(parts: StepParts, refused: Refused): Promise<Failure> {

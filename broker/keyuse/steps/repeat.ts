@@ -3,6 +3,7 @@
 import type { Decision } from '../../../policy/decision.ts';
 import { type ClaimSet, claimSetsOf, isSameRun } from '../../approvals/request/verified-claims.ts';
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
+import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { forArtefact, identityFacts } from '../../identity/caller-facts.ts';
@@ -46,17 +47,26 @@ export async function authoriseRetry(
     recheck(parts, permitted, new EmptyReservation(decision.rule, undefined), 'released');
   if (change instanceof Failure) throw await refuse(parts, new Refused(permitted, change, decision));
   if (repeats === undefined) return;
+  const inputs = decisionInputs.encryption && { encryption: decisionInputs.encryption };
+  await auditRepeat(parts, permitted, decision, { version: version?.version, repeats, request, inputs });
+}
+
+/** Returns the leaf index of the entry for a result that is returned again. @throws Failure */
+export async function auditRepeat(
+  parts: StepParts,
+  use: Use,
+  decision: Decision,
+  fields: Pick<EntryDraft, 'version' | 'repeats' | 'request' | 'inputs'>,
+): Promise<number> {
   try {
-    await parts.audit.append({
-      ...baseUseEntry(permitted, parts.generation(), 'allow'),
-      version: version?.version,
+    const { leafIndex } = await parts.audit.append({
+      ...baseUseEntry(use, parts.generation(), 'allow'),
+      ...fields,
       performed: 'no',
       rule: decision.rule,
       policy: decision.policyHash,
-      repeats,
-      request,
-      inputs: decisionInputs.encryption && { encryption: decisionInputs.encryption },
     });
+    return leafIndex;
   } catch (error) {
     throw auditFailure(error, 'yes');
   }

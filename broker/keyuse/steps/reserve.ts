@@ -4,7 +4,7 @@ import { approvedContext } from '../../approvals/request/approval-request.ts';
 import { claimSetsOf } from '../../approvals/request/verified-claims.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { catalogEntryOf } from '../../keys/key-catalog.ts';
-import type { ContentForApprovers } from '../content-for-approvers.ts';
+import { type ContentForApprovers, nothingToShow } from '../content-for-approvers.ts';
 import type { Enforcer } from '../enforcement/enforcer.ts';
 import {
   EmptyReservation,
@@ -12,9 +12,10 @@ import {
   type UseReservation,
 } from '../enforcement/reservation.ts';
 import type { Call } from '../idempotency/call.ts';
-import { needsNoEnforcement, type Permitted, Refused } from '../use.ts';
+import { needsNoEnforcement, type Permitted, Refused, type Reserved, type Use } from '../use.ts';
 import { jobOf, markFirstRefusal } from '../withdrawal.ts';
 import type { StepParts } from './parts.ts';
+import { recheck } from './recheck.ts';
 import { checkDates } from './validate.ts';
 
 /**
@@ -24,7 +25,7 @@ import { checkDates } from './validate.ts';
 export function reserve(
   parts: StepParts,
   permitted: Permitted,
-  shown: () => ContentForApprovers,
+  shown: () => ContentForApprovers = nothingToShow,
   enforcer: Enforcer = parts.enforcer,
 ): UseReservation | Promise<UseReservation> {
   const { decision, call } = permitted;
@@ -33,6 +34,19 @@ export function reserve(
   return reserveWhenApproved(parts, permitted, shown, enforcer).catch((error: unknown) => {
     throw error instanceof Failure ? new Refused(permitted, error, decision) : error;
   });
+}
+
+/** Reserves and rechecks a use that no `GuardedToken` will recheck. @throws Refused, which describes `use` */
+export async function reserveWithoutToken<P extends Permitted>(
+  parts: StepParts,
+  permitted: P,
+  use: Use,
+): Promise<Reserved<P>> {
+  const reservation = await reserve(parts, permitted);
+  const change = recheck(parts, permitted, reservation);
+  if (!(change instanceof Failure)) return { permitted, reservation };
+  await reservation.settle('no');
+  throw new Refused(use, change, permitted.decision);
 }
 
 async function reserveWhenApproved(

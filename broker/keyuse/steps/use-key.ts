@@ -1,7 +1,6 @@
 /**
- * The request path that every key use follows. `useKey` gives the order of the steps, each of which has a file in
- * this folder. A file in `operations/` supplies what is specific to one operation. An operation that needs a step of
- * its own in between, such as typed signing or verification, calls the same functions in the same order.
+ * The request path of every workload operation. `useKey` gives the order of the steps, each of which has a file in
+ * this folder. A file in `operations/` supplies what is specific to one operation, and may import no step.
  *
  * The order is a security property. It maintains four invariants:
  *
@@ -24,46 +23,58 @@
 
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { CompletedUse, Intent, KeyPermitted, TokenWork } from '../use.ts';
+import type { AnyOperation } from '../operation.ts';
+import { Refused } from '../use.ts';
+import { attemptOnTokens } from './attempt.ts';
 import { beginUse } from './begin.ts';
-import { conclude, type Outcome } from './conclude.ts';
+import { conclude } from './conclude.ts';
+import { loadEarlierTry, mayFollowEarlierTry, returnStored } from './earlier-try.ts';
 import type { StepParts } from './parts.ts';
-import { perform } from './perform.ts';
+import { reserveUse } from './perform.ts';
 import { admit } from './permit.ts';
-import { audited } from './refuse.ts';
-import { validateRequest } from './validate.ts';
+import { RecordAccess } from './record-access.ts';
+import { refuse } from './refuse.ts';
+import { unbuiltFailure, validateRequest } from './validate.ts';
+import { verifyInBroker, verifyOnToken } from './verify.ts';
 
-/** What is specific to one operation. The token returns a `Value`, from which the caller gets a `Result`. */
-export interface OperationSteps<Value, Result> {
-  readonly intent: Intent;
-  /** Returns why the request is invalid, if it is. */
-  readonly problem: () => string | undefined;
-  /** Returns the token calls for the permitted key version. @throws Refused */
-  readonly plan: (permitted: KeyPermitted) => TokenWork<Value>;
-  readonly outcome: (value: Value, permitted: KeyPermitted) => Outcome<Result>;
-}
-
-/** Serves one request. @throws Failure, already audited */
-export function useKey<Value, Result extends object>(
+/** Serves one request. `OperationParts` has the result of each kind of operation. @throws Failure, already audited */
+export async function useKey(
   parts: StepParts,
   caller: Caller,
   call: Call,
-  operation: OperationSteps<Value, Result>,
-): Promise<Result & CompletedUse> {
-  // `audited` writes the entry of a request that any step refuses.
-  return audited(parts, async () => {
+  operation: AnyOperation,
+): Promise<unknown> {
+  try {
     // Fix the caller, the operation and the time that the policy sees.
     const use = beginUse(parts, caller, call, operation.intent);
+    if ('failure' in operation) throw new Refused(use, unbuiltFailure(parts, use, operation.failure));
     // Check the request, the caller, the replica's age and the audit log.
     validateRequest(parts, use, operation.problem);
+    // These take the remaining steps for several keys or versions, or need only some of them.
+    if ('answer' in operation) return await operation.answer(use, new RecordAccess(parts));
+    if ('compare' in operation) return await verifyOnToken(parts, use, operation);
+    if ('isValid' in operation) return await verifyInBroker(parts, use, operation);
     // Evaluate the policy, and only then look at the key (invariant 1).
-    const admitted = admit(parts, use, use.decisionInputs.version);
-    const permitted = admitted instanceof Promise ? await admitted : admitted;
-    // Reserve limits and approvals (2). Then recheck (3), call a token and check its result, with one failover.
-    const performed = await perform(parts, permitted, operation.plan(permitted));
-    const { result, output, detail } = operation.outcome(performed.value, permitted);
+    const permitted = admit(parts, use, operation);
+    // A retry must sign the same bytes as its earlier try.
+    const retry = call.request;
+    if (retry !== undefined && mayFollowEarlierTry(permitted)) {
+      const earlier = await loadEarlierTry(retry, permitted, operation);
+      if (earlier !== undefined) return await useKey(parts, caller, call, earlier);
+    }
+    if (retry?.result !== undefined) return await returnStored(parts, permitted, retry, retry.result);
+    // Reserve limits and approvals (2).
+    const work = operation.plan(permitted, use);
+    const reserving = reserveUse(parts, permitted, work);
+    const reserved = reserving instanceof Promise ? await reserving : reserving;
+    // Recheck (3), call a token and check its result, with one failover.
+    let value = await attemptOnTokens(parts, reserved, work);
+    if (work.secondHalf !== undefined) value = await reserved.performSecondHalf(work.secondHalf, value);
     // Wait until the audit entry is durable (4).
-    const leafIndex = await conclude(parts, performed, output, detail);
-    return { ...result, version: permitted.version.version, leafIndex };
-  });
+    const outcome = operation.outcome(value, permitted);
+    const leafIndex = await conclude(parts, reserved, outcome);
+    return { ...outcome.result, version: reserved.permitted.version?.version, leafIndex };
+  } catch (error) {
+    throw error instanceof Refused ? await refuse(parts, error) : error;
+  }
 }

@@ -2,8 +2,9 @@
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
-import { Failure } from '../../common/errors/failure.ts';
+import { denied, Failure } from '../../common/errors/failure.ts';
 import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
+import { allowedOperations } from '../key-checks.ts';
 import { type RefusalHandler, Refused, throwRefusal, type Use } from '../use.ts';
 import type { StepParts } from './parts.ts';
 
@@ -37,6 +38,16 @@ export function validateRequest(
   if (dating !== undefined) onRefusal(new Refused(use, dating));
   const { failure } = parts.audit;
   if (failure !== undefined) throw auditFailure(failure, 'no');
+}
+
+/** Returns the error for a typed request whose content could not be built because of `failure`. */
+export function unbuiltFailure(parts: StepParts, use: Use, failure: Failure): Failure {
+  const identity = parts.callerValidator.rejectionReason(use.caller);
+  if (identity !== undefined) return identity;
+  // Only callers with a rule get the details, which could reveal the names of certificate profiles.
+  if (!allowedOperations(parts.policy(), use.caller, use.key).includes(use.operation)) return denied();
+  // Valid content can look invalid to a wrong clock.
+  return checkDates(parts, use) ?? failure;
 }
 
 /** Refuses a dated signature while the clocks differ, or if a clock change has overtaken its dates. */

@@ -1,21 +1,20 @@
 /** Follows the steps of a real request for `policy explain`, but reserves and writes nothing. */
 
 import { randomBytes } from 'node:crypto';
-import type { DecisionInputs, KeyUseQuery, PolicySet, RuleVerdict } from '../../../policy/decision.ts';
+import type { DecisionInputs, KeyUseQuery, RuleVerdict } from '../../../policy/decision.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { type ContentForApprovers, contentForApprovers } from '../content-for-approvers.ts';
-import type { Enforcer } from '../enforcement/enforcer.ts';
 import { Call } from '../idempotency/call.ts';
 import { signingProblem } from '../request-validation.ts';
-import { decide } from '../steps/decide.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { permit, withOnlyAlgorithm } from '../steps/permit.ts';
-import { reserve } from '../steps/reserve.ts';
-import { validateRequest } from '../steps/validate.ts';
 import { type RefusalHandler, Refused, type Use } from '../use.ts';
+import { decide } from './decide.ts';
+import type { StepParts } from './parts.ts';
+import { permit, withOnlyAlgorithm } from './permit.ts';
+import { reserve } from './reserve.ts';
+import { validateRequest } from './validate.ts';
 
 interface DryRunResult {
   /** The deciding rule, or empty if there is none. */
@@ -28,13 +27,9 @@ interface DryRunResult {
 
 export class KeyUseDryRun {
   readonly #parts: StepParts;
-  readonly #policy: () => PolicySet;
-  readonly #enforcer: Enforcer;
 
-  constructor(parts: StepParts, policy: () => PolicySet, enforcer: Enforcer) {
+  constructor(parts: StepParts) {
     this.#parts = parts;
-    this.#policy = policy;
-    this.#enforcer = enforcer;
   }
 
   async evaluate(query: KeyUseQuery & { readonly decisionInputs: DecisionInputs }): Promise<DryRunResult> {
@@ -45,7 +40,7 @@ export class KeyUseDryRun {
     const caller = hypotheticalCaller(query.spiffeId, decisionInputs);
     const call = new Call(Number.POSITIVE_INFINITY);
     const use: Use = { caller, call, operation, key, algorithm, decisionInputs };
-    const { considered, policyHash } = this.#policy().explain({
+    const { considered, policyHash } = this.#parts.policy().explain({
       ...query,
       frozenRules: this.#parts.freezes.rules,
       viewAgeMs: this.#parts.freshness?.ageMs(),
@@ -68,7 +63,7 @@ export class KeyUseDryRun {
           this.#parts,
           permitted,
           () => hypotheticalContent(use),
-          this.#enforcer.dryRun(),
+          this.#parts.enforcer.dryRun(),
         );
         rule = reservation.rule;
         // Use random content, because guards always admit content that was signed before.

@@ -1,7 +1,6 @@
-/** Parses a ciphertext, and checks that the caller may decrypt it under the key version that it names. */
+/** Parses a ciphertext, and checks that it fits the key version that it names. */
 
 import { ciphertextRejected, Failure } from '../../common/errors/failure.ts';
-import type { Caller } from '../../identity/caller.ts';
 import {
   associatedDataFor,
   type Ciphertext,
@@ -19,12 +18,9 @@ import {
   nonEmptyContext,
 } from '../../proto/context-limits.ts';
 import type { Call } from '../idempotency/call.ts';
+import type { OperationParts, OperationRequest } from '../operation.ts';
 import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-validation.ts';
-import { beginUse } from '../steps/begin.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { permit, withOnlyAlgorithm } from '../steps/permit.ts';
-import { validateRequest } from '../steps/validate.ts';
-import { type Intent, type KeyPermitted, Refused } from '../use.ts';
+import { type Intent, type KeyPermitted, Refused, type Use } from '../use.ts';
 
 interface RawParameters {
   readonly version: number;
@@ -43,6 +39,12 @@ export interface DecryptRequest {
   readonly ciphertext: Uint8Array;
   readonly associatedData: Uint8Array;
   readonly encryptionContext?: EncryptionContext;
+}
+
+interface CiphertextRequest extends OperationRequest {
+  readonly version: number;
+  /** @throws Refused unless the permitted version may decrypt the ciphertext */
+  readonly check: (permitted: KeyPermitted, use: Use) => PermittedCiphertext;
 }
 
 export interface PermittedCiphertext {
@@ -70,15 +72,13 @@ export function withContext(
   return problem === undefined ? { ...intent, encryption } : intent;
 }
 
-/** @throws Refused */
-export function permitCiphertext(
-  parts: StepParts,
-  caller: Caller,
+export function readCiphertext(
+  parts: OperationParts,
   call: Call,
   request: DecryptRequest,
   operation: 'decrypt' | 're-encrypt',
-): PermittedCiphertext {
-  if (request.raw) return permitRaw(parts, caller, call, request, request.raw, operation);
+): CiphertextRequest {
+  if (request.raw) return readRaw(call, request, request.raw, operation);
   const { key, ciphertext } = request;
   const parsed = parseCiphertext(ciphertext);
   const addsContext = operation === 're-encrypt' && request.addEncryptionContext === true;
@@ -89,24 +89,25 @@ export function permitCiphertext(
     content: 'ciphertext',
     bytes: ciphertext.length,
   });
-  const use = beginUse(parts, caller, call, intent);
-  validateRequest(parts, use, () => decryptionProblem(request, addsContext));
   // A ciphertext that has a context does not decrypt without it, so no context is ever replaced.
-  const encryption = addsContext ? undefined : use.decisionInputs.encryption;
-  const permitted = permit(parts, use, parsed?.key === key ? parsed.version : 0);
-  if (parsed === undefined || !fits(parsed, permitted, request.associatedData, encryption)) {
-    throw new Refused(use, ciphertextRejected(), permitted.decision);
-  }
-  // Otherwise a policy rollback or a mistyped key pattern would allow unlimited guesses.
-  if (needsGuessLimit(parsed.header) && parts.policy().guessLimitOf(key) === undefined) {
-    const message = 'the ciphertext is guess-limited: set `maxDecryptions` for its key in the policy again';
-    throw new Refused(use, new Failure('KEY_UNUSABLE', message), permitted.decision);
-  }
-  const associatedData =
-    parsed.algorithm === 'A256GCM'
-      ? associatedDataFor(parsed.header, request.associatedData, encryption)
-      : new Uint8Array();
-  return { permitted, parsed, record: ciphertext, associatedData };
+  const encryption = addsContext ? undefined : intent.encryption;
+  const check: CiphertextRequest['check'] = (permitted, use) => {
+    if (parsed === undefined || !fits(parsed, permitted, request.associatedData, encryption)) {
+      throw new Refused(use, ciphertextRejected(), permitted.decision);
+    }
+    // Otherwise a policy rollback or a mistyped key pattern would allow unlimited guesses.
+    if (needsGuessLimit(parsed.header) && parts.policy().guessLimitOf(key) === undefined) {
+      const message = 'the ciphertext is guess-limited: set `maxDecryptions` for its key in the policy again';
+      throw new Refused(use, new Failure('KEY_UNUSABLE', message), permitted.decision);
+    }
+    const associatedData =
+      parsed.algorithm === 'A256GCM'
+        ? associatedDataFor(parsed.header, request.associatedData, encryption)
+        : new Uint8Array();
+    return { permitted, parsed, record: ciphertext, associatedData };
+  };
+  const version = parsed?.key === key ? parsed.version : 0;
+  return { intent, problem: () => decryptionProblem(request, addsContext), version, check };
 }
 
 function decryptionProblem(request: DecryptRequest, addsContext: boolean): string | undefined {
@@ -139,31 +140,24 @@ export function modulusBytes({ spec }: KeyVersion): number {
   return spec.type === 'rsa' ? Math.ceil(spec.modulusBits / 8) : 0;
 }
 
-/** Checks that the caller may decrypt a ciphertext that Lastmile did not produce. @throws Refused */
-function permitRaw(
-  parts: StepParts,
-  caller: Caller,
+/** Reads a ciphertext that Lastmile did not produce. */
+function readRaw(
   call: Call,
   request: DecryptRequest,
   raw: RawParameters,
   operation: 'decrypt' | 're-encrypt',
-): PermittedCiphertext {
+): CiphertextRequest {
   const { key, associatedData } = request;
   const record = Buffer.concat([raw.iv, request.ciphertext]);
   const isSupported = ['', 'A256GCM', 'RSA-OAEP-256'].includes(raw.algorithm);
-  const use = beginUse(
-    parts,
-    caller,
-    call,
-    withContext(call, request, {
-      operation: operation === 'decrypt' ? 'decrypt-raw' : operation,
-      isRawMigration: operation === 're-encrypt',
-      request: { key, algorithm: isSupported ? raw.algorithm : '', version: raw.version },
-      content: 'ciphertext',
-      bytes: record.length,
-    }),
-  );
-  validateRequest(parts, use, () => {
+  const intent = withContext(call, request, {
+    operation: operation === 'decrypt' ? 'decrypt-raw' : operation,
+    isRawMigration: operation === 're-encrypt',
+    request: { key, algorithm: isSupported ? raw.algorithm : '', version: raw.version },
+    content: 'ciphertext',
+    bytes: record.length,
+  });
+  const problem = (): string | undefined => {
     if (raw.version === 0) return 'a raw ciphertext needs its key version';
     if (!isSupported) {
       return 'a raw ciphertext must be A256GCM or RSA-OAEP-256: CBC and PKCS#1 v1.5 are not supported';
@@ -172,20 +166,23 @@ function permitRaw(
       return 'a raw ciphertext can hold at most 64 KiB';
     }
     return associatedDataProblem(associatedData);
-  });
-  const permitted = permit(parts, withOnlyAlgorithm(parts, use, raw.version), raw.version);
-  const { version, algorithm, decision } = permitted;
-  const rejected = (why: string): Refused => new Refused(permitted, ciphertextRejected(), decision, {}, why);
-  const parsed = splitRawCiphertext(record, algorithm, raw.iv.length);
-  if (parsed === undefined || !version.algorithms.includes(parsed.algorithm)) {
-    throw rejected('the algorithm, or the length of the IV or tag, does not fit the key');
-  }
-  if (algorithm === 'RSA-OAEP-256' && associatedData.length > 0) {
-    throw rejected('RSA-OAEP-256 has no associated data');
-  }
-  // An adopted key may have belonged to a broker, whose ciphertexts must keep their context.
-  if (isOwnAssociatedData(associatedData)) {
-    throw rejected("the associated data is in Lastmile's own format");
-  }
-  return { permitted, parsed, record, associatedData };
+  };
+  const check: CiphertextRequest['check'] = (permitted) => {
+    const { version, algorithm, decision } = permitted;
+    const rejected = (why: string): Refused =>
+      new Refused(permitted, ciphertextRejected(), decision, {}, why);
+    const parsed = splitRawCiphertext(record, algorithm, raw.iv.length);
+    if (parsed === undefined || !version.algorithms.includes(parsed.algorithm)) {
+      throw rejected('the algorithm, or the length of the IV or tag, does not fit the key');
+    }
+    if (algorithm === 'RSA-OAEP-256' && associatedData.length > 0) {
+      throw rejected('RSA-OAEP-256 has no associated data');
+    }
+    // An adopted key may have belonged to a broker, whose ciphertexts must keep their context.
+    if (isOwnAssociatedData(associatedData)) {
+      throw rejected("the associated data is in Lastmile's own format");
+    }
+    return { permitted, parsed, record, associatedData };
+  };
+  return { intent, problem, version: raw.version, check };
 }

@@ -6,32 +6,21 @@ import type { KeyVersion } from '../../keys/key-catalog.ts';
 import { DryRunReservation } from '../enforcement/dry-run-reservation.ts';
 import { EmptyReservation, freeReservation, type UseReservation } from '../enforcement/reservation.ts';
 import { allowanceDigest } from '../idempotency/retry-state.ts';
-import type { StepParts } from '../steps/parts.ts';
-import { permit } from '../steps/permit.ts';
-import { type KeyPermitted, Refused, type Use } from '../use.ts';
+import type { Verdict } from '../operation.ts';
+import { type KeyPermitted, Refused, type Reserved, type Use } from '../use.ts';
+import type { StepParts } from './parts.ts';
+import { permit } from './permit.ts';
 
 const MAX_TRIES = 8;
 
-export interface Verdict {
-  readonly valid: boolean;
-  /** The version that matched, or else the first one that was tried. */
-  readonly version: number;
-  /** True if nothing matched, and the caller could still name a version that might. */
-  readonly versionsUntried: boolean;
-}
-
-export interface VersionTry {
-  readonly permitted: KeyPermitted;
-  readonly reservation: UseReservation;
-}
-
 /** Each version after the default one is permitted as if the caller had named it. */
 export class VersionSearch {
+  tries = 1;
   readonly #parts: StepParts;
   readonly #use: Use;
   readonly #assertFits: (permitted: KeyPermitted) => void;
   #default: KeyVersion | undefined;
-  /** Newest first. One iterator, so that `later` continues where `first` stopped. */
+  /** Newest first. One iterator, so that `findLater` continues where `first` stopped. */
   readonly #others: Iterator<KeyVersion, undefined>;
   #hasUntried = false;
 
@@ -41,11 +30,6 @@ export class VersionSearch {
     this.#use = use;
     this.#assertFits = assertFits;
     this.#others = this.#otherVersions();
-  }
-
-  /** Final once `later` has ended. */
-  get hasUntried(): boolean {
-    return this.#hasUntried;
   }
 
   /** Permits the named or default version. If its algorithm rules it out, permits the next one. @throws Refused */
@@ -65,22 +49,34 @@ export class VersionSearch {
     }
   }
 
-  /** Yields the remaining versions that `charged`, the reservation of the first try, pays for. */
-  *later(charged: UseReservation): Generator<VersionTry, void> {
-    let tries = 1;
+  /** Returns the first match among the remaining versions that `charged`, the first try's reservation, pays for. */
+  async findLater(
+    charged: UseReservation,
+    matches: (next: Reserved<KeyPermitted>) => Promise<boolean>,
+  ): Promise<KeyPermitted | undefined> {
     for (let permitted = this.#next(); permitted !== undefined; permitted = this.#next()) {
-      if (tries === MAX_TRIES) {
+      if (this.tries === MAX_TRIES) {
         this.#hasUntried = true;
-        return;
+        break;
       }
       const reservation = withoutNewCharge(permitted.decision, charged);
       if (reservation === undefined) {
         this.#hasUntried = true;
         continue;
       }
-      tries++;
-      yield { permitted, reservation };
+      this.tries++;
+      if (await matches({ permitted, reservation })) return permitted;
     }
+    return undefined;
+  }
+
+  verdict(first: KeyPermitted, matched: KeyPermitted | undefined): Verdict {
+    const valid = matched !== undefined;
+    return {
+      valid,
+      version: (matched ?? first).version.version,
+      versionsUntried: !valid && this.#hasUntried,
+    };
   }
 
   #next(): KeyPermitted | undefined {

@@ -1,0 +1,71 @@
+/** Verifies an input under one key version after another. That is one use, with one reservation. */
+
+import { Failure } from '../../common/errors/failure.ts';
+import type { PublicVerification, TokenVerification, Verdict } from '../operation.ts';
+import { type CompletedUse, type KeyPermitted, Refused, type Reserved, type Use } from '../use.ts';
+import { attemptOnTokens } from './attempt.ts';
+import { conclude, recordConsumer } from './conclude.ts';
+import type { StepParts } from './parts.ts';
+import { reserveUse } from './perform.ts';
+import { recheck } from './recheck.ts';
+import { repeatableResult } from './repeat.ts';
+import { reserveWithoutToken } from './reserve.ts';
+import { VersionSearch } from './version-search.ts';
+
+/** The entry names the version that matched, or else the first, and lists the attempts of all. */
+export async function verifyOnToken(
+  parts: StepParts,
+  use: Use,
+  { compare }: TokenVerification,
+): Promise<Verdict & CompletedUse> {
+  const search = new VersionSearch(parts, use);
+  const first = search.first();
+  const work = compare(first);
+  const reserved = await reserveUse(parts, first, work);
+  const isFirstValid = await attemptOnTokens(parts, reserved, work);
+  const { permitted, reservation } = reserved;
+  const matches = (next: Reserved<KeyPermitted>): Promise<boolean> => {
+    reserved.turnToVersion(next);
+    return attemptOnTokens(parts, reserved, compare(next.permitted));
+  };
+  const matched = isFirstValid ? first : await search.findLater(reservation, matches);
+  const { tries } = search;
+  if (matched === undefined) {
+    if (tries > 1) reserved.turnToVersion({ permitted, reservation });
+    // If a freeze or a new policy kept the search from other versions, the answer is that refusal and not "invalid".
+    const change = recheck(parts, permitted, reservation, 'used');
+    if (change instanceof Failure) throw await reserved.failed(change);
+  }
+  const verdict = search.verdict(first, matched);
+  const leafIndex = await conclude(parts, reserved, { detail: { valid: verdict.valid, tries } });
+  return { ...verdict, leafIndex };
+}
+
+export async function verifyInBroker(
+  parts: StepParts,
+  use: Use,
+  { assertFits, isValid }: PublicVerification,
+): Promise<Verdict> {
+  const { caller, call, key } = use;
+  const search = new VersionSearch(parts, use, assertFits);
+  const reserved = await reserveWithoutToken(parts, search.first(), use);
+  const { permitted: first, reservation } = reserved;
+  // This use has no audit entry, so its charges are recorded here.
+  await reservation.settle('yes');
+  parts.enforcer.counted(reservation, { identity: caller.identity, key });
+  const matches = (next: Reserved<KeyPermitted>): Promise<boolean> => {
+    assertStillPermitted(parts, next);
+    return isValid(next.permitted);
+  };
+  const matched = (await isValid(first)) ? first : await search.findLater(reservation, matches);
+  if (matched === undefined) assertStillPermitted(parts, reserved);
+  const decisive = matched ?? first;
+  recordConsumer(parts, decisive);
+  if (call.request !== undefined) call.request.released = repeatableResult(parts, decisive, undefined);
+  return search.verdict(first, matched);
+}
+
+function assertStillPermitted(parts: StepParts, { permitted, reservation }: Reserved): void {
+  const change = recheck(parts, permitted, reservation);
+  if (change instanceof Failure) throw new Refused(permitted, change, permitted.decision);
+}
