@@ -49,7 +49,9 @@ export function serveAuditQueries(
   serve('Audit', 'Query', async (request, permission, call) => {
     const { limit, fromLeaf: from, before, oldestFirst, withTotal } = request;
     const filter = queryFilter(request);
-    if (mayMatchRepeats(filter)) await flushRefusals();
+    // Programs that use only the older fields expect the newest entry to be a request's own.
+    const wantsRepeats = Boolean(request.filter) || request.kind === 'refusals';
+    if (wantsRepeats && mayMatchRepeats(filter)) await flushRefusals();
     await auditRead(permission, {
       ...recordedNames(filter),
       ...recordedFilter(filter),
