@@ -14,6 +14,8 @@ export interface Repairs {
     readonly frozenRules: readonly string[];
     readonly spentPoolKeys?: number;
   }>;
+  /** While the cluster waits for records, says what `goOnWithout` would exhaust. */
+  warnings(): Promise<readonly string[]>;
   /** Returns the database's new version. @throws Failure CONFLICT, STATE_UNAVAILABLE */
   rewriteJournal(): Promise<number>;
 }

@@ -70,6 +70,20 @@ test("continuing without a lost broker's records expires approvals, exhausts bud
   expect(new PoolClaimRows(b.store).find(POOL_KEY)?.state).toBe('spent');
 });
 
+test('the status says what continuing would exhaust, changes nothing, and is silent afterwards', async () => {
+  expect(await repairs().warnings()).toEqual([
+    expect.stringMatching(
+      /would exhaust .*\(releases\).*guards \(settles\).*approvals \(1\).*pool keys \(1\); `--nothing-lost` .*synchronous/,
+    ),
+  ]);
+  expect(await repairs(null).warnings()).toEqual([expect.stringContaining('use another broker')]);
+  await repairs().goOnWithout(['c'], true);
+  expect(await found()).toEqual(['open', [], undefined]);
+  expect(await repairs().warnings()).toEqual([]);
+  await portOf(AbsenceRows, a.store).begin(['c'], ABSENCE);
+  expect(await repairs().warnings()).toEqual([expect.stringContaining('rate limits full')]);
+});
+
 test('continuing without a lost broker keeps approvals, budgets and rules if the operator declares that no records were lost', async () => {
   await repairs().goOnWithout(['c'], true);
   expect(await found()).toEqual(['open', [], undefined]);

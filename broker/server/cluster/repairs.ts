@@ -3,12 +3,14 @@
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Repairs } from '../../api/control/repair-service.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { requireCapability } from '../../state/capabilities/members.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { AbsenceRows, type UsedWindow } from '../../state/tables/absence-rows.ts';
 import { usedWindowsOf, WindowRows } from '../../state/tables/window-rows.ts';
 import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
+import { goOnWarning } from '../status/absence-status.ts';
 
 interface RepairParts {
   readonly cluster: Cluster & ClusterRepair;
@@ -18,6 +20,9 @@ interface RepairParts {
 }
 
 export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs {
+  /** Each status request of an outage would otherwise parse the policy again. */
+  let loaded: { readonly text: Uint8Array; readonly policy: LoadedPolicy } | undefined;
+
   async function activePolicy(): Promise<LoadedPolicy> {
     const text = await policyText();
     if (text === undefined)
@@ -25,7 +30,10 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
         'CONFLICT',
         'this broker does not have the text of the active policy, so its budgets and guards are unknown: use another broker',
       );
-    return loadValidPolicy(text, 'the active policy');
+    if (loaded === undefined || Buffer.compare(loaded.text, text) !== 0) {
+      loaded = { text, policy: loadValidPolicy(text, 'the active policy') };
+    }
+    return loaded.policy;
   }
 
   /** Check now as well as at commit, so that the state read next has all records of the remaining brokers. */
@@ -55,7 +63,28 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
     return (id) => earlier.has(id);
   }
 
+  function plan(policy: LoadedPolicy): ReturnType<typeof planExhaustion> {
+    const reasons = {
+      ofApprovals: 'the cluster continued without a broker that may have used it',
+      ofFreezes:
+        "the cluster continued without a broker: this rule's guards do not know what that broker signed last",
+      at: new Date().toISOString(),
+    };
+    return planExhaustion(store, lifetimeAllowancesOf(policy), reasons, approvalsInDoubt());
+  }
+
   return {
+    async warnings() {
+      if (!cluster.awaitsRecords) {
+        loaded = undefined;
+        return [];
+      }
+      try {
+        return [goOnWarning(plan(await activePolicy()).usedUp, cluster.hold !== undefined)];
+      } catch (error) {
+        return [`cluster: cannot tell what \`go-on\` would exhaust: ${messageOf(error)}`];
+      }
+    },
     async goOnWithout(origins, isNothingLost) {
       const policy = isNothingLost ? undefined : await activePolicy();
       requireAllAwaited(origins);
@@ -63,18 +92,7 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
         await cluster.goOnWithout(origins, []);
         return { voidApprovals: 0, spentRules: [], frozenRules: [] };
       }
-      const reasons = {
-        ofApprovals: 'the cluster continued without a broker that may have used it',
-        ofFreezes:
-          "the cluster continued without a broker: this rule's guards do not know what that broker signed last",
-        at: new Date().toISOString(),
-      };
-      const { calls, usedUp } = planExhaustion(
-        store,
-        lifetimeAllowancesOf(policy),
-        reasons,
-        approvalsInDoubt(),
-      );
+      const { calls, usedUp } = plan(policy);
       if (usedUp.spentPoolKeys !== undefined) requireCapability(cluster, 'claim-key');
       await cluster.goOnWithout(origins, calls, windowsOf(policy, store));
       return usedUp;

@@ -2,9 +2,13 @@
 
 import { lastmile } from '../../common/command-hint.ts';
 import { type Absence, goOnCommand, isUnresolved } from '../../state/tables/absence-rows.ts';
+import type { planExhaustion } from '../recovery/exhaust.ts';
 
 const HELD =
   'budgets, guess limits, guards, earlier approvals, older unbound bearer tokens, key creation, key destruction and permissive policy changes';
+const NOTHING_LOST =
+  '`--nothing-lost` exhausts nothing, and is right only if the database lost no commit: after VACUUM FULL, or if the promoted standby was synchronous until the failover';
+const SHOWN_RULES = 20;
 
 export function absentOrigins(absences: readonly Absence[]): readonly string[] {
   return [...new Set(absences.filter(isUnresolved).map(({ origin }) => origin))];
@@ -25,6 +29,28 @@ function holdWarnings(absences: readonly Absence[]): readonly string[] {
     ...unresolved.map(describeAbsence),
     `these wait for ${names}: ${HELD}; rate limits count as full for one period; ${wayOut} ${goOnCommand(origins)}`,
   ];
+}
+
+/** @param isHeld true if a member is absent, so that rate limits count as full */
+export function goOnWarning(usedUp: ReturnType<typeof planExhaustion>['usedUp'], isHeld: boolean): string {
+  const { spentRules, frozenRules, voidApprovals, spentPoolKeys = 0 } = usedUp;
+  const effects: string[] = [];
+  if (spentRules.length > 0) {
+    effects.push(
+      `exhaust all that is left of the budgets (${shown(spentRules)}), permanently or until their calendar period ends`,
+    );
+  }
+  if (frozenRules.length > 0) effects.push(`freeze the rules with guards (${shown(frozenRules)})`);
+  if (voidApprovals > 0) effects.push(`void open approvals (${voidApprovals})`);
+  if (spentPoolKeys > 0) effects.push(`spend the unclaimed pool keys (${spentPoolKeys})`);
+  if (isHeld) effects.push('keep any rate limits full for the rest of their period');
+  const effect = effects.join(', and ') || 'exhaust nothing in the active policy';
+  return `cluster: \`go-on\` would ${effect}; ${NOTHING_LOST}`;
+}
+
+function shown(rules: readonly string[]): string {
+  const rest = rules.length > SHOWN_RULES ? ` and ${rules.length - SHOWN_RULES} more` : '';
+  return `${rules.slice(0, SHOWN_RULES).join(', ')}${rest}`;
 }
 
 function describeAbsence({ origin, since, state }: Absence): string {

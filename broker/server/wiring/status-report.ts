@@ -4,6 +4,7 @@ import { getFips } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import type { Custody } from '../../../hsm-adapters/adapter.ts';
 import { formatSourceIssue } from '../../../policy/source/source-issue.ts';
+import type { Repairs } from '../../api/control/repair-service.ts';
 import type { Gateway } from '../../api/gateway/parent/gateway-supervisor.ts';
 import { REFUSALS } from '../../api/gateway/protocol.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -42,11 +43,13 @@ const SHOWN_RULES = 8;
 export class StatusReport {
   readonly cluster: ClusterStatus | undefined;
   readonly #parts: BrokerComponents;
+  readonly #repairs: Repairs | undefined;
   #gateways: readonly Pick<Gateway, 'processes'>[] = [];
 
   constructor(parts: BrokerComponents, cluster?: ClusterStatus) {
     this.cluster = cluster;
     this.#parts = parts;
+    this.#repairs = parts.state.repairs?.(() => parts.policy.read(parts.policy.current.hash));
   }
 
   setGateways(gateways: readonly Pick<Gateway, 'processes'>[]): void {
@@ -163,6 +166,7 @@ export class StatusReport {
     // Do the asynchronous work first, so that the remaining fields form a consistent snapshot.
     const ofPolicy = [...(await policy.recoveryWarnings()), ...(await this.#policyWarnings())];
     const ofFiles = await this.#parts.files.warnings();
+    const ofRepairs = (await this.#repairs?.warnings()) ?? [];
     const ofBudgets = await lowBudgetWarnings(this.#parts.budgets);
     const { config } = this.#parts;
     const ofDisks = await diskWarnings({ log: config.audit.directory, state: config.state });
@@ -171,7 +175,7 @@ export class StatusReport {
     return exactly<ResponseOf<'Admin', 'GetStatus'>>()({
       state: notServing.length === 0 ? 'serving' : 'not-serving',
       notServing,
-      warnings: [...ofDisks, ...this.warnings(), ...ofFiles, ...ofPolicy, ...ofBudgets],
+      warnings: [...ofDisks, ...this.warnings(), ...ofRepairs, ...ofFiles, ...ofPolicy, ...ofBudgets],
       ...this.cluster?.status(),
       version: VERSION,
       node: {

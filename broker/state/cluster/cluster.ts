@@ -131,6 +131,8 @@ export interface Cluster {
 export interface ClusterRepair {
   /** Returns the members that have not reported their records since a failover or a suspected database rollback. */
   awaited(): readonly string[];
+  /** True if a member is awaited or a rollback is suspected, so that `goOnWithout` has something to end. */
+  readonly awaitsRecords: boolean;
   /**
    * Stops waiting for `origins`, whose unshared records are lost. The same record applies `alongside`, before any
    * broker consumes limits again. @throws Failure CONFLICT if no rollback is suspected or others are awaited too;

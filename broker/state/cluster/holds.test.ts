@@ -80,7 +80,10 @@ test.each<[string, Call]>([
     reason: 'STATE_UNAVAILABLE',
     performed: 'no',
     message: 'this waits for a broker that is absent since a database failover',
-    cause: { message: "start c, or run `lastmile cluster go-on --without c --reason '…'`" },
+    cause: {
+      message:
+        "start c, or give up the remaining budgets with `lastmile cluster go-on --without c --reason '…'`",
+    },
   });
   absences.end('c', [ABSENCE.epoch]);
   expect(heldCallFailure(store, call)).toBeUndefined();

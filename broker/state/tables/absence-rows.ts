@@ -75,7 +75,9 @@ export function holdFailure(absences: readonly Pick<Absence, 'origin'>[]): Failu
     'this waits for a broker that is absent since a database failover',
     {
       performed: 'no',
-      cause: new Error(`start ${origins.join(' and ')}, or run ${goOnCommand(origins)}`),
+      cause: new Error(
+        `start ${origins.join(' and ')}, or give up the remaining budgets with ${goOnCommand(origins)}`,
+      ),
     },
   );
 }

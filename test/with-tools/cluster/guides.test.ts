@@ -185,6 +185,7 @@ test('the runbook recovers a cluster after PostgreSQL is restored while a broker
   expect((await one.type('cluster go-on --reason forgotten')).err).toContain(
     `also waiting for ${three.origin}`,
   );
+  await warns(one, /`go-on` would exhaust .*\(releases\)/);
   await runbook.follow('Waiting for a broker');
   await inTouch(two);
   // One of the budget's three uses was left.

@@ -78,7 +78,7 @@ function addGoOn(cluster: Command, context: CliContext): void {
     .option('--without <origin>', 'origin of a lost broker (repeatable)', collect, [])
     .option(
       '--nothing-lost',
-      'assert that the database has every record, as a synchronous standby does; leaves approvals, budgets and rules unchanged',
+      'assert that the database has every record, as after VACUUM FULL or the promotion of a synchronous standby; leaves approvals, budgets and rules unchanged',
     )
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
@@ -93,6 +93,11 @@ function addGoOn(cluster: Command, context: CliContext): void {
         (client) => client.admin('GoOnWithout', { origins, nothingLost, reason }),
       );
       const usedUp = { voidApprovals, spentRules, frozenRules, ...(spentPoolKeys > 0 && { spentPoolKeys }) };
+      if (spentRules.length > 0) {
+        context.warn?.(
+          `all that was left of these budgets is now exhausted, permanently or until their calendar period ends: ${spentRules.join(', ')}; ${lastmile`status`} says how to reopen them`,
+        );
+      }
       const next = origins.map((origin) => lastmile`cluster remove ${origin} --reason '…'`).join('; ');
       await write(
         context.stdout,

@@ -175,7 +175,7 @@ function removalFields({
   addedMembers,
   isAwaited,
 }: RemovedClusterMember__Output): Parameters<typeof fields>[0] {
-  const goOn = `the cluster still waits for its records: run ${lastmile`cluster go-on --without ${origin} --reason '…'`}`;
+  const goOn = `the cluster still waits for its records: see in ${lastmile`status`} what giving them up exhausts, then run ${lastmile`cluster go-on --without ${origin} --reason '…'`}`;
   return [
     ['removed', origin],
     ['members that it added', addedMembers.length === 0 ? 'none' : addedMembers],

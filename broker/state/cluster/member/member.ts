@@ -312,6 +312,10 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
     return [...new Set([...replicator.awaited(), ...replicator.ahead(), ...absent])];
   }
 
+  get awaitsRecords(): boolean {
+    return this.#syncLoop.replicator.doubt !== undefined || this.awaited().length > 0;
+  }
+
   goOnWithout(
     origins: readonly string[],
     alongside: readonly Call[],
@@ -319,13 +323,13 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
   ): Promise<void> {
     const syncLoop = this.#syncLoop;
     return this.#operate(() => {
-      const awaited = this.awaited();
-      if (syncLoop.replicator.doubt === undefined && awaited.length === 0)
+      if (!this.awaitsRecords) {
         throw new Failure(
           'CONFLICT',
           syncLoop.replicator.fault ?? 'no database rollback is suspected, and no broker is awaited',
         );
-      const others = awaited.filter((origin) => !origins.includes(origin));
+      }
+      const others = this.awaited().filter((origin) => !origins.includes(origin));
       if (others.length > 0)
         throw new Failure('CONFLICT', `the cluster is also waiting for ${others.join(', ')}`);
       const skip = this.isSwitchedOver ? [callOf(AbsenceRows, 'skip', origins, windows)] : [];
