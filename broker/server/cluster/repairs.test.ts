@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, expect, test } from 'vitest';
 import { ABSENCE, keyRow } from '../../../test/fakes/absences.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { announceCapabilities } from '../../state/capabilities/members.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
@@ -36,6 +37,7 @@ beforeEach(async () => {
   all = new MemoryCluster();
   const members = await all.startAll();
   [a, b] = members as [MemoryMember, MemoryMember];
+  announceCapabilities(b.cluster);
   await portOf(ApprovalRows, b.store).insert(APPROVAL, undefined);
   await portOf(BudgetRows, b.store).take(CLAIM);
   await portOf(KeyRows, b.store).insert(keyRow(POOL_KEY, 'active'));

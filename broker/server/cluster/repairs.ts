@@ -63,6 +63,12 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
     return (id) => earlier.has(id);
   }
 
+  /** Checks only the running members, because a lost one's last heartbeat may be lost too. */
+  function requirePoolSupport(): void {
+    const peers = () => cluster.peers().filter(({ isLive }) => isLive);
+    requireCapability({ peers, isSwitchedOver: cluster.isSwitchedOver }, 'claim-key');
+  }
+
   function plan(policy: LoadedPolicy): ReturnType<typeof planExhaustion> {
     const reasons = {
       ofApprovals: 'the cluster continued without a broker that may have used it',
@@ -93,7 +99,7 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
         return { voidApprovals: 0, spentRules: [], frozenRules: [] };
       }
       const { calls, usedUp } = plan(policy);
-      if (usedUp.spentPoolKeys !== undefined) requireCapability(cluster, 'claim-key');
+      if (usedUp.spentPoolKeys !== undefined) requirePoolSupport();
       await cluster.goOnWithout(origins, calls, windowsOf(policy, store));
       return usedUp;
     },
