@@ -30,6 +30,8 @@ const CHECKS = {
   report: ['starts', 'unreached', 'copies', 'scope', 'peers', 'members'],
   /** A further period of a report, which already names the gaps that affect every period alike. */
   'other-period': ['starts', 'copies'],
+  /** The earlier period that a report compares with, in which the cluster may have had other members. */
+  comparison: ['starts', 'copies', 'formerMembers'],
 } as const satisfies Record<string, readonly (keyof GapSearch)[]>;
 
 export interface Question extends Period {

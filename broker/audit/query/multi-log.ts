@@ -1,15 +1,10 @@
 /** Runs one query over several logs. Merges by time, because leaf indexes are not comparable across logs. */
 
-import type { Dimension } from './dimensions.ts';
-import type { Filter } from './filter.ts';
 import {
-  addTo,
-  type Counts,
   type Coverage,
   countAll,
   DEFAULT_LIMIT,
   firstEntries,
-  type Group,
   type LeafRange,
   type LogQueries,
   type PageRequest,
@@ -93,32 +88,6 @@ export async function* mergeByTime<T extends { readonly entry: { readonly time: 
     if (next.done === true) heads.splice(heads.indexOf(head), 1);
     else head.item = next.value;
   }
-}
-
-/** Returns the combined counts, largest group first, and each log's own result. */
-export async function countAcrossLogs(
-  logs: readonly NamedLog[],
-  filter: Filter,
-  by: readonly Dimension[],
-): Promise<{
-  readonly groups: readonly Omit<Group, 'firstLeaf' | 'lastLeaf'>[];
-  readonly each: readonly Counts[];
-}> {
-  const each = await Promise.all(logs.map(({ log }) => countAll(log, filter, by)));
-  const sums = new Map<string, Group>();
-  for (const group of each.flatMap(({ groups }) => groups)) {
-    const id = JSON.stringify(group.values);
-    const known = sums.get(id);
-    if (known === undefined) sums.set(id, { ...group });
-    else addTo(known, group);
-  }
-  const groups = [...sums.values()].map(({ values, count, firstAt, lastAt }) => ({
-    values,
-    count,
-    firstAt,
-    lastAt,
-  }));
-  return { groups: groups.sort((one, other) => other.count - one.count), each };
 }
 
 /** The remaining range of each log, by origin. A log without one is exhausted. */

@@ -1,7 +1,7 @@
 /** Counts key uses and denials over a period, and lists the reasons why such an answer is incomplete. */
 
-import { History, type Question } from '../../audit/history/history.ts';
-import { messagesOf, type Period, verdictOf } from '../../audit/history/verdict.ts';
+import { type Answer, History } from '../../audit/history/history.ts';
+import { type Gap, messagesOf, type Period, verdictOf } from '../../audit/history/verdict.ts';
 import { NOT_KEY_USE, UNSERVED_REASONS } from '../../audit/query/denials.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
@@ -50,7 +50,9 @@ export async function activity(log: LogQueries, filter: Filter, period: ClosedPe
     Math.ceil(shortest / DAY_MS) * DAY_MS;
   const requests = await requestFilter(log, { ...filter, ...period });
   const unit = stepMs < DAY_MS ? 'hour' : 'day';
-  const { groups, gaps, scoped } = await countWithGaps(log, requests, [unit]);
+  const { groups, scoped, ...answer } = await countWithGaps(log, requests, [unit]);
+  // The figures also show what did not happen.
+  const gaps = messagesOf(verdictOf(answer.gaps, 'absence').blocking);
   const hasRejected = groups.some(({ rejected }) => rejected > 0);
   const series = SERIES.slice(0, hasRejected ? 3 : 2);
   const first = since - (since % Math.min(stepMs, DAY_MS));
@@ -107,19 +109,17 @@ export async function countWithGaps(
   log: LogQueries,
   filter: Filter,
   by: readonly Dimension[],
-): Promise<RequestCounts & { readonly gaps: string[] }> {
-  const { found: counts, gaps } = await askForPage(log, filter, (all) => countForPage(all, filter, by));
-  if (counts.shortfall) gaps.push(counts.shortfall);
-  return { ...counts, gaps };
+): Promise<RequestCounts & { readonly gaps: Gap[] }> {
+  const { found, gaps } = await askForPage(log, filter, (all) => countForPage(all, filter, by));
+  if (found.shortfall) gaps.push({ cause: 'unread', message: found.shortfall });
+  return { ...found, gaps };
 }
 
-/** A page also shows what did not happen, so an accepted gap leaves it incomplete. */
-export async function askForPage<T>(
+export function askForPage<T>(
   log: LogQueries,
   { since, until }: Period,
   read: (log: LogQueries) => Promise<T>,
-): Promise<{ readonly found: T; readonly gaps: string[] }> {
-  const question: Question = { about: 'all-entries', since, until, include: 'query it with --directory DIR' };
-  const { found, gaps } = await new History(logsOf(log)).ask(read, question);
-  return { found, gaps: messagesOf(verdictOf(gaps, 'absence').blocking) };
+): Promise<Answer<T>> {
+  const include = 'query it with --directory DIR';
+  return new History(logsOf(log)).ask(read, { about: 'all-entries', since, until, include });
 }

@@ -5,7 +5,8 @@ import { formatDuration } from '../../../policy/names/duration.ts';
 import { operationsReturning } from '../../../policy/operations.ts';
 import { History } from '../../audit/history/history.ts';
 import type { Gap } from '../../audit/history/verdict.ts';
-import { countAcrossLogs } from '../../audit/query/multi-log.ts';
+import { mergedLog } from '../../audit/query/multi-log.ts';
+import { countAll } from '../../audit/query/queries.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { RELEASED } from '../../incident/impact/log-snapshot.ts';
 import { formatTime } from '../document/format.ts';
@@ -59,8 +60,12 @@ export async function overdueRotations(
   const versions = Map.groupBy(catalog?.keys ?? (await loggedVersions(logs, limited)), ({ key }) => key);
   const counted = limited.filter((key) => terms(key)?.rotation.afterUses !== undefined);
   const released = { ...RELEASED, key: counted, not: { operation: UNCOUNTED } };
-  const { groups, each } = await countAcrossLogs(logs, released, ['key', 'version']);
-  const isCut = each.some(({ prunedBefore, start }) => prunedBefore > 0 || start?.restoredAt);
+  const history = new History(logs);
+  const counts = await history.ask((log) => countAll(log, released, ['key', 'version']), {
+    about: 'selected-logs',
+  });
+  const { groups } = counts.found;
+  const isCut = counts.gaps.some(({ cause }) => cause !== 'unread');
   const activeOf = (key: string) =>
     (versions.get(key) ?? [])
       .filter(({ state }) => state === 'active')
@@ -70,7 +75,7 @@ export async function overdueRotations(
     const since = activeOf(key)?.createdAt;
     if (since === undefined) continue;
     const message = `${doubt(key)} since ${since}: supply that part, or rotate the key`;
-    const missing = await new History(logs).gaps({ about: 'other-period', since });
+    const missing = await history.gaps({ about: 'other-period', since });
     for (const gap of missing) onUncounted({ ...gap, message });
   }
   const keys = limited.flatMap((key) => {
@@ -98,7 +103,7 @@ async function loggedVersions(logs: Logs, key: readonly string[]) {
   const states = new Map(
     changes.flatMap((one) => (one.state ? [[`${one.key}@${one.version}`, one.state]] : [])),
   );
-  const { groups } = await countAcrossLogs(logs, { kind: 'key-proof', key }, ['key', 'version']);
+  const { groups } = await countAll(mergedLog(logs), { kind: 'key-proof', key }, ['key', 'version']);
   return groups.map(({ values, firstAt }) => ({
     key: values[0]!,
     version: Number(values[1]),

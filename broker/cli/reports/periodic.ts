@@ -95,7 +95,7 @@ export async function gatherPeriod(logs: Logs, period: ClosedPeriod, now: number
   const history = new History(logs);
   addGaps(omissions, await history.gaps({ about: 'report', ...period }), current.totals.uses);
   // A gap of both periods, such as a scope, still allows a comparison of the visible parts.
-  const earlierGaps = await history.gaps({ about: 'other-period', ...earlier });
+  const earlierGaps = await history.gaps({ about: 'comparison', ...earlier });
   const missing = [...startsAfter(since), ...messagesOf(earlierGaps)];
   const previous = { ...earlier, totals: missing.length > 0 ? null : before.totals, gaps: missing };
   const isUnproven = headline.tone === 'good' && omissions.gaps.length + omissions.acceptedGaps.length > 0;

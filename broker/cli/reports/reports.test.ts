@@ -12,6 +12,7 @@ import { renderMarkdown } from '../document/markdown.ts';
 import { gatherIncident } from './incident.ts';
 import { incidentDocument } from './incident-document.ts';
 import { describeChange } from './log-records.ts';
+import { overdueRotations } from './overdue-rotations.ts';
 import { gatherPeriod, usesOverTime } from './periodic.ts';
 import { periodicDocument } from './periodic-document.ts';
 
@@ -480,6 +481,28 @@ describe('audit report', () => {
       gaps: [],
       previous: { totals: null, gaps: [expect.stringContaining('pruned')] },
     });
+  });
+
+  it("makes no comparison with a period that needs a former member's log", async () => {
+    pass(0.5 * DAY);
+    const formerMembers = [{ origin: 'b', leftAt: now() }];
+    pass(1.5 * DAY);
+    expect(await gatherPeriod(logs({ formerMembers }), period(1))).toMatchObject({
+      gaps: [],
+      previous: { totals: null, gaps: [expect.stringContaining('the log of b')] },
+    });
+  });
+
+  it('says that a key may be overdue if entries with its uses were lost', async () => {
+    const policy = Buffer.from(
+      'version: 1\nrules: []\nkeys:\n  - { id: k, keys: [k], rotation: { afterUses: 1000 } }\n',
+    );
+    const keys = [{ key: 'k', version: 1, state: 'active', createdAt: now() }];
+    const answer = async () => ({ policy, keys, abilities: keys, rotations: [], now: now() });
+    const gaps = [];
+    const lost = logs({ start: { losses: [{ leaf: 1, since: '', until: now() }] } });
+    await overdueRotations({}, lost, gaps, { admin: answer, audit: answer });
+    expect(gaps).toEqual([expect.stringContaining('k may be overdue')]);
   });
 
   it('says when the log is empty or partial', async () => {

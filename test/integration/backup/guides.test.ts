@@ -251,7 +251,9 @@ it('a restore keeps freezes and policy governance, voids approvals, treats budge
   expect((await status(admin)).warnings.join('\n')).toContain(
     `encryption is disabled for ${DATA}: \`lastmile rotate start`,
   );
-  expect(await typed(restored!, 'keys', 'outstanding', `${DATA}@1`)).toContain('(pruned entries)');
+  expect(
+    await typeIn(work, ['keys', 'outstanding', `${DATA}@1`], '', { LASTMILE_INSTANCE: restored!.directory }),
+  ).toMatchObject({ code: 5, out: expect.stringContaining('(pruned entries)') });
 });
 
 it("after the runbook's steps, all ciphertexts decrypt, encryption resumes, and a replay guard has its last value from the audit sink", async () => {

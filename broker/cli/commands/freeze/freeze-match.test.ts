@@ -45,6 +45,7 @@ it.each([
   ['pruned', logOf([], { prunedBefore: 5 })],
   ['restored', logOf([], { start: { restoredAt: '2026-01-01' } })],
   ['one of two', logOf([], { otherOrigins: ['b'] })],
+  ['that of a survivor', logOf([], { formerMembers: [{ origin: 'b', leftAt: '2026-01-01' }] })],
   ['unreadable', { ...logOf([]), page: () => Promise.reject(new Error('denied')) }],
 ])('does not say "never seen" if the log is %s', async (_, log) => {
   expect(await hint(log, 'rule', 'r')).toMatch(

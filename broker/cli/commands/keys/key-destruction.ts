@@ -31,7 +31,7 @@ function addOutstanding(keys: Command, context: CliContext): void {
   const outstanding = keys
     .command('outstanding')
     .description(
-      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. For a compromised version, it also counts the data keys that were only rewrapped. For operators.',
+      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. For a compromised version, it also counts the data keys that were only rewrapped. Exit code 5 if a gap in the audit log can hide ciphertexts. For operators.',
     )
     .argument('<key@version>', 'key version, such as payments/data@1')
     .addHelpText(
@@ -49,9 +49,11 @@ function addOutstanding(keys: Command, context: CliContext): void {
           ? json(found)
           : outstandingText(wanted.key, found) + exposureText(wanted.key, found),
       );
-      if (found.uncountedMembers.length > 0 || (found.total === 0 && found.historyIncomplete)) {
-        throw new CliError(EXIT.incomplete, `the count is incomplete: ${found.unseen}`);
-      }
+      // The count claims that there are no more ciphertexts, so an accepted gap fails it too.
+      if (!found.historyIncomplete) return;
+      throw new CliError(EXIT.incomplete, `the count is incomplete: ${found.unseen}`, {
+        advice: `if the entries are permanently gone, re-encrypt all your data, and only then run ${lastmile`keys destroy ${id} --despite-gaps --reason '…'`}`,
+      });
     });
   withConnection(outstanding, context);
 }

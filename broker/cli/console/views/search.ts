@@ -1,6 +1,8 @@
 /** The Search view: the period's entries that match a filter, in pages. */
 
 import { ENTRY_KINDS } from '../../../audit/entry/entry-format.ts';
+import { gapText } from '../../../audit/history/gap-advice.ts';
+import { claimOf, messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { DIMENSIONS } from '../../../audit/query/dimensions.ts';
 import { firstEntries } from '../../../audit/query/queries.ts';
 import { countWithGaps } from '../../document/activity.ts';
@@ -64,10 +66,12 @@ export async function search(request: ViewRequest): Promise<Document> {
     entries.map(({ entry }) => entry),
     'No entry matches in this period.',
   );
+  const { blocking, noted } = verdictOf(counts.gaps, claimOf(counts.total));
+  const notes = noted.map((gap) => paragraph(`Note: ${gapText(gap)}`));
   return {
     title: 'Search',
     subtitle: formatPeriod(period),
-    gaps: counts.gaps,
+    gaps: messagesOf(blocking),
     sections: [
       ...(isBlank ? [UPLOAD_FORM] : []),
       {
@@ -76,7 +80,7 @@ export async function search(request: ViewRequest): Promise<Document> {
       },
       {
         title: `${formatCount(counts.total)} matching ${counts.total === 1 ? 'entry' : 'entries'}${merged}`,
-        blocks: [...results, paragraph(pages)],
+        blocks: [...notes, ...results, paragraph(pages)],
       },
     ],
   };

@@ -496,3 +496,14 @@ it('HTML-escapes an encryption context, and finds entries by one of its name=val
   }
   expect(await text('/search?field=encryption&value=customer%3Dacme')).toContain('1 matching entry');
 });
+
+it('Search notes an accepted gap as `audit query` does, unless it finds nothing', async () => {
+  await log.append(draftOf('api', { key: 'found' }));
+  const until = new Date(fixture.clock.now()).toISOString();
+  const interval = { origin: 'a', since: '2020-01-01T00:00:00.000Z', until, leaf: 1 };
+  const acceptedGaps = [{ ...interval, by: 'alice', at: until, reason: 'INC-1' }];
+  const coverage = { start: { origin: 'a', losses: [interval], acceptedGaps } };
+  expect((await show('/search?key=found', coverage)).gaps).toEqual([]);
+  expect(await text('/search?key=found', coverage)).toContain('alice accepted this gap');
+  expect((await show('/search?key=other', coverage)).gaps).toEqual([expect.stringContaining('may be lost')]);
+});

@@ -79,6 +79,29 @@ it('`keys outstanding` and `approvals list` report no zero from a partial search
   expect(await run('approvals list --all')).toMatchObject({ code: 5, out: '' });
 });
 
+it('`keys outstanding` exits 5 for any count from a partial history, but not for other doubts', async () => {
+  cli.answers('GetOutstanding', { total: 3, unseen: 'restored', historyIncomplete: true });
+  expect(await run('keys outstanding k@1')).toMatchObject({
+    code: 5,
+    out: expect.stringContaining('3 in total'),
+    err: expect.stringContaining('--despite-gaps'),
+  });
+  cli.answers('GetOutstanding', { total: 3, unseen: 'imported' });
+  expect(await run('keys outstanding k@1')).toMatchObject({ code: 0 });
+});
+
+it.each([
+  ['2020-06-01T00:00:00.000Z', 5],
+  ['2021-01-01T00:00:00.000Z', 0],
+])('a full page of `audit query` back to %s exits %i after a loss until 2021', async (time, code) => {
+  const entry = Buffer.from(
+    JSON.stringify({ ...draftOf('api'), v: 1, leaf: 1, seq: 0, salt: '', prev: '', time }),
+  );
+  const losses = [{ leaf: 3, since: '2020-12-01T00:00:00.000Z', until: '2021-01-01T00:00:00.000Z' }];
+  cli.answers('Query', { start: { losses }, entries: [{ leafIndex: 1, entry }], total: 1 });
+  expect(await run('audit query --limit 1')).toMatchObject({ code });
+});
+
 it.each([
   ['read', 'rawCiphertext', [], ['decrypt']],
   ['write', 'rawCiphertext', [], ['decrypt']],
@@ -130,6 +153,7 @@ it("a copy of one member's log gives no all-clear", async () => {
     `audit find --digest ${'a'.repeat(64)}`,
     'audit access-review --policy p.yaml',
     'audit report',
+    'policy simulate p.yaml',
   ])
     expect(await run(`${line} --directory member`)).toMatchObject({
       code: 5,
