@@ -5,12 +5,14 @@
 
 import type { Quorum } from '../../policy/quorum.ts';
 import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
+import type { Failure } from '../common/errors/failure.ts';
 import { useRecord } from './audit/used-approval.ts';
 import type { OpenApproval, OpenApprovals } from './open-approvals.ts';
 import {
   approvalRequiredFailure,
   JUST_CLOSED,
   quorumNotMetFailure,
+  RULE_CHANGED_MESSAGE,
   tooFewApproversFailure,
 } from './refusals.ts';
 import { type ApprovalRequest, approvalDocument } from './request/approval-request.ts';
@@ -92,6 +94,14 @@ export class Entitlement {
       content: { shownSha256: 'sha256' in content ? content.sha256 : undefined, lines: listing?.lines },
     };
     return { act, quorum, ...votesToCite(progress.counting, quorum, this.#options.policy()), use };
+  }
+
+  /** Returns a failure if a policy change or a freeze has invalidated the rule or the votes of a reserved use. */
+  lapse(open: OpenApproval, { claimSets }: ApprovalRequirement): Failure | undefined {
+    const { validity, votes } = this.#options;
+    if (!validity.fits(open)) return approvalRequiredFailure(open.row.id, RULE_CHANGED_MESSAGE);
+    const progress = votes.progress(open, open.quorum, claimSets);
+    return progress.isMet ? undefined : quorumNotMetFailure(open, progress);
   }
 
   /** Builds the use's audit record after the same comparison that an offline verifier makes. @throws Failure */

@@ -27,6 +27,8 @@ interface GovernedChange {
   readonly approvals: Pick<ChangeApprovals, 'take'> | undefined;
   /** Undefined if the policy requires no approval. */
   readonly requirement: ChangeRequirement | undefined;
+  /** @throws Failure if the requester may no longer make the change on these terms */
+  readonly recheck: () => void;
   readonly note?: AddAuditDetail;
   /** True if every error means that nothing changed. Otherwise only a `Failure` that was not performed does. */
   readonly isAtomic?: boolean;
@@ -42,16 +44,21 @@ export interface Clearance {
 export const NO_KEY = { key: '', version: 0, algorithm: '', catalogEntry: '' };
 
 /**
- * Reserves any required approval, rechecks it, and makes the change. Releases the approval only if nothing changed.
+ * Reserves any required approval, rechecks it and the requester, and makes the change. Releases the approval only if
+ * nothing changed.
  * @throws Failure APPROVAL_REQUIRED; BUSY if approvals are unavailable
  */
 export async function withApproval<T>(
-  { approvals, requirement, note, isAtomic }: GovernedChange,
+  governed: GovernedChange,
   change: (clearance: Clearance) => Promise<T>,
 ): Promise<T> {
+  const { approvals, requirement, note, isAtomic } = governed;
+  // A requester that has lost its access must not open a request either.
+  governed.recheck();
   const approval = requirement && (await requireApprovals(approvals).take(requirement));
   if (approval !== undefined) note?.({ approval: approval.record });
   const recheck = (): void => {
+    governed.recheck();
     const rejection = approval?.rejectionReason();
     if (rejection !== undefined) throw rejection;
   };

@@ -225,7 +225,7 @@ export class LocalUses implements ApprovalUses {
     for (const { pendingUse, entitled, number, record, writes } of handed) {
       try {
         this.#entitlement.now(open, pendingUse.approvalRequirement);
-        pendingUse.resolve(this.#use(open, entitled, number, record));
+        pendingUse.resolve(this.#use(open, pendingUse.approvalRequirement, entitled, number, record));
       } catch (error) {
         refused.push({ pendingUse, error, back: writes.length === 0 ? [number] : [] });
       }
@@ -244,7 +244,7 @@ export class LocalUses implements ApprovalUses {
     const { id } = open.row;
     const entitled = this.#entitlement.now(open, approvalRequirement);
     const record = this.#entitlement.record(open, entitled, open.drawn[0]!);
-    const use = this.#use(open, entitled, open.drawn.shift()!, record);
+    const use = this.#use(open, approvalRequirement, entitled, open.drawn.shift()!, record);
     if (!open.isFullyReserved || open.drawn.length > 0) return use;
     // No uses remain. The store closes the row only if its count agrees, because a release may be in progress.
     approvals.exhaust(open);
@@ -291,13 +291,14 @@ export class LocalUses implements ApprovalUses {
     const use = { ...entitled.use, at, uncertaintyMs: doubt ?? 0 };
     return {
       record: this.#entitlement.record(open, { ...entitled, use }, number),
-      rejectionReason: () => checkReservedUse(open),
+      rejectionReason: () => checkReservedUse(open) ?? this.#entitlement.lapse(open, approvalRequirement),
       keep: () => this.#settle(open, number),
     };
   }
 
   #use(
     open: OpenApproval,
+    approvalRequirement: ApprovalRequirement,
     { act, quorum, counting }: Entitled,
     number: number,
     record: EntryValue,
@@ -314,7 +315,7 @@ export class LocalUses implements ApprovalUses {
       votes: counting.map(({ leafIndex }) => leafIndex),
       isEmergency: quorum.emergency,
       record,
-      rejectionReason: () => checkReservedUse(open),
+      rejectionReason: () => checkReservedUse(open) ?? this.#entitlement.lapse(open, approvalRequirement),
       release: (write) => this.#release(open, number, write),
       keep: () => this.#settle(open, number),
     };

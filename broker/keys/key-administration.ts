@@ -75,6 +75,7 @@ const WRAP_MECHANISMS = ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'
 /**
  * Catalogs a key only after its objects pass read-back and a self-test, so a crash can orphan objects (see
  * `removeLeftovers`) but never a catalog entry. Operations are serialized, so two cannot claim the same name.
+ * `recheck` runs just before a version is cataloged or an object is narrowed, and stops that by throwing.
  */
 export class KeyAdministration {
   readonly #catalog: KeyCatalog;
@@ -132,16 +133,16 @@ export class KeyAdministration {
     return this.#unfinished?.warnings() ?? [];
   }
 
-  async create(options: CreateKeyOptions): Promise<KeyVersion> {
+  async create(options: CreateKeyOptions, recheck?: () => void): Promise<KeyVersion> {
     await this.#lookForVersions(options.key, options);
-    return this.#serialize(() => this.#finishCreation(this.#create(options)), options.key);
+    return this.#serialize(() => this.#finishCreation(this.#create(options, recheck)), options.key);
   }
 
-  async importKey(options: ImportKeyOptions): Promise<KeyVersion> {
+  async importKey(options: ImportKeyOptions, recheck?: () => void): Promise<KeyVersion> {
     await this.#lookForVersions(options.key, options.isNext === true ? undefined : options);
     return this.#serialize(() => {
       this.#shared?.requireNoneAbsent();
-      const imported = this.#importKey(options);
+      const imported = this.#importKey(options, recheck);
       return options.isNext === true ? imported : this.#finishCreation(imported);
     }, options.key);
   }
@@ -176,6 +177,7 @@ export class KeyAdministration {
     request: NewKeyRequest & { readonly number: number },
     replicas: readonly ObjectOnToken[],
     state: 'deactivated' | 'compromised',
+    recheck?: () => void,
   ): Promise<KeyVersion> {
     return this.#serialize(async () => {
       this.#shared?.requireNoneAbsent();
@@ -185,18 +187,23 @@ export class KeyAdministration {
       if (this.#catalog.versions(name).some((version) => version.purpose !== purpose))
         throw new Failure('CONFLICT', `the other versions of ${name} do not ${purpose}`);
       for (const { token, attributes } of replicas) refuseOwned(this.#catalog, token, attributes);
-      return this.#adopt(request, replicas, 'adopted', state).catch((error) => {
+      return this.#adopt(request, replicas, 'adopted', state, recheck).catch((error) => {
         throw toOperatorFailure(error);
       });
     });
   }
 
   /** Creates a `pre-activation` version. Empty `tokens` or `algorithm` keep the current ones. See `checkNext`. */
-  async prepareNext(name: string, tokens: readonly string[], algorithm = ''): Promise<KeyVersion> {
+  async prepareNext(
+    name: string,
+    tokens: readonly string[],
+    algorithm = '',
+    recheck?: () => void,
+  ): Promise<KeyVersion> {
     await this.#lookForVersions(name);
     return this.#serialize(async () => {
       const { next, holders } = this.checkNext(name, tokens, algorithm);
-      return this.#generate(next, holders, 'pre-activation');
+      return this.#generate(next, holders, 'pre-activation', recheck);
     });
   }
 
@@ -303,7 +310,7 @@ export class KeyAdministration {
     });
   }
 
-  async #create(options: CreateKeyOptions): Promise<KeyVersion> {
+  async #create(options: CreateKeyOptions, recheck?: () => void): Promise<KeyVersion> {
     const request = checkNewKey(this.#place, options, options.modulusBits === 0 ? 2048 : options.modulusBits);
     checkPoolKeyType(request);
     const tokens =
@@ -311,19 +318,20 @@ export class KeyAdministration {
         ? [this.#logKeyToken(request, options.tokens)]
         : tokensFor(request.name, this.#keys, options.tokens, () => defaultTokens(request, this.#keys));
     requireAlgorithmSupport(request, tokens);
-    return this.#generate(request, tokens, 'active');
+    return this.#generate(request, tokens, 'active', recheck);
   }
 
   async #generate(
     request: NewKeyRequest,
     tokens: readonly TokenAdapter[],
     state: 'active' | 'pre-activation',
+    recheck?: () => void,
   ): Promise<KeyVersion> {
     this.#shared?.requireNoneAbsent();
     // Do not await after validation: a version that a peer adds meanwhile must cause a conflict, not be skipped.
     const numbered = { ...request, ...(await this.#nextNumber(request.name)) };
     return withNewObject(numbered, tokens, this.#catalog, (named) =>
-      this.#generateAs(named, numbered, tokens, state),
+      this.#generateAs(named, numbered, tokens, state, recheck),
     );
   }
 
@@ -332,6 +340,7 @@ export class KeyAdministration {
     request: NewKeyRequest & Numbering,
     tokens: readonly TokenAdapter[],
     state: 'active' | 'pre-activation',
+    recheck?: () => void,
   ): Promise<KeyVersion> {
     await this.#unfinished?.begin(request.name, request.number, named, tokens);
     const made: TokenAdapter[] = [];
@@ -344,6 +353,7 @@ export class KeyAdministration {
         objects,
         tokens.length > 1 && !needsKeyPerToken(request.spec) ? 'replicated' : 'created',
         state,
+        recheck,
       );
       await this.#unfinished?.end(named);
       return version;
@@ -429,7 +439,7 @@ export class KeyAdministration {
     this.#checkAttributes(this.#requestFor(options, attributes), { ...found, attributes }, 'bound');
   }
 
-  async #importKey(options: ImportKeyOptions): Promise<KeyVersion> {
+  async #importKey(options: ImportKeyOptions, recheck?: () => void): Promise<KeyVersion> {
     const { source } = options;
     const { token, request, given } = this.#checkImport(options);
     let unwrapped: NewObject | undefined;
@@ -457,9 +467,10 @@ export class KeyAdministration {
           },
         );
       } else {
-        attributes = await findExisting(token, request, source, given, options, (found) =>
-          this.#checkNarrowing(options, request, { token, attributes: found }),
-        );
+        attributes = await findExisting(token, request, source, given, options, (found) => {
+          recheck?.();
+          this.#checkNarrowing(options, request, { token, attributes: found });
+        });
       }
       refuseOwned(this.#catalog, token, attributes);
       const exact = this.#requestFor(options, attributes);
@@ -472,6 +483,7 @@ export class KeyAdministration {
         [{ token, attributes }],
         provenance,
         state,
+        recheck,
       );
       if (unwrapped !== undefined) await this.#unfinished?.end(unwrapped);
       return version;
@@ -501,6 +513,7 @@ export class KeyAdministration {
     madeInTurn: readonly ObjectOnToken[],
     provenance: string,
     state: KeyVersion['state'],
+    recheck?: () => void,
   ): Promise<KeyVersion> {
     // Sort in the order that the store returns, so that the order of published keys survives a restart.
     const made = madeInTurn.toSorted((a, b) => (a.token.info!.serial < b.token.info!.serial ? -1 : 1));
@@ -541,9 +554,10 @@ export class KeyAdministration {
       objects,
       takenOff: [],
     };
-    if (this.#shared !== undefined) return await this.#shared.adopt(version, follows);
+    if (this.#shared !== undefined) return await this.#shared.adopt(version, follows, recheck);
     try {
       await this.#keys.adopt(version);
+      recheck?.();
       await this.#catalog.add(version);
     } catch (error) {
       this.#keys.forget(version);

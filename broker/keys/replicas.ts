@@ -36,7 +36,7 @@ export interface OtherBrokers {
   catchUp(): Promise<void>;
   requireNoneAbsent(): void;
   requireKeyPools(): void;
-  adopt(version: KeyVersion, follows?: number): Promise<KeyVersion>;
+  adopt(version: KeyVersion, follows?: number, recheck?: () => void): Promise<KeyVersion>;
   requireLost(name: string): Promise<void>;
   requireGone(serial: string): Promise<void>;
 }

@@ -30,6 +30,8 @@ export interface Permission {
   readonly decision: MethodDecision;
   readonly caller: Caller;
   readonly method: string;
+  /** Repeats the checks of the caller and its role after a wait. @throws Failure */
+  readonly recheck: () => void;
 }
 
 type Detail = { readonly [name: string]: EntryValue | undefined };
@@ -79,18 +81,35 @@ export function operatorMethods(
   async function permit(caller: Caller, call: Call, method: string): Promise<Permission> {
     await services.keyUse.callerValidator.identify(caller, call, method);
     const decision = services.policy().decideMethod({ spiffeId: caller.identity.spiffeId.id, method });
-    const permission = { decision, caller, method };
+    const permission: Permission = { decision, caller, method, recheck: () => recheck(permission) };
+    const why = checkRole(permission);
+    return why === undefined ? permission : refuse(permission, why);
+  }
+
+  /** Returns the reason for a denial, or undefined. */
+  function checkRole(permission: Permission): string | undefined {
+    const { decision, caller } = permission;
     // The loader rejects such a role, but the active policy may be older than `people_ca`.
     const query = { spiffeId: caller.identity.spiffeId.id, method: POLICY_CHOOSING_METHOD };
     if (
       'isFromPeopleCa' in caller.identity.credential &&
       services.policy().decideMethod(query).effect !== 'deny'
-    )
-      return refuse(
-        permission,
-        `a login cannot hold a role with ${query.method}, which is as powerful as an administrator`,
-      );
-    return decision.effect === 'deny' ? refuse(permission, denialReason(permission)) : permission;
+    ) {
+      return `a login cannot hold a role with ${query.method}, which is as powerful as an administrator`;
+    }
+    return decision.effect === 'deny' ? denialReason(permission) : undefined;
+  }
+
+  function recheck(permission: Permission): void {
+    const { caller, method } = permission;
+    const failure = services.keyUse.callerValidator.rejectionReason(caller);
+    if (failure !== undefined) throw failure;
+    const decision = services.policy().decideMethod({ spiffeId: operatorOf(permission), method });
+    const why = checkRole({ ...permission, decision });
+    if (why !== undefined) throw new Failure('POLICY_DENIED', why);
+    if (decision.tenant?.id !== permission.decision.tenant?.id) {
+      throw new Failure('POLICY_DENIED', 'the policy no longer allows this');
+    }
   }
 
   async function refuse(permission: Permission, why: string): Promise<never> {

@@ -33,9 +33,13 @@ export interface PolicyVersions {
   /** `content` defaults to the policy file. @throws Failure if the policy is invalid or needs no approval */
   propose(content: Uint8Array | undefined, by: string, why: string): Promise<PolicyProposal>;
   /** Edits the active policy and activates the result. @throws PolicyError if it is invalid; Failure */
-  amend(edit: (active: Uint8Array) => Uint8Array, by: string): Promise<{ readonly hash: string }>;
+  amend(
+    edit: (active: Uint8Array) => Uint8Array,
+    by: string,
+    recheck: () => void,
+  ): Promise<{ readonly hash: string }>;
   /** @throws Failure if the policy is not stored or can no longer be activated */
-  activate(hash: string, by: string): Promise<{ readonly hash: string }>;
+  activate(hash: string, by: string, recheck: () => void): Promise<{ readonly hash: string }>;
 }
 
 export interface PolicyProposal {
@@ -62,12 +66,14 @@ export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read'> {
     by: string,
     why: string,
     rollout: StagePlan | 'at-once' | undefined,
+    recheck: () => void,
   ): Promise<{ readonly hash: string; readonly stage?: Encodable<PolicyStage__Output> | undefined }>;
   /** Applies at once. Calls `edit` again, with the new policy, after each concurrent change. */
   amend(
     edit: (active: Uint8Array) => Uint8Array,
     by: string,
     why: string,
+    recheck: () => void,
   ): Promise<{ readonly hash: string }>;
   stage(): Encodable<PolicyStage__Output> | undefined;
   abort(by: string, why: string): Promise<void>;
@@ -205,7 +211,9 @@ export function servePolicies(
     const { value, leafIndex } = await change<Awaited<ReturnType<ClusterPolicyControl['activate']>>>(
       permission,
       { policy: policyHash, why: reason },
-      () => clusterPolicy?.activate(policyHash, by, reason, rollout) ?? policies().activate(policyHash, by),
+      () =>
+        clusterPolicy?.activate(policyHash, by, reason, rollout, permission.recheck) ??
+        policies().activate(policyHash, by, permission.recheck),
     );
     const gains = reportedGains(policies(), { before, after: value.hash }, 'operator');
     return { policyHash: value.hash, stage: value.stage, gains, log: position(leafIndex) };

@@ -104,6 +104,18 @@ describe('SetTenantPolicy', () => {
     expect(message).not.toContain('bank');
   });
 
+  it('denies an operator who is left as only the owner of another tenant meanwhile', async () => {
+    const roles = [{ id: 'operators', members: [id('demoted')], allow: { methods: ['Admin.*'] } }];
+    await open({ platform: { roles } });
+    const tenants = [tenant('shop', { owners: [id('demoted')] }), tenant('bank')];
+    const replaced = held.amend(() => withTenants({ platform: { tenants } }), id('operator'));
+    const services = operatorServicesOf(keys, { policy: () => held.current, policies: () => held });
+    const request = { tenant: 'bank', content: file({ rules: [ruleOf('bank')] }), reason: 'test' };
+    const applying = callAdmin(services, 'SetTenantPolicy', request, { caller: callerOf(id('demoted')) });
+    await expect(applying).rejects.toThrow('the policy no longer allows this');
+    expect((await replaced).hash).toBe(held.current.hash);
+  });
+
   it("denies a caller who stops being the tenant's owner while the new policy is being validated", async () => {
     await open({});
     const successor = withTenants({

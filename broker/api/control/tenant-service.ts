@@ -109,9 +109,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     let replaced: Uint8Array | undefined;
     const edit = (bytes: Uint8Array): Uint8Array => {
       // Authorise again: another policy change may have removed the caller as owner in the meantime.
-      const now = policy().decideMethod({ spiffeId: by, method: permission.method });
-      if (now.effect === 'deny' || now.tenant?.id !== permission.decision.tenant?.id)
-        throw new Failure('POLICY_DENIED', 'the policy no longer allows this');
+      permission.recheck();
       const current = fileOf(bytes, file.tenant) ?? new Uint8Array();
       replaced ??= current;
       // A retry must not undo a concurrent change of the same file.
@@ -121,7 +119,9 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     };
     const reader = permission.decision.tenant === undefined ? 'operator' : 'tenant';
     try {
-      const next = await (clusterPolicy ?? policies()).amend(edit, by, why);
+      const { recheck } = permission;
+      const next = await (clusterPolicy?.amend(edit, by, why, recheck) ??
+        policies().amend(edit, by, recheck));
       changes.set(file.tenant, [...recent, performance.now()]);
       const gains = reportedGains(policies(), { before, after: next.hash }, reader);
       return { policyHash: next.hash, gains };

@@ -83,7 +83,7 @@ export class SharedUses implements ApprovalUses {
       votes: cited.votes.map(({ leafIndex }) => leafIndex),
       isEmergency: entitled.quorum.emergency,
       record,
-      rejectionReason: () => this.#rejectionOf(open),
+      rejectionReason: () => this.#rejectionOf(open) ?? this.#entitlement.lapse(open, approvalRequirement),
       release: (write) => this.#release(open, number, write),
       keep: () => undefined,
     };
@@ -171,7 +171,7 @@ export class SharedUses implements ApprovalUses {
     const uncertaintyMs = Math.max(doubt, Date.parse(open.act.notBefore) - clock.now());
     return {
       record: this.#record(open, { ...entitled, use: { ...entitled.use, at, uncertaintyMs } }, cited, number),
-      rejectionReason: () => this.#rejectionOf(open),
+      rejectionReason: () => this.#rejectionOf(open) ?? this.#entitlement.lapse(open, approvalRequirement),
       keep: () => undefined,
     };
   }

@@ -49,7 +49,7 @@ export interface ApprovalUse {
   readonly isEmergency: boolean;
   /** The `UsedApproval` record for the use's audit entry. */
   readonly record: EntryValue;
-  /** Returns a failure if the approval has been rejected, withdrawn or voided since the reservation. */
+  /** Returns a failure if the approval has been rejected, withdrawn or voided, or has lost its quorum, since the reservation. */
   rejectionReason(): Failure | undefined;
   /**
    * Releases the use. Call it at most once, and only if the operation provably did not run. Never rejects: if the write

@@ -101,7 +101,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
    * STATE_UNAVAILABLE
    * @param follows the version that must still be the key's newest, or 0 for a new key
    */
-  async adopt(version: KeyVersion, follows?: number): Promise<KeyVersion> {
+  async adopt(version: KeyVersion, follows?: number, recheck?: () => void): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
     if (isReservedKeyName(version.name) && version.spec.type === 'ec') this.requireEcdsaLogKey();
     if (version.algorithms.includes('ES256K')) requireCapability(this.#options.cluster, 'ES256K');
@@ -115,6 +115,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
         });
     }
     if (follows !== undefined) await this.#requireNewest(version.name, follows);
+    recheck?.();
     try {
       await catalog.add(version);
     } catch (cause) {

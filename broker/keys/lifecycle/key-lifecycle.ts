@@ -89,7 +89,7 @@ export class KeyLifecycle {
 
   /**
    * When this resolves, the change is durable and applies to queued requests and open streams too. A cluster rejects it
-   * if the rotation `during` is paused or finished.
+   * if the rotation `during` is paused or finished. `recheck` runs just before the write, and stops it by throwing.
    * @throws Failure see `check`; with `performed: yes` for a restriction that is in effect but not stored yet
    */
   async change(
@@ -98,6 +98,7 @@ export class KeyLifecycle {
     version: number,
     remaining: number = 0,
     during?: RotationStep,
+    recheck?: () => void,
   ): Promise<KeyVersion> {
     const shared = this.#shared;
     if (transition === 'activate') {
@@ -107,6 +108,7 @@ export class KeyLifecycle {
     }
     const step = shared && during && { step: during.step, since: during.since };
     for (;;) {
+      recheck?.();
       const current = this.check(transition, name, version, remaining);
       const to = stateAfter(transition, current);
       // In a cluster only the store can tell whether `remaining` is still active.

@@ -222,7 +222,7 @@ export class Rotations {
    * Resolves when the rotation is durable and its first step is done or blocked. @throws Failure REQUEST_INVALID for an
    * unknown key or too short an overlap; CONFLICT if the key is already rotating
    */
-  async begin(request: RotationRequest): Promise<Rotation> {
+  async begin(request: RotationRequest, recheck?: () => void): Promise<Rotation> {
     const { store, clock, logKey } = this.#options;
     const { key } = request;
     if (this.#outdated(key) !== undefined) await this.#work.inTurn(key, () => this.#followStates(key));
@@ -231,6 +231,7 @@ export class Rotations {
       planRotation(request, clock.now(), this.#options, this.#rows.get(key));
     this.#requireFree(key);
     await this.#work.inTurn(key, async () => {
+      recheck?.();
       let isBegun = false;
       try {
         isBegun = await store.begin(row);

@@ -29,7 +29,7 @@ import { publicKeyText } from './member-key.ts';
 import { acceptedPolicy, membershipRequest, reviewMembershipChange } from './membership-approval.ts';
 import { announceMemberList, MembershipChanges } from './membership-changes.ts';
 
-const REQUEST = { by: OPERATOR, why: 'CHG-1', note: () => undefined };
+const REQUEST = { by: OPERATOR, why: 'CHG-1', note: () => undefined, recheck: () => undefined };
 
 let all: PolicyCluster;
 let a: PolicyBroker;

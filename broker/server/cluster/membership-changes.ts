@@ -120,7 +120,7 @@ export class MembershipChanges implements MembershipControl {
 
   async #change(subject: Subject, request: MembershipRequest): Promise<void> {
     const { member, store, listed, approvals } = this.#options;
-    const { by, why, note } = request;
+    const { by, why, note, recheck } = request;
     const firstList = member.hasRecordedMembers ? [] : listed();
     const change = { ...subject, firstList, broker: member.origin, by, why, at: Date.now() };
     const rows = this.#rows.all();
@@ -131,7 +131,7 @@ export class MembershipChanges implements MembershipControl {
     if (policy === undefined) throw new Failure('CONFLICT', 'the cluster has no policy yet');
     const asked = membershipRequest(change, member.id);
     const requirement = governanceRequirement(policy, asked);
-    await withApproval({ approvals, requirement, note }, async (clearance) => {
+    await withApproval({ approvals, requirement, note, recheck }, async (clearance) => {
       const approval = await signedApproval(this.#options.votes, clearance);
       const problem = await checkShownApproval(policy, approval, () => asked);
       if (problem !== undefined) throw new Failure('CONFLICT', `the change of membership ${problem}`);

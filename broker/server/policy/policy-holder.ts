@@ -42,6 +42,7 @@ import {
   activatePolicy,
   CANNOT_COMPARE_MESSAGE,
   type PolicyChange,
+  type PolicyRequest,
   type PolicyTarget,
   proposePolicy,
   rethrowAsInvalidRequest,
@@ -322,7 +323,7 @@ export class PolicyHolder {
     }
     if (hash === this.#policy.hash) return this.#policy;
     if (this.#policy.governance !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
-    return this.#replaceBy(bytes, hash, '', async () => undefined);
+    return this.#replaceBy({ bytes, by: '' }, hash, async () => undefined);
   }
 
   /** A failure leaves the hold on, which is safe, until the next reload or start. */
@@ -456,7 +457,7 @@ export class PolicyHolder {
    * Activates a stored policy and writes it to the file. Under `governance`, `by` must be the proposer.
    * @throws Failure REQUEST_INVALID if it is missing or no longer valid; APPROVAL_REQUIRED until the quorum is met
    */
-  activate(hash: string, by: string): Promise<PolicySet> {
+  activate(hash: string, by: string, recheck?: () => void): Promise<PolicySet> {
     return this.#changes.enqueue(async () => {
       const bytes = await this.#options.history.read(hash);
       if (bytes === undefined)
@@ -465,8 +466,8 @@ export class PolicyHolder {
           'no policy with this hash was ever activated or proposed on this broker',
         );
       try {
-        if (this.isHeld) return await this.#activateDuringHold(bytes, hash, by);
-        const policy = await this.#replaceBy(bytes, hash, by, () => this.#writeFile(bytes));
+        if (this.isHeld) return await this.#activateDuringHold({ bytes, by, recheck }, hash);
+        const policy = await this.#replaceBy({ bytes, by, recheck }, hash, () => this.#writeFile(bytes));
         this.#refusal = this.#writeError;
         // If the write failed, the file is unchanged and `#seenHash` still describes it.
         if (this.#writeError === '') this.#seenHash = hash;
@@ -481,12 +482,12 @@ export class PolicyHolder {
   }
 
   /** The file may be read-only, because the hold keeps it from undoing the activation. */
-  async #activateDuringHold(bytes: Uint8Array, hash: string, by: string): Promise<PolicySet> {
+  async #activateDuringHold(request: PolicyRequest, hash: string): Promise<PolicySet> {
     const { hold, log } = this.#options;
     let inFile = policyHash(await this.readFile());
-    const policy = await this.#replaceBy(bytes, hash, by, async () => undefined);
+    const policy = await this.#replaceBy(request, hash, async () => undefined);
     try {
-      if (inFile !== hash) await this.#writeFile(bytes);
+      if (inFile !== hash) await this.#writeFile(request.bytes);
       inFile = hash;
     } catch (error) {
       log('warn', 'policy activated, but the policy file could not be updated', { error: String(error) });
@@ -503,13 +504,15 @@ export class PolicyHolder {
    * Edits, activates and writes the policy in one serialised step, so that concurrent edits cannot undo each other.
    * @throws PolicyError; Failure APPROVAL_REQUIRED, or CONFLICT if the file has an unapplied change
    */
-  amend(edit: (active: Uint8Array) => Uint8Array, by: string): Promise<PolicySet> {
+  amend(edit: (active: Uint8Array) => Uint8Array, by: string, recheck?: () => void): Promise<PolicySet> {
     return this.#changes.enqueue(async () => {
       const before = await readPolicyFile(this.#options.file);
       if (policyHash(before) !== this.#policy.hash) throw new Failure('CONFLICT', UNAPPLIED_CHANGE_MESSAGE);
       await requireWritable(this.#options.file);
       const bytes = edit(before);
-      const policy = await this.#replaceBy(bytes, policyHash(bytes), by, () => this.#writeFile(bytes));
+      const policy = await this.#replaceBy({ bytes, by, recheck }, policyHash(bytes), () =>
+        this.#writeFile(bytes),
+      );
       this.#refusal = this.#writeError;
       if (this.#writeError !== '') return policy;
       this.#seenHash = policy.hash;
@@ -575,12 +578,7 @@ export class PolicyHolder {
   }
 
   /** If this throws, the active policy is unchanged. */
-  async #replaceBy(
-    bytes: Uint8Array,
-    hash: string,
-    by: string,
-    write: () => Promise<void>,
-  ): Promise<PolicySet> {
+  async #replaceBy(request: PolicyRequest, hash: string, write: () => Promise<void>): Promise<PolicySet> {
     if (this.#clusterHash !== undefined)
       throw new Failure('CONFLICT', 'a broker in a cluster cannot change its policy independently');
     this.#writeError = '';
@@ -590,7 +588,7 @@ export class PolicyHolder {
     }
     const { policy, requirement, voidWarning } = await activatePolicy(
       this.#target(),
-      { bytes, by },
+      request,
       (change) => (clearance) => this.#commit(change, clearance),
     );
     try {
@@ -652,7 +650,7 @@ export class PolicyHolder {
     const { audit, store, log } = this.#options;
     const next = { hash: activation.policy.hash, isGoverned: activation.policy.governance !== undefined };
     await store.begin(this.#recorded, next);
-    // The approval may have been rejected during the state write. Recheck it in the same tick as the append.
+    // The caller or the approval may have lapsed during the state write. Recheck them in the same tick as the append.
     recheck?.();
     await audit.append(activationEntry(activation));
     this.#recorded = next;

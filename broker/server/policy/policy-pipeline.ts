@@ -29,9 +29,11 @@ export interface PolicyTarget {
   keepProposed(bytes: Uint8Array): Promise<unknown>;
 }
 
-interface PolicyRequest {
+export interface PolicyRequest {
   readonly bytes: Uint8Array;
   readonly by: string;
+  /** Repeats the checks of the caller. The policy file has none. @throws Failure */
+  readonly recheck?: (() => void) | undefined;
   readonly skipStages?: boolean;
 }
 
@@ -73,7 +75,8 @@ export async function activatePolicy<T>(
   // Approvers who allow a change without stages also allow its activation with them.
   const change = await examine(target, request, 'any');
   const { approvals, isAtomic } = target;
-  return withApproval({ approvals, requirement: change.requirement, isAtomic }, prepare(change));
+  const recheck = () => request.recheck?.();
+  return withApproval({ approvals, requirement: change.requirement, recheck, isAtomic }, prepare(change));
 }
 
 /** @param ifStaged the open requests that match a staged rollout */

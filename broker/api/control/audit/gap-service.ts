@@ -40,7 +40,7 @@ export function serveGaps({ serve, change, position }: OperatorMethods, services
     const why = truncateForAudit(reason);
     const gap = validGap({ origin, since, until, by: operatorOf(permission), at, leaf: 0, reason: why });
     const { value, leafIndex } = await change(permission, { origin, since, until, at, why }, (note, leaf) =>
-      accept(services, { ...gap, leaf }, note),
+      accept(services, { ...gap, leaf }, note, permission.recheck),
     ).finally(() => services.reader.history.refresh());
     return { ...value, log: position(leafIndex) };
   });
@@ -52,7 +52,7 @@ function validGap(gap: AcceptedGap): AcceptedGap {
   return gap;
 }
 
-async function accept(services: GapServices, gap: AcceptedGap, note: AddAuditDetail) {
+async function accept(services: GapServices, gap: AcceptedGap, note: AddAuditDetail, recheck: () => void) {
   const record = services.sharedGaps ?? ownRecord(services);
   const { gaps, policy } = await record.read();
   const earlier = gaps.find((one) => contains(one, gap));
@@ -62,7 +62,7 @@ async function accept(services: GapServices, gap: AcceptedGap, note: AddAuditDet
   }
   const requirement = governanceRequirement(policy, gapRequest(gap));
   const approvals = services.approvals?.();
-  await withApproval({ approvals, requirement, note }, (clearance) => record.add(gap, clearance));
+  await withApproval({ approvals, requirement, note, recheck }, (clearance) => record.add(gap, clearance));
   note({ isChanged: true });
   return { gap, isChanged: true };
 }

@@ -12,6 +12,8 @@ export interface MembershipRequest {
   readonly by: string;
   readonly why: string;
   readonly note: AddAuditDetail;
+  /** See `Permission.recheck`. */
+  readonly recheck: () => void;
 }
 
 export interface RemovedMember {
@@ -68,7 +70,12 @@ export function serveMembership(
     const why = truncateForAudit(reason);
     const detail = { why, member: origin, publicKey, replaces: replaced };
     const { value, leafIndex } = await change(permission, detail, (note) =>
-      cluster.add({ origin, publicKey }, replaced, { by: operatorOf(permission), why, note }),
+      cluster.add({ origin, publicKey }, replaced, {
+        by: operatorOf(permission),
+        why,
+        note,
+        recheck: permission.recheck,
+      }),
     );
     return { ...value, log: position(leafIndex) };
   });
@@ -78,7 +85,7 @@ export function serveMembership(
     requireValid('the origin', logOrigin(), origin);
     const why = truncateForAudit(reason);
     const { value, leafIndex } = await change(permission, { why, member: origin }, (note) =>
-      cluster.remove(origin, { by: operatorOf(permission), why, note }),
+      cluster.remove(origin, { by: operatorOf(permission), why, note, recheck: permission.recheck }),
     );
     return { removed: value, log: position(leafIndex) };
   });

@@ -50,11 +50,12 @@ export class AutomaticDestruction {
       { policy, approvals: () => ({ take }) },
       { method: METHOD, requester, key, wanted: { version, abandon: 0 } },
       (detail) => Object.assign(approval, detail),
-      async () => {
+      async ({ recheck }) => {
         await destructions.check(request, signal);
         const detail = { version, by: AUTOMATIC, why: reason };
         await auditedChange(audit, { ...entry, policy: policy().hash, detail }, async (note) => {
           note(approval);
+          recheck();
           if (!isStillDue()) throw new Failure('CONFLICT', `${id} or its settings have changed meanwhile`);
           note({ settings: settingsOf(await destructions.begin(request)) });
         });

@@ -251,3 +251,20 @@ lifecycle:
     expect(rulesFor(text, 'Admin.RotateKey', 'shop/b')).toEqual(['shop.own']);
   });
 });
+
+it('narrows no object if a lifecycle rule starts to apply during its import', async () => {
+  fixture.policy = policyOf(POLICY.replace('app/**', 'other/**'));
+  const { administration } = fixture.token;
+  const ckaId = '0a'.repeat(16);
+  const spec = { type: 'ec', curve: 'P-256' } as const;
+  await administration.generate({ ckaId, label: 'old', spec, purpose: 'sign' });
+  fixture.token.alter(ckaId, { derive: true });
+  const { bind } = administration;
+  administration.bind = (...asked) => {
+    fixture.policy = policyOf(POLICY);
+    return bind(...asked);
+  };
+  const importing = admin('ImportKey', { ...KEY, token: 'one', ckaId, narrow: true });
+  await expect(importing).rejects.toThrow('lifecycle rules changed');
+  expect(fixture.token.count('narrow')).toBe(0);
+});

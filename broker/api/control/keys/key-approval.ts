@@ -3,10 +3,12 @@
 import { hash } from 'node:crypto';
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { INHERITS_FROM } from '../../../../policy/load/lifecycle-guards.ts';
+import { LIFECYCLE_METHODS } from '../../../../policy/schema/quorum-schema.ts';
 import { isIdOf } from '../../../../policy/tenant.ts';
 import {
   type ChangeApprovals,
   type ChangeRequirement,
+  type Clearance,
   NO_KEY,
   shownContent,
   withApproval,
@@ -26,6 +28,8 @@ interface KeyRequest {
   readonly method: `Admin.${string}`;
   /** The operator's SPIFFE ID. */
   readonly requester: string;
+  /** Absent if the broker itself is the requester. */
+  readonly recheck?: Permission['recheck'];
   readonly key: string;
   /** All parameters that determine the resulting key, as plain values. */
   readonly wanted: { readonly [name: string]: unknown };
@@ -79,12 +83,17 @@ function keyRequirement(
 /** Runs a key change once it has any required approval. Releases the approval if the change was not performed. */
 export function withKeyApproval<T>(
   services: KeyApprovalServices,
-  { caller }: Permission,
+  { caller, recheck }: Permission,
   asked: Omit<KeyRequest, 'requester'>,
   note: AddAuditDetail,
-  change: () => Promise<T>,
+  change: (clearance: Clearance) => Promise<T>,
 ): Promise<T> {
-  return withApprovalOf(services, { ...asked, requester: caller.identity.spiffeId.id }, note, change);
+  return withApprovalOf(
+    services,
+    { ...asked, requester: caller.identity.spiffeId.id, recheck },
+    note,
+    change,
+  );
 }
 
 /** Like `withKeyApproval`, for a request that need not come from a caller. */
@@ -92,10 +101,23 @@ export async function withApprovalOf<T>(
   { policy, approvals }: KeyApprovalServices,
   request: KeyRequest,
   note: AddAuditDetail,
-  change: () => Promise<T>,
+  change: (clearance: Clearance) => Promise<T>,
 ): Promise<T> {
-  const requirement = keyRequirement(request, policy());
-  return withApproval({ approvals: approvals?.(), requirement, note }, change);
+  const decided = policy();
+  const requirement = keyRequirement(request, decided);
+  const recheck = (): void => {
+    request.recheck?.();
+    if (hasSameRules(decided, policy(), request.key)) return;
+    throw new Failure('CONFLICT', "the key's lifecycle rules changed during this request: send it again");
+  };
+  return withApproval({ approvals: approvals?.(), requirement, note, recheck }, change);
+}
+
+/** Compares every method, because one method's rule can stand in for another's. An approval checks its own rule's terms. */
+function hasSameRules(before: PolicySet, now: PolicySet, key: string): boolean {
+  return LIFECYCLE_METHODS.every(
+    (method) => before.lifecycleQuorum(method, key)?.rule === now.lifecycleQuorum(method, key)?.rule,
+  );
 }
 
 /** Like `withKeyApproval`, for a change that returns a key version. Records the version's settings in the audit entry. */
@@ -104,10 +126,10 @@ export async function versionWithKeyApproval(
   permission: Permission,
   asked: Omit<KeyRequest, 'requester'>,
   note: AddAuditDetail,
-  change: () => Promise<KeyVersion>,
+  change: (clearance: Clearance) => Promise<KeyVersion>,
 ): Promise<KeyVersion> {
-  return withKeyApproval(services, permission, asked, note, async () => {
-    const version = await change();
+  return withKeyApproval(services, permission, asked, note, async (clearance) => {
+    const version = await change(clearance);
     note({ settings: settingsOf(version) });
     return version;
   });

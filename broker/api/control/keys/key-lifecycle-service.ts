@@ -45,7 +45,7 @@ export function serveKeyLifecycle(
           permission,
           { method: 'Admin.PrepareKeyVersion', key, wanted: { tokens, ...other } },
           note,
-          () => services.administration.prepareNext(key, tokens, other.algorithm),
+          ({ recheck }) => services.administration.prepareNext(key, tokens, other.algorithm, recheck),
         ),
       { key: truncateForAudit(key) },
     );
@@ -85,14 +85,14 @@ export function serveKeyLifecycle(
               wanted: { version, ...(stillDecrypt === true ? { stillDecrypt } : {}) },
             },
             note,
-            async () => {
+            async ({ recheck }) => {
               const current = services.lifecycle.check(way, key, version);
               if (way === 'activate')
                 requireAccepted(current, services.catalog, services.policy().keyTerms(key));
               wasActive = current.state === 'active';
               // The version stops now. `SuccessorWait` holds workloads' requests while the next version is generated.
               if (isReplaced && wasActive) waits.defer(services.catalog.awaitNext(key));
-              return services.lifecycle.change(way, key, version);
+              return services.lifecycle.change(way, key, version, 0, undefined, recheck);
             },
           ),
         { key: truncateForAudit(key), isRestrictive: transition !== 'activate' && transition !== 'resume' },

@@ -62,16 +62,19 @@ export function serveKeyRotations(
             },
           },
           note,
-          () =>
-            rotations.begin({
-              key,
-              by: operatorOf(permission),
-              reason: truncateForAudit(reason),
-              overlapMs,
-              keepMs,
-              isUrgent: noWait,
-              ...other,
-            }),
+          ({ recheck }) =>
+            rotations.begin(
+              {
+                key,
+                by: operatorOf(permission),
+                reason: truncateForAudit(reason),
+                overlapMs,
+                keepMs,
+                isUrgent: noWait,
+                ...other,
+              },
+              recheck,
+            ),
         ),
       { key: truncateForAudit(key) },
     );

@@ -78,7 +78,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
           permission,
           { method: 'Admin.CreateKey', key: request.key, wanted: createKeyParameters(request) },
           note,
-          () => services.administration.create(request),
+          ({ recheck }) => services.administration.create(request, recheck),
         ),
       { key: truncateForAudit(request.key) },
     );
@@ -123,7 +123,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
           permission,
           { method, key, wanted: importKeyParameters(request) },
           note,
-          () => services.administration.importKey({ ...options, onFound: note }),
+          ({ recheck }) => services.administration.importKey({ ...options, onFound: note }, recheck),
         );
         return { version };
       },

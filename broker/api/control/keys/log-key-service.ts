@@ -29,8 +29,16 @@ export function serveLogKey({ serve, change, position }: OperatorMethods, servic
       permission,
       { why: reason, ...wanted },
       (note) =>
-        withKeyApproval(services, permission, { method: 'Admin.RotateLogKey', key, wanted }, note, () =>
-          rotations.begin({ key, by, reason, token, algorithm, overlapMs, isUrgent: noWait, isOfLog: true }),
+        withKeyApproval(
+          services,
+          permission,
+          { method: 'Admin.RotateLogKey', key, wanted },
+          note,
+          ({ recheck }) =>
+            rotations.begin(
+              { key, by, reason, token, algorithm, overlapMs, isUrgent: noWait, isOfLog: true },
+              recheck,
+            ),
         ),
       { key },
     );

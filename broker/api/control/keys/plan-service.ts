@@ -3,6 +3,7 @@
 import { randomBytes } from 'node:crypto';
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { parseInstant } from '../../../../policy/names/instant.ts';
+import type { Clearance } from '../../../approvals/governed-change.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { ForecastQuery, KeyForecast } from '../../../keys/rotation/bulk/forecast.ts';
@@ -67,14 +68,16 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
     for (const batch of batches(found.keys, policy)) {
       const { key } = batch[0]!;
       const act = { ...wanted, keys: batch.map((one) => `${one.key}@${one.version}`) };
-      const add = async (): Promise<readonly string[]> => {
-        // The first key's rule authorised the batch. After a policy change, other keys may have other rules.
-        if (services.policy() !== policy)
+      const add = async ({ recheck }: Clearance): Promise<readonly string[]> => {
+        const taken = await plans().add(plan, batch, () => {
+          recheck();
+          // The first key's rule authorised the batch. After a policy change, other keys may have other rules.
+          if (services.policy() === policy) return;
           throw new Failure(
             'CONFLICT',
             'the policy changed while the plan was starting: start the plan again',
           );
-        const taken = await plans().add(plan, batch);
+        });
         if (taken.length === 0) throw concurrentRotation();
         return taken;
       };

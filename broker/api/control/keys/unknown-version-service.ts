@@ -1,6 +1,7 @@
 /** Implements the Admin RPCs that list, adopt and dismiss token objects whose version numbers the catalog lacks. */
 
 import { isKeyName } from '../../../../policy/names/key-name.ts';
+import type { Clearance } from '../../../approvals/governed-change.ts';
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -100,31 +101,45 @@ export function serveUnknownVersions(
     }
     if (plans.length === 0) return { adopted, refused, recordsLocked: false };
     const compromised = await unknown.loggedCompromises(key);
-    return withImportApproval(permission, key, { adopt: plans.map(approvedFacts) }, note, async () => {
-      const recordsLocked = await lockRecords(key);
-      note({ recordsLocked });
-      for (const plan of plans) {
-        const { number } = plan.request;
-        try {
-          adopted.push(await adoptOne(permission, plan, compromised.has(number), reason));
-          note({ adopted: adopted.map(({ version }) => version) });
-        } catch (error) {
-          refuse(number, error);
+    return withImportApproval(
+      permission,
+      key,
+      { adopt: plans.map(approvedFacts) },
+      note,
+      async ({ recheck }) => {
+        const recordsLocked = await lockRecords(key);
+        note({ recordsLocked });
+        for (const plan of plans) {
+          const { number } = plan.request;
+          try {
+            adopted.push(await adoptOne(permission, plan, compromised.has(number), reason, recheck));
+            note({ adopted: adopted.map(({ version }) => version) });
+          } catch (error) {
+            // While nothing has changed, a lapse refuses the whole request and releases its approval.
+            if (adopted.length === 0 && !recordsLocked) recheck();
+            refuse(number, error);
+          }
         }
-      }
-      return { adopted, refused, recordsLocked };
-    });
+        return { adopted, refused, recordsLocked };
+      },
+    );
   }
 
   /** Each version gets its own entries, because recovery reads one version's `settings` from an entry. */
-  async function adoptOne(permission: Permission, plan: Adoption, isCompromised: boolean, reason: string) {
+  async function adoptOne(
+    permission: Permission,
+    plan: Adoption,
+    isCompromised: boolean,
+    reason: string,
+    recheck: () => void,
+  ) {
     const { request, replicas } = plan;
     const state = isCompromised ? 'compromised' : 'deactivated';
     const { value } = await change(
       permission,
       { ...approvedFacts(plan), why: truncateForAudit(reason) },
       async (note) => {
-        const version = await services.administration.adoptUnknown(request, replicas, state);
+        const version = await services.administration.adoptUnknown(request, replicas, state, recheck);
         note({ settings: settingsOf(version) });
         return version;
       },
@@ -170,7 +185,7 @@ export function serveUnknownVersions(
     key: string,
     wanted: { readonly [action: string]: unknown },
     note: AddAuditDetail,
-    run: () => Promise<T>,
+    run: (clearance: Clearance) => Promise<T>,
   ): Promise<T> {
     const hasImportRule = services.policy().lifecycleQuorum('Admin.ImportKey', key) !== undefined;
     const isNewKey = services.catalog.versions(key).length === 0;

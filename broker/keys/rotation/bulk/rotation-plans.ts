@@ -114,12 +114,16 @@ export class RotationPlans {
   add(
     plan: PlanTerms,
     keys: readonly (PlanKey & { readonly rotation: RotationRow })[],
+    recheck?: () => void,
   ): Promise<readonly string[]> {
     const queued = keys.map((one) => ({
       ...one,
       rotation: { ...one.rotation, plan: plan.id, step: 'queued' },
     }));
-    return this.#changeRotations(keys, () => this.#options.store.add(plan, queued));
+    return this.#changeRotations(keys, async () => {
+      recheck?.();
+      return this.#options.store.add(plan, queued);
+    });
   }
 
   /** Lets running steps finish and starts no more. @throws Failure REQUEST_INVALID */

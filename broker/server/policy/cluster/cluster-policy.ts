@@ -126,6 +126,7 @@ export class ClusterPolicy implements AsyncDisposable {
     by: string,
     why: string,
     rollout: Rollout,
+    recheck?: () => void,
   ): Promise<{ readonly hash: string; readonly stage: StageView | undefined }> {
     await this.#options.store.freshNumber();
     const bytes = await this.read(hash);
@@ -134,7 +135,9 @@ export class ClusterPolicy implements AsyncDisposable {
         'REQUEST_INVALID',
         `no policy with this hash was ever activated or proposed: submit one to the cluster with ${commandName('policy propose')}`,
       );
-    const { id } = await this.#changing.activate(bytes, by, why, rollout).catch(rethrowAsInvalidRequest);
+    const { id } = await this.#changing
+      .activate(bytes, { by, why, recheck }, rollout)
+      .catch(rethrowAsInvalidRequest);
     if (hash === this.holder.current.hash) await this.holder.confirm();
     const stage = this.stage();
     return { hash, stage: stage?.id === id && stage.state !== 'completed' ? stage : undefined };
@@ -145,9 +148,10 @@ export class ClusterPolicy implements AsyncDisposable {
     edit: (active: Uint8Array) => Uint8Array,
     by: string,
     why: string,
+    recheck?: () => void,
   ): Promise<{ readonly hash: string }> {
     try {
-      const { hash } = await this.#changing.amend(edit, by, why);
+      const { hash } = await this.#changing.amend(edit, { by, why, recheck });
       return { hash };
     } catch (cause) {
       if (!(cause instanceof Failure) || cause instanceof EditConflict) throw cause;

@@ -11,7 +11,13 @@ import type { Activation, ActivationRecord, StagePlan } from '../../../state/tab
 import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { firstDifferences } from '../activations.ts';
 import { policyHash } from '../history.ts';
-import { activatePolicy, type PolicyChange, type PolicyTarget, proposePolicy } from '../policy-pipeline.ts';
+import {
+  activatePolicy,
+  type PolicyChange,
+  type PolicyRequest,
+  type PolicyTarget,
+  proposePolicy,
+} from '../policy-pipeline.ts';
 import type { PolicyReadResult } from '../reader.ts';
 import { signedApproval } from './approval-check.ts';
 import type { VerifiedActivations } from './chain.ts';
@@ -36,9 +42,11 @@ const MAX_AMEND_ATTEMPTS = 16;
 /** The compare-and-swap lost to another activation. */
 class ConcurrentActivation extends Failure {}
 
-interface ActivationRequest {
-  readonly by: string;
+interface Requester extends Pick<PolicyRequest, 'by' | 'recheck'> {
   readonly why: string;
+}
+
+interface ActivationRequest extends Requester {
   readonly rollout: Rollout;
   /** True for a tenant's change, which may not cancel another rollout. */
   readonly isAmendment: boolean;
@@ -61,18 +69,18 @@ export class ClusterPolicyChanges {
   }
 
   /** Resolves once the policy is active here or its staged rollout has started. @throws PolicyError, Failure */
-  async activate(bytes: Uint8Array, by: string, why: string, rollout: Rollout): Promise<Activation> {
-    return this.#activate(await this.#readChain(), bytes, { by, why, rollout, isAmendment: false });
+  async activate(bytes: Uint8Array, requester: Requester, rollout: Rollout): Promise<Activation> {
+    return this.#activate(await this.#readChain(), bytes, { ...requester, rollout, isAmendment: false });
   }
 
   /**
    * Activates the edited policy at once. After a concurrent activation it calls `edit` again with the new policy, which
    * this broker then enforces. An approval binds both hashes, so under `governance` that attempt needs a new one.
    */
-  amend(edit: (active: Uint8Array) => Uint8Array, by: string, why: string): Promise<Activation> {
+  amend(edit: (active: Uint8Array) => Uint8Array, requester: Requester): Promise<Activation> {
     return this.#amendments.enqueue(async () => {
       for (let attempt = 0; attempt < MAX_AMEND_ATTEMPTS; attempt++) {
-        const activation = await this.#tryAmend(edit, by, why);
+        const activation = await this.#tryAmend(edit, requester);
         if (activation !== undefined) return activation;
       }
       throw new Failure('BUSY', 'other policy changes keep coming first, so nothing was changed');
@@ -82,8 +90,7 @@ export class ClusterPolicyChanges {
   /** Returns undefined if another activation came first. */
   async #tryAmend(
     edit: (active: Uint8Array) => Uint8Array,
-    by: string,
-    why: string,
+    requester: Requester,
   ): Promise<Activation | undefined> {
     const verifiedActivations = await this.#readChain();
     const { latest, active } = verifiedActivations;
@@ -96,7 +103,7 @@ export class ClusterPolicyChanges {
       });
       return undefined;
     }
-    const request = { by, why, rollout: 'at-once', isAmendment: true } as const;
+    const request = { ...requester, rollout: 'at-once', isAmendment: true } as const;
     try {
       return await this.#activate(verifiedActivations, edit(text), request);
     } catch (error) {
@@ -111,15 +118,17 @@ export class ClusterPolicyChanges {
     request: ActivationRequest,
   ): Promise<Activation> {
     const { latest, active, rejectionReason } = seen;
-    const { by, rollout } = request;
+    const { by, rollout, recheck } = request;
     if (policyHash(bytes) === active.hash && rejectionReason === undefined) {
       refuseDuringStage(latest);
       return active;
     }
     const skipStages =
       typeof rollout !== 'object' || rollout.holdMs < LEAST_HOLD_MS || rollout.minRequests === 0;
-    const activation = await activatePolicy(await this.#target(active), { bytes, by, skipStages }, (change) =>
-      this.#prepare(seen, change, request),
+    const activation = await activatePolicy(
+      await this.#target(active),
+      { bytes, by, skipStages, recheck },
+      (change) => this.#prepare(seen, change, request),
     );
     await this.#follower.catchUp().catch((cause: unknown) => {
       const message = `the cluster has activated the policy, but this broker does not enforce it yet: ${commandName('status')} shows why`;
