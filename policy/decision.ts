@@ -107,6 +107,8 @@ export interface Budget {
   /** The limit's name, or else the id of its rule. */
   readonly name: string;
   readonly limit: Limit;
+  /** No rule enforces it before this time, in Unix milliseconds. */
+  readonly notBefore: number;
   /** The rules that enforce it. A dry-run rule only counts. */
   readonly rules: readonly { readonly workloads: readonly Pattern[]; readonly keys: readonly Pattern[] }[];
 }

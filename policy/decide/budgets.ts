@@ -6,7 +6,7 @@ import { limitName } from '../rule/describe-limit.ts';
 
 /** Returns each budget once, however many rules share it. */
 export function budgetsOfRules(rules: readonly LoadedRule[]): Budget[] {
-  const budgets = new Map<string, Budget & { readonly rules: LoadedRule[] }>();
+  const budgets = new Map<string, Pick<Budget, 'name' | 'limit'> & { readonly rules: LoadedRule[] }>();
   for (const rule of rules) {
     for (const limit of rule.dynamic?.limits ?? []) {
       if (limit.perMs !== undefined) continue;
@@ -14,5 +14,8 @@ export function budgetsOfRules(rules: readonly LoadedRule[]): Budget[] {
       if (rule.dynamic?.observeUntil === undefined) budget.rules.push(rule);
     }
   }
-  return [...budgets.values()];
+  return [...budgets.values()].map((budget) => ({
+    ...budget,
+    notBefore: Math.min(...budget.rules.map(({ dynamic }) => dynamic?.schedule.notBefore ?? 0)),
+  }));
 }

@@ -13,13 +13,17 @@ const RENEW = 'review it, and write a new baseline';
 const unknown = (subject: string, detail: string): Drift => ({ subject, result: 'unknown', detail });
 
 /** Returns a row for each change, and for everything that either snapshot lacks. */
-export function driftRows(before: Snapshot, after: Snapshot): PostureRow[] {
+export function driftRows(
+  before: Snapshot,
+  after: Snapshot,
+  budgetLosses: readonly number[] = [],
+): PostureRow[] {
   const origins = new Set([...after.brokers, ...before.brokers].map(({ origin }) => origin));
   const settings = [...origins].flatMap((origin) =>
     settingsDrift(origin, brokerIn(before, origin), brokerIn(after, origin)),
   );
   return [
-    ...policiesDrift(before, after).map((drift) => ({ check: 'policy-drift', ...drift })),
+    ...policiesDrift(before, after, budgetLosses).map((drift) => ({ check: 'policy-drift', ...drift })),
     ...settings.map((drift) => ({ check: 'settings-drift', ...drift })),
   ];
 }
@@ -29,7 +33,7 @@ function brokerIn({ brokers }: Snapshot, origin: string): Broker | undefined {
 }
 
 /** Brokers usually share one policy, so each distinct pair is compared once. */
-function policiesDrift(before: Snapshot, after: Snapshot): Drift[] {
+function policiesDrift(before: Snapshot, after: Snapshot, budgetLosses: readonly number[]): Drift[] {
   const compared = new Set<string>();
   return after.brokers.flatMap(({ origin, policy }) => {
     if (policy === null) return unknown(origin, 'its policy could not be read');
@@ -41,7 +45,7 @@ function policiesDrift(before: Snapshot, after: Snapshot): Drift[] {
     if (before.policies[old]?.join('\n') === after.policies[policy]?.join('\n')) return [];
     const found = policyDrift(
       { policy: policyIn(before, old), keys: before.keys },
-      { policy: policyIn(after, policy), keys: after.keys },
+      { policy: policyIn(after, policy), keys: after.keys, budgetLosses },
     );
     if (before.keys === null)
       found.push(unknown('policy', `it changed, and the baseline does not say which keys existed: ${RENEW}`));

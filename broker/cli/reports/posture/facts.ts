@@ -10,7 +10,7 @@ import type { OpenLog } from '../../investigation/query/open-log.ts';
 import { reviewedPolicy } from '../../investigation/query/reviewed-policy.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { isDenial } from '../../shared/denied-request.ts';
-import { changesOf, countsOf, findingsOf } from '../log-records.ts';
+import { changesOf, countsOf, entriesOf, findingsOf } from '../log-records.ts';
 import { overdueRotations } from '../overdue-rotations.ts';
 import { isEarlierOrigin, type Lineage } from './lineage.ts';
 
@@ -84,9 +84,21 @@ async function historyOf(logs: readonly OpenLog[], now: number) {
   );
   const closing = await changesOf(logs, { operation: 'Admin.AcknowledgeFindings' });
   return {
+    budgetLosses: await budgetLossesOf(logs),
     usedRules: new Set(uses.map(({ rule }) => rule)),
     isYoung: oldest.every(({ entries }) => entries.every(({ entry }) => entry.time > since)),
     bypasses: (await findingsOf(logs, closing, { kind: 'token' })).filter((one) => !one.acknowledged),
     gaps: messagesOf(await new History(logs).gaps({ about: 'report', since })),
   };
+}
+
+/** Returns when a recovery exhausted the budgets. */
+async function budgetLossesOf(logs: readonly OpenLog[]): Promise<number[]> {
+  const restores = await entriesOf(logs, { kind: 'log', operation: 'log.restore' });
+  const leaves = await entriesOf(logs, { kind: 'method', operation: 'cluster.leave' });
+  const skips = await entriesOf(logs, { kind: 'method', operation: 'Admin.GoOnWithout' });
+  const repairs = [...leaves, ...skips].filter(
+    ({ performed, detail }) => performed === 'yes' && detail['nothingLost'] !== true,
+  );
+  return [...restores, ...repairs].map(({ time }) => Date.parse(time));
 }

@@ -463,6 +463,47 @@ it('takes neither a renamed rule, nor a part with a higher limit, for a harmless
   expect(failures(before, side({ rules: [{ ...whole, workloads: [id('a')] }, higher] }))).toHaveLength(1);
 });
 
+const MONTHLY = { max: 100, per: 'month', zone: 'UTC', by: 'key' };
+const REST = { ...MONTHLY, max: 40 };
+const LIFE = { ...LIMIT, per: 'life' };
+const GUARDED = { operations: ['sign-jwt'], guards: [{ unique: 'int(request.jwt.claims.n)' }] };
+
+it.each([
+  ['is as advised', {}, [{}], true],
+  ['has a named limit', { limits: ['month'] }, [{ limits: ['rest'] }], true],
+  ['keeps a rate limit', { limits: [MONTHLY, LIMIT] }, [{ limits: [REST, LIMIT] }], true],
+  ['drops a rate limit', { limits: [MONTHLY, LIMIT] }, [{}], false],
+  ['leaves a shared rate limit', { limits: [MONTHLY, 'shared'] }, [{ limits: [REST, LIMIT] }], false],
+  ['renews a lifetime budget', { limits: [MONTHLY, LIFE] }, [{ limits: [REST, LIFE] }], false],
+  ['outlasts the month', {}, [{ 'not-after': '2027-04-01T00:00:01Z' }], false],
+  ['allows more', {}, [{ limits: [{ ...MONTHLY, max: 101 }] }], false],
+  ['counts by day', {}, [{ limits: [{ ...REST, per: 'day' }] }], false],
+  ['drops a quorum', { quorum: QUORUM }, [{ quorum: undefined }], false],
+  ['has guards', GUARDED, [{}], false],
+  ['is one of two', {}, [{}, {}], false],
+  ['hides a higher limit of the original', {}, [{}], false, { limits: [{ ...MONTHLY, max: 101 }] }],
+])('judges a rule that bridges a lost month and %s', (_how, terms, changes, passes, edit = {}) => {
+  const end = '2027-04-01T00:00:00Z';
+  const rule = { ...RULE, limits: [MONTHLY], ...terms };
+  const copies = changes.map((change, i) => ({
+    ...rule,
+    id: `copy-${i}`,
+    limits: [REST],
+    'not-after': end,
+    ...change,
+  }));
+  const limits = { month: MONTHLY, shared: LIMIT };
+  const before = side({ ...BASE, limits, rules: [rule] });
+  const after = side({
+    ...BASE,
+    limits: { ...limits, rest: REST },
+    rules: [{ ...rule, 'not-before': end, ...edit }, ...copies],
+  });
+  expect(failures(before, after)).not.toEqual([]);
+  const found = failures(before, { ...after, budgetLosses: [Date.parse('2027-03-10T00:00Z')] });
+  expect(found.length === 0, JSON.stringify(found)).toBe(passes);
+});
+
 it('fails if a rate limit replaces a quorum, and only lists an added quorum', () => {
   const approved = side(policyWith({ 'rules.quorum': QUORUM }));
   expect(failures(approved, side(policyWith({ 'rules.limits': [LIMIT] })))).toMatchObject([

@@ -14,6 +14,7 @@ import { matchesPattern, parseKeyPattern } from '../../../../policy/rule/pattern
 import { formatSourceIssue } from '../../../../policy/source/source-issue.ts';
 import type { PostureRow } from './checks.ts';
 import { splitPartTest } from './split-rules.ts';
+import { standInTest } from './stand-in-rules.ts';
 
 /** A change whose result is `pass` is only listed. */
 export type Drift = Omit<PostureRow, 'check'>;
@@ -22,6 +23,8 @@ interface Side {
   readonly policy: PolicyText;
   /** Null if the keys could not be listed. */
   readonly keys: readonly string[] | null;
+  /** See `standInTest`. */
+  readonly budgetLosses?: readonly number[];
 }
 
 /** Maps a key name to its label in the report. A sample name stands for the future keys under a pattern. */
@@ -38,8 +41,11 @@ export function policyDrift(before: Side, after: Side, maxSteps?: number): Drift
   const existing = keyNames(before, after.policy.loaded);
   const coversExisting = existingKeyTest(existing);
   const isSplitPart = splitPartTest(before.policy.loaded, after.policy.loaded);
+  const isByStandIns = standInTest(before.policy, after.policy, after.budgetLosses ?? []);
   const judge = ({ keys, widenedBy, rules }: AccessChange): Drift['result'] => {
     if (widenedBy?.join() === 'counters' && rules.every(isSplitPart)) return 'pass';
+    const isOfLimits = widenedBy?.every((term) => term === 'counters' || term === 'limits');
+    if (isOfLimits && isByStandIns(rules)) return 'pass';
     if (widenedBy !== undefined) return 'fail';
     // `random` uses no key.
     if (keys === '') return 'pass';

@@ -24,7 +24,10 @@ export function postureReport(
   const { baseline, rows: successions = [] } = recorded ? followLineage(recorded, origins, lineage) : {};
   // Comparing a snapshot with itself finds what it lacks to serve as a baseline.
   const earlier = baseline === undefined ? snapshot : baseline.snapshot;
-  const drifted = [...successions, ...(earlier ? driftRows(earlier, snapshot) : [])];
+  const drifted = [
+    ...successions,
+    ...(earlier ? driftRows(earlier, snapshot, facts.history?.budgetLosses) : []),
+  ];
   const { fail = [], unknown = [], pass = [] } = Object.groupBy(drifted, ({ result }) => result);
   const rows = [...checked, ...fail, ...unknown];
   const compared = baseline && compare(checked, baseline, origins);

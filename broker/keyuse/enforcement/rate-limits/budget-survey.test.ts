@@ -79,6 +79,15 @@ describe('the list of budgets', () => {
     expect((await list()).counters).toMatchObject([{ left: 0, isLost: true, isLow: true }]);
   });
 
+  it.each([
+    ['2027-04-30T22:00:00Z', false],
+    ['2027-04-30T21:00:00Z', true],
+  ])('a lost month whose rule starts at %s is low: %s', async (notBefore, isLow) => {
+    const { list, lose } = open(limited(MONTH, { 'not-before': notBefore }));
+    lose();
+    expect((await list()).counters).toMatchObject([{ isLost: true, isLow }]);
+  });
+
   it("includes other brokers' uses, or says that it may not", async () => {
     const connected = open(limited(LIFE), async () => void connected.use('app/k', 7));
     expect(await connected.list()).toMatchObject({ counters: [{ used: 7 }], isStale: false });

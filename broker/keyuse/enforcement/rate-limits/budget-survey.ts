@@ -107,7 +107,8 @@ export class BudgetSurvey {
     const id = period === undefined ? limit.id : periodCounter(limit.id, period.name);
     const unused = unusedCounter(budget, period);
     if (usage.isSpent(id)) {
-      yield [{ ...unused, used: limit.max, left: 0, isLost: true, isLow: isWatchedBudget(budget) }];
+      const isLow = isWatchedBudget(budget) && !waitsForNextPeriod(budget, clock.now());
+      yield [{ ...unused, used: limit.max, left: 0, isLost: true, isLow }];
       return;
     }
     if (period?.isUsable === false) {
@@ -122,6 +123,10 @@ export class BudgetSurvey {
     };
     for (const rows of usage.pages(id)) yield rows.length === 0 ? [unused] : rows.map(counterOf);
   }
+}
+
+function waitsForNextPeriod({ limit: { calendar }, notBefore }: Budget, now: number): boolean {
+  return calendar !== undefined && notBefore >= periodOf(calendar, now).endsAt;
 }
 
 function unusedCounter({ name, limit }: Budget, period: ChargedPeriod | undefined): Counter {
