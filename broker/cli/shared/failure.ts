@@ -184,8 +184,7 @@ function advise(
   { retry_after: retryAfter, approval, link, profile, clock, state = 'open' }: LastmileError['metadata'],
 ): string {
   if (retryAfter !== undefined) return `try again in ${formatWait(Number.parseFloat(retryAfter) * 1000)}`;
-  if (clock === 'needs-accept' || clock === 'outvoted')
-    return `an operator can compare the clocks with ${lastmile`clock show`}`;
+  if (clock === 'needs-accept') return `an operator can compare the clocks with ${lastmile`clock show`}`;
   if (clock !== undefined) return 'try again in a minute';
   if (reason === 'APPROVAL_REQUIRED' && state !== 'open')
     return 'this request is closed: repeating the command asks the approvers again';

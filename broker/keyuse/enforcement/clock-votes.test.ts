@@ -101,7 +101,7 @@ describe.each([false, true])('among peers (of release 0.5.0: %s)', (isOld) => {
   beforeEach(() => {
     a.isOld = isOld;
     b.isOld = isOld;
-    pass(1);
+    pass(200);
   });
 
   describe.each([63_000, -63_000, 9 * HOUR, -9 * HOUR, 400 * DAY, -400 * DAY])(

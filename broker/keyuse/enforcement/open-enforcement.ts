@@ -78,7 +78,7 @@ export async function openEnforcement(options: {
   using opening = new DisposableStack();
   const votes = opening.use(cluster && new ClockVotes(cluster, clock));
   // A broker that has left its cluster drops the verdict in its record.
-  if (votes === undefined) clock.compare();
+  clock.compare();
   const startedMs = clock.steadyNow();
   // If this start has a wrong date, the next one still needs the earlier usage.
   const keptUpTo = (): number => (clock.unseenMs() > 0 ? startedMs : 0);

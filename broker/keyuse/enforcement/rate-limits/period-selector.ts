@@ -58,8 +58,9 @@ export class PeriodSelector {
     const later = open.find((name) => name > current.name);
     if (later !== undefined) {
       const ahead = periodNamed(calendar, later);
-      if (ahead.startsAt === current.endsAt)
+      if (ahead.startsAt === current.endsAt) {
         return charged(later, this.#after(limitId, calendar, ahead), now);
+      }
     }
     const next = this.#after(limitId, calendar, current);
     if (open.includes(current.name)) return charged(current.name, next, now);
