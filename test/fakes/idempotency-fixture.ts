@@ -112,11 +112,16 @@ export class RepeatFixture {
   keyUse!: KeyUse;
   /** Digests of the data sent to tokens for signing, in order. */
   readonly signed: string[] = [];
+  /** A rotation that waits for every confirmation. */
+  readonly confirmations = {
+    isConfirmable: () => true,
+    confirm: async (_key: string, _version: number, recheck?: () => void) => recheck?.(),
+  };
   readonly #root: string;
   readonly directory: string;
   readonly #keys: TokenKeys;
   readonly #pool: TokenPool;
-  readonly #verifier = inlineVerifier();
+  readonly verifier = inlineVerifier();
   readonly #encryptions: EncryptionCounter;
   #counters!: Enforcement;
   #isRecording = false;
@@ -228,12 +233,13 @@ export class RepeatFixture {
       pool: this.#pool,
       freezes: this.freezes,
       audit: log,
-      verifier: this.#verifier,
+      verifier: this.verifier,
       encryptions: this.#encryptions,
       enforcer: this.#counters.enforcer,
       requests: { ...this.#counters.requests, ...(secret && { secret }) },
       clock: clock ?? { now: () => Date.now(), uncertaintyMs: () => 0 },
       generation: () => 0,
+      confirmations: () => this.confirmations,
       rotationOf: () => undefined,
       keyPools: new KeyPools({ store: this.store, catalog: this.catalog, freezes: freezesIn(this.store) }),
       minDecrypt: minDecryptIn(this.store, this.catalog),
@@ -356,7 +362,7 @@ export class RepeatFixture {
     await this.approvals.close();
     await this.#counters.close();
     await this.#keys.settled();
-    await this.#verifier.close();
+    await this.verifier.close();
     this.store.close();
     const misuse = this.tokens.flatMap((token) => token.misuse.map((what) => `${token.name}: ${what}`));
     if (misuse.length > 0) throw new Error(`tokens were misused: ${misuse.join('; ')}`);

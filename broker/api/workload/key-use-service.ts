@@ -226,6 +226,8 @@ export function keyUseHandlers(
           'the entry is in the audit log but is not signed yet: the token with the log key is unavailable',
         );
       }
+      // The caller may have been frozen during the wait for a checkpoint.
+      await keyUse.callerValidator.identify(caller, call, 'get-receipt');
       return receiptCodec.encode({ receipt, entry: shown, leafHash: leafHash(entry) });
     },
   };

@@ -22,6 +22,8 @@ export function ownApprovalHandlers(
       listCodec.decode(payload);
       await callerValidator.identify(caller, call, 'Approvals.List');
       const views = await approvals.list((act) => isRequester(caller, act), { limit: MAX_LISTED });
+      // The caller may have been frozen meanwhile.
+      await callerValidator.identify(caller, call, 'Approvals.List');
       return listCodec.encode({ approvals: views.map(summaryOf) });
     },
 
@@ -30,6 +32,7 @@ export function ownApprovalHandlers(
       await callerValidator.identify(caller, call, 'Approvals.Withdraw');
       const by = actorOf(caller);
       const view = await approvals.get(id, by);
+      await callerValidator.identify(caller, call, 'Approvals.Withdraw');
       if (view === undefined || !isRequester(caller, view.act))
         throw await callerValidator.refuse(
           caller,

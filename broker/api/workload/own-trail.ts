@@ -57,7 +57,10 @@ export function ownTrailHandler(options: OwnTrailOptions): Handler {
         isShown: (entry: EntryDraft) => isForWorkload(entry, caller),
         attachment: async () => undefined,
       };
-      return trailCodec.encode(await trailPage(options, query, disclosure, call));
+      const page = await trailPage(options, query, disclosure, call);
+      // The caller may have been frozen meanwhile.
+      await callerValidator.identify(caller, call, OPERATION);
+      return trailCodec.encode(page);
     } finally {
       readers.delete(query.subject);
     }

@@ -208,8 +208,9 @@ export class Rotations {
   }
 
   /** Durably records that the next version is in place. Its activation follows. @throws see `isConfirmable` */
-  confirm(key: string, version: number): Promise<void> {
+  confirm(key: string, version: number, recheck?: () => void): Promise<void> {
     return this.#work.inTurn(key, async () => {
+      recheck?.();
       if (!this.isConfirmable(key, version)) return;
       const row = this.#rowOf(key);
       // An urgent rotation waits for nothing, and must stay urgent.

@@ -1,6 +1,6 @@
 // @module-tag heavy
 
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ANNA, actingFor, withCredential } from '../../../test/fakes/attested.ts';
 import { API, callerOf, callFor, OTHER } from '../../../test/fakes/key-use-fixture.ts';
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
@@ -102,6 +102,19 @@ describe('activating a key version that first needs a certificate or distributio
     expect(broker.inUse(key)).toBe(1);
     await broker.pass(MINUTE);
     expect(broker.inUse(key)).toBe(2);
+  });
+
+  it('confirms nothing if the policy drops the workload while it waits for the rotation', async () => {
+    await admin('RotateKey');
+    const { rotations } = broker.rotating;
+    const original = rotations.confirm.bind(rotations);
+    vi.spyOn(rotations, 'confirm').mockImplementation((...all) => {
+      settings('needs: certificate');
+      return original(...all);
+    });
+    await expect(confirm()).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+    await broker.pass(MINUTE);
+    expect(broker.inUse(key)).toBe(1);
   });
 
   it("an operator's confirmation that a new version is ready does not carry over to its replacement after a compromise", async () => {

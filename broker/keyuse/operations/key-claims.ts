@@ -148,9 +148,10 @@ export class KeyClaims {
       intent: { ...lookupIntent('release-key', key), operation: 'claim-key' },
       problem: () => releaseProblem(request),
       answer: async (use, access) => {
-        const claim = this.#releasable(use, access);
+        const authorise = (): PoolClaim => this.#releasable(use, access);
+        const claim = authorise();
         const change = changeOf({ ...claim, state: 'released' });
-        const leafIndex = await access.change(use, change, () => keyPools.release(claim));
+        const leafIndex = await access.change(use, change, authorise, () => keyPools.release(claim));
         return { key, version: claim.version, leafIndex };
       },
     });

@@ -41,15 +41,19 @@ export class KeyConfirmation {
     return useKey(caller, call, {
       intent: lookupIntent('confirm-key-version', key, version),
       answer: async (use, access) => {
+        const authorise = (): void => {
+          if (!mayConfirm(policy(), caller, key)) throw new Refused(use, denied());
+        };
+        authorise();
         const rotations = confirmations?.();
-        if (rotations === undefined || !mayConfirm(policy(), caller, key)) throw new Refused(use, denied());
+        if (rotations === undefined) throw new Refused(use, denied());
         try {
           if (!rotations.isConfirmable(key, version)) return;
         } catch (error) {
           throw error instanceof Failure ? new Refused(use, error) : error;
         }
         const change = { operation: 'KeyUse.ConfirmKeyVersion', detail: { version } };
-        await access.change(use, change, () => rotations.confirm(key, version));
+        await access.change(use, change, authorise, (recheck) => rotations.confirm(key, version, recheck));
       },
     });
   }

@@ -67,7 +67,12 @@ class WorkloadUse implements AttemptedUse, ReservedUse {
     if (change instanceof Failure) throw change;
     // After the key has been used, the rest is already paid for: checking the result, the second half of a
     // re-encryption, or another version's MAC. It is enough that the new policy allows it, and nothing is reserved again.
-    if (hasUsedKey || permitted.opened !== undefined || permitted.triedBefore !== undefined) return;
+    if (hasUsedKey || permitted.opened !== undefined || permitted.triedBefore !== undefined) {
+      // Under a new policy, `recheck` leaves the approval to the next reservation.
+      const rejection = change && reservation.approval?.rejectionReason();
+      if (rejection !== undefined) throw rejection;
+      return;
+    }
     if (change !== undefined) throw new PolicyChanged(this.#reserveAgain.bind(this, change));
     if (this.#parts.sinks?.isStoppingKeyUse === true) {
       throw new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind');

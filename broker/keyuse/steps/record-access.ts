@@ -6,7 +6,7 @@ import { auditedChange } from '../../audit/entry/audited-change.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { PoolClaim } from '../../state/tables/pool-claim-rows.ts';
-import type { Refused, Use } from '../use.ts';
+import { Refused, type Use } from '../use.ts';
 import { conclude, failed } from './conclude.ts';
 import { decide, evaluate } from './decide.ts';
 import type { StepParts } from './parts.ts';
@@ -42,8 +42,30 @@ export class RecordAccess {
     return evaluate(this.#parts, use, use.decisionInputs).effect === 'allow';
   }
 
+  /** Repeats `authorise`, which throws Refused, once the first entry is durable. `run` rechecks after its own waits. */
+  change(
+    use: Use,
+    change: Change,
+    authorise: () => unknown,
+    run: (recheck: () => void) => Promise<void>,
+  ): Promise<number> {
+    const reauthorise = (): void => {
+      try {
+        this.revalidate(use);
+        authorise();
+      } catch (error) {
+        // The change's second entry records the refusal.
+        throw error instanceof Refused ? error.failure : error;
+      }
+    };
+    return this.#audited(use, change, () => {
+      reauthorise();
+      return run(reauthorise);
+    });
+  }
+
   /** Runs a change between two audit entries, so that no crash leaves a change that the audit log lacks. */
-  async change({ caller, key }: Use, change: Change, run: () => Promise<unknown>): Promise<number> {
+  async #audited({ caller, key }: Use, change: Change, run: () => Promise<unknown>): Promise<number> {
     const subject = caller.identity.spiffeId.id;
     const entry: EntryDraft = { kind: 'method', subject, key, decision: 'allow', ...change };
     const { leafIndex } = await auditedChange(this.#parts.audit, entry, run);
@@ -60,7 +82,7 @@ export class RecordAccess {
     const reservation = await reserve(parts, permitted);
     const reserved = { permitted, reservation, attempts: [], input: undefined };
     try {
-      await this.change(use, change, async () => {
+      await this.#audited(use, change, async () => {
         const changed = recheck(parts, permitted, reservation);
         if (changed instanceof Failure) throw changed.reason === 'KEY_UNUSABLE' ? lostRace() : changed;
         if (changed !== undefined) throw new Failure('BUSY', 'the policy has just changed: try again');
@@ -78,6 +100,7 @@ export class RecordAccess {
 
   /** Audits a retry that is answered from a stored record, and charges nothing. */
   repeat(use: Use, decision: Decision, version: number): Promise<number> {
+    this.revalidate(use);
     return auditRepeat(this.#parts, use, decision, { version });
   }
 }

@@ -44,9 +44,11 @@ export async function reserveWithoutToken<P extends Permitted>(
 ): Promise<Reserved<P>> {
   const reservation = await reserve(parts, permitted);
   const change = recheck(parts, permitted, reservation);
-  if (!(change instanceof Failure)) return { permitted, reservation };
+  if (change === undefined) return { permitted, reservation };
   await reservation.settle('no');
-  throw new Refused(use, change, permitted.decision);
+  if (change instanceof Failure) throw new Refused(use, change, permitted.decision);
+  // A new policy allows the use too, but may have other costs.
+  return reserveWithoutToken(parts, { ...permitted, decision: change }, use);
 }
 
 async function reserveWhenApproved(

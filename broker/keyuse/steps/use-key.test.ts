@@ -186,3 +186,19 @@ it.each([
   await uses.sign();
   expect(append).toHaveBeenLastCalledWith(expect.anything(), row.mayWaitMs);
 });
+
+it.each(['decrypt', 're-encrypt'])(
+  "audits the key and the version if a version's state stops %s, during its wait or before",
+  async (name) => {
+    const choose = fixture.pool.choose.bind(fixture.pool);
+    vi.spyOn(fixture.pool, 'choose').mockImplementationOnce(async (...all) => {
+      const chosen = await choose(...all);
+      await fixture.catalog.changeStates([fixture.catalog.find(KEYS.encrypt, 1)], 'suspended');
+      return chosen;
+    });
+    await failureOf(uses[name]());
+    await failureOf(uses[name]());
+    const refusal = { reason: 'KEY_UNUSABLE', rule: 'app-keys', key: KEYS.encrypt, inputs: { pinned: 1 } };
+    expect(fixture.log.refusals).toMatchObject([refusal, refusal]);
+  },
+);

@@ -53,11 +53,14 @@ export async function verifyInBroker(
   // This use has no audit entry, so its charges are recorded here.
   await reservation.settle('yes');
   parts.enforcer.counted(reservation, { identity: caller.identity, key });
-  const matches = (next: Reserved<KeyPermitted>): Promise<boolean> => {
+  const matches = async (next: Reserved<KeyPermitted>): Promise<boolean> => {
     assertStillPermitted(parts, next);
-    return isValid(next.permitted);
+    if (!(await isValid(next.permitted))) return false;
+    // The verifier has a queue.
+    assertStillPermitted(parts, next);
+    return true;
   };
-  const matched = (await isValid(first)) ? first : await search.findLater(reservation, matches);
+  const matched = (await matches(reserved)) ? first : await search.findLater(reservation, matches);
   if (matched === undefined) assertStillPermitted(parts, reserved);
   const decisive = matched ?? first;
   recordConsumer(parts, decisive);
