@@ -17,6 +17,8 @@ async function askEveryBroker(
   line: string,
   check: (answer: Answer, json: unknown) => void,
 ): Promise<boolean> {
+  // A report's period excludes the present millisecond.
+  await sleep(1);
   let isAnswered = false;
   for (const host of world.deployment.running) {
     const result = await world.command(host, line);
