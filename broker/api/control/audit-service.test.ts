@@ -196,3 +196,20 @@ it("finds attestation evidence and its key uses by digest, within the caller's r
   await expect(ask({ digest })).rejects.toThrow('no evidence with that digest in your scope');
   await logged.close();
 });
+
+it("Audit.CountUses reports the losses after a version's creation, and no earlier one", async () => {
+  await fixture.create('app/k', 'ES256');
+  const logged = new AuditLogFixture();
+  const log = await logged.open();
+  const done = { subject: 'lastmile', decision: 'allow', performed: 'yes' } as const;
+  await log.append({ ...done, kind: 'log', operation: 'log.accept' });
+  await log.append({ ...done, kind: 'method', operation: 'Admin.CreateKey', key: 'app/k' });
+  const { leafIndex } = await log.append({ ...done, kind: 'log', operation: 'log.accept' });
+  const handler = operatorHandlers({ ...services, reader: log.reader }).get('/lastmile.v1.Audit/CountUses')!;
+  const request = codec('lastmile.v1.CountUsesRequest').encode({ key: 'app/k', version: 1 });
+  const response = await handler(callerOf(ALICE), callFor(), request);
+  expect(codec('lastmile.v1.CountUsesResponse').decode(response)).toMatchObject({
+    start: { losses: [{ leaf: leafIndex }] },
+  });
+  await logged.close();
+});

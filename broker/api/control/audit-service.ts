@@ -4,6 +4,7 @@ import { isKeyName } from '../../../policy/names/key-name.ts';
 import { compileScope } from '../../../policy/rule/scope.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import type { HeadsHistory } from '../../audit/heads/heads-history.ts';
+import { startFrom } from '../../audit/query/log-start.ts';
 import type { EntryFilter, EntryPage } from '../../audit/reader/durable-entries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { useTotals } from '../../audit/reader/use-totals.ts';
@@ -71,9 +72,10 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
     const {
       totals,
       continueBefore = 0,
-      isFromCreation,
+      creationLeaf,
     } = await withCallSignal(call, (signal) => useTotals(services.reader, query, halfTime, signal));
-    const start = continueBefore > 0 || isFromCreation ? undefined : await services.reader.history.start();
+    const start =
+      continueBefore > 0 ? undefined : startFrom(await services.reader.history.start(), creationLeaf);
     const otherOrigins = services.otherOrigins?.() ?? [];
     const formerMembers = await formerMembersOf(services);
     return { totals, continueBefore, scoped: scope !== undefined, start, otherOrigins, formerMembers };

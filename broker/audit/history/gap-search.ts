@@ -2,7 +2,7 @@
 
 import { isRecord } from '../../common/unknown.ts';
 import { type Membership, recordedMembers, wasMemberSince } from '../query/cluster-members.ts';
-import { acceptedGapsOf, logStartOf } from '../query/log-start.ts';
+import { acceptedGapsOf, logStartOf, startFrom } from '../query/log-start.ts';
 import { areMerged, formerMembersIn, type NamedLog, unqueriedOrigins } from '../query/multi-log.ts';
 import {
   type AcceptedGap,
@@ -18,8 +18,12 @@ import { gapOfCopy } from './whole-copy.ts';
 /** What a response says about its log. */
 export type Reported = Partial<Coverage>;
 
-interface SearchOptions extends Period {
+export interface SearchOptions extends Period {
+  /** Asks only about the entries of a single log from this leaf index on. */
+  readonly fromLeaf?: number | undefined;
+  /** Tells the user how to add a log in `DIR`. Defaults to `--also`. */
   readonly include?: string;
+  /** By origin, the coverage that came with results of another method than `Audit.Query` or `Audit.Count`. */
   readonly reported?: ReadonlyMap<string, Reported>;
 }
 
@@ -30,14 +34,19 @@ export const SCOPED_ROLE =
 export class GapSearch {
   readonly #logs: readonly NamedLog[];
   readonly #period: Period;
+  readonly #fromLeaf: number | undefined;
   readonly #include: string;
   readonly #reported: Map<string, Reported>;
   readonly #starts = new Map<NamedLog, Promise<LogStart>>();
   #recorded: Promise<Membership> | undefined;
 
-  constructor(logs: readonly NamedLog[], { since, until, include = WITH_ALSO, reported }: SearchOptions) {
+  constructor(
+    logs: readonly NamedLog[],
+    { since, until, fromLeaf, include = WITH_ALSO, reported }: SearchOptions,
+  ) {
     this.#logs = logs;
     this.#period = { since, until };
+    this.#fromLeaf = fromLeaf;
     this.#include = include;
     this.#reported = new Map(reported);
   }
@@ -54,10 +63,11 @@ export class GapSearch {
 
   /** One log's part of `starts`. Its predecessor counts as included if it is among the logs. */
   async startOf(one: NamedLog): Promise<Gap[]> {
-    const start = await this.#start(one);
+    const start = startFrom(await this.#start(one), this.#fromLeaf);
     const predecessor = this.#logs.find(({ origin }) => origin !== '' && origin === start.predecessor);
     const copy = predecessor && (await predecessorCopy(predecessor, start));
-    return await this.#withAcceptances(gapsIn(start, this.#period, this.#include, copy));
+    const gaps = await this.#withAcceptances(gapsIn(start, this.#period, this.#include, copy));
+    return gaps.filter(({ cause }) => this.#fromLeaf === undefined || cause !== 'restored');
   }
 
   /** Brokers that were looked for through the client profile's `controls`, and did not respond. */

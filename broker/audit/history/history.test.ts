@@ -85,3 +85,14 @@ it.each([
   expect(verdictOf(gaps, 'listing').status).toBe(listing);
   expect(verdictOf(gaps, 'absence').status).toBe(absence);
 });
+
+it.each([
+  [255, ['pruned', 'lost', 'unread']],
+  [256, ['lost', 'unread']],
+  [300, ['unread']],
+])('the entries from leaf %i on have the gaps %j', async (fromLeaf, causes) => {
+  const losses = [{ leaf: 300, since: THEN, until: LATER }];
+  const start = { restoredAt: THEN, prunedBefore: 256, losses, uncomparedUntil: LATER };
+  const gaps = await new History([logOf('a', { start })]).gaps({ about: 'selected-logs', fromLeaf });
+  expect(gaps.map(({ cause }) => cause)).toEqual(causes);
+});

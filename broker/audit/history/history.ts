@@ -9,8 +9,8 @@ import {
   withOrigin,
 } from '../query/multi-log.ts';
 import type { LogQueries } from '../query/queries.ts';
-import { GapSearch, type Reported } from './gap-search.ts';
-import type { Gap, Period } from './verdict.ts';
+import { GapSearch, type Reported, type SearchOptions } from './gap-search.ts';
+import type { Gap } from './verdict.ts';
 
 /** What each kind of question needs. Each check is a method of `GapSearch`. */
 const CHECKS = {
@@ -34,12 +34,8 @@ const CHECKS = {
   comparison: ['starts', 'copies', 'formerMembers'],
 } as const satisfies Record<string, readonly (keyof GapSearch)[]>;
 
-export interface Question extends Period {
+export interface Question extends SearchOptions {
   readonly about: keyof typeof CHECKS;
-  /** Tells the user how to add a log in `DIR`. Defaults to `--also`. */
-  readonly include?: string;
-  /** By origin, the coverage that came with results of another method than `Audit.Query` or `Audit.Count`. */
-  readonly reported?: ReadonlyMap<string, Reported>;
 }
 
 export interface Answer<T> {

@@ -107,3 +107,12 @@ export function isPrunedIn({ prunedBefore = 0, retainedSince }: LogStart, { sinc
   if (prunedBefore === 0) return false;
   return !retainedSince || since <= retainedSince;
 }
+
+/** Drops what cannot affect the entries from `leaf` on: a restore, and earlier pruning and losses. */
+export function startFrom(start: LogStart, leaf: number | undefined): LogStart {
+  if (leaf === undefined) return start;
+  const { restoredAt: _restoredAt, prunedBefore = 0, ...rest } = start;
+  const losses = (start.losses ?? []).filter((loss) => loss.leaf > leaf);
+  // The pruned interval begins at the restore, and an acceptance names that time.
+  return leaf < prunedBefore ? { ...start, losses } : { ...rest, losses };
+}

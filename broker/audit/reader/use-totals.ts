@@ -42,8 +42,8 @@ export async function useTotals(
 ): Promise<{
   readonly totals: readonly UseTotal[];
   readonly continueBefore: number | undefined;
-  /** The count reached the entry that created the version, so there are no earlier uses. */
-  readonly isFromCreation?: boolean;
+  /** The entry that created the version, if the count reached it. There are no earlier uses. */
+  readonly creationLeaf?: number;
 }> {
   const totals = new Map<string, UseTotal>();
   let continueBefore = before;
@@ -53,8 +53,9 @@ export async function useTotals(
     continueBefore = page.continueBefore;
     for (const { entry } of page.entries) {
       // Stop at the version's creation, which avoids reading years of older entries.
-      if (isCreationOf(version, entry))
-        return { totals: [...totals.values()], continueBefore: undefined, isFromCreation: true };
+      if (isCreationOf(version, entry)) {
+        return { totals: [...totals.values()], continueBefore: undefined, creationLeaf: entry.leaf };
+      }
       if (
         entry.kind !== 'key-use' ||
         entry.performed === 'no' ||

@@ -4,7 +4,7 @@ import { InvalidArgumentError } from 'commander';
 import { gapText } from '../../../audit/history/gap-advice.ts';
 import type { History, Question } from '../../../audit/history/history.ts';
 import { claimOf, type Gap, verdictOf } from '../../../audit/history/verdict.ts';
-import { isPrunedIn } from '../../../audit/query/log-start.ts';
+import { isPrunedIn, logStartOf, startFrom } from '../../../audit/query/log-start.ts';
 import { unqueriedOrigins } from '../../../audit/query/multi-log.ts';
 import type { Coverage } from '../../../audit/query/queries.ts';
 import { pagesOf } from '../../../audit/reader/paged-log.ts';
@@ -114,7 +114,8 @@ async function countInCopy(source: OpenLog, { key, version, since }: UseQuery): 
     totals.push(...page.totals);
     before = page.continueBefore;
     if (before === undefined) {
-      return { ...coverage, source, totals, ...(page.isFromCreation && { start: {} }) };
+      const start = startFrom(await logStartOf(source.log, coverage), page.creationLeaf);
+      return { ...coverage, source, totals, start };
     }
   }
 }

@@ -1,7 +1,7 @@
 /** Lists or counts the entries of `lastmile audit query`. Only the layout differs between one log and several. */
 
 import type { History, Question } from '../../../../audit/history/history.ts';
-import { type Gap, unreadGaps } from '../../../../audit/history/verdict.ts';
+import { unreadGaps } from '../../../../audit/history/verdict.ts';
 import type { Dimension } from '../../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../../audit/query/filter.ts';
 import { mergeByTime, type NamedLog, unqueriedOrigins } from '../../../../audit/query/multi-log.ts';
@@ -68,7 +68,7 @@ export async function printEntries(
     (listing) => ({ ...questionOf(flags, listing.shown), since: shownSince(listing, flags) }),
   );
   const { rows, pages, shown } = answer.found;
-  const gaps = withinLeafRange(answer.gaps, pages, flags);
+  const { gaps } = answer;
   const page = isMerged ? undefined : pages[0];
   const summary = page ? pageSummary(answer.found, page, flags) : mergedSummary(answer.found, flags);
   if (flags.json === true) await write(stdout, json({ ...summary.fields, gaps }));
@@ -170,7 +170,7 @@ export async function printCounts(
   const each = answer.found;
   const total = totalOf(each);
   const shortfalls = unreadGaps(each.flatMap(({ shortfall }) => shortfall || []));
-  const gaps = [...withinLeafRange(answer.gaps, each, flags), ...shortfalls];
+  const gaps = [...answer.gaps, ...shortfalls];
   const hasLeaves = !history.isMerged;
   const rows = rowsOf(new GroupSums(each.flatMap(({ groups }) => groups)).list(), by, hasLeaves);
   const summary = hasLeaves && each[0] ? countSummary(each[0]) : mergedCountSummary(each);
@@ -219,7 +219,7 @@ function mergedCoverage(answers: readonly WithOrigin<Coverage>[]) {
 function questionOf(flags: QueryFlags, found: number): Question {
   const { since, until, fromLeaf, before } = flags;
   const isOneLog = selectsOneBroker(flags) || (fromLeaf ?? before) !== undefined;
-  if (isOneLog) return { about: 'selected-logs', since, until };
+  if (isOneLog) return { about: 'selected-logs', since, until, fromLeaf };
   return { about: found > 0 ? 'matches' : 'visible-entries', since, until };
 }
 
@@ -228,13 +228,6 @@ function shownSince({ rows, shown }: Listing, { since, limit, all, oldestFirst }
   const oldest = rows.at(-1);
   if (all || oldestFirst || shown < limit || oldest === undefined) return since;
   return new Date(Date.parse(oldest.entry.time) + 1).toJSON() ?? since;
-}
-
-/** With `--from-leaf`, only pruning matters, because the query excludes earlier logs. */
-function withinLeafRange(gaps: Gap[], answers: readonly Coverage[], { fromLeaf }: QueryFlags): Gap[] {
-  if (fromLeaf === undefined) return gaps;
-  if (answers.every(({ prunedBefore }) => fromLeaf >= prunedBefore)) return [];
-  return gaps.filter(({ cause }) => cause === 'pruned');
 }
 
 function totalOf(answers: readonly { readonly total: number }[]): number {
