@@ -1,5 +1,6 @@
 /** Finds every kind of gap that a set of audit logs can have in one period. */
 
+import { lastmile } from '../../common/command-hint.ts';
 import { isRecord } from '../../common/unknown.ts';
 import { type Membership, recordedMembers, wasMemberSince } from '../query/cluster-members.ts';
 import { acceptedGapsOf, logStartOf, startFrom } from '../query/log-start.ts';
@@ -221,9 +222,12 @@ function unlistedBrokers(answers: readonly Reported[]): Gap[] {
 }
 
 /** Only a log that is recorded as lost can be accepted. Any other may still be read. */
-function formerGap({ origin, leftAt, isLost }: FormerLog, include: string): Gap {
+function formerGap({ origin, leftAt, isLost, finalRoot }: FormerLog, include: string): Gap {
   const log = `the log of ${origin}, a member of the cluster until ${leftAt || 'now'},`;
-  if (!isLost) return { cause: 'unread', message: `${log} was not read: ${include}` };
+  const ifLost = finalRoot
+    ? ''
+    : `, or record its loss with ${lastmile`cluster final-log --lost ${origin} --reason '…'`}`;
+  if (!isLost) return { cause: 'unread', message: `${log} was not read: ${include}${ifLost}` };
   const message = `${log} is recorded as lost: only an answer about a later period can be complete`;
   return { cause: 'unread', message, ...intervalOf(origin, '', leftAt) };
 }
