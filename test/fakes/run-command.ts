@@ -41,7 +41,10 @@ export interface CommandResult {
 export function nodeOf(program: string): string {
   if (!existsSync(program)) return process.execPath;
   const root = join(realpathSync(program), '../..');
-  const own = ['runtime/bin/node', 'node_modules/.bin/node'].map((path) => join(root, path));
+  // A checkout's build is in its `dist/`.
+  const own = ['runtime/bin/node', 'node_modules/.bin/node', '../node_modules/.bin/node'].map((path) =>
+    join(root, path),
+  );
   return own.find((path) => existsSync(path)) ?? process.execPath;
 }
 
