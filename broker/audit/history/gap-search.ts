@@ -11,9 +11,10 @@ import {
   type FormerLog,
   firstEntries,
   type LogStart,
+  type Period,
 } from '../query/queries.ts';
 import { gapsIn, intervalOf, predecessorCopy, WITH_ALSO, withAcceptances } from './log-gaps.ts';
-import { type Gap, type Period, unreadGaps } from './verdict.ts';
+import { type Gap, unreadGaps } from './verdict.ts';
 import { gapOfCopy } from './whole-copy.ts';
 
 /** What a response says about its log. */

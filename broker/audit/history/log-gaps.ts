@@ -3,8 +3,14 @@
 import { coveringGap, EARLIEST } from '../query/accepted-gaps.ts';
 import { isPrunedIn } from '../query/log-start.ts';
 import type { NamedLog } from '../query/multi-log.ts';
-import { type AcceptedGap, firstEntries, type LogInterval, type LogStart } from '../query/queries.ts';
-import type { Gap, Period } from './verdict.ts';
+import {
+  type AcceptedGap,
+  firstEntries,
+  type LogInterval,
+  type LogStart,
+  type Period,
+} from '../query/queries.ts';
+import type { Gap } from './verdict.ts';
 
 /** A copy of the predecessor log that is part of the same answer. */
 interface PredecessorCopy {

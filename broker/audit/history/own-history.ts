@@ -2,9 +2,9 @@
 
 import { widestGaps } from '../query/accepted-gaps.ts';
 import { logStartOf } from '../query/log-start.ts';
-import type { AcceptedGap, LogQueries, LogStart } from '../query/queries.ts';
+import type { AcceptedGap, LogQueries, LogStart, Period } from '../query/queries.ts';
 import { gapsIn, WITH_ALSO } from './log-gaps.ts';
-import type { Gap, Period } from './verdict.ts';
+import type { Gap } from './verdict.ts';
 
 interface OwnLog {
   readonly origin: string;

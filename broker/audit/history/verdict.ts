@@ -2,12 +2,6 @@
 
 import type { Acceptance, LogInterval } from '../query/queries.ts';
 
-/** RFC 3339 in UTC with milliseconds, as in entries. An absent or empty bound is open. */
-export interface Period {
-  readonly since?: string | undefined;
-  readonly until?: string | undefined;
-}
-
 export interface Gap {
   /** `unread` comes from a command that could not read one of its sources, such as a former member's log. */
   readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
@@ -19,9 +13,9 @@ export interface Gap {
 }
 
 /** A `listing` only shows what it found. An `absence` concludes from what it did not find: "none", "unused", "contained". */
-export type Claim = 'listing' | 'absence';
+type Claim = 'listing' | 'absence';
 
-export interface Verdict {
+interface Verdict {
   readonly status: 'complete' | 'accepted' | 'incomplete';
   /** The gaps that make the answer incomplete. */
   readonly blocking: readonly Gap[];

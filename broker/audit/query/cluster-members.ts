@@ -1,9 +1,16 @@
 /** Reads a cluster's membership from what its brokers report, and from runtime manifests, which copies of logs have too. */
 
 import { z } from 'zod';
-import type { Period } from '../history/verdict.ts';
 import type { NamedLog } from './multi-log.ts';
-import { allEntries, allPages, type FormerLog, firstEntries, type LogQueries, type Page } from './queries.ts';
+import {
+  allEntries,
+  allPages,
+  type FormerLog,
+  firstEntries,
+  type LogQueries,
+  type Page,
+  type Period,
+} from './queries.ts';
 
 /** Enough to reach past the entries of a start or shutdown, which may have no `view`. */
 const RECENT_ENTRIES = 20;

@@ -1,7 +1,6 @@
 /** Reads what a log records about its own history: a restore, pruning, losses and accepted gaps. */
 
 import type { Entry } from '../entry/entry-format.ts';
-import type { Period } from '../history/verdict.ts';
 import { acceptedGapsIn, widestGaps } from './accepted-gaps.ts';
 import type { NamedLog } from './multi-log.ts';
 import {
@@ -13,6 +12,7 @@ import {
   type LogLoss,
   type LogQueries,
   type LogStart,
+  type Period,
 } from './queries.ts';
 
 /** Records that a broker started without its data, and what an operator decided about that. */

@@ -51,6 +51,12 @@ export interface LogStart {
   readonly acceptedGaps?: readonly AcceptedGap[];
 }
 
+/** RFC 3339 in UTC with milliseconds, as in entries. An absent or empty bound is open. */
+export interface Period {
+  readonly since?: string | undefined;
+  readonly until?: string | undefined;
+}
+
 /** One log and a closed interval of time. */
 export interface LogInterval {
   readonly origin: string;

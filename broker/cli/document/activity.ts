@@ -1,12 +1,12 @@
 /** Counts key uses and denials over a period, and lists the reasons why such an answer is incomplete. */
 
 import { type Answer, History } from '../../audit/history/history.ts';
-import { type Gap, messagesOf, type Period, verdictOf } from '../../audit/history/verdict.ts';
+import { type Gap, messagesOf, verdictOf } from '../../audit/history/verdict.ts';
 import { NOT_KEY_USE, UNSERVED_REASONS } from '../../audit/query/denials.ts';
 import type { Dimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { logsOf } from '../../audit/query/multi-log.ts';
-import type { LogQueries } from '../../audit/query/queries.ts';
+import type { LogQueries, Period } from '../../audit/query/queries.ts';
 import { countRequests, type RequestCounts } from '../../audit/query/request-counts.ts';
 import { USED } from '../../incident/impact/log-snapshot.ts';
 import type { Timeline } from './document.ts';
