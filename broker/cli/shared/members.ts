@@ -11,6 +11,8 @@ export interface MemberAnswer {
   readonly origin?: string | undefined;
   readonly otherOrigins?: readonly string[];
   readonly otherAddresses?: readonly MemberAddress__Output[];
+  /** See `LogStart`. */
+  readonly uncomparedUntil?: string | undefined;
 }
 
 export type Attempt<T> = PromiseSettledResult<T> & {
@@ -39,8 +41,8 @@ export function isNoResponse(error: unknown): boolean {
 export async function identify(client: ControlClient): Promise<MemberAnswer> {
   try {
     const answer = await client.audit('Query', { filter: { noneOf: [{}] }, limit: 1 });
-    const { origin, otherOrigins, otherAddresses } = answer;
-    return { origin, otherOrigins, otherAddresses };
+    const { origin, otherOrigins, otherAddresses, start } = answer;
+    return { origin, otherOrigins, otherAddresses, uncomparedUntil: start?.uncomparedUntil };
   } catch (error) {
     if (isDenial(error)) return {};
     throw error;

@@ -140,7 +140,8 @@ async function forEachEntry(
     const known = { ...start, losses: [...losses, ...accepted], acceptedGaps };
     const needsOrigin = start !== undefined || known.losses.length > 0;
     const named = needsOrigin && { origin: (await originOfFiles(files)) ?? '' };
-    reported.set(origin, { ...(client && (await identify(client))), start: { ...known, ...named } });
+    const { otherOrigins = [], uncomparedUntil = '' } = client === undefined ? {} : await identify(client);
+    reported.set(origin, { otherOrigins, start: { ...known, ...named, uncomparedUntil } });
   }
   async function replay(_log: LogQueries, logs: readonly OpenLog[]): Promise<number> {
     for await (const { entry } of mergeByTime(logs.map(entriesOf), true)) take(entry);

@@ -127,3 +127,12 @@ it('an audit bundle is reported as incomplete if its period begins before the hi
   expect(gaps(day(1))).toMatchObject([{ cause: 'lost' }]);
   expect(gaps(day(3))).toEqual([]);
 });
+
+it.each([
+  ['lost', { losses: [{ leaf: 3, since: day(1), until: day(2) }] }],
+  ['unread', { uncomparedUntil: day(2) }],
+])('an audit bundle reports the entries that a reverted disk may lack as %s', (cause, start) => {
+  const gaps = (from: string) => gapsOfBundle({ subject: 's', from, logs: [] }, new Map([[OLD, start]]));
+  expect(gaps(day(0))).toMatchObject([{ cause }]);
+  expect(gaps(day(3))).toEqual([]);
+});

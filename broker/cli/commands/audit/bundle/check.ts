@@ -46,8 +46,8 @@ export function gapsOfBundle(
   starts: ReadonlyMap<string, LogStart> = new Map(),
 ): Gap[] {
   const query = lastmile`audit query --workload ${subject} --since ${from} --all --directory DIR`;
-  const lost = [...starts.values()].flatMap(({ losses = [] }) =>
-    gapsIn({ losses: losses.filter(({ since }) => since === '') }, { since: from }, ''),
+  const lost = [...starts.values()].flatMap(({ losses = [], uncomparedUntil = '' }) =>
+    gapsIn({ losses, uncomparedUntil }, { since: from }, ''),
   );
   return logs
     .filter(({ origin }) => RESTORED_ORIGIN.test(origin))

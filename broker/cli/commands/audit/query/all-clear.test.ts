@@ -58,6 +58,15 @@ it.each(['audit relint --since 1d', 'audit reconcile', 'policy simulate p.yaml',
   },
 );
 
+it.each(['audit query', 'audit access-review', 'policy simulate p.yaml', 'policy suggest'])(
+  '`%s` gives no all-clear from a member that has not compared its log',
+  async (line) => {
+    const start = { uncomparedUntil: new Date().toISOString() };
+    for (const method of ['Query', 'Count']) cli.answers(method, { start });
+    expect(await run(line)).toMatchObject({ code: 5, err: expect.stringContaining('not yet compared') });
+  },
+);
+
 it('`audit find` says NOT FOUND only for a known format and a complete search', async () => {
   const find = (bytes: number) => {
     writeFileSync(cli.path('s'), Buffer.alloc(bytes, 0x93));
