@@ -149,10 +149,13 @@ export class Destructions {
   }
 
   /** Durably disables the version and starts the cancellation period. @throws Failure see `KeyLifecycle.check` */
-  async begin({ without = [], despiteReads = false, ...request }: DestructionRequest): Promise<KeyVersion> {
+  async begin(
+    { without = [], despiteReads = false, ...request }: DestructionRequest,
+    recheck?: () => void,
+  ): Promise<KeyVersion> {
     const { lifecycle, store } = this.#options;
     // Change the state first. A row without the state has no effect, whereas a missing row is recreated.
-    const scheduled = await lifecycle.change('destroy', request.key, request.version);
+    const scheduled = await lifecycle.change('destroy', request.key, request.version, 0, undefined, recheck);
     const done = overrideMarks({ without, despiteReads });
     await store.put({ ...request, dueAt: this.#dueAt(request.key), done });
     this.#failed.delete(scheduled.id);

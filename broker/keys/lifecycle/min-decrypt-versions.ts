@@ -105,7 +105,7 @@ export class MinDecryptVersions {
    * A raise applies before it is stored, to queued requests too. Durable when it resolves. @throws Failure CONFLICT if
    * the minimum is now above `from`; see also `RestrictionWrites.restrict`
    */
-  async change(key: string, from: number, to: number): Promise<void> {
+  async change(key: string, from: number, to: number, recheck?: () => void): Promise<void> {
     const about = `min_decrypt_version of ${key}`;
     const apply = (): void => void this.#byKey.set(key, Math.max(this.of(key), to));
     const write = async (): Promise<void> => {
@@ -114,7 +114,7 @@ export class MinDecryptVersions {
       if (stored < wanted) await this.#store.change(key, stored, wanted);
     };
     // A cluster does not retry: a late write could undo a peer's later change.
-    const storeOnce = () => this.#writes.allow(about, () => this.#compareAndSet(key, from, to));
+    const storeOnce = () => this.#writes.allow(about, () => this.#compareAndSet(key, from, to, recheck));
     if (to < from) await storeOnce();
     else if (this.#isShared) await storeOnce().catch((error: unknown) => this.#failUnshared(key, error));
     else await this.#writes.restrict({ about, outcome: `${about} is ${to}`, apply, write });
@@ -134,11 +134,12 @@ export class MinDecryptVersions {
     );
   }
 
-  #compareAndSet(key: string, from: number, to: number): Promise<void> {
+  #compareAndSet(key: string, from: number, to: number, recheck?: () => void): Promise<void> {
     return this.#work.inTurn(key, async () => {
       // The stricter value applies until the store responds, and stays if it never does.
       if (to > from) this.#byKey.set(key, Math.max(this.of(key), to));
       const stored = await this.#store.of(key);
+      if (to < from) recheck?.();
       // The store has less than `from` after a raise that could not be written.
       const isChanged = stored <= from && (await this.#store.change(key, stored, to));
       this.#byKey.set(key, isChanged ? to : await this.#store.of(key));

@@ -1,6 +1,6 @@
 /** `Admin.AcceptGap` on a standalone broker and in a cluster, with real approver signatures. */
 
-import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
 import { AuditLogFixture } from '../../../test/fakes/audit-log-fixture.ts';
 import { callerOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-fixture.ts';
@@ -113,6 +113,19 @@ describe('a cluster', () => {
     const late = await start(all.brokers[2]);
     const logged = () => acceptedGapsIn(late.audit.reader.queries());
     await expect.poll(logged, { timeout: 120_000 }).toMatchObject([ACCEPTED]);
+  });
+
+  it('accepts no gap if the caller loses its access while the votes are read', async () => {
+    setPolicy(true);
+    const { audit, gaps, store } = await start(all.brokers[0]);
+    await expect(accept(audit, {}, gaps)).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+    await approve();
+    vi.spyOn(all.signers, 'votes').mockImplementationOnce((ids) => {
+      fixture.policy = policyOf('version: 1\nrules: []\n');
+      return all.signers.votes(ids);
+    });
+    await expect(accept(audit, {}, gaps)).rejects.toMatchObject({ reason: 'POLICY_DENIED' });
+    expect(new GapRows(store).all()).toEqual([]);
   });
 
   it('applies no acceptance without the votes for exactly that gap', async () => {

@@ -57,6 +57,7 @@ export class SharedGaps implements GapRecord, Disposable {
   async add(gap: AcceptedGap, clearance: Clearance): Promise<void> {
     const { store, votes } = this.#options;
     const approval = await signedApproval(votes, clearance);
+    clearance.recheck();
     await portOf(GapRows, store).accept({ gap, approval });
   }
 

@@ -154,11 +154,13 @@ export const ROWS: Record<string, Row> = {
   LowerMinDecryptVersion: {
     source: 'min-decrypt-service.ts',
     prepare: afterSteps({ version: 1 }, ...SUPERSEDE, ['RaiseMinDecryptVersion', 2]),
+    lastWait: ({ minDecrypt }) => [minDecrypt, 'change'],
     isMade: ({ minDecrypt }) => minDecrypt.of(KEY) === 1,
   },
   DestroyKeyVersion: {
     source: 'key-destruction-service.ts',
     prepare: afterSteps({ version: 1 }, ...SUPERSEDE),
+    lastWait: ({ lifecycle }) => [lifecycle, 'change'],
     isMade: hasState(1, 'destroy-scheduled'),
   },
   'an automatic destruction': {

@@ -57,7 +57,7 @@ export class AutomaticDestruction {
           note(approval);
           recheck();
           if (!isStillDue()) throw new Failure('CONFLICT', `${id} or its settings have changed meanwhile`);
-          note({ settings: settingsOf(await destructions.begin(request)) });
+          note({ settings: settingsOf(await destructions.begin(request, recheck)) });
         });
       },
     );

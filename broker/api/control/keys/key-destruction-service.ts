@@ -83,7 +83,7 @@ export function serveKeyDestruction(
           permission,
           { method: 'Admin.DestroyKeyVersion', key, wanted },
           note,
-          () => destructions.begin({ ...asked, without, despiteReads }),
+          ({ recheck }) => destructions.begin({ ...asked, without, despiteReads }, recheck),
         );
         return { scheduled, gaps };
       },

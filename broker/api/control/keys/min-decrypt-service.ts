@@ -29,8 +29,12 @@ export function serveMinDecrypt(
         permission,
         { ...wanted, why: truncateForAudit(reason) },
         (note) =>
-          withKeyApproval(services, permission, { method: `Admin.${method}`, key, wanted }, note, () =>
-            minDecrypt.change(key, previous, version),
+          withKeyApproval(
+            services,
+            permission,
+            { method: `Admin.${method}`, key, wanted },
+            note,
+            ({ recheck }) => minDecrypt.change(key, previous, version, recheck),
           ),
         { key },
       );
