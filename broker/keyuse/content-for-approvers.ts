@@ -9,8 +9,7 @@ import type { Content } from './request-validation.ts';
 
 export type ContentForApprovers = Pick<ApprovalRequirement, 'content' | 'digest' | 'attachment' | 'manifest'>;
 
-export const nothingToShow = (): ContentForApprovers => NO_CONTENT;
-const NO_CONTENT: ContentForApprovers = { content: { kind: 'not-shown', sha256: '', bytes: 0 } };
+export const NO_CONTENT: ContentForApprovers = { content: { kind: 'not-shown', sha256: '', bytes: 0 } };
 
 /** The size limit as JSON. Larger content is attached to the approval request instead of embedded. */
 const MAX_SHOWN_BYTES = 16 * 1024;

@@ -58,6 +58,10 @@ export function unqueriedOrigins(
   return [...new Set(answers.flatMap(({ otherOrigins = [] }) => otherOrigins)).difference(new Set(asked))];
 }
 
+export function totalOf(answers: readonly { readonly total: number }[]): number {
+  return answers.reduce((sum, { total }) => sum + total, 0);
+}
+
 /** Combines what several brokers report about former members. */
 export function formerMembersIn(
   answers: readonly Pick<Coverage, 'formerMembers'>[],
@@ -111,8 +115,6 @@ export function mergedLog(logs: readonly NamedLog[]): LogQueries & { readonly lo
     scoped: answers.some(({ scoped }) => scoped),
     ...formerMembersIn(answers),
   });
-  const totalOf = (answers: readonly { total: number }[]) =>
-    answers.reduce((sum, { total }) => sum + total, 0);
   return {
     logs,
     async count(filter, by, range) {

@@ -4,7 +4,7 @@ import { approvedContext } from '../../approvals/request/approval-request.ts';
 import { claimSetsOf } from '../../approvals/request/verified-claims.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { catalogEntryOf } from '../../keys/key-catalog.ts';
-import { type ContentForApprovers, nothingToShow } from '../content-for-approvers.ts';
+import { type ContentForApprovers, NO_CONTENT } from '../content-for-approvers.ts';
 import type { Enforcer } from '../enforcement/enforcer.ts';
 import {
   EmptyReservation,
@@ -25,7 +25,7 @@ import { checkDates } from './validate.ts';
 export function reserve(
   parts: StepParts,
   permitted: Permitted,
-  shown: () => ContentForApprovers = nothingToShow,
+  shown: () => ContentForApprovers = () => NO_CONTENT,
   enforcer: Enforcer = parts.enforcer,
 ): UseReservation | Promise<UseReservation> {
   const { decision, call } = permitted;

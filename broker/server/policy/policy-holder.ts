@@ -323,7 +323,7 @@ export class PolicyHolder {
     }
     if (hash === this.#policy.hash) return this.#policy;
     if (this.#policy.governance !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
-    return this.#replaceBy({ bytes, by: '' }, hash, async () => undefined);
+    return this.#replaceBy({ bytes, by: '' });
   }
 
   /** A failure leaves the hold on, which is safe, until the next reload or start. */
@@ -467,7 +467,7 @@ export class PolicyHolder {
         );
       try {
         if (this.isHeld) return await this.#activateDuringHold({ bytes, by, recheck }, hash);
-        const policy = await this.#replaceBy({ bytes, by, recheck }, hash, () => this.#writeFile(bytes));
+        const policy = await this.#replaceBy({ bytes, by, recheck }, () => this.#writeFile(bytes));
         this.#refusal = this.#writeError;
         // If the write failed, the file is unchanged and `#seenHash` still describes it.
         if (this.#writeError === '') this.#seenHash = hash;
@@ -485,7 +485,7 @@ export class PolicyHolder {
   async #activateDuringHold(request: PolicyRequest, hash: string): Promise<PolicySet> {
     const { hold, log } = this.#options;
     let inFile = policyHash(await this.readFile());
-    const policy = await this.#replaceBy(request, hash, async () => undefined);
+    const policy = await this.#replaceBy(request);
     try {
       if (inFile !== hash) await this.#writeFile(request.bytes);
       inFile = hash;
@@ -510,9 +510,7 @@ export class PolicyHolder {
       if (policyHash(before) !== this.#policy.hash) throw new Failure('CONFLICT', UNAPPLIED_CHANGE_MESSAGE);
       await requireWritable(this.#options.file);
       const bytes = edit(before);
-      const policy = await this.#replaceBy({ bytes, by, recheck }, policyHash(bytes), () =>
-        this.#writeFile(bytes),
-      );
+      const policy = await this.#replaceBy({ bytes, by, recheck }, () => this.#writeFile(bytes));
       this.#refusal = this.#writeError;
       if (this.#writeError !== '') return policy;
       this.#seenHash = policy.hash;
@@ -578,12 +576,13 @@ export class PolicyHolder {
   }
 
   /** If this throws, the active policy is unchanged. */
-  async #replaceBy(request: PolicyRequest, hash: string, write: () => Promise<void>): Promise<PolicySet> {
+  async #replaceBy(request: PolicyRequest, write?: () => Promise<void>): Promise<PolicySet> {
+    const hash = policyHash(request.bytes);
     if (this.#clusterHash !== undefined)
       throw new Failure('CONFLICT', 'a broker in a cluster cannot change its policy independently');
     this.#writeError = '';
     if (hash === this.#policy.hash) {
-      await write();
+      await write?.();
       return this.#policy;
     }
     const { policy, requirement, voidWarning } = await activatePolicy(
@@ -592,7 +591,7 @@ export class PolicyHolder {
       (change) => (clearance) => this.#commit(change, clearance),
     );
     try {
-      await write();
+      await write?.();
     } catch (error) {
       if (policy.governance !== undefined && requirement !== undefined) {
         // Under governance the audit log is authoritative, so a failed file write does not stop the activation.

@@ -88,12 +88,8 @@ export function withKeyApproval<T>(
   note: AddAuditDetail,
   change: (clearance: Clearance) => Promise<T>,
 ): Promise<T> {
-  return withApprovalOf(
-    services,
-    { ...asked, requester: caller.identity.spiffeId.id, recheck },
-    note,
-    change,
-  );
+  const requester = caller.identity.spiffeId.id;
+  return withApprovalOf(services, { ...asked, requester, recheck }, note, change);
 }
 
 /** Like `withKeyApproval`, for a request that need not come from a caller. */

@@ -37,44 +37,24 @@ export function serveKeyRotations(
     requireReason(reason);
     const other = nextAlgorithm(services, request);
     const { overlapMs, keepMs } = rotationDurations(request);
+    const by = operatorOf(permission);
+    const why = truncateForAudit(reason);
+    // Include `noWait` only when set, so that approvals given before the field existed still match.
+    const options = { ...other, ...(noWait ? { noWait } : {}) };
+    const wanted = { overlapMs: overlapMs ?? null, keepMs: keepMs ?? null, ...options };
+    const asked = { method: 'Admin.RotateKey', key, wanted } as const;
+    const rotation = { key, by, reason: why, overlapMs, keepMs, isUrgent: noWait, ...other };
     const { value, leafIndex } = await change(
       permission,
       {
-        why: truncateForAudit(reason),
+        why,
         ...(overlapMs === undefined ? {} : { overlapMs }),
         ...(keepMs === undefined ? {} : { keepMs }),
-        ...other,
-        ...(noWait ? { noWait } : {}),
+        ...options,
       },
       (note) =>
-        withKeyApproval(
-          services,
-          permission,
-          {
-            method: 'Admin.RotateKey',
-            key,
-            // Include `noWait` only when set, so that approvals given before the field existed still match.
-            wanted: {
-              overlapMs: overlapMs ?? null,
-              keepMs: keepMs ?? null,
-              ...(noWait ? { noWait } : {}),
-              ...other,
-            },
-          },
-          note,
-          ({ recheck }) =>
-            rotations.begin(
-              {
-                key,
-                by: operatorOf(permission),
-                reason: truncateForAudit(reason),
-                overlapMs,
-                keepMs,
-                isUrgent: noWait,
-                ...other,
-              },
-              recheck,
-            ),
+        withKeyApproval(services, permission, asked, note, ({ recheck }) =>
+          rotations.begin(rotation, recheck),
         ),
       { key: truncateForAudit(key) },
     );

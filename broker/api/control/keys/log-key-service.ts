@@ -25,20 +25,23 @@ export function serveLogKey({ serve, change, position }: OperatorMethods, servic
       ...(algorithm === '' ? {} : { algorithm }),
     };
     const by = operatorOf(permission);
+    const asked = { method: 'Admin.RotateLogKey', key, wanted } as const;
+    const rotation = {
+      key,
+      by,
+      reason,
+      token,
+      algorithm,
+      overlapMs,
+      isUrgent: noWait,
+      isOfLog: true as const,
+    };
     const { value, leafIndex } = await change(
       permission,
       { why: reason, ...wanted },
       (note) =>
-        withKeyApproval(
-          services,
-          permission,
-          { method: 'Admin.RotateLogKey', key, wanted },
-          note,
-          ({ recheck }) =>
-            rotations.begin(
-              { key, by, reason, token, algorithm, overlapMs, isUrgent: noWait, isOfLog: true },
-              recheck,
-            ),
+        withKeyApproval(services, permission, asked, note, ({ recheck }) =>
+          rotations.begin(rotation, recheck),
         ),
       { key },
     );

@@ -25,16 +25,13 @@ export function serveMinDecrypt(
       // Validate before the first audit entry, because a raise that has begun stays in effect after a crash.
       const previous = minDecrypt.check(way, key, version);
       const wanted = { minDecryptVersion: version, previous };
+      const asked = { method: `Admin.${method}`, key, wanted } as const;
       const { leafIndex } = await change(
         permission,
         { ...wanted, why: truncateForAudit(reason) },
         (note) =>
-          withKeyApproval(
-            services,
-            permission,
-            { method: `Admin.${method}`, key, wanted },
-            note,
-            ({ recheck }) => minDecrypt.change(key, previous, version, recheck),
+          withKeyApproval(services, permission, asked, note, ({ recheck }) =>
+            minDecrypt.change(key, previous, version, recheck),
           ),
         { key },
       );

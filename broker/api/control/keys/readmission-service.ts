@@ -133,19 +133,14 @@ async function replenish(
   const terms = remedy === 'begin' || isDown ? termsOf(services, request, isDown) : undefined;
   const wanted = { ...terms, ...(remedy === 'begin' ? {} : { inPlaceOf: rotation!.version }) };
   note(wanted);
-  await withKeyApproval(
-    services,
-    permission,
-    { method: 'Admin.RotateKey', key, wanted },
-    note,
-    async ({ recheck }) => {
-      const prepared = preparedVersion(catalog, key);
-      if (prepared !== undefined && tokensMissingVersion(prepared, keys).length > 0)
-        note({ settings: settingsOf(await lifecycle.change('deactivate', key, prepared.version)) });
-      if (remedy === 'begin') await rotations.begin({ ...asked, ...terms }, recheck);
-      else await prepareAgain(rotation!.version, terms?.overlapMs);
-    },
-  );
+  const rotating = { method: 'Admin.RotateKey', key, wanted } as const;
+  await withKeyApproval(services, permission, rotating, note, async ({ recheck }) => {
+    const prepared = preparedVersion(catalog, key);
+    if (prepared !== undefined && tokensMissingVersion(prepared, keys).length > 0)
+      note({ settings: settingsOf(await lifecycle.change('deactivate', key, prepared.version)) });
+    if (remedy === 'begin') await rotations.begin({ ...asked, ...terms }, recheck);
+    else await prepareAgain(rotation!.version, terms?.overlapMs);
+  });
 }
 
 /** One overlap applies to all of a token's keys, but a published key gets at least its cache lifetime. */

@@ -101,28 +101,23 @@ export function serveUnknownVersions(
     }
     if (plans.length === 0) return { adopted, refused, recordsLocked: false };
     const compromised = await unknown.loggedCompromises(key);
-    return withImportApproval(
-      permission,
-      key,
-      { adopt: plans.map(approvedFacts) },
-      note,
-      async ({ recheck }) => {
-        const recordsLocked = await lockRecords(key);
-        note({ recordsLocked });
-        for (const plan of plans) {
-          const { number } = plan.request;
-          try {
-            adopted.push(await adoptOne(permission, plan, compromised.has(number), reason, recheck));
-            note({ adopted: adopted.map(({ version }) => version) });
-          } catch (error) {
-            // While nothing has changed, a lapse refuses the whole request and releases its approval.
-            if (adopted.length === 0 && !recordsLocked) recheck();
-            refuse(number, error);
-          }
+    const wanted = { adopt: plans.map(approvedFacts) };
+    return withImportApproval(permission, key, wanted, note, async ({ recheck }) => {
+      const recordsLocked = await lockRecords(key);
+      note({ recordsLocked });
+      for (const plan of plans) {
+        const { number } = plan.request;
+        try {
+          adopted.push(await adoptOne(permission, plan, compromised.has(number), reason, recheck));
+          note({ adopted: adopted.map(({ version }) => version) });
+        } catch (error) {
+          // While nothing has changed, a lapse refuses the whole request and releases its approval.
+          if (adopted.length === 0 && !recordsLocked) recheck();
+          refuse(number, error);
         }
-        return { adopted, refused, recordsLocked };
-      },
-    );
+      }
+      return { adopted, refused, recordsLocked };
+    });
   }
 
   /** Each version gets its own entries, because recovery reads one version's `settings` from an entry. */

@@ -4,7 +4,7 @@ import type { History, Question } from '../../../../audit/history/history.ts';
 import { unreadGaps } from '../../../../audit/history/verdict.ts';
 import type { Dimension } from '../../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../../audit/query/filter.ts';
-import { mergeByTime, type NamedLog, unqueriedOrigins } from '../../../../audit/query/multi-log.ts';
+import { mergeByTime, type NamedLog, totalOf, unqueriedOrigins } from '../../../../audit/query/multi-log.ts';
 import {
   allPages,
   type Coverage,
@@ -228,10 +228,6 @@ function shownSince({ rows, shown }: Listing, { since, limit, all, oldestFirst }
   const oldest = rows.at(-1);
   if (all || oldestFirst || shown < limit || oldest === undefined) return since;
   return new Date(Date.parse(oldest.entry.time) + 1).toJSON() ?? since;
-}
-
-function totalOf(answers: readonly { readonly total: number }[]): number {
-  return answers.reduce((sum, { total }) => sum + total, 0);
 }
 
 function entriesText(count: number): string {
