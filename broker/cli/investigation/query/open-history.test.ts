@@ -136,3 +136,8 @@ it.each([
   expect(gaps(day(0))).toMatchObject([{ cause }]);
   expect(gaps(day(3))).toEqual([]);
 });
+
+it('an audit bundle ignores a loss that begins after its period', () => {
+  const starts = new Map([[OLD, { losses: [{ leaf: 3, since: day(2), until: day(3) }] }]]);
+  expect(gapsOfBundle({ subject: 's', from: day(0), to: day(1), logs: [] }, starts)).toEqual([]);
+});

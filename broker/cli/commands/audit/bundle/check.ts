@@ -42,12 +42,12 @@ const RESTORED_ORIGIN = /\/restored-[0-9a-f]{16}$/;
  * @param starts each log's predecessor and losses, by origin; only brokers report these
  */
 export function gapsOfBundle(
-  { subject, from, logs }: Pick<ProvenBundle, 'subject' | 'from' | 'logs'>,
+  { subject, from, to, logs }: Pick<ProvenBundle, 'subject' | 'from' | 'to' | 'logs'>,
   starts: ReadonlyMap<string, LogStart> = new Map(),
 ): Gap[] {
   const query = lastmile`audit query --workload ${subject} --since ${from} --all --directory DIR`;
   const lost = [...starts.values()].flatMap(({ losses = [], uncomparedUntil = '' }) =>
-    gapsIn({ losses, uncomparedUntil }, { since: from }, ''),
+    gapsIn({ losses, uncomparedUntil }, { since: from, until: to }, ''),
   );
   return logs
     .filter(({ origin }) => RESTORED_ORIGIN.test(origin))
