@@ -16,6 +16,11 @@ export interface ScheduleClock {
 /** Smaller differences between clocks are ordinary, and are not reported. */
 const CLOCK_SLACK_MS = 60_000;
 
+/** Like `now`, but never ahead of a majority that has outvoted the clock, so that nothing counts as expired early. */
+export function expiryTime(clock: Pick<ScheduleClock, 'now' | 'outvotedByMs'>): number {
+  return Math.floor(clock.now() - Math.max(0, clock.outvotedByMs?.() ?? 0));
+}
+
 /** Like `earliestNow`, but advances on an unsynchronised machine too, whose tables would otherwise grow forever. */
 export function pruningTime(clock: ScheduleClock): number {
   if (clock.outvotedByMs?.() !== undefined) return 0;

@@ -5,6 +5,7 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
 import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/query/queries.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { expiryTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { Certificates } from '../../keyuse/certificates/certificates.ts';
 import { invalid } from '../../keyuse/typed/invalid.ts';
@@ -38,7 +39,7 @@ export interface CertificateServices extends Pick<OperatorMethodsServices, 'keyU
     Certificates,
     'store' | 'unstored' | 'status' | 'keys' | 'refreshWithin' | 'crls' | 'settled'
   >;
-  readonly clock: { now(): number };
+  readonly clock: Pick<ScheduleClock, 'now' | 'outvotedByMs'>;
 }
 
 export function serveCertificates(
@@ -106,7 +107,8 @@ export function serveCertificates(
         crls: certificates.crls(),
       };
 
-    const at = Math.floor(clock.now());
+    // Some verifiers ignore a revocation until its date.
+    const at = expiryTime(clock);
     const byKey = [...Map.groupBy(fresh, ({ authorityKeyId }) => authorityKeyId)];
     const serials = Object.fromEntries(
       byKey.map(([keyId, ofKey]) => [keyId, ofKey.map(({ serial }) => serial)]),
@@ -229,7 +231,7 @@ function filterOf(
     version === 0 ? key === '' || catalog.versions(key).length > 0 : catalog.find(key, version) !== undefined;
   if (!isThere) throw invalid('there is no such key, or no such version of it');
   return {
-    liveAt: Math.floor(clock.now()),
+    liveAt: expiryTime(clock),
     workload: workload || undefined,
     credential: credential || undefined,
     key: key || undefined,

@@ -7,6 +7,7 @@ import { type KeysBroker, KeysCluster } from '../../../test/fakes/keys-cluster.t
 import { once } from '../../../test/fakes/memory-cluster.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { AbsenceRows } from '../../state/tables/absence-rows.ts';
+import { checkDataLoss } from './data-loss.ts';
 
 const asked = { key: 'k', version: 1, abandoned: 0, by: 'alice', reason: 'old' };
 const { signal } = new AbortController();
@@ -71,6 +72,16 @@ it('refuses to destroy a key version while another broker is down or has signed 
   await expect(a.destructions.check(asked, signal)).rejects.toThrow('is valid until');
   await all.stop(b);
   await expect(a.destructions.check(asked, signal)).rejects.toThrow('it is not running; start it');
+});
+
+it('counts no JWT as expired by an outvoted clock', async () => {
+  const use = { operation: 'sign-jwt', generation: 0, token: '', uses: 1, unexpiring: 0, pinnedAt: '' };
+  b.ownLog.uses.push({ ...use, key: 'k', version: 1, expiresAt: all.clock.now() + 60_000 });
+  const clock = { now: () => all.clock.now() + 3_600_000, outvotedByMs: () => 3_600_000 };
+  const sources = { ...a, reader: { versionUses: async () => [] }, clock };
+  await expect(checkDataLoss(a.catalog.find('k', 1), asked, sources, signal)).rejects.toThrow(
+    'is valid until',
+  );
 });
 
 it('the leader runs a destruction scheduled at any broker, even after a restart', async () => {

@@ -3,6 +3,7 @@
 import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
+import { expiryTime, type ScheduleClock } from '../../common/schedule-clock.ts';
 import { overridesOf, type RefusedDecryption } from '../../state/tables/destruction-marks.ts';
 import type { DestructionRow } from '../../state/tables/destruction-rows.ts';
 import { uncountedReason } from '../cluster/former-uses.ts';
@@ -26,7 +27,7 @@ export interface CountSources {
 
 export interface DataLossSources extends CountSources {
   readonly reader: LoggedUses & VersionUses;
-  readonly clock: { readonly now: () => number };
+  readonly clock: Pick<ScheduleClock, 'now' | 'outvotedByMs'>;
 }
 
 /** The losses that a requester accepts. */
@@ -88,11 +89,12 @@ export async function checkDataLoss(
   const elsewhere = isTrusted && sharedUses ? await sharedUses.usesAtPeers([current], 'listed') : [];
   // The public key is withdrawn from verifiers as soon as destruction is scheduled.
   const { expiresAt } = outputOfVersion(current, [...(await reader.versionUses(current.name)), ...elsewhere]);
-  if (isTrusted && expiresAt > clock.now())
+  if (isTrusted && expiresAt > expiryTime(clock)) {
     throw new Failure(
       'CONFLICT',
       `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait until then, or revoke the version with ${lastmile`keys compromise ${id} --reason '…'`}`,
     );
+  }
   const outstanding = await outstandingIn(sources, current, signal);
   const { total, movedElsewhere = 0, uncounted = [], gaps } = outstanding;
   if (!despiteGaps) requireComplete(current, gaps, without);
