@@ -25,6 +25,7 @@ const proven = (broker: KeysBroker, id: string) => once(broker, () => broker.key
 
 /** Makes `b` a serving broker that announces no capability. */
 async function makeOlder(): Promise<void> {
+  for (const name of ['features', 'approval-format']) b.cluster.report(name, () => undefined);
   b.cluster.report('status', () => ({}));
   b.cluster.announce();
   await once(a, () => a.cluster.peers().some(({ reports }) => 'status' in reports));
@@ -38,8 +39,16 @@ it.each(['ecdsa-log-key', 'secp256k1'])('answers the query %s of release 0.5.0',
 });
 
 describe('an ES256 audit log signing key in a cluster', () => {
+  it('is created beside release 0.2.0, which announces nothing but answers a query', async () => {
+    await makeOlder();
+    await a.create('lastmile/log', 'ES256');
+    expect(a.states('lastmile/log')).toHaveLength(1);
+  });
+
   it('refuses to create the key, leaving no object, unless all running brokers support it', async () => {
     await makeOlder();
+    const topic = { name: 'ecdsa-log-key', words: '', query: z.null(), answer: z.boolean() };
+    b.sharedKeys.peerQueries.answer(topic, () => false);
     await expect(a.create('lastmile/log', 'ES256')).rejects.toThrow('upgrade all brokers first');
     expect([a.states('lastmile/log'), all.token.objects]).toEqual([[], []]);
   });

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { requireCapability } from '../../state/capabilities/members.ts';
+import { membersWithout, requireCapability } from '../../state/capabilities/members.ts';
 import type { CallOf } from '../../state/cluster/call.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
@@ -41,8 +41,14 @@ const HAS_TOKEN = {
   query: z.string(),
   answer: z.boolean(),
 };
+const ECDSA_LOG_KEY = {
+  name: 'ecdsa-log-key',
+  words: 'that it supports an ES256 log key (upgrade all brokers first)',
+  query: z.null(),
+  answer: z.literal(true),
+};
 /** Releases up to 0.5.0 ask about these capabilities, instead of reading them in the heartbeat. */
-const CAPABILITY_QUERIES = ['ecdsa-log-key', 'secp256k1'];
+const CAPABILITY_QUERIES = [ECDSA_LOG_KEY.name, 'secp256k1'];
 
 /** Longer than the time for which a crashed broker still counts as live. */
 const ANSWER_MS = 8000;
@@ -103,7 +109,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
    */
   async adopt(version: KeyVersion, follows?: number, recheck?: () => void): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
-    if (isReservedKeyName(version.name) && version.spec.type === 'ec') this.requireEcdsaLogKey();
+    if (isReservedKeyName(version.name) && version.spec.type === 'ec') await this.requireEcdsaLogKey();
     if (version.algorithms.includes('ES256K')) requireCapability(this.#options.cluster, 'ES256K');
     for (const object of version.objects) {
       const token = keys.tokenOf(object.tokenSerial);
@@ -152,10 +158,12 @@ export class SharedKeys implements OtherBrokers, Disposable {
 
   /**
    * An older broker would misread the key as Ed25519 and hand its log over to a key that does not exist.
-   * @throws Failure CONFLICT
+   * @throws Failure CONFLICT, STATE_UNAVAILABLE
    */
-  requireEcdsaLogKey(): void {
-    requireCapability(this.#options.cluster, 'ES256 log key');
+  async requireEcdsaLogKey(): Promise<void> {
+    if (membersWithout(this.#options.cluster, 'ES256 log key').length === 0) return;
+    // Release 0.2.0 supports it, but its heartbeat looks like that of 0.1.0.
+    await this.peerQueries.query(ECDSA_LOG_KEY, null, { of: 'live', limitMs: ANSWER_MS });
   }
 
   /** @throws Failure CONFLICT if a live peer still has a token for the key; STATE_UNAVAILABLE */

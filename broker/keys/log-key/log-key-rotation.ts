@@ -118,7 +118,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
         // Check before writing the audit entry, because a blocked step is retried repeatedly.
         inUse();
         const [request] = administration.checkNextLogKey(token, algorithm);
-        if (request.spec.type === 'ec') options.sharedKeys?.requireEcdsaLogKey();
+        if (request.spec.type === 'ec') await options.sharedKeys?.requireEcdsaLogKey();
         next = await auditedKeyChange('Admin.PrepareKeyVersion', row, { tokens: [token] }, options, () =>
           administration.prepareNextLogKey(token, algorithm),
         );

@@ -72,6 +72,14 @@ test("continuing without a lost broker's records expires approvals, exhausts bud
   expect(new PoolClaimRows(b.store).find(POOL_KEY)?.state).toBe('spent');
 });
 
+test('spending pool keys waits for an older member that serves, but not for one that is starting', async () => {
+  const [ofB, ofC] = a.cluster.peers();
+  a.cluster.peers = () => [{ ...ofB, reports: { status: {} } }, ofC];
+  await expect(repairs().goOnWithout(['c'], false)).rejects.toThrow('`claim-key`');
+  a.cluster.peers = () => [{ ...ofB, reports: {} }, ofC];
+  expect(await repairs().goOnWithout(['c'], false)).toMatchObject({ spentPoolKeys: 1 });
+});
+
 test('the status says what continuing would exhaust, changes nothing, and is silent afterwards', async () => {
   expect(await repairs().warnings()).toEqual([
     expect.stringMatching(

@@ -63,9 +63,9 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
     return (id) => earlier.has(id);
   }
 
-  /** Checks only the running members, because a lost one's last heartbeat may be lost too. */
+  /** Checks only the serving members. A lost one's heartbeat may be lost too, and a starting one's lists nothing. */
   function requirePoolSupport(): void {
-    const peers = () => cluster.peers().filter(({ isLive }) => isLive);
+    const peers = () => cluster.peers().filter(({ isLive, reports }) => isLive && 'status' in reports);
     requireCapability({ peers, isSwitchedOver: cluster.isSwitchedOver }, 'claim-key');
   }
 
