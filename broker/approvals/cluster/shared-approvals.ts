@@ -156,12 +156,17 @@ export class SharedApprovals implements ClusterApprovals {
   lagMs({ origin, notBefore }: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number {
     const { audit, clock } = this.#parts;
     if (origin === audit.origin) return 0;
-    const peers = this.#cluster.peers();
-    const skewMs = peers.find((peer) => peer.origin === origin)?.skewMs ?? 0;
+    const skewMs = this.#cluster.peers().find((peer) => peer.origin === origin)?.skewMs ?? 0;
     const startsInMs = Date.parse(notBefore) - clock.now();
     // A clock that has gone wrong since must not expire the approvals that its broker dated correctly.
-    if (startsInMs <= 0 && isOutvotedPeer(skewMs, peers)) return 0;
+    if (startsInMs <= 0 && this.#hasStoppedDating(origin, skewMs)) return 0;
     return Math.max(0, skewMs < MIN_SKEW_MS ? 0 : skewMs, startsInMs);
+  }
+
+  /** A release before 0.6.0 goes on dating approvals by an outvoted clock. */
+  #hasStoppedDating(origin: string, skewMs: number): boolean {
+    if (!isOutvotedPeer(skewMs, this.#cluster.peers())) return false;
+    return !membersWithout(this.#cluster, 'clock-votes').includes(origin);
   }
 
   /** A 0.2.0 broker stops following approvals at the first row that it cannot parse, even after a policy rollback. */

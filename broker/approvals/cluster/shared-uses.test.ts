@@ -272,8 +272,20 @@ test('an approval outlives the outvoted clock of the broker that opened it', asy
   const { cluster } = b.member;
   await once(b.member, () => cluster.peers().every(({ isLive }) => isLive));
   const [ofA, ofC] = cluster.peers();
-  cluster.peers = () => [{ ...ofA, skewMs: a.aheadMs }, ofC];
+  cluster.peers = () => [
+    { ...ofA, skewMs: a.aheadMs, reports: { status: {}, features: ['clock-votes'] } },
+    ofC,
+  ];
   expect(await check(b, (await b.service.take(ONCE)).record)).toMatchObject(HOLDS);
+});
+
+test('an approval expires by the fast clock of an older broker, which may have dated it', async () => {
+  const id = await approved();
+  const { cluster } = b.member;
+  await once(b.member, () => cluster.peers().every(({ isLive }) => isLive));
+  const [ofA, ofC] = cluster.peers();
+  cluster.peers = () => [{ ...ofA, skewMs: 30 * 86_400_000, reports: { status: {} } }, ofC];
+  expect((await b.seen(id)).state).toBe('expired');
 });
 
 test('approval calls, including those waiting for a vote, fail during a database outage and work again afterwards', async () => {

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest';
+import type { LoadedPolicy } from '../../../policy/load/load.ts';
 import type { Peer } from '../cluster/cluster.ts';
-import { announceCapabilities, membersWithout } from './members.ts';
+import { announceCapabilities, introducedTerms, membersWithout } from './members.ts';
 import { CAPABILITY_NAMES } from './table.ts';
 
 const LISTED_BY_0_4 = ['retire', 'rotation.spread'];
@@ -78,4 +79,12 @@ it.each([
     peer('starting', {}),
   ];
   expect(membersWithout({ peers: () => peers }, name)).toEqual(origins);
+});
+
+it('lets a policy introduce `bind`, because only its requests wait for an older member', () => {
+  const policyWith = (quorum: object) => {
+    const rules = [{ operations: [], dynamic: { limits: [], quorum } }];
+    return { rules, keys: [], roles: [], lifecycle: [], limitUsers: new Map() } as LoadedPolicy;
+  };
+  expect(introducedTerms(policyWith({}), policyWith({ bind: [], all: [] }))).toEqual(['quorum.all']);
 });

@@ -47,10 +47,8 @@ const TABLE = {
     heartbeat: isFromRelease3,
     offer: flag('readsCompressed'),
     neededBy: 'running members',
-    inPolicy: ({ rules }) =>
-      rules.some(
-        ({ dynamic }) => dynamic?.quorum?.bind !== undefined || dynamic?.quorum?.covers === 'manifest',
-      ),
+    // Earlier releases accept such a policy beside any member, and refuse only its requests.
+    inPolicy: 'never',
     rollback: unreadable('blocks', `${REQUESTS} \`bind\` or \`covers: manifest\``, ({ store }) =>
       new ApprovalRows(store).hasBoundOrManifest(),
     ),
@@ -137,6 +135,13 @@ const TABLE = {
     neededBy: 'every member',
     inPolicy: 'never',
     rollback: { effect: 'blocks', uses: (data) => heldDestructions(data).map(ignoredHold) },
+  },
+  'clock-votes': {
+    heartbeat: 'listed',
+    offer: 'listed',
+    neededBy: 'members that have run',
+    inPolicy: 'never',
+    rollback: 'stores nothing',
   },
 } satisfies Record<string, CapabilityRow>;
 
