@@ -6,7 +6,7 @@ import { SerialWork } from '../common/serial-work.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import type { EncryptionRows, EncryptionStore } from '../state/tables/encryption-rows.ts';
 import { isUsableIv } from './ciphertext.ts';
-import type { EncryptionBlock, PendingReservations } from './cluster/pending-reservations.ts';
+import type { EncryptionBlock, PendingReservations } from './pending-reservations.ts';
 
 /** NIST SP 800-38D, section 8.3: at most 2^32 invocations per key with random 96-bit IVs. */
 export const MAX_ENCRYPTIONS = 2 ** 32;

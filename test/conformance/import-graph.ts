@@ -18,6 +18,8 @@ const LAYERS = [
 const ALGORITHMS = 'hsm-adapters/algorithms.ts';
 const ADAPTER = ['hsm-adapters/adapter.ts', 'hsm-adapters/firmware.ts', ALGORITHMS];
 const OPEN_HISTORY = 'broker/cli/investigation/query/open-history.ts';
+/** The only file of the request steps that an operation may import. */
+const OPERATION_TYPES = 'broker/keyuse/steps/operation.ts';
 const PROCESSES = 'hsm-adapters/processes/';
 const CONFIG_SCHEMA = [
   'broker/server/config/',
@@ -181,11 +183,8 @@ const IMPORTERS: Record<string, string[]> = {
   // A bundle is verified without its log.
   'broker/audit/history/log-gaps.ts': ['broker/audit/history/', 'broker/cli/commands/audit/bundle/check.ts'],
   // Operations get `useKey` from their assembly, and cannot take or skip a single step.
-  'broker/keyuse/steps/': [
-    'broker/api/workload/key-use.ts',
-    'broker/keyuse/issuer-signing.ts',
-    'broker/keyuse/operation.ts',
-  ],
+  [OPERATION_TYPES]: ['broker/keyuse/', 'broker/api/workload/key-use.ts'],
+  'broker/keyuse/steps/': ['broker/api/workload/key-use.ts', 'broker/keyuse/certificates/issuer-signing.ts'],
   // The other side of a process boundary is reached through its pipe.
   'broker/api/gateway/child/': [],
   'broker/api/egress/child/': [],
@@ -257,7 +256,7 @@ const EXCLUDED: Record<string, string[]> = {
     'broker/keys/token-keys.ts',
     'broker/keys/tokens/',
     'broker/keyuse/enforcement/enforcer.ts',
-    'broker/keyuse/issuer-signing.ts',
+    'broker/keyuse/certificates/issuer-signing.ts',
     'hsm-adapters/supervisor/',
   ],
 };
@@ -272,6 +271,7 @@ export function violation({ from, to }: Arrow): string | undefined {
   if (isPackage && !isUnder(to, Object.keys(IMPORTERS))) return 'list this package in IMPORTERS';
   if (/^(test|bench|deploy)\//.test(to)) return 'the product does not import from test/, bench/ or deploy/';
   for (const [target, importers] of Object.entries(IMPORTERS)) {
+    if (to === OPERATION_TYPES && target !== to) continue;
     if (!to.startsWith(target) || isUnder(from, [target, ...importers])) continue;
     return `only ${[...(isPackage ? [] : [target]), ...importers].join(', ')} may import ${target}`;
   }

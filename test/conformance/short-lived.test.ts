@@ -24,6 +24,8 @@ const SELDOM = [
   'broker/server/metrics-listener.ts',
   'broker/server/policy/cluster/cluster-policy.ts',
   'broker/server/serve.ts',
+  'broker/keys/destruction/destructions.ts',
+  'broker/audit/history/own-history.ts',
   'broker/audit/retention/retention.ts',
   'broker/client/agent/grpc/server.ts',
   'broker/client/transport/liveness.ts',

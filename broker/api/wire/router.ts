@@ -305,11 +305,12 @@ export class Router {
       return;
     }
     const timer = setTimeout(() => this.#send(own, answer), waitMs);
-    own.answerNow = () => {
+    const answerNow = (): void => {
       clearTimeout(timer);
       this.#scheduler.refundRefusal(id);
       this.#send(own, answer);
     };
+    own.answerNow = answerNow;
   }
 
   #send(own: OpenRequest, answer: () => void): void {

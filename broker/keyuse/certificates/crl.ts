@@ -15,9 +15,9 @@ import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { CertificateStore, RevokedCertificate } from '../../state/tables/certificate-rows.ts';
 import type { CrlRow, CrlStore } from '../../state/tables/crl-rows.ts';
 import { isRolledBack } from '../../state/tables/key-rows.ts';
-import type { IssuerSigning } from '../issuer-signing.ts';
 import { coalesced } from './coalesced.ts';
 import type { IssuerKey, IssuerKeys } from './issuer-keys.ts';
+import type { IssuerSigning } from './issuer-signing.ts';
 
 /** Revocations read and encoded per turn of the event loop. */
 const PAGE = 500;

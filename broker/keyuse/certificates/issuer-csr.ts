@@ -8,12 +8,12 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type KeyVersion, kidOf } from '../../keys/key-catalog.ts';
 import { distinct, distinctPublicKeys } from '../../keys/public-keys.ts';
-import type { IssuerSigning } from '../issuer-signing.ts';
 import { type CsrNames, type CsrTemplate, requestedTemplate } from './csr-names.ts';
 import { encoded, integer, sequence, signed, tagged } from './issuance/der.ts';
 import { type Issuer, issuersOf } from './issuance/issuer.ts';
 import { keyIdentifierOf } from './issuance/tbs-certificate.ts';
 import { algorithmIdentifier } from './issuance/x509-algorithms.ts';
+import type { IssuerSigning } from './issuer-signing.ts';
 
 /** The extensions that describe the subject itself: keyUsage, subjectAltName, basicConstraints and extKeyUsage. */
 const COPIED: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '2.5.29.19', '2.5.29.37']);

@@ -25,8 +25,8 @@ import { type Guess, type GuessCounter, withAttemptsLeft } from '../enforcement/
 import type { GuardedToken } from '../guarded-token.ts';
 import type { Call } from '../idempotency/call.ts';
 import { permitReEncryption } from '../key-checks.ts';
-import type { OperationParts } from '../operation.ts';
 import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-validation.ts';
+import type { OperationParts } from '../steps/operation.ts';
 import {
   type CompletedUse,
   type KeyPermitted,

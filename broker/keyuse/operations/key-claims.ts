@@ -17,7 +17,7 @@ import { CLAIM_OPERATION } from '../../keys/pools/key-pools.ts';
 import type { PoolClaim } from '../../state/tables/pool-claim-rows.ts';
 import type { Call } from '../idempotency/call.ts';
 import { hasRuleFor } from '../key-checks.ts';
-import type { OperationParts, RecordAccess } from '../operation.ts';
+import type { OperationParts, RecordAccess } from '../steps/operation.ts';
 import { type CompletedUse, Refused, type Use } from '../use.ts';
 import { lookupIntent } from './usable-keys.ts';
 

@@ -7,7 +7,7 @@ import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { OperationParts } from '../operation.ts';
+import type { OperationParts } from '../steps/operation.ts';
 import { Refused } from '../use.ts';
 import { lookupIntent } from './usable-keys.ts';
 

@@ -5,8 +5,8 @@ import { AdapterError, withPerformed } from '../../../hsm-adapters/adapter.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { OperationParts, OperationRequest, Verdict } from '../operation.ts';
 import { messageProblem } from '../request-validation.ts';
+import type { OperationParts, OperationRequest, Verdict } from '../steps/operation.ts';
 import type { CompletedUse, KeyPermitted, TokenWork } from '../use.ts';
 
 interface MacRequest {

@@ -3,7 +3,7 @@
 import { hash as digestNow } from 'node:crypto';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { OperationParts } from '../operation.ts';
+import type { OperationParts } from '../steps/operation.ts';
 import type { TokenWork } from '../use.ts';
 
 const NO_CONTENT = digestNow('sha256', new Uint8Array(), 'buffer');

@@ -18,8 +18,8 @@ import {
   nonEmptyContext,
 } from '../../proto/context-limits.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { OperationParts, OperationRequest } from '../operation.ts';
 import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-validation.ts';
+import type { OperationParts, OperationRequest } from '../steps/operation.ts';
 import { type Intent, type KeyPermitted, Refused, type Use } from '../use.ts';
 
 interface RawParameters {

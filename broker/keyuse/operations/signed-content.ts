@@ -3,8 +3,8 @@
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { hasRuleFor } from '../key-checks.ts';
-import type { OperationParts } from '../operation.ts';
 import { type Content, contentProblem, needsAnyDigest } from '../request-validation.ts';
+import type { OperationParts } from '../steps/operation.ts';
 import { type Intent, type KeyPermitted, Refused } from '../use.ts';
 
 interface ContentRequest {

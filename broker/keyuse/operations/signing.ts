@@ -6,7 +6,6 @@ import type { Certification } from '../../proto/openpgp-certification.ts';
 import { requestDigest } from '../../proto/statements.ts';
 import { contentForApprovers } from '../content-for-approvers.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { OperationParts } from '../operation.ts';
 import {
   type Content,
   describeContent,
@@ -15,6 +14,7 @@ import {
   validated,
 } from '../request-validation.ts';
 import { SelfCertification } from '../self-certification.ts';
+import type { OperationParts } from '../steps/operation.ts';
 import type { CompletedUse, KeyPermitted, TokenWork } from '../use.ts';
 import { contentDigestOf } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';

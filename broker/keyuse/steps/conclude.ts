@@ -3,9 +3,9 @@
 import { auditFailure } from '../../audit/entry/audit-failure.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import { isVersionPinned } from '../key-checks.ts';
-import type { Outcome } from '../operation.ts';
 import type { Permitted, ReservedUse } from '../use.ts';
 import { DENIALS, permittedUseEntry, refusalDetail, withEarlierAttempts } from '../use-entry.ts';
+import type { Outcome } from './operation.ts';
 import type { StepParts } from './parts.ts';
 import { appendRefusal } from './refuse.ts';
 import { repeatableResult } from './repeat.ts';

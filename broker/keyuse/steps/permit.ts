@@ -14,7 +14,6 @@ import {
   noActiveVersion,
   resolveKeyAlgorithm,
 } from '../key-checks.ts';
-import type { AnyKeyOperation } from '../operation.ts';
 import {
   type KeyPermitted,
   type Permitted,
@@ -24,6 +23,7 @@ import {
   type Use,
 } from '../use.ts';
 import { decide } from './decide.ts';
+import type { AnyKeyOperation } from './operation.ts';
 import type { StepParts } from './parts.ts';
 
 /** Like `permit`, for the version that the ciphertext, an earlier try or the request selects. @throws Refused */

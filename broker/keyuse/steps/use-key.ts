@@ -23,12 +23,12 @@
 
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { AnyOperation } from '../operation.ts';
 import { Refused } from '../use.ts';
 import { attemptOnTokens } from './attempt.ts';
 import { beginUse } from './begin.ts';
 import { conclude } from './conclude.ts';
 import { loadEarlierTry, mayFollowEarlierTry, returnStored } from './earlier-try.ts';
+import type { AnyOperation } from './operation.ts';
 import type { StepParts } from './parts.ts';
 import { reserveUse } from './perform.ts';
 import { admit } from './permit.ts';

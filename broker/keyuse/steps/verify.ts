@@ -1,10 +1,10 @@
 /** Verifies an input under one key version after another. That is one use, with one reservation. */
 
 import { Failure } from '../../common/errors/failure.ts';
-import type { PublicVerification, TokenVerification, Verdict } from '../operation.ts';
 import { type CompletedUse, type KeyPermitted, Refused, type Reserved, type Use } from '../use.ts';
 import { attemptOnTokens } from './attempt.ts';
 import { conclude, recordConsumer } from './conclude.ts';
+import type { PublicVerification, TokenVerification, Verdict } from './operation.ts';
 import type { StepParts } from './parts.ts';
 import { reserveUse } from './perform.ts';
 import { recheck } from './recheck.ts';

@@ -6,8 +6,8 @@ import type { KeyVersion } from '../../keys/key-catalog.ts';
 import { DryRunReservation } from '../enforcement/dry-run-reservation.ts';
 import { EmptyReservation, freeReservation, type UseReservation } from '../enforcement/reservation.ts';
 import { allowanceDigest } from '../idempotency/retry-state.ts';
-import type { Verdict } from '../operation.ts';
 import { type KeyPermitted, Refused, type Reserved, type Use } from '../use.ts';
+import type { Verdict } from './operation.ts';
 import type { StepParts } from './parts.ts';
 import { permit } from './permit.ts';
 

@@ -2,11 +2,11 @@
 
 import { requiredApprovalRules } from '../../api/control/keys/key-approval.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { PendingReservations } from '../../keys/cluster/pending-reservations.ts';
 import { SharedKeys } from '../../keys/cluster/shared-keys.ts';
 import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { LogSigners } from '../../keys/log-key/log-signers.ts';
+import { PendingReservations } from '../../keys/pending-reservations.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { PolicyHolder } from '../policy/policy-holder.ts';

@@ -3,9 +3,9 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { isFileMissing, replaceFile } from '../../common/fs/replace-file.ts';
-import { SerialWork } from '../../common/serial-work.ts';
-import type { Log } from '../../common/telemetry/log.ts';
+import { isFileMissing, replaceFile } from '../common/fs/replace-file.ts';
+import { SerialWork } from '../common/serial-work.ts';
+import type { Log } from '../common/telemetry/log.ts';
 
 /** A file and not a table, so that the previous release can still open the state database. */
 const FILE = 'pending-encryptions.json';

@@ -5,24 +5,24 @@
  */
 
 import { hash as digestNow } from 'node:crypto';
-import type { Algorithm } from '../../hsm-adapters/algorithms.ts';
-import { isReservedKeyName } from '../../policy/names/key-name.ts';
-import { isPoolKeyName } from '../../policy/names/pool-key-name.ts';
-import { auditFailure } from '../audit/entry/audit-failure.ts';
-import type { DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
-import { lastmile } from '../common/command-hint.ts';
-import { sameBytes } from '../common/crypto/same-bytes.ts';
-import { Failure } from '../common/errors/failure.ts';
-import { FACTS } from '../keys/algorithms.ts';
-import type { KeyVersion } from '../keys/key-catalog.ts';
-import type { KeyState } from '../keys/key-state.ts';
-import { staleReplicaFailure } from '../state/cluster/freshness.ts';
-import { Call } from './idempotency/call.ts';
-import { describeSignature, type SignatureCheck } from './operations/signature-check.ts';
-import { describeContent } from './request-validation.ts';
-import { type AttemptedUse, attemptOnTokens } from './steps/attempt.ts';
-import type { StepParts } from './steps/parts.ts';
-import { contentDigestOf, withEarlierAttempts } from './use-entry.ts';
+import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
+import { auditFailure } from '../../audit/entry/audit-failure.ts';
+import type { DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { sameBytes } from '../../common/crypto/same-bytes.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { FACTS } from '../../keys/algorithms.ts';
+import type { KeyVersion } from '../../keys/key-catalog.ts';
+import type { KeyState } from '../../keys/key-state.ts';
+import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
+import { Call } from '../idempotency/call.ts';
+import { describeSignature, type SignatureCheck } from '../operations/signature-check.ts';
+import { describeContent } from '../request-validation.ts';
+import { type AttemptedUse, attemptOnTokens } from '../steps/attempt.ts';
+import type { StepParts } from '../steps/parts.ts';
+import { contentDigestOf, withEarlierAttempts } from '../use-entry.ts';
 
 /**
  * The key states in which each operation is allowed. A pre-active key may only prove possession (NIST SP 800-57 part 1,

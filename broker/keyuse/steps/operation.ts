@@ -1,13 +1,13 @@
 /** What a file in `operations/` gives to `useKey`, and the components that it may use. */
 
-import type { DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
-import type { Failure } from '../common/errors/failure.ts';
-import type { Caller } from '../identity/caller.ts';
-import type { KeyVersion } from '../keys/key-catalog.ts';
-import type { Call } from './idempotency/call.ts';
-import type { StepParts } from './steps/parts.ts';
-import type { RecordAccess } from './steps/record-access.ts';
-import type { CompletedUse, Intent, KeyPermitted, Permitted, TokenWork, Use } from './use.ts';
+import type { DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
+import type { Failure } from '../../common/errors/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
+import type { KeyVersion } from '../../keys/key-catalog.ts';
+import type { Call } from '../idempotency/call.ts';
+import type { CompletedUse, Intent, KeyPermitted, Permitted, TokenWork, Use } from '../use.ts';
+import type { StepParts } from './parts.ts';
+import type { RecordAccess } from './record-access.ts';
 
 /** Offers no token, enforcer or audit log, so an operation reaches those only through `useKey`. */
 export interface OperationParts

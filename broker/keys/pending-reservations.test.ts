@@ -2,10 +2,10 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { Failure } from '../../common/errors/failure.ts';
-import { StateStore } from '../../state/sqlite/database.ts';
-import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
-import { EncryptionCounter, MAX_ENCRYPTIONS, WARN_ENCRYPTIONS } from '../gcm-limits.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { StateStore } from '../state/sqlite/database.ts';
+import { EncryptionRows } from '../state/tables/encryption-rows.ts';
+import { EncryptionCounter, MAX_ENCRYPTIONS, WARN_ENCRYPTIONS } from './gcm-limits.ts';
 import { PendingReservations } from './pending-reservations.ts';
 
 const UNAVAILABLE = { reason: 'STATE_UNAVAILABLE' };
