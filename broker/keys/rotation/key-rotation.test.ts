@@ -337,6 +337,17 @@ describe('rotation settings in the policy', () => {
     expect(current()).toBe(2);
   });
 
+  it('replaces no lost version for a requester whose approval has lapsed', async () => {
+    await options.lifecycle.change('compromise', KEY, 1);
+    const recheck = () => {
+      throw new Error('rejected');
+    };
+    await expect(rotations.replaceLost({ ...ask, version: 1, wasActive: true }, recheck)).rejects.toThrow(
+      'rejected',
+    );
+    expect(fixture.catalog.versions(KEY)).toHaveLength(1);
+  });
+
   it('rotates a key repeatedly by age, but not while the clock is uncertain', async () => {
     const age = now - Date.parse(fixture.catalog.find(KEY, 0)!.createdAt);
     terms = {

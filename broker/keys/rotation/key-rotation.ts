@@ -297,15 +297,17 @@ export class Rotations {
 
   /**
    * Replaces a compromised or lost version. The last active one is succeeded immediately, overriding any plan; a next
-   * version is recreated. Resolves when done or blocked. Never rejects: the version is out of use regardless.
+   * version is recreated. Resolves when done or blocked. Only `recheck` makes it reject, because the version is out of
+   * use regardless.
    */
-  async replaceLost(request: LostVersion): Promise<void> {
+  async replaceLost(request: LostVersion, recheck?: () => void): Promise<void> {
     const { version, wasActive, hurryMs, ...lost } = request;
     const { store, catalog, clock, log } = this.#options;
     const { key } = lost;
     if (isPoolKeyName(key)) return;
     try {
       const isPlanned = await this.#work.inTurn(key, async () => {
+        recheck?.();
         const planned = this.#rows.get(key);
         const isUrgent = wasActive && catalog.find(key, 0) === undefined && !isReservedKeyName(key);
         if (!isUrgent && planned?.version !== version) return false;
@@ -322,6 +324,8 @@ export class Rotations {
       });
       if (isPlanned) await this.#advanceOnLeader(key);
     } catch (error) {
+      // A requester whose approval or access has lapsed gets that error.
+      recheck?.();
       log('error', 'cannot replace a compromised or lost key', { key, error: String(error) });
       if (isDiskFull(error)) setTimeout(() => this.#isClosed || this.replaceLost(request), RETRY_MS).unref();
     }

@@ -120,8 +120,8 @@ async function replenish(
     throw new Failure('REQUEST_INVALID', 'there is no key of that name');
   const asked = { key, by: operatorOf(permission), reason: truncateForAudit(request.reason) };
   const rotation = rotations.of(key);
-  const prepareAgain = (version: number, hurryMs?: number) =>
-    rotations.replaceLost({ ...asked, version, hurryMs, wasActive: false });
+  const prepareAgain = (version: number, hurryMs?: number, recheck?: () => void) =>
+    rotations.replaceLost({ ...asked, version, hurryMs, wasActive: false }, recheck);
   const remedy = remedyFor(services, key, rotation);
   note({ remedy });
   // The rotation was waiting for this token, so retry now instead of at the next scheduled attempt.
@@ -139,7 +139,7 @@ async function replenish(
     if (prepared !== undefined && tokensMissingVersion(prepared, keys).length > 0)
       note({ settings: settingsOf(await lifecycle.change('deactivate', key, prepared.version)) });
     if (remedy === 'begin') await rotations.begin({ ...asked, ...terms }, recheck);
-    else await prepareAgain(rotation!.version, terms?.overlapMs);
+    else await prepareAgain(rotation!.version, terms?.overlapMs, recheck);
   });
 }
 
