@@ -1,6 +1,9 @@
 /**
  * The table of capabilities, which decides whether a member or the target of a rollback is too old. Other releases read
- * the names, so never change or remove one. See docs/contributing/extending.md.
+ * the names, so never change or remove one.
+ *
+ * A policy term needs only `policyTerm`, and an RPC only `roleMethod`. For anything else, also call `requireCapability`
+ * before the first use.
  */
 
 import type { LoadedPolicy } from '../../../policy/load/load.ts';
