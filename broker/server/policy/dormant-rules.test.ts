@@ -1,8 +1,9 @@
-import { afterEach, beforeEach, expect, it } from 'vitest';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import { API, policyOf } from '../../../test/fakes/key-use-fixture.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
 import { freezesIn } from '../../../test/fakes/stores.ts';
+import { unreadGaps } from '../../audit/history/verdict.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Peer } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
@@ -200,4 +201,29 @@ it('a rule is not dormant while a former member may have used it within the peri
   const leftAt = new Date(fixture.clock.now() + 5 * DAY).toISOString();
   rules = start(undefined, { list: async () => [{ origin: 'b', leftAt }] });
   expect([await frozenAfter(0), await frozenAfter(11), await frozenAfter(5)]).toEqual([[], [], ['a', 'b']]);
+});
+
+it('counts idle time from the end of lost entries, which may hold the only uses', async () => {
+  await frozenAfter(6);
+  await audit.append(draftOf('operator', { kind: 'log', operation: 'log.accept' }));
+  audit.reader.history.refresh();
+  expect(await frozenAfter(9)).toEqual([]);
+  expect(await frozenAfter(1.1)).toEqual(['a', 'b']);
+});
+
+it('freezes no rule while the broker has not compared its log with its cluster', async () => {
+  const gaps = vi.spyOn(audit.reader.history, 'gaps').mockResolvedValue(unreadGaps(['not compared']));
+  expect(await frozenAfter(11)).toEqual([]);
+  gaps.mockRestore();
+  expect(await frozenAfter(0)).toEqual(['a', 'b']);
+});
+
+it.each([
+  ['before', -DAY, ['a', 'b']],
+  ['after', DAY, []],
+])('accounts for pruning that ends %s the last record of the idle time', async (_when, offset, frozen) => {
+  await frozenAfter(6);
+  const interval = { origin: 'a', since: '', until: new Date(fixture.clock.now() + offset).toISOString() };
+  vi.spyOn(audit.reader.history, 'gaps').mockResolvedValue([{ cause: 'pruned', message: '', interval }]);
+  expect(await frozenAfter(5)).toEqual(frozen);
 });

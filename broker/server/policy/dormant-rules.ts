@@ -1,6 +1,6 @@
 /**
  * Freezes rules that have allowed no request within `dormant-after`. Idle time comes from the audit log, so it
- * survives restarts and restores. Each log covers one broker, so in a cluster all must report the rule as dormant.
+ * survives restarts. Each log covers one broker, so in a cluster all must report the rule as dormant.
  */
 
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -8,6 +8,7 @@ import { formatDuration } from '../../../policy/names/duration.ts';
 import type { Operation } from '../../../policy/operations.ts';
 import { auditedChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
+import type { OwnHistory } from '../../audit/history/own-history.ts';
 import { wasMemberSince } from '../../audit/query/cluster-members.ts';
 import { findMigrations, MIGRATION_OPERATIONS, type Migrator } from '../../audit/query/migrations.ts';
 import { allEntries, firstEntries, type LogQueries } from '../../audit/query/queries.ts';
@@ -23,11 +24,20 @@ interface DormantRulesOptions {
   };
   readonly freezes: Freezes;
   readonly audit: Pick<AuditLog, 'append'>;
-  readonly reader: { queries(options: { signal: AbortSignal }): LogQueries };
+  readonly reader: {
+    readonly history: Pick<OwnHistory, 'gaps'>;
+    queries(options: { signal: AbortSignal }): LogQueries;
+  };
   readonly clock: ScheduleClock;
   readonly cluster?: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isLeader'> | undefined;
   readonly formerMembers?: Pick<FormerUses, 'list'> | undefined;
   readonly log: Log;
+}
+
+/** When a rule became idle and when the log last noted that, in epoch milliseconds (0 if unknown). */
+interface Activity {
+  readonly idleSince: number;
+  readonly notedAt: number;
 }
 
 const CHECK_INTERVAL_MS = 60_000;
@@ -107,10 +117,15 @@ export class DormantRules implements AsyncDisposable {
   async #checkRule(id: string, rule: object, dormantAfterMs: number, notBefore: number): Promise<void> {
     const { audit, clock, freezes, log } = this.#options;
     const signs = await this.#lastActivity(id);
+    const gapsEnd = await this.#endOfGaps(signs);
+    if (gapsEnd === undefined) {
+      this.#dormant.delete(id);
+      return;
+    }
     const hasMemberLeft = await this.#hasMemberLeftWithin(dormantAfterMs);
     if (!this.#mayAct(id, rule)) return;
     const now = clock.now();
-    const idleSince = Math.max(signs.idleSince || now, notBefore);
+    const idleSince = Math.max(signs.idleSince || now, notBefore, gapsEnd);
     const since = new Date(idleSince).toISOString();
     const isDormant = clock.earliestNow() - idleSince >= dormantAfterMs;
     if (isDormant) this.#dormant.add(id);
@@ -158,8 +173,22 @@ export class DormantRules implements AsyncDisposable {
     );
   }
 
-  /** Returns when the rule became idle and when the log last noted that, in epoch milliseconds (0 if unknown). */
-  async #lastActivity(rule: string): Promise<{ readonly idleSince: number; readonly notedAt: number }> {
+  /** Returns the latest time of a use that the log may lack: 0 if there is none, and undefined if it is not yet known. */
+  async #endOfGaps({ idleSince, notedAt }: Activity): Promise<number | undefined> {
+    if (idleSince === 0) return 0;
+    const gaps = await this.#options.reader.history.gaps({ since: new Date(idleSince).toISOString() });
+    let latest = 0;
+    for (const { cause, interval } of gaps) {
+      if (interval === undefined) return undefined;
+      const end = Date.parse(interval.until);
+      // An `IDLE` entry stands for the pruned entries before it.
+      if (cause === 'pruned' && end <= notedAt) continue;
+      latest = Math.max(latest, end);
+    }
+    return latest;
+  }
+
+  async #lastActivity(rule: string): Promise<Activity> {
     const log = this.#options.reader.queries({ signal: this.#ended.signal });
     const [note] = (await firstEntries(log, { ...IDLE, rule }, { limit: 1 })).entries;
     const noted = note === undefined ? undefined : String(note.entry.detail?.['since']);
