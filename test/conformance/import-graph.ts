@@ -165,7 +165,7 @@ const IMPORTERS: Record<string, string[]> = {
   'broker/cli/investigation/query/archived-log.ts': [OPEN_HISTORY],
   'broker/cli/investigation/query/broker-queries.ts': [
     OPEN_HISTORY,
-    // These follow one log, fetch cited entries, or list the recent callers of one broker.
+    // These follow one log, fetch cited entries, or build a `History` on a connection that the CA opened.
     'broker/cli/commands/audit/query/tail.ts',
     'broker/cli/commands/findings/findings.ts',
     'broker/cli/commands/ca/remote-holders.ts',

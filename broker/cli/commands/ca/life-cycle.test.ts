@@ -48,6 +48,8 @@ const failure = (reason: LastmileError['reason']) =>
 let freezes: { kind?: string; subject: string; since?: string; credentialKeys: string[] }[];
 let workloads: string[];
 let peers: object;
+/** The response to `Audit.Count` at an address. */
+let countAt: (control: string | undefined) => object;
 const freezeKey = (name: string) =>
   freezes.push({
     subject: 'another certificate',
@@ -111,7 +113,7 @@ beforeEach(async () => {
   freezes = [];
   peers = {};
   workloads = [IDS.orders];
-  vi.spyOn(remote, 'readSightings').mockResolvedValue([]);
+  countAt = () => ({});
   // A broker that follows the instance's files at once.
   vi.spyOn(connection, 'withControlClient').mockImplementation(async (_context, flags, use) => {
     const caller = new X509Certificate(read(flags.certificate ?? 'operator.pem'));
@@ -126,7 +128,17 @@ beforeEach(async () => {
       const trustDomains = [{ name: 'example.org', x509Authorities: roots().length }];
       return { content: Buffer.from(JSON.stringify({ version: 1, rules })), freezes, trustDomains };
     }
-    return use({ admin, audit: async () => peers } as never);
+    const empty = {
+      groups: [],
+      total: 0,
+      continueBefore: 0,
+      otherOrigins: [],
+      formerMembers: [],
+      start: { losses: [], acceptedGaps: [] },
+    };
+    const audit = async (method: string) =>
+      method === 'Count' ? { ...empty, ...countAt(flags.control) } : peers;
+    return use({ admin, audit } as never);
   });
 });
 
@@ -276,6 +288,32 @@ describe('ca replace', () => {
     await ca('replace next --yes --until retire');
     expectReplaced();
   });
+
+  it('keeps the old root for a remote caller that only another member has seen', async () => {
+    workloads.push(id('fleet/*'));
+    put('client/cluster.json', '{"controls":["other:1"]}');
+    const authority = remote.authorityOf(new X509Certificate(old.certificatePem));
+    const time = new Date().toISOString();
+    const groups = ['192.0.2.1', '127.0.0.1'].map((peer) => ({
+      values: [id('fleet/1'), peer, authority],
+      count: 1,
+      firstAt: time,
+      lastAt: time,
+    }));
+    countAt = (control) => (control === 'other:1' ? { groups } : {});
+    await expect(ca('replace next --yes')).rejects.toThrow(/last used it: \S+fleet\/1 at 192.0.2.1$/);
+    expect(roots()).toHaveLength(3);
+  });
+
+  it.each(['replace next --dry-run', 'renew'])(
+    '`ca %s` warns that lost entries may hide callers',
+    async (line) => {
+      expect(await ca(line)).not.toContain('may be missing');
+      const losses = [{ leaf: 7, since: '', until: new Date().toISOString() }];
+      countAt = () => ({ start: { losses, acceptedGaps: [] } });
+      expect(await ca(line)).toMatch(/callers on other hosts may be missing.*may be lost/);
+    },
+  );
 
   it('moves nothing until every listed member accepts the new CA', async () => {
     put('client/cluster.json', '{"controls":["lagging:1"]}');

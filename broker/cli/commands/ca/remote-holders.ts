@@ -2,10 +2,14 @@
 
 import { hash, type X509Certificate } from 'node:crypto';
 import { statSync } from 'node:fs';
+import { History } from '../../../audit/history/history.ts';
+import { messagesOf, verdictOf } from '../../../audit/history/verdict.ts';
 import { countAll } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
+import { commandName } from '../../../common/command-hint.ts';
 import type { LastmileConfig } from '../../../server/config/config.ts';
 import { brokerQueries } from '../../investigation/query/broker-queries.ts';
+import type { CliContext } from '../../shared/context.ts';
 import { type Eligibility, isIdentityFrozen, refusalOf } from './eligibility.ts';
 import type { Inventory } from './holders.ts';
 import { isInProfile } from './stored-pem.ts';
@@ -29,14 +33,19 @@ export const isLoopback = (host: string): boolean => /^((::ffff:)?127\.|\[?::1\]
 export const authorityOf = ({ publicKey }: X509Certificate): string =>
   hash('sha256', publicKey.export({ type: 'spki', format: 'der' }));
 
-export async function readSightings(client: ControlClient): Promise<Sighting[]> {
+/** Reads one broker's log, and warns of each gap that may hide a caller. */
+export async function readSightings(context: CliContext, client: ControlClient): Promise<Sighting[]> {
   const since = new Date(Date.now() - LOOK_BACK_MS).toISOString();
-  const { groups } = await countAll(brokerQueries(client), { since, decision: 'allow' }, [
-    'workload',
-    'peer',
-    'ca',
-  ]);
-  return groups.map(({ values: [spiffeId = '', peer = '', ca = ''], firstAt, lastAt }) => ({
+  const history = new History([{ origin: '', log: brokerQueries(client) }]);
+  const include = `search a copy with ${commandName('audit query')}`;
+  const { found, gaps } = await history.ask(
+    (log) => countAll(log, { since, decision: 'allow' }, ['workload', 'peer', 'ca']),
+    { about: 'matches', since, include },
+  );
+  for (const message of messagesOf(verdictOf(gaps, 'absence').blocking)) {
+    context.warn?.(`callers on other hosts may be missing from this check: ${message}`);
+  }
+  return found.groups.map(({ values: [spiffeId = '', peer = '', ca = ''], firstAt, lastAt }) => ({
     spiffeId,
     peer,
     ca,
@@ -73,7 +82,7 @@ export function unreachable(
   });
 }
 
-/** Returns the callers that removing `roots` would lock out, as far as this broker's log shows. */
+/** Returns the callers that removing `roots` would lock out, as far as the sightings show. */
 export function stragglers(
   { inventory, eligibility, sightings }: Survey,
   roots: readonly X509Certificate[],
@@ -98,10 +107,11 @@ export function stragglers(
     // An address that fell silent before the identity moved belongs to a replaced machine.
     return later.length === 0 || later.some(({ first }) => first < last);
   }
-  return sightings
+  const behind = sightings
     .filter(isOld)
     .filter(isBehind)
     .map(({ spiffeId, peer }) => `${spiffeId} at ${peer}`);
+  return [...new Set(behind)];
 }
 
 export function abridged(items: readonly string[]): string {

@@ -127,7 +127,7 @@ export async function renewInstance(
   async function readAccess(client: ControlClient): Promise<Eligibility> {
     const eligibility = await readEligibility(client, config);
     if (names.length > 0) return eligibility;
-    const sightings = await readSightings(client).catch((error: unknown) => {
+    const sightings = await readSightings(context, client).catch((error: unknown) => {
       context.warn?.(`cannot search the audit log for certificates on other hosts: ${messageOf(error)}`);
       return [];
     });

@@ -275,12 +275,12 @@ function isSelfContained({ config, inventory }: Plan, elsewhere: readonly string
   return inventory.holders.every(({ keyFile }) => keyFile !== undefined);
 }
 
-async function surveyOf({ config, inventory }: Plan, client: ControlClient): Promise<Survey> {
+async function surveyOf({ context, config, inventory }: Plan, client: ControlClient): Promise<Survey> {
   return {
     config,
     inventory,
     eligibility: await readEligibility(client, config),
-    sightings: await readSightings(client),
+    sightings: await readSightings(context, client),
   };
 }
 
@@ -358,11 +358,11 @@ async function move(plan: Plan, ca: OwnCa): Promise<Survey> {
 
 async function retire(plan: Plan, ca: OwnCa): Promise<void> {
   const { context, flags, config, oldRoots, bundle } = plan;
-  await awaitBrokers(plan, ca, 'present a certificate from the new CA', ca.certificate);
+  const members = await awaitBrokers(plan, ca, 'present a certificate from the new CA', ca.certificate);
   const bundles = await oldBundles(plan);
   if (bundles.size > 0 && !flags.force) {
     await delay(2 * RELOAD_MS);
-    const behind = stragglers(await ask(plan, ca, (client) => surveyOf(plan, client)), oldRoots);
+    const behind = stragglers(await surveyWithMembers(plan, ca, members), oldRoots);
     if (behind.length > 0)
       throw new CliError(
         EXIT.failed,
@@ -391,6 +391,18 @@ async function retire(plan: Plan, ca: OwnCa): Promise<void> {
   );
 }
 
+/** A caller of another member can fail over to this one, unless it connects through that member's loopback. */
+async function surveyWithMembers(plan: Plan, ca: OwnCa, members: readonly string[]): Promise<Survey> {
+  const survey = await ask(plan, ca, (client) => surveyOf(plan, client));
+  let { sightings } = survey;
+  for (const control of members) {
+    const atMember = { ...plan, flags: { ...plan.flags, control } };
+    const seen = await ask(atMember, ca, (client) => readSightings(plan.context, client));
+    sightings = sightings.concat(seen.filter(({ peer }) => !isLoopback(peer)));
+  }
+  return { ...survey, sightings };
+}
+
 function ask<T>(
   { context, flags, config }: Plan,
   ca: OwnCa,
@@ -399,8 +411,11 @@ function ask<T>(
   return withCaClient(context, flags, { config, ca }, use);
 }
 
-/** Waits until this broker, and each member that `controls` leads to, serves a client of the new CA that trusts `roots`. */
-async function awaitBrokers(plan: Plan, ca: OwnCa, what: string, roots?: string): Promise<void> {
+/**
+ * Waits until this broker, and each member that `controls` leads to, serves a client of the new CA that trusts `roots`.
+ * Returns the other addresses that responded.
+ */
+async function awaitBrokers(plan: Plan, ca: OwnCa, what: string, roots?: string): Promise<string[]> {
   const { context, flags, config, inventory } = plan;
   const listed = flags.force ? [] : [...inventory.controls];
   if (config.cluster && listed.length === 0 && plan.overlay === undefined) {
@@ -412,8 +427,10 @@ async function awaitBrokers(plan: Plan, ca: OwnCa, what: string, roots?: string)
   if (plan.overlay) place = 'in the pod';
   const problem = () => `the broker ${place} does not ${what}`;
   await poll(plan, problem, () => withCaClient(context, flags, { config, ca, roots }, async () => true));
-  if (listed.length === 0) return;
-  const addresses = [...new Set([flags.control ?? controlAddress(config), ...listed])];
+  if (listed.length === 0) return [];
+  const own = flags.control ?? controlAddress(config);
+  const addresses = [...new Set([own, ...listed])];
+  let reached: string[] = [];
   const ask = (control: string) =>
     withCaClient(context, { ...flags, control }, { config, ca, roots }, identify);
   await poll(plan, problem, async () => {
@@ -428,8 +445,10 @@ async function awaitBrokers(plan: Plan, ca: OwnCa, what: string, roots?: string)
         `did not check that ${origin} can ${what}: add its address to \`controls\` in a client profile`,
       );
     }
+    reached = attempts.filter(({ status }) => status === 'fulfilled').map(({ address }) => address);
     return true;
   });
+  return reached.filter((address) => address !== own);
 }
 
 /** An announced address that does not lead to its member may just not be the one to use from this host. */
