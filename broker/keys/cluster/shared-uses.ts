@@ -141,11 +141,7 @@ export class SharedUses {
   async outstanding(subject: KeyVersion, signal: AbortSignal): Promise<Outstanding> {
     const { name, version, purpose } = subject;
     if (purpose !== 'encrypt') return combineOutstanding([]);
-    const others = await this.#peerQueries.query(
-      OUTSTANDING,
-      { name, version, readsShared: true },
-      { of: 'listed', limitMs: COUNT_MS, signal },
-    );
+    const others = await this.#countAtPeers({ name, version, readsShared: true }, signal);
     // Ask after the query, which skips a member that is removed meanwhile.
     const uncounted = await this.uncounted(subject);
     const former = this.#finalTotals(subject).map(({ outstanding }) => outstanding);
@@ -162,18 +158,17 @@ export class SharedUses {
     { name, version, isRsa }: ExposureSubject,
     signal: AbortSignal,
   ): Promise<number | undefined> {
-    const query = { name, version, exposure: { isRsa } };
-    const answers = await this.#peerQueries.query(OUTSTANDING, query, {
-      of: 'listed',
-      limitMs: COUNT_MS,
-      signal,
-    });
+    const answers = await this.#countAtPeers({ name, version, exposure: { isRsa } }, signal);
     let sum = 0;
     for (const { exposed } of [...answers.values(), ...this.#finalTotals({ name, version })]) {
       if (exposed === undefined) return undefined;
       sum += exposed;
     }
     return sum;
+  }
+
+  #countAtPeers(query: z.infer<typeof OUTSTANDING.query>, signal: AbortSignal) {
+    return this.#peerQueries.query(OUTSTANDING, query, { of: 'listed', limitMs: COUNT_MS, signal });
   }
 
   #finalTotals({ name, version }: Pick<KeyVersion, 'name' | 'version'>): FinalTotals[] {

@@ -91,7 +91,7 @@ export async function outstandingOf(
   maxHeld: number = MAX_HELD,
 ): Promise<Outstanding> {
   if (version.purpose !== 'encrypt') return { total: 0, byWorkload: [] };
-  const count = await countAll(log, version, signal, maxHeld, () => new Count());
+  const count = await countAll(log, version, signal, maxHeld);
   const pruned = log.prunedCiphertexts?.(version.name, version.version);
   // If this broker created every ciphertext, a re-encrypted one with no creation entry must have been pruned.
   const { spec, provenance } = version;
@@ -113,7 +113,7 @@ export async function partOfOutstanding(
   signal: AbortSignal,
   named: number = MAX_WORKLOADS,
 ): Promise<OutstandingPart> {
-  const count = await countAll(log, version, signal, MAX_HELD, () => new SummingCount());
+  const count = await countAll(log, version, signal, MAX_HELD);
   const pruned = log.prunedCiphertexts?.(version.name, version.version);
   if (pruned !== undefined) {
     count.addPruned(pruned.count, pruned.lastAt);
@@ -177,15 +177,14 @@ function joined(rows: readonly OutstandingOfWorkload[]): Outstanding {
   return count.result();
 }
 
-async function countAll<C extends Count>(
+async function countAll(
   log: LoggedUses,
   version: Pick<KeyVersion, 'name' | 'version'>,
   signal: AbortSignal,
   maxHeld: number,
-  newCount: () => C,
-): Promise<C> {
+): Promise<Count> {
   for (let shares = 1; ; shares *= 2) {
-    const count = newCount();
+    const count = new Count();
     let isWhole = true;
     for (let share = 0; share < shares && isWhole; share++)
       isWhole = await countPartition(log, version, signal, count, maxHeld, (digest) => {
@@ -250,6 +249,8 @@ export async function* encryptionsOf(
 
 class Count {
   movedOfUnknownMaking = 0;
+  digests = 0n;
+  movedDigests = 0n;
   shared: SharedKeys = { count: 0, lastAt: '' };
   readonly #byWorkload = new Map<string, { ciphertexts: number; lastAt: string }>();
 
@@ -266,12 +267,14 @@ class Count {
     this.shared = { count: count + more, lastAt: time > lastAt ? time : lastAt };
   }
 
-  add({ subject, time }: Entry, _digest: string): void {
+  add({ subject, time }: Entry, digest: string): void {
     this.addMany(subject, 1, time);
+    this.digests += asNumber(digest);
   }
 
-  addMoved(_digest: string): void {
+  addMoved(digest: string): void {
     this.movedOfUnknownMaking++;
+    this.movedDigests += asNumber(digest);
   }
 
   addMany(subject: string, more: number, time: string): void {
@@ -293,21 +296,6 @@ class Count {
       total: byWorkload.reduce((sum, { ciphertexts }) => sum + ciphertexts, 0),
       byWorkload: byWorkload.sort((one, other) => other.ciphertexts - one.ciphertexts),
     };
-  }
-}
-
-class SummingCount extends Count {
-  digests = 0n;
-  movedDigests = 0n;
-
-  override add(entry: Entry, digest: string): void {
-    super.add(entry, digest);
-    this.digests += asNumber(digest);
-  }
-
-  override addMoved(digest: string): void {
-    super.addMoved(digest);
-    this.movedDigests += asNumber(digest);
   }
 }
 
