@@ -177,6 +177,20 @@ const IMPORTERS: Record<string, string[]> = {
     // Verifies the copy against the member's last heartbeat instead.
     'broker/cli/commands/cluster/final-copy.ts',
   ],
+  // Only `countRequests` counts the denials in a log.
+  'broker/audit/query/denials.ts': [
+    'broker/audit/query/request-counts.ts',
+    // These read entries one by one, without a log to query.
+    'broker/cli/commands/audit/bundle/check.ts',
+    'broker/incident/findings/feed.ts',
+    // These build filters and labels from the reasons.
+    'broker/cli/console/views/finding-links.ts',
+    'broker/cli/console/views/parts.ts',
+    'broker/cli/console/views/workload.ts',
+    'broker/cli/document/activity.ts',
+    'broker/cli/reports/dossier/collect.ts',
+    'broker/cli/reports/periodic.ts',
+  ],
   // `History` chooses the checks for gaps. An impact assessment also tells gaps in its window from earlier ones.
   'broker/audit/history/gap-search.ts': ['broker/audit/history/', 'broker/incident/impact/'],
   'broker/audit/history/whole-copy.ts': ['broker/audit/history/'],

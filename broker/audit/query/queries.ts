@@ -215,17 +215,8 @@ export async function countAll(
     part = await log.count(filter, by, part.rest);
   }
   const groups = [...merged.values()].sort((a, b) => b.count - a.count || a.firstLeaf - b.firstLeaf);
-  const { prunedBefore, otherOrigins, formerMembers, start } = part;
-  return {
-    groups,
-    total,
-    logSize,
-    prunedBefore,
-    scoped,
-    ...(otherOrigins && { otherOrigins }),
-    ...(formerMembers && { formerMembers }),
-    ...(start && { start }),
-  };
+  const { rest: _rest, ...last } = part;
+  return { ...last, groups, total, logSize, scoped };
 }
 
 export function addTo(sum: Group, more: Group): void {
