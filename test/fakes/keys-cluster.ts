@@ -94,7 +94,7 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
   };
   const reader = {
     origin: cluster.origin,
-    history: { gaps: async () => ownLog.gaps },
+    history: { start: async () => ({}), gaps: async () => ownLog.gaps },
     versionUses: async () => ownLog.uses,
     queryPage: async ({ kind, reason }: { readonly kind?: string; readonly reason?: string }) => ({
       entries: (kind === 'key-use' ? ownLog.entries : [])

@@ -48,7 +48,11 @@ export async function outstandingIn(
   const counted = await (sharedUses?.outstanding(version, signal) ?? outstandingOf(reader, version, signal));
   // Ask after the count, which can take long.
   const evidence = await logEvidence.of(version, signal);
-  return { ...counted, ...evidence, gaps: [...memberGaps(counted.uncounted), ...evidence.gaps] };
+  // A member that was removed since the count has given no evidence.
+  const former = version.purpose === 'encrypt' ? await sharedUses?.uncounted(version) : [];
+  const members = [...memberGaps(counted.uncounted), ...memberGaps(former)];
+  const byOrigin = new Map(members.map((gap) => [gap.id, gap]));
+  return { ...counted, ...evidence, gaps: [...byOrigin.values(), ...evidence.gaps] };
 }
 
 export function memberGaps(uncounted: readonly UncountedMember[] = []): CountGap[] {

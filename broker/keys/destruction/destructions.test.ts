@@ -5,8 +5,10 @@ import { API, callerOf, callFor, failureOf, KeyUseFixture } from '../../../test/
 import { logEvidenceOf } from '../../../test/fakes/log-evidence.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
+import { gapsIn } from '../../audit/history/log-gaps.ts';
 import { CAPABILITIES } from '../../state/capabilities/table.ts';
 import { asPort } from '../../state/sqlite/port.ts';
+import { refusalMark } from '../../state/tables/destruction-marks.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import { Destructions, type DestructionsOptions } from './destructions.ts';
@@ -58,7 +60,7 @@ beforeEach(async () => {
     reader: {
       versionUses: async () => [],
       origin: 'here',
-      history: { gaps: async () => gaps },
+      history: { start: async () => ({}), gaps: async () => gaps },
       queryPage: async ({ reason, isVisible }) => {
         const entries = [
           ...Array.from({ length: encrypted }, (_, i) => made(i)),
@@ -163,7 +165,7 @@ describe('scheduled destruction of a key version', () => {
     await pass(WEEK - 1);
     expect([stateOf(), held(), fixture.log.size]).toEqual(['destroy-scheduled', [true, true], 0]);
     await pass(1);
-    expect([stateOf(), held(), destructions.list()]).toEqual(['destroyed', [false, false], []]);
+    expect([stateOf(), held(), await options.store.all()]).toEqual(['destroyed', [false, false], []]);
     expect(fixture.catalog.find(KEY, 1)?.objects).toHaveLength(2);
     const entries = fixture.log.of('method');
     expect(
@@ -269,7 +271,7 @@ describe('scheduled destruction of a key version', () => {
     await destructions.begin(asked);
     await options.lifecycle.change('resume', KEY, 1);
     await pass(WEEK);
-    expect([stateOf(), held(), destructions.list()]).toEqual(['deactivated', [true, true], []]);
+    expect([stateOf(), held(), await options.store.all()]).toEqual(['deactivated', [true, true], []]);
   });
 
   it.each([
@@ -283,7 +285,7 @@ describe('scheduled destruction of a key version', () => {
       meanwhile(when, () => options.lifecycle.change('resume', KEY, 1));
       await pass(WEEK);
       await pass(0);
-      expect([stateOf(), held(), destructions.list()]).toEqual(['deactivated', [true, true], []]);
+      expect([stateOf(), held(), await options.store.all()]).toEqual(['deactivated', [true, true], []]);
       expect(fixture.keys.bindings(`${KEY}#1`)).toHaveLength(2);
       expect(fixture.log.size).toBe(entries);
     },
@@ -495,6 +497,26 @@ describe('a gap in the count', () => {
     );
   });
 
+  it.each([
+    ['a restore', (last) => ({ restoredAt: '2001', knownUntil: last })],
+    ['a loss', (last) => ({ losses: [{ leaf: 9, since: last, until: '2001' }] })],
+  ])('is found although a slow clock dated %s before the version', async (_, startAfter) => {
+    let start = startAfter(fixture.catalog.find(KEY, 1).createdAt);
+    options.reader.history = { start: async () => start, gaps: async (period) => gapsIn(start, period, '') };
+    await expect(destructions.check(asked, signal)).rejects.toThrow('--despite-gaps');
+    start = startAfter('2002');
+    expect(await destructions.check(asked, signal)).toEqual([]);
+  });
+
+  it('includes a member that is removed after its count, before it reports its gaps', async () => {
+    options.sharedUses = {
+      usesAtPeers: async () => [],
+      outstanding: async () => ({ total: 0, byWorkload: [] }),
+      uncounted: async () => [{ origin: 'b', isAwaited: true }],
+    };
+    await expect(destructions.check(asked, signal)).rejects.toThrow('former member b');
+  });
+
   it('does not come from pruning, and does not stop a signing version', async () => {
     gaps = [gap('pruned')];
     expect(await destructions.check(asked, signal)).toEqual([]);
@@ -557,9 +579,27 @@ describe('a decryption that is refused during the waiting period', () => {
     expect([stateOf(), problem()]).toEqual(['destroy-scheduled', expect.stringContaining('--despite-reads')]);
   });
 
-  it('holds the destruction even during the last count', async () => {
+  it('is not reported after the cancellation', async () => {
     await destructions.begin(asked);
-    meanwhile('counted', read);
+    await read();
+    await pass(HOUR);
+    await options.lifecycle.change('resume', KEY, 1);
+    expect(destructions.list().filter((one) => one.problem !== '')).toEqual([]);
+    await destructions.begin(asked);
+    expect(problem()).toBe('');
+  });
+
+  it.each(['counted', 'destroying'])('holds the destruction at the last moment: %s', async (when) => {
+    await destructions.begin(asked);
+    meanwhile(when, read);
+    await pass(WEEK);
+    expect(stateOf()).toBe('destroy-scheduled');
+  });
+
+  it('holds the destruction if another member stores it at the last moment', async () => {
+    const { stateSince: scheduledAt } = await destructions.begin(asked);
+    const mark = refusalMark({ workload: API, at: '', scheduledAt });
+    meanwhile('destroying', () => options.store.putDone(KEY, 1, mark));
     await pass(WEEK);
     expect(stateOf()).toBe('destroy-scheduled');
   });

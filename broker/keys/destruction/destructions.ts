@@ -127,7 +127,10 @@ export class Destructions {
     const isOwn = this.#options.cluster?.isLeader !== false;
     const problemOf = (id: string) =>
       (isOwn ? this.#problems.get(id) : this.#notes?.about(id)?.problem) ?? '';
-    return this.#rows.map((row) => {
+    // The row of a cancelled destruction remains until the next poll.
+    const { catalog } = this.#options;
+    const pending = this.#rows.filter(({ key, version }) => isPendingDestruction(catalog.find(key, version)));
+    return pending.map((row) => {
       const refused = this.#refusalOf(row);
       return {
         ...row,
@@ -159,6 +162,7 @@ export class Destructions {
     const done = overrideMarks({ without, despiteReads });
     await store.put({ ...request, dueAt: this.#dueAt(request.key), done });
     this.#failed.delete(scheduled.id);
+    this.#problems.delete(scheduled.id);
     this.#rows = await store.all();
     this.#scheduleNextPoll();
     return scheduled;
@@ -354,12 +358,12 @@ export class Destructions {
 
   /** Act on the result without awaiting first. @throws Failure CONFLICT if a caller, a freeze or the clock blocks it */
   #mayBegin({ name, version, state, stateSince }: KeyVersion, row: DestructionRow): boolean {
-    const { catalog, clock } = this.#options;
+    const { catalog, clock, refusedDecryptions } = this.#options;
     const { dueAt } = row;
     const now = catalog.find(name, version);
     if (now?.state !== state || now.stateSince !== stateSince) return false;
-    const refused = this.#refusalOf(row);
-    if (refused !== undefined) throw stillRead(refused);
+    const refused = this.#refusalOf(row) ?? refusedDecryptions.known(now);
+    if (refused !== undefined && !overridesOf(row).despiteReads) throw stillRead(refused);
     if (clock.now() < dueAt) return false;
     if (clock.earliestNow() < dueAt) {
       const why = this.#postponement(dueAt);
@@ -451,9 +455,10 @@ export class Destructions {
   /** Audits the change. If a cancellation or another broker changed the version first, returns its current value. */
   #changeState(version: KeyVersion, state: KeyState, row: DestructionRow): Promise<KeyVersion | undefined> {
     return this.#audited(row, { version: version.version, state }, async (note) => {
-      const { catalog } = this.#options;
-      // Check again: a freeze or a cancellation may have arrived during the audit write.
-      const isOpen = state !== 'destroying' || this.#mayBegin(version, row);
+      const { catalog, store } = this.#options;
+      // Check again: a freeze, a refused decryption or a cancellation may have arrived during the audit write.
+      const latest = (await store.find(row.key, row.version)) ?? row;
+      const isOpen = state !== 'destroying' || this.#mayBegin(version, latest);
       const changed = isOpen ? await catalog.changeStates([version], state) : undefined;
       const now = changed?.[0] ?? catalog.find(version.name, version.version);
       if (now !== undefined) note({ settings: settingsOf(now) });

@@ -2,6 +2,7 @@
 
 import { z } from 'zod';
 import { type Gap, verdictOf } from '../../audit/history/verdict.ts';
+import type { LogStart } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 import { membersWithout } from '../../state/capabilities/members.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
@@ -74,7 +75,8 @@ export class LogEvidence {
 
   async #own(version: KeyVersion, signal: AbortSignal): Promise<OwnEvidence> {
     const { reader, refusedDecryptions } = this.#options;
-    const { blocking } = verdictOf(await reader.history.gaps({ since: version.createdAt }), 'absence');
+    const since = isMisdatedAfter(version.createdAt, await reader.history.start()) ? '' : version.createdAt;
+    const { blocking } = verdictOf(await reader.history.gaps({ since }), 'absence');
     // Pruning hides no ciphertext, because it keeps the totals.
     const hiding = blocking.filter(({ cause }) => cause !== 'pruned');
     return {
@@ -82,6 +84,12 @@ export class LogEvidence {
       refused: await refusedDecryptions.of(version, signal),
     };
   }
+}
+
+/** True if a gap follows entries from `time` or later, but a slow clock gave it an earlier date. */
+function isMisdatedAfter(time: string, { restoredAt = '', knownUntil = '', losses = [] }: LogStart): boolean {
+  const gaps = [...losses, { since: knownUntil, until: restoredAt }];
+  return gaps.some(({ since, until }) => until <= time && time <= since);
 }
 
 function describeGap(origin: string, { cause, interval, message }: Gap): CountGap {

@@ -58,6 +58,11 @@ export class RefusedDecryptions {
     return this.#first.get(period);
   }
 
+  /** Like `of`, but does not search the audit log, so that the caller need not wait. */
+  known(version: KeyVersion): RefusedDecryption | undefined {
+    return version.purpose === 'encrypt' ? this.#first.get(periodOf(version)) : undefined;
+  }
+
   async #search(version: KeyVersion, signal: AbortSignal): Promise<RefusedDecryption | undefined> {
     const filter = { kind: 'key-use', key: version.name, operation: OPERATIONS, reason: REASON, limit: 1 };
     const isVisible = (entry: Entry): boolean => isInWaitingPeriod(entry, version);
