@@ -251,12 +251,12 @@ describe('a broker that has left its cluster', () => {
   const at = '2999-01-01T00:00:00.000Z';
   const row = { origin: 'a', predecessor: '', at, numberFloor: 1, sums: '{}' };
 
-  async function leave(): Promise<string[]> {
+  async function leave(clockTime = at): Promise<string[]> {
     await all.stop(b);
     await all.stop(a);
     a.store.sharing = undefined;
     new Replica(a.store).leave();
-    const separation = { ownOrigin: 'a', at, named: new Map(), isNothingLost: true };
+    const separation = { ownOrigin: 'a', at: clockTime, named: new Map(), isNothingLost: true };
     return new EarlierMemberRows(a.store).record(separation, row);
   }
 
@@ -279,6 +279,12 @@ describe('a broker that has left its cluster', () => {
       expect(await outstanding()).toEqual({ total: 2, byWorkload: expect.anything(), movedElsewhere: 0 });
     },
   );
+
+  it("awaits a peer's log although a slow clock dated the departure before the version", async () => {
+    await start();
+    await leave('2001-01-01T00:00:00.000Z');
+    expect((await standalone().outstanding()).uncounted).toEqual([{ origin: 'b', isAwaited: true }]);
+  });
 
   it("keeps a removed member's time, heartbeat and final counts, also through a later restore", async () => {
     await start();

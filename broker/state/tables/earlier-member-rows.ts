@@ -59,7 +59,7 @@ export class EarlierMemberRows {
    * @returns the origins of the members that may have run, and whose logs are not recorded as final or lost
    */
   record(separation: Separation, row: Parameters<RestoreRows['put']>[0]): string[] {
-    const departures = this.#departuresAt(separation);
+    const departures = this.#departuresAt({ ...separation, at: this.#notBeforeVersions(separation.at) });
     const store = this.#store;
     new RestoreRows(store).put(row);
     if (store.isSwitchedOver) store.sql('DELETE FROM cluster_member').run();
@@ -77,6 +77,12 @@ export class EarlierMemberRows {
     return departures
       .filter(({ origin, lastRecord }) => lastRecord > 0 && !finalLogs.find(origin))
       .map(({ origin }) => origin);
+  }
+
+  /** The other members may have used every version in this state, even if this host's clock is behind. */
+  #notBeforeVersions(at: string): string {
+    const row = this.#store.sql('SELECT max(created_at) AS at FROM key_version WHERE created_at > ?').get(at);
+    return String(row?.['at'] ?? at);
   }
 
   #departuresAt({ ownOrigin, at, named, isNothingLost }: Separation): Departure[] {
