@@ -1,6 +1,7 @@
 // @module-tag heavy
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { API, callerOf, callFor, failureOf, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { logEvidenceOf } from '../../../test/fakes/log-evidence.ts';
 import { scheduleClock } from '../../../test/fakes/schedule-clock.ts';
@@ -602,6 +603,19 @@ describe('a decryption that is refused during the waiting period', () => {
     meanwhile('destroying', () => options.store.putDone(KEY, 1, mark));
     await pass(WEEK);
     expect(stateOf()).toBe('destroy-scheduled');
+  });
+
+  it('holds the destruction if the request had already failed on a token', async () => {
+    for (const token of fixture.tokens) {
+      vi.spyOn(token, 'decrypt').mockImplementationOnce(async () => {
+        await destructions.begin(asked);
+        await vi.advanceTimersByTimeAsync(15_000);
+        throw new AdapterError('TOKEN_UNREACHABLE', 'the link is down', { performed: 'no' });
+      });
+    }
+    expect((await read()).reason).toBe('KEY_UNUSABLE');
+    await pass(0);
+    expect(destructions.list()).toMatchObject([{ isStillRead: true }]);
   });
 
   it('has an entry of its own only the first time', async () => {

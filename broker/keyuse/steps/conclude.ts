@@ -67,7 +67,7 @@ export async function failed(parts: StepParts, use: ReservedUse, last: Failure):
   }
   const mayHaveUsedKey = performed !== 'no';
   try {
-    const { leafIndex } = await parts.audit.append(draft);
+    const { leafIndex } = await parts.audit.append(parts.refusedDecryptions?.notice(draft) ?? draft);
     trace?.recorded(leafIndex);
     if (mayHaveUsedKey) {
       parts.enforcer.recorded(leafIndex, draft);
