@@ -35,12 +35,12 @@ export function clusterMiddleware(
 ): (method: Method, handler: Handler) => Handler {
   const { cluster, freshness, callerValidator } = options;
 
-  async function confirmation(call: Call, takesAway: boolean, isOperator: boolean): Promise<Uint8Array> {
+  async function confirmation(call: Call, takesAway: boolean, showsCause: boolean): Promise<Uint8Array> {
     const withinMs = Math.max(0, Math.min(CONFIRM_MS, call.answerBy - performance.now()));
     const { confirmed, unconfirmed } = await cluster.confirmed(withinMs);
     const isUnsent =
       unconfirmed.length > 0 && cluster.unsentCount > 0 && cluster.writeBlockedReason !== undefined;
-    const why = isOperator ? cluster.writeBlockedReason : 'this broker cannot synchronise with the cluster';
+    const why = showsCause ? cluster.writeBlockedReason : 'this broker cannot synchronise with the cluster';
     return confirmedCodec.encode({
       confirmation: {
         confirmed: [cluster.origin, ...confirmed.map(({ origin }) => origin)],
@@ -60,23 +60,40 @@ export function clusterMiddleware(
     return new Failure(reason, `${message}: ${why}`, { performed, metadata, cause });
   }
 
-  return (method, handler) => async (caller: Caller, call, payload) => {
-    const name = `${method.service}.${method.name}`;
+  function isOperator(caller: Caller, { service, name }: Method): boolean {
+    if (!options.hasRole(caller.identity.spiffeId.id, `${service}.${name}`)) return false;
+    return callerValidator.rejectionReason(caller) === undefined;
+  }
+
+  async function handle(
+    method: Method,
+    handler: Handler,
+    ...request: Parameters<Handler>
+  ): Promise<Uint8Array> {
+    const [caller, call] = request;
     const { isShared, takesAway, grants } = effectOf(method);
-    const isOperator = (): boolean =>
-      options.hasRole(caller.identity.spiffeId.id, name) &&
-      callerValidator.rejectionReason(caller) === undefined;
+    if (grants && freshness.isBeyondGrace()) {
+      throw await callerValidator.refuse(
+        caller,
+        call,
+        `${method.service}.${method.name}`,
+        staleReplicaFailure(),
+      );
+    }
+    const hasCaveat = cluster.isUncompared && takesCaveat(method);
+    const answer = await handler(...request);
+    // Concatenated protobuf messages decode as one message with the fields of both.
+    if (isShared)
+      return Buffer.concat([answer, await confirmation(call, takesAway, isOperator(caller, method))]);
+    return hasCaveat ? Buffer.concat([answer, confirmedCodec.encode({ caveat: UNCOMPARED })]) : answer;
+  }
+
+  return (method, handler) => async (caller: Caller, call, payload) => {
     try {
-      if (grants && freshness.isBeyondGrace())
-        throw await callerValidator.refuse(caller, call, name, staleReplicaFailure());
-      const hasCaveat = cluster.isUncompared && takesCaveat(method);
-      const answer = await handler(caller, call, payload);
-      // Concatenated protobuf messages decode as one message with the fields of both.
-      if (isShared) return Buffer.concat([answer, await confirmation(call, takesAway, isOperator())]);
-      return hasCaveat ? Buffer.concat([answer, confirmedCodec.encode({ caveat: UNCOMPARED })]) : answer;
+      return await handle(method, handler, caller, call, payload);
     } catch (error) {
       const isOfCluster = error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
-      throw isOfCluster && isOperator() ? withCause(error) : error;
+      throw isOfCluster && isOperator(caller, method) ? withCause(error) : error;
     }
   };
 }
