@@ -128,10 +128,7 @@ export function requireAcceptedLoss(
   { total, gaps, refused, tooOld }: Outstanding & Evidence,
 ): void {
   const { without, despiteReads } = overridesOf(row);
-  if (tooOld.length > 0) {
-    const text = `upgrade ${tooOld.join(', ')}, because releases before 0.6.0 report neither lost audit entries nor refused decryptions`;
-    throw new Failure('CONFLICT', text);
-  }
+  if (tooOld.length > 0) throw new Failure('CONFLICT', upgradeAdvice(tooOld));
   if (refused !== undefined && !despiteReads) throw stillRead(refused);
   requireComplete(version, gaps, without);
   if (total <= row.abandoned) return;
@@ -144,4 +141,8 @@ export function stillRead({ workload, at }: RefusedDecryption): Failure {
     'CONFLICT',
     `it is still read: ${workload} was refused a decryption at ${at}. Resume the version and re-encrypt that data, or resume it and destroy it again with --despite-reads`,
   );
+}
+
+export function upgradeAdvice(tooOld: Evidence['tooOld']): string {
+  return `upgrade ${tooOld.join(', ')}, because releases before 0.6.0 report neither lost audit entries nor refused decryptions`;
 }

@@ -225,3 +225,11 @@ it('DestroyKeyVersion needs `despite_gaps` after a restore, and has approvers si
   expect(destructions.list()[0].done).toEqual([gap, 'despite reads']);
   await destructions.close();
 });
+
+it('GetOutstanding says that a member of an older release reports no gaps', async () => {
+  await encrypted(BOX, 'A256GCM', 0);
+  const logEvidence = { of: async () => ({ gaps: [], tooOld: ['b'] }) };
+  const services = operatorServicesOf(fixture, { reader, logEvidence });
+  const { unseen } = await callAdmin(services, 'GetOutstanding', { key: BOX, version: 1 });
+  expect(unseen).toMatch(/^upgrade b/);
+});

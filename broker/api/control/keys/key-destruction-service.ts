@@ -5,7 +5,12 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { SharedUses } from '../../../keys/cluster/shared-uses.ts';
 import { exposedDataKeysOf } from '../../../keys/consumers/exposed-data-keys.ts';
 import { sharingReason, undercountReason } from '../../../keys/consumers/outstanding-ciphertexts.ts';
-import { type CountSources, outstandingIn, reasonsOf } from '../../../keys/destruction/data-loss.ts';
+import {
+  type CountSources,
+  outstandingIn,
+  reasonsOf,
+  upgradeAdvice,
+} from '../../../keys/destruction/data-loss.ts';
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import type { KeyCatalog, KeyVersion } from '../../../keys/key-catalog.ts';
 import { withCallSignal } from '../../wire/call-signal.ts';
@@ -39,12 +44,14 @@ export function serveKeyDestruction(
       exposureOf(version, services, signal),
     );
     const counts = { total: counted.total, workloads: counted.byWorkload, exposedDataKeys };
-    const { uncounted = [], gaps } = counted;
+    const { uncounted = [], gaps, tooOld } = counted;
     if (gaps.length > 0) {
       const uncountedMembers = uncounted.map(({ origin }) => origin);
       return { ...counts, unseen: reasonsOf(gaps), historyIncomplete: true, uncountedMembers };
     }
-    return { ...counts, unseen: sharingReason(counted) || undercountReason(version) || unseen };
+    const caveat = sharingReason(counted) || undercountReason(version) || unseen;
+    if (caveat === '' && tooOld.length > 0) return { ...counts, unseen: upgradeAdvice(tooOld) };
+    return { ...counts, unseen: caveat };
   });
 
   serve('Admin', 'DestroyKeyVersion', async (request, permission, call) => {
