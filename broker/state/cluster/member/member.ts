@@ -112,6 +112,8 @@ export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
       seenVersion: seenVersion > replica.abandonedVersion ? seenVersion : 0,
     });
     syncLoop.heartbeatSender.continueAfter(acceptedBeat);
+    // A new state has just come from the database, not from a disk that may have been reverted.
+    syncLoop.isUncompared = !isNew;
     await syncLoop.start();
     if (syncLoop.exclusion !== undefined) {
       await syncLoop.close();
