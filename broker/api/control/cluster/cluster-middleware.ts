@@ -83,8 +83,9 @@ export function clusterMiddleware(
     const hasCaveat = cluster.isUncompared && takesCaveat(method);
     const answer = await handler(...request);
     // Concatenated protobuf messages decode as one message with the fields of both.
-    if (isShared)
+    if (isShared) {
       return Buffer.concat([answer, await confirmation(call, takesAway, isOperator(caller, method))]);
+    }
     return hasCaveat ? Buffer.concat([answer, confirmedCodec.encode({ caveat: UNCOMPARED })]) : answer;
   }
 
