@@ -240,11 +240,13 @@ func (x *ReconciliationFinding) GetText() string {
 	return ""
 }
 
-// In a cluster, the broker appends this field to the response of every Admin or Approvals method that changes
-// replicated state. No response message uses the field number, so decode the same bytes again as Confirmed.
+// In a cluster, the broker appends `confirmation` to the response of every Admin or Approvals method that changes
+// replicated state. No response message uses these field numbers, so decode the same bytes again as Confirmed.
 type Confirmed struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Confirmation  *Confirmation          `protobuf:"bytes,2047,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Confirmation *Confirmation          `protobuf:"bytes,2047,opt,name=confirmation,proto3" json:"confirmation,omitempty"`
+	// Appended instead to the response of a method that reads replicated state, if that may be incomplete. It says why.
+	Caveat        string `protobuf:"bytes,2046,opt,name=caveat,proto3" json:"caveat,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -284,6 +286,13 @@ func (x *Confirmed) GetConfirmation() *Confirmation {
 		return x.Confirmation
 	}
 	return nil
+}
+
+func (x *Confirmed) GetCaveat() string {
+	if x != nil {
+		return x.Caveat
+	}
+	return ""
 }
 
 // Reports which brokers had applied a change when the response was sent.
@@ -441,9 +450,10 @@ const file_lastmile_v1_common_proto_rawDesc = "" +
 	"\x05token\x18\x02 \x01(\tR\x05token\x12\x10\n" +
 	"\x03key\x18\x03 \x01(\tR\x03key\x12\x14\n" +
 	"\x05count\x18\x04 \x01(\x04R\x05count\x12\x12\n" +
-	"\x04text\x18\x05 \x01(\tR\x04text\"K\n" +
+	"\x04text\x18\x05 \x01(\tR\x04text\"d\n" +
 	"\tConfirmed\x12>\n" +
-	"\fconfirmation\x18\xff\x0f \x01(\v2\x19.lastmile.v1.ConfirmationR\fconfirmation\"\xa5\x01\n" +
+	"\fconfirmation\x18\xff\x0f \x01(\v2\x19.lastmile.v1.ConfirmationR\fconfirmation\x12\x17\n" +
+	"\x06caveat\x18\xfe\x0f \x01(\tR\x06caveat\"\xa5\x01\n" +
 	"\fConfirmation\x12\x1c\n" +
 	"\tconfirmed\x18\x01 \x03(\tR\tconfirmed\x12@\n" +
 	"\vunconfirmed\x18\x02 \x03(\v2\x1e.lastmile.v1.UnconfirmedBrokerR\vunconfirmed\x12\x1d\n" +
