@@ -255,6 +255,9 @@ describe('the third year', () => {
     await verifyLog(east);
     await site.stop('SIGKILL');
     await site.run(`rm -r ${DATA}; cp -a snapshot ${DATA}`);
+    await expect(site.start()).rejects.toThrow(/data was reverted.*audit accept/s);
+    await site.stop();
+    await site.run('lastmile audit accept --reason reverted');
     await site.start();
     await cluster.ready();
     // To the reverted broker, the quarter looks like downtime.

@@ -13,6 +13,8 @@ const BROKERS = 3;
 /** Between the requests of one client. A round with zones also starts new hosts and copies databases. */
 const PAUSE_MS = 100;
 const ZONES_PAUSE_MS = 600;
+/** Two clocks that are this far off in opposite directions still agree within a minute. */
+const LASTING_SKEW_MS = 20_000;
 /** No injected fault justifies these errors. */
 const NEVER = /^(INTERNAL|AUDIT_INCONSISTENT|REQUEST_INVALID)$/;
 const NOTICED = /the shared database may have lost records/g;
@@ -150,6 +152,12 @@ class Round {
       await pause(forMs);
       if (what === 'cut' || what === 'black hole') return broker.path.mend();
       if (what === 'skew') fleet.skews.set(broker, skewMs);
+      await fleet.start(broker);
+      if (what !== 'skew') return;
+      // An outvoted broker signs no JWT. It must recover by itself once its clock is nearly right.
+      await pause(forMs);
+      await fleet.kill(broker);
+      fleet.skews.set(broker, Math.sign(skewMs) * LASTING_SKEW_MS);
       await fleet.start(broker);
     };
     const ended = await Promise.allSettled(victims.map(befall));

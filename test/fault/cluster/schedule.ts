@@ -16,7 +16,7 @@ interface Timed {
 }
 
 export interface BrokerFault extends Timed {
-  /** `skew` restarts the broker with a skewed clock. */
+  /** `skew` restarts the broker with a skewed clock, and then with one that is nearly right. */
   readonly what: (typeof OF_BROKERS)[number];
   /** The indexes of one or two brokers. */
   readonly brokers: readonly number[];
