@@ -1,5 +1,6 @@
 /** An operator who does what a warning says. */
 
+import { writeFileSync } from 'node:fs';
 import type { Host } from '../deployment/host.ts';
 import { adviceIn } from '../model/alarms.ts';
 import type { World } from '../world.ts';
@@ -11,6 +12,7 @@ type Procedure = (world: World, host: Host, ...words: string[]) => Promise<unkno
 /** Advice that needs more than pasting a command. */
 const PROCEDURES: [RegExp, Procedure][] = [
   [/^open anomaly findings.*`lastmile findings list`/, acknowledgeFindings],
+  [/^the policy file differs.*replace it with the output of `lastmile policy show`/, replacePolicyFile],
   [/^replaced versions stay active/, deactivateReplaced],
   [
     /restart the broker to (end the warning|load the snapshot)$/,
@@ -65,6 +67,11 @@ async function runPrinted(world: World, host: Host, text: string, tried: Set<str
 async function acceptLog(world: World, host: Host): Promise<void> {
   world.model.mayHaveGaps = true;
   await world.change(host, `audit accept --config ${host.path('lastmile.yaml')}`);
+}
+
+async function replacePolicyFile(world: World, host: Host): Promise<void> {
+  const { answer } = await world.command(host, 'policy show');
+  if (answer !== undefined) writeFileSync(host.path('policy.yaml'), answer.content);
 }
 
 async function destroyAgain(world: World, host: Host, versions: string): Promise<void> {

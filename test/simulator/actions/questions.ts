@@ -137,7 +137,7 @@ export const QUESTIONS: Actions = {
         'drain',
         status.tokens.filter(({ state }) => state === 'draining').map(({ name }) => name),
       );
-      for (const alarm of alarmsOf(status)) verdicts.violation('false-alarm', alarm);
+      for (const alarm of alarmsOf(status, situation.hasCrashed)) verdicts.violation('false-alarm', alarm);
     });
   }),
 };

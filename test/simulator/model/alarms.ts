@@ -30,8 +30,11 @@ const LATE = /^the schedule is stalled|is not destroyed yet/;
 const DELAYS =
   /is paused|is frozen|is draining|is suspended|has not seen that much time pass|former member|would be lost|is still read|--despite-gaps/;
 
-export function alarmsOf(status): string[] {
-  const warnings = warningsOf(status);
+/** A member that crashed while it created a key cannot tell whether a peer uses the object. */
+const AFTER_A_CRASH = /^an interrupted operation .*another broker may have imported it/;
+
+export function alarmsOf(status, hasCrashed: boolean): string[] {
+  const warnings = warningsOf(status).filter((text) => !(hasCrashed && AFTER_A_CRASH.test(text)));
   const keysIn = (text: string) => text.match(/app\/\w+/g) ?? [];
   const delayed = warnings.filter((text) => DELAYS.test(text)).flatMap(keysIn);
   const isExplained = (text: string) => LATE.test(text) && keysIn(text).every((key) => delayed.includes(key));

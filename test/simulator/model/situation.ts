@@ -19,9 +19,12 @@ const SURVIVABLE: readonly Trouble[] = ['stopped', 'crashed', 'failover', 'vacuu
 
 export class Situation {
   members = 1;
+  /** True from a crash until the next repair. */
+  hasCrashed = false;
   #open: { readonly trouble: Trouble; readonly where: string }[] = [];
 
   begin(trouble: Trouble, where = ''): void {
+    if (trouble === 'crashed') this.hasCrashed = true;
     if (!this.has(trouble, where)) this.#open.push({ trouble, where });
   }
 
@@ -35,6 +38,7 @@ export class Situation {
 
   endAll(): void {
     this.#open = [];
+    this.hasCrashed = false;
   }
 
   has(trouble: Trouble, where = ''): boolean {
