@@ -75,7 +75,9 @@ export class HeartbeatSender {
     const found = ownHeartbeat(this.#statements, cluster, poll);
     const beat = found?.beat ?? 0;
     const isLost = beat < this.acknowledged;
-    const isDuplicate = found !== undefined && found.run !== this.#run && this.#signature !== undefined;
+    // After a rollback, the database shows this broker's previous run until the next heartbeat.
+    const isNew = beat > this.acknowledged;
+    const isDuplicate = isNew && found?.run !== this.#run && this.hasBeaten;
     this.#last = Math.max(this.#last, beat, this.acknowledged);
     // Report each loss only once.
     if (isLost) this.acknowledged = beat;
