@@ -23,10 +23,7 @@ const PROCEDURES: [RegExp, Procedure][] = [
     /^the tokens have unknown versions.* lastmile\/log/,
     (world, host) => world.change(host, 'keys unknown lastmile/log --dismiss'),
   ],
-  [
-    /^the tokens have unknown versions.*`lastmile keys unknown`/,
-    (world, host) => world.change(host, 'keys unknown --adopt'),
-  ],
+  [/^the tokens have unknown versions.*`lastmile keys unknown`/, adoptUnknown],
   [
     /^the broker does not start: .*`lastmile cluster remove/,
     (world, host) => removeMember(world, host, false),
@@ -72,6 +69,15 @@ async function acceptLog(world: World, host: Host): Promise<void> {
 async function replacePolicyFile(world: World, host: Host): Promise<void> {
   const { answer } = await world.command(host, 'policy show');
   if (answer !== undefined) writeFileSync(host.path('policy.yaml'), answer.content);
+}
+
+/** Adopted versions only decrypt and verify, so the runbook says to rotate. That is urgent if no version is active. */
+async function adoptUnknown(world: World, host: Host): Promise<void> {
+  const { answer = [] } = await world.command(host, 'keys unknown --adopt --reason simulated');
+  for (const key of ROTATED_KEYS.filter((one) => answer.some((adopted) => adopted.key === one))) {
+    const versions = await world.versions(host, key);
+    if (!versions.some(({ state }) => state === 'active')) await world.change(host, `keys rotate ${key}`);
+  }
 }
 
 async function destroyAgain(world: World, host: Host, versions: string): Promise<void> {

@@ -79,7 +79,7 @@ export class Restrictions {
   }
 }
 
-function restrictionsOn({ workload, key, operation, input, response }: Use): string[] {
+function restrictionsOn({ workload, key, operation, input, response, retryOf }: Use): string[] {
   const names = [
     `freeze workload spiffe://example.org/${workload}`,
     `freeze key ${key}`,
@@ -90,7 +90,9 @@ function restrictionsOn({ workload, key, operation, input, response }: Use): str
   if (input !== undefined)
     names.push(...onVersion(input.version, ['suspend', 'compromise', 'destroy', 'below-minimum']));
   const produces = input === undefined || operation === 're-encrypt';
-  if (produces && response !== undefined)
-    names.push(...onVersion(response.version, ['suspend', 'compromise', 'destroy', 'deactivate']));
+  if (!produces || response === undefined) return names;
+  names.push(...onVersion(response.version, ['suspend', 'compromise', 'destroy']));
+  // A retry may get the response that the version produced while it was active.
+  if (retryOf === undefined) names.push(...onVersion(response.version, ['deactivate']));
   return names;
 }
