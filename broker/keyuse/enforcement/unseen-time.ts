@@ -1,6 +1,6 @@
-/** Keeps the stretches of time that the broker has not seen pass, so that old ones can be told from recent ones. */
+/** Keeps the stretches of time that the broker has not seen pass, so that old ones can be distinguished from recent ones. */
 
-/** Longer downtime cannot be told from a start with a wrong date, so all of it counts as unseen. */
+/** Longer downtime cannot be distinguished from a start with a wrong date, so all of it counts as unseen. */
 export const MAX_DOWNTIME_MS = 86_400_000;
 const MAX_SPANS = 32;
 
