@@ -55,7 +55,7 @@ export class World implements AsyncDisposable {
   backup: (Copy & { readonly members: readonly Host[] }) | undefined;
   /** The model's `order` at the last revert, restore or leave. An earlier backup's state does not fit today's log. */
   branchedAt = 0;
-  readonly snapshots = new Map<Host, Copy>();
+  readonly snapshots = new Map<Host, Copy & { readonly at: number }>();
   /** The former members whose logs are not recorded as final yet. */
   formerMembers: { readonly host: Host; readonly isLost: boolean }[] = [];
   /** The model's `order` at the last heartbeat of each member that a peer has certainly received. */

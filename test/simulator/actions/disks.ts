@@ -75,7 +75,7 @@ export const BACKUPS: Actions = {
 export const SNAPSHOTS: Actions = {
   snapshot: action(1.5, async ({ world, host }) => {
     await host.copyData('snapshot');
-    world.snapshots.set(host, { name: 'snapshot', host, order: world.model.order });
+    world.snapshots.set(host, { name: 'snapshot', host, order: world.model.order, at: world.model.now() });
     return true;
   }),
 
@@ -84,11 +84,12 @@ export const SNAPSHOTS: Actions = {
     const { deployment, model, snapshots } = world;
     const host = pick(deployment.hosts.filter((one) => snapshots.has(one)));
     if (host === undefined) return false;
-    const { name, order } = snapshots.get(host);
+    const { name, order, at } = snapshots.get(host);
     snapshots.delete(host);
     await world.pass(0);
     await world.stop(host, 'crashed');
     host.replaceData(name);
+    model.crashed(host.name, at);
     world.branchedAt = ++model.order;
     const isLost = (use) => use.order > order && use.host === host.name;
     if (deployment.isCluster) {

@@ -55,9 +55,10 @@ export class Model {
     for (const use of this.uses.filter(applies)) use.unnoticed ??= limit;
   }
 
-  crashed(host: string): void {
+  /** Records that a broker has lost what it held in memory at `time`. */
+  crashed(host: string, time = this.now()): void {
     const denied = this.uses.filter((use) => use.host === host && use.refusal?.reason === 'POLICY_DENIED');
-    const recent = denied.filter(({ at }) => this.now() - at <= 2 * MINUTE);
+    const recent = denied.filter(({ at }) => at <= time && time - at <= 2 * MINUTE);
     const isRepeat = (use: Use) =>
       denied.some(({ order, at }) => order < use.order && use.at - at <= 2 * MINUTE);
     this.overlook('countedDenials', (use) => recent.includes(use) && isRepeat(use));
