@@ -70,7 +70,7 @@ it('finds a planted fault, and shrinks it to the steps that cause it', async () 
     ['--shrink', '--replay', long],
     ['--import', join(HERE, 'planted-fault.ts')],
   );
-  expect(failures).toEqual([expect.stringContaining("--replay '1 ask-outstanding:0:0'")]);
+  expect(failures).toEqual([expect.stringContaining("--replay '1 encrypt:0:0 ask-outstanding:0:0'")]);
 });
 
 describe('the model', () => {

@@ -5,6 +5,7 @@ import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
 import { entries, operator, PAYMENTS, refusal, status, workload } from '../../fakes/instance-clients.ts';
+import { runCommand } from '../../fakes/run-command.ts';
 
 const message = Buffer.from('a message');
 const sign = { key: 'payments/jwt', algorithm: 'ES256', message };
@@ -136,9 +137,9 @@ describe('policy tools that read the audit log', () => {
     await runLastmile(['policy', 'check', place]);
     // Reading the log files needs no broker, so the command names none.
     const offline = ['--directory', join(instance.directory, 'audit')];
-    const report = JSON.parse(
-      await runLastmile(['policy', 'simulate', place, ...offline, '--json']),
-    ) as object;
+    const { code, out } = await runCommand(['policy', 'simulate', place, ...offline, '--json']);
+    expect(code).toBe(0);
+    const report = JSON.parse(out);
     // The signature that a temporary deny rule blocked would be allowed: the names in the rules cannot distinguish it.
     expect(report).toMatchObject({ nowDenied: 0, nowAllowed: 1, stillAllowed: 2, cannotReplay: 0 });
     expect(suggested).toContain('was also denied sign ES256 with payments/jwt once');
