@@ -13,6 +13,7 @@ type Procedure = (world: World, host: Host, ...words: string[]) => Promise<unkno
 const PROCEDURES: [RegExp, Procedure][] = [
   [/^open anomaly findings.*`lastmile findings list`/, acknowledgeFindings],
   [/^the policy file differs.*replace it with the output of `lastmile policy show`/, replacePolicyFile],
+  [/was restored, and (.*) has not reported its records yet: see docs\/runbooks\/database-restored/, goOn],
   [/^replaced versions stay active/, deactivateReplaced],
   [
     /restart the broker to (end the warning|load the snapshot)$/,
@@ -78,6 +79,13 @@ async function adoptUnknown(world: World, host: Host): Promise<void> {
     const versions = await world.versions(host, key);
     if (!versions.some(({ state }) => state === 'active')) await world.change(host, `keys rotate ${key}`);
   }
+}
+
+/** The runbook says to start the awaited members, which the repair has done, and to go on without the lost ones. */
+async function goOn(world: World, host: Host, awaited: string): Promise<void> {
+  const origins = awaited.split(', ');
+  if (world.deployment.hosts.some(({ origin }) => origins.includes(origin))) return;
+  await world.change(host, `cluster go-on ${origins.map((origin) => `--without ${origin}`).join(' ')}`);
 }
 
 async function destroyAgain(world: World, host: Host, versions: string): Promise<void> {
