@@ -32,6 +32,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '2 snapshot:1 freeze partition:1:6 revert ask-freezes',
   'a policy file that outlives a reverted state can be replaced':
     '2 snapshot:1 change-policy revert change-policy repair',
+  'a destruction that a restore stops says so at once':
+    '1 rotate:0:7 destroy:0:4 backup days-pass:0:0 restore repair',
   'a majority outvotes a wrong clock': '3 wrong-clock:2:9 repair',
   'old downtime delays no budget': '1 downtime days-pass spend-daily:0:9 restart hours-pass:0:1 spend-daily',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',

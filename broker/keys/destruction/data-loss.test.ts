@@ -156,3 +156,9 @@ it('waits for the upgrade of a broker that reports neither gaps nor refusals', a
   await b.destructions.begin(asked);
   await expectHeld(/^upgrade b/);
 });
+
+it("waits if another broker's log loses entries during the waiting period", async () => {
+  await b.destructions.begin(asked);
+  b.ownLog.gaps.push({ cause: 'lost', interval: { until: '2030' } });
+  await expectHeld(/the audit log b has lost entries/);
+});

@@ -20,7 +20,7 @@ import { outputOfVersion } from '../rotation/version-output.ts';
 import type { CountGap, Evidence, LogEvidence } from './log-evidence.ts';
 
 export interface CountSources {
-  readonly logEvidence: Pick<LogEvidence, 'of'>;
+  readonly logEvidence: Pick<LogEvidence, 'of' | 'ownGaps'>;
   readonly reader: LoggedUses;
   readonly sharedUses?: Pick<SharedUses, 'usesAtPeers' | 'outstanding' | 'uncounted'> | undefined;
 }

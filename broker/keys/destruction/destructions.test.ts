@@ -518,6 +518,13 @@ describe('a gap in the count', () => {
     await expect(destructions.check(asked, signal)).rejects.toThrow('former member b');
   });
 
+  it('is reported before the waiting period ends', async () => {
+    await destructions.begin(asked);
+    gaps = [gap('restored')];
+    await pass(HOUR);
+    expect(problem()).toContain('--despite-gaps');
+  });
+
   it('does not come from pruning, and does not stop a signing version', async () => {
     gaps = [gap('pruned')];
     expect(await destructions.check(asked, signal)).toEqual([]);

@@ -316,6 +316,7 @@ export class Destructions {
     const row = await store.find(key, version);
     if (row === undefined) return;
     if (current.state === 'destroy-scheduled') {
+      await this.#refuseKnownGaps(current, row);
       if (!this.#mayBegin(current, row)) return;
       await this.#recount(current, row);
       if (!this.#mayBegin(current, row)) return;
@@ -334,16 +335,22 @@ export class Destructions {
     await store.end(key, version);
   }
 
+  /** Reports these from the start of the waiting period, because overriding them starts another. */
+  async #refuseKnownGaps(version: KeyVersion, row: DestructionRow): Promise<void> {
+    const { sharedUses, logEvidence } = this.#options;
+    if (version.purpose !== 'encrypt') return;
+    const gaps = [
+      ...memberGaps(await sharedUses?.uncounted(version)),
+      ...(await logEvidence.ownGaps(version)),
+    ];
+    requireComplete(version, gaps, overridesOf(row).without);
+  }
+
   /**
    * Since the version was disabled, encryptions in flight may have been logged, history may have been lost, and callers
    * may have asked for it. @throws Failure CONFLICT if more would be lost than the requester accepted
    */
   async #recount(version: KeyVersion, row: DestructionRow): Promise<void> {
-    const { sharedUses } = this.#options;
-    // Check before the count too, so that the destruction goes on as soon as a final log is recorded.
-    if (sharedUses !== undefined && version.purpose === 'encrypt') {
-      requireComplete(version, memberGaps(await sharedUses.uncounted(version)), overridesOf(row).without);
-    }
     this.#checkBackoff(version.id);
     const outstanding = await outstandingIn(this.#options, version, this.#closing.signal);
     await this.#mark(row, outstanding.refused);

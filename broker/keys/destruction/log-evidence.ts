@@ -74,15 +74,18 @@ export class LogEvidence {
   }
 
   async #own(version: KeyVersion, signal: AbortSignal): Promise<OwnEvidence> {
-    const { reader, refusedDecryptions } = this.#options;
+    const gaps = await this.ownGaps(version);
+    return { gaps, refused: await this.#options.refusedDecryptions.of(version, signal) };
+  }
+
+  /** Asks no peer, and so is cheap enough for every poll. */
+  async ownGaps(version: KeyVersion): Promise<CountGap[]> {
+    const { reader } = this.#options;
     const since = isMisdatedAfter(version.createdAt, await reader.history.start()) ? '' : version.createdAt;
     const { blocking } = verdictOf(await reader.history.gaps({ since }), 'absence');
     // Pruning hides no ciphertext, because it keeps the totals.
     const hiding = blocking.filter(({ cause }) => cause !== 'pruned');
-    return {
-      gaps: hiding.map((gap) => describeGap(reader.origin, gap)),
-      refused: await refusedDecryptions.of(version, signal),
-    };
+    return hiding.map((gap) => describeGap(reader.origin, gap));
   }
 }
 
