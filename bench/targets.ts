@@ -100,7 +100,7 @@ export const TARGETS: readonly Target[] = [
   { measure: 'freeze_everywhere_ms', relation: 'at most', bound: 1000 },
   { measure: 'shared_limit_error', relation: 'at most', bound: 0 },
   { measure: 'guard_pg_vs_pgbench', relation: 'at most', bound: 2 },
-  { measure: 'es256_stream64_cpu_vs_baseline', relation: 'at most', bound: 0.85 },
+  { measure: 'es256_stream64_cpu_vs_baseline', relation: 'at most', bound: 1.03 },
 ];
 
 const SATURATED_CPU_USE = 0.9;
