@@ -14,6 +14,7 @@ const PROCEDURES: [RegExp, Procedure][] = [
   [/^open anomaly findings.*`lastmile findings list`/, acknowledgeFindings],
   [/^the policy file differs.*replace it with the output of `lastmile policy show`/, replacePolicyFile],
   [/was restored, and (.*) has not reported its records yet: see docs\/runbooks\/database-restored/, goOn],
+  [/^rotation plan (\w+) waits.*`lastmile keys rotation roll-back KEY /, takeOutOfPlan],
   [/^replaced versions stay active/, deactivateReplaced],
   [
     /restart the broker to (end the warning|load the snapshot)$/,
@@ -86,6 +87,13 @@ async function goOn(world: World, host: Host, awaited: string): Promise<void> {
   const origins = awaited.split(', ');
   if (world.deployment.hosts.some(({ origin }) => origins.includes(origin))) return;
   await world.change(host, `cluster go-on ${origins.map((origin) => `--without ${origin}`).join(' ')}`);
+}
+
+async function takeOutOfPlan(world: World, host: Host, plan: string): Promise<void> {
+  const { printed } = await world.command(host, `rotate status ${plan}`);
+  for (const key of ROTATED_KEYS.filter((one) => printed.includes(one))) {
+    await world.change(host, `keys rotation roll-back ${key}`);
+  }
 }
 
 async function destroyAgain(world: World, host: Host, versions: string): Promise<void> {
