@@ -337,6 +337,15 @@ describe('rotation settings in the policy', () => {
     expect(current()).toBe(2);
   });
 
+  it('says how to end a rotation whose next version is deactivated', async () => {
+    await rotations.begin({ ...ask, overlapMs: HOUR });
+    await fixture.catalog.changeStates([fixture.catalog.find(KEY, 2)], 'deactivated');
+    await pass(HOUR);
+    expect(rotations.of(KEY).problem).toContain(`keys rotation roll-back ${KEY}`);
+    await rotations.rollBack(KEY);
+    expect(rotations.of(KEY)).toBeUndefined();
+  });
+
   it('replaces no lost version for a requester whose approval has lapsed', async () => {
     await options.lifecycle.change('compromise', KEY, 1);
     const recheck = () => {

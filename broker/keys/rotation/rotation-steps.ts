@@ -105,6 +105,13 @@ export const ROTATION_STEPS: Record<
     const { catalog, clock, terms } = options;
     const next = catalog.find(row.key, row.version);
     if (next !== undefined && next.state !== 'active') {
+      if (next.state === 'deactivated') {
+        const end = lastmile`keys rotation roll-back ${row.key} --reason '…'`;
+        throw new Failure(
+          'CONFLICT',
+          `${next.id} is deactivated: end the rotation with ${end}, and start another`,
+        );
+      }
       // Approving a rotation, or a policy that rotates, does not approve an imported key.
       if (['bound', 'imported'].includes(next.provenance) && options.isImportUnchecked(row.key))
         throw new Failure(
