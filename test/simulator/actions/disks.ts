@@ -54,6 +54,7 @@ export const BACKUPS: Actions = {
     await world.stop(host, 'crashed');
     rmSync(host.path('data/state'), { recursive: true });
     model.spends.forgetGrants();
+    model.restrictions.doubtLiftsSince(backup.order);
     const isRestored = await world.change(
       host,
       `restore ${backup.name} --keep-log --config ${host.path('lastmile.yaml')}`,

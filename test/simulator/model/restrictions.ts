@@ -42,6 +42,13 @@ export class Restrictions {
     }
   }
 
+  /** An older state can bring back a restriction, which the log does not lift again. */
+  doubtLiftsSince(order: number): void {
+    for (const known of this.#known.values()) {
+      if (known.order > order && known.state === 'lifted') known.state = 'doubtful';
+    }
+  }
+
   /** True if an operator may have taken some version of the key out of use. */
   mayHaveDisabled(key: string): boolean {
     const versions = ['suspend', 'deactivate', 'compromise'].flatMap((verb) => this.subjects(verb));
