@@ -17,7 +17,7 @@ import { gapsIn, intervalOf, predecessorCopy, WITH_ALSO, withAcceptances } from 
 import { type Gap, unreadGaps } from './verdict.ts';
 import { gapOfCopy } from './whole-copy.ts';
 
-/** What a response says about its log. */
+/** The coverage that a response reports for its log. */
 export type Reported = Partial<Coverage>;
 
 export interface SearchOptions extends Period {
@@ -32,7 +32,7 @@ export interface SearchOptions extends Period {
 export const SCOPED_ROLE =
   'your role can read only part of the log: uses, freezes and rotations outside it are omitted';
 
-/** Queries only what a check needs, and remembers it for the other checks. */
+/** Makes only the queries that a check needs, and caches their results for the other checks. */
 export class GapSearch {
   readonly #logs: readonly NamedLog[];
   readonly #period: Period;
@@ -165,7 +165,7 @@ export class GapSearch {
     return this.#withAcceptances(unread.map((member) => formerGap(member, this.#include)));
   }
 
-  /** Asks every log, because a copy does not know what was accepted later. */
+  /** Asks every log, because a copy lacks later acceptances. */
   async #withAcceptances(gaps: Gap[]): Promise<Gap[]> {
     if (gaps.every(({ interval }) => interval === undefined)) return gaps;
     const accepted: AcceptedGap[] = [];

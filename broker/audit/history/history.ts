@@ -12,7 +12,7 @@ import type { LogQueries } from '../query/queries.ts';
 import { GapSearch, type Reported, type SearchOptions } from './gap-search.ts';
 import type { Gap } from './verdict.ts';
 
-/** What each kind of question needs. Each check is a method of `GapSearch`. */
+/** The checks for each kind of query. Each check is a method of `GapSearch`. */
 const CHECKS = {
   /** The present state of the brokers that were selected. */
   'selected-brokers': ['unreached'],
@@ -40,7 +40,7 @@ export interface Question extends SearchOptions {
 
 export interface Answer<T> {
   readonly found: T;
-  /** `verdictOf` decides what they mean for `found`. */
+  /** `verdictOf` decides whether they make `found` incomplete. */
   readonly gaps: Gap[];
 }
 
@@ -67,7 +67,7 @@ export class History<Log extends NamedLog = NamedLog> {
     question: Question | ((found: T) => Question),
   ): Promise<Answer<T>> {
     const seen = new Map<string, Reported>();
-    // The responses say what they cover. That saves a query, which the caller's role may not even allow.
+    // The responses report their coverage. That saves a query, which the caller's role may not even allow.
     const observe: Interceptor = async (origin, query) => {
       const response = await query();
       seen.set(origin, { ...response, scoped: response.scoped || seen.get(origin)?.scoped === true });
@@ -87,7 +87,7 @@ export class History<Log extends NamedLog = NamedLog> {
     return await gather(await Promise.all(this.#logs.map((one) => withOrigin(one))));
   }
 
-  /** Returns what the logs lack for `question`, with the acceptances that any of them knows. */
+  /** Returns the logs' gaps for `question`, with the acceptances that any of them knows. */
   async gaps(question: Question): Promise<Gap[]> {
     const search = new GapSearch(this.#logs, question);
     const gaps: Gap[] = [];

@@ -1,4 +1,4 @@
-/** Defines a gap in the audit history, and decides what an answer with gaps is worth. */
+/** Defines a gap in the audit history, and decides whether an answer with gaps is complete. */
 
 import type { Acceptance, LogInterval } from '../query/queries.ts';
 
@@ -6,13 +6,13 @@ export interface Gap {
   /** `unread` comes from a command that could not read one of its sources, such as a former member's log. */
   readonly cause: 'pruned' | 'restored' | 'lost' | 'unread';
   readonly message: string;
-  /** The time that is missing. Absent if nobody can accept the gap, as for an unread broker. */
+  /** The time that is missing. Absent if the gap cannot be accepted, as for an unread broker. */
   readonly interval?: LogInterval;
   /** Set if an administrator accepted all of the gap that lies in the period. A listing then exits 0; a negative conclusion does not. */
   readonly accepted?: Acceptance;
 }
 
-/** A `listing` only shows what it found. An `absence` concludes from what it did not find: "none", "unused", "contained". */
+/** A `listing` only shows its matches. An `absence` concludes from a lack of matches: "none", "unused", "contained". */
 type Claim = 'listing' | 'absence';
 
 interface Verdict {

@@ -1,4 +1,4 @@
-/** What a file in `operations/` gives to `useKey`, and the components that it may use. */
+/** The description that a file in `operations/` gives to `useKey`, and the components that it may use. */
 
 import type { DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
 import type { Failure } from '../../common/errors/failure.ts';
@@ -44,12 +44,12 @@ export interface KeyOperation<Value, Result, P = KeyPermitted> extends Operation
   outcome(value: Value, permitted: P): Outcome<Result>;
 }
 
-/** What a successful use returns, and what its audit entry says about that. */
+/** The result of a successful use, and its description in the audit entry. */
 export interface Outcome<Result> {
   readonly result: Result;
   readonly output?: DigestedContent | undefined;
   readonly detail?: EntryDraft['detail'];
-  /** Stores what must be durable before the release. A failure withholds the result. */
+  /** Stores the data that must be durable before the release. A failure withholds the result. */
   readonly store?: () => Promise<Failure | undefined>;
 }
 
