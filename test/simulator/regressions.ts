@@ -36,6 +36,8 @@ export const REGRESSIONS: Readonly<Record<string, string>> = {
     '1 rotate:0:7 destroy:0:4 backup days-pass:0:0 restore repair',
   'a majority outvotes a wrong clock': '3 wrong-clock:2:9 repair',
   'old downtime delays no budget': '1 downtime days-pass spend-daily:0:9 restart hours-pass:0:1 spend-daily',
+  'a drain that ended after leaving a cluster stays ended in the next one':
+    '2 hours-pass drain leave repair undrain repair add-member:0:31 status',
   'VACUUM FULL stops no majority': '3 stop:2 vacuum hours-pass:0:2 repair',
 };
 

@@ -44,6 +44,11 @@ export interface Abandonment {
 const AFTER_FAILOVER = 2;
 const AFTER_VACUUM = 3;
 const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
+/**
+ * A standalone broker updates only its local drains, holds and login ledger, so these would be stale in a later cluster.
+ * Without them, it publishes the local ones to that cluster.
+ */
+const CLUSTER_TOKEN_TABLES = ['login_turn', 'token_out', 'pin_plan', 'token_followed'];
 /** TOOBIG, CONSTRAINT, MISMATCH and RANGE depend only on parameters and rows (sqlite.org/rescode.html). */
 const DETERMINISTIC_ERRORS = [18, 19, 20, 25];
 
@@ -140,6 +145,7 @@ export class Replica {
       for (const table of ['copy', 'record', 'unsent']) {
         this.store.sql(`DELETE FROM cluster_${table}`).run();
       }
+      for (const table of CLUSTER_TOKEN_TABLES) this.store.sql(`DELETE FROM ${table}`).run();
       if (!this.store.isSwitchedOver) return;
       for (const table of ['absence', 'absence_audited', 'rejoin']) {
         this.store.sql(`DELETE FROM cluster_${table}`).run();
