@@ -21,13 +21,18 @@ export function addConsole(program: Command, context: CliContext): void {
       const { serveConsole } = await import('../console/server.ts');
       const { onProgress: _onProgress, ...quiet } = context;
       const backend: Backend = {
-        withClient: (use) =>
-          withHistory(quiet, flags, undefined, (opened) => use(clientOf(opened), opened.history)),
+        withClient: (use, onCaveat) =>
+          withHistory({ ...quiet, onCaveat }, flags, undefined, (opened) =>
+            use(clientOf(opened), opened.history),
+          ),
         commandOptions: commandOptions(command),
       };
       // Reports a wrong profile now. Every other failure is shown on the page, where a reload can clear it.
       await backend
-        .withClient(async () => undefined)
+        .withClient(
+          async () => undefined,
+          () => undefined,
+        )
         .catch((error: unknown) => {
           if (error instanceof CliError) throw error;
         });

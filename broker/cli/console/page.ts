@@ -17,8 +17,14 @@ import type { Upload } from './views/upload.ts';
 import type { ReadClient } from './views/view.ts';
 
 export interface Backend {
-  /** Connects for one page, so a restarted broker or a renewed identity needs only a reload. */
-  withClient<T>(use: (client: ReadClient, history: History) => Promise<T>): Promise<T>;
+  /**
+   * Connects for one page, so a restarted broker or a renewed identity needs only a reload. `onCaveat` receives the
+   * reason why a response may be incomplete.
+   */
+  withClient<T>(
+    use: (client: ReadClient, history: History) => Promise<T>,
+    onCaveat: (caveat: string) => void,
+  ): Promise<T>;
   /** Shell-quoted options for suggested commands, each with a leading space. */
   readonly commandOptions: string;
 }
@@ -88,14 +94,16 @@ export async function renderPage(
   if (view === undefined) return page(404, problem('Page not found', `The console has no view at ${path}.`));
   try {
     const period = periodOf(params, Date.now());
-    const { found, gaps } = await backend.withClient((client, history) => {
+    const read = (client: ReadClient, history: History) => {
       const show = (log: LogQueries, { length }: readonly NamedLog[]) => {
         if (history.isMerged) scope = `, ${length} ${length === 1 ? 'broker' : 'brokers'}`;
         return view({ client: readOnly(client), log, period, params, upload });
       };
       return history.ask(show, { about: 'selected-brokers' });
-    });
-    return page(200, { ...found, gaps: [...new Set([...messagesOf(gaps), ...found.gaps])] });
+    };
+    const caveats: string[] = [];
+    const { found, gaps } = await backend.withClient(read, (caveat) => caveats.push(caveat));
+    return page(200, { ...found, gaps: [...new Set([...caveats, ...messagesOf(gaps), ...found.gaps])] });
   } catch (error) {
     const report = failureReportOf(error);
     if (report === undefined) throw error;

@@ -2,6 +2,7 @@ import { request } from 'node:http';
 import { text } from 'node:stream/consumers';
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { LastmileError } from '../../client/transport/errors.ts';
+import { renderPage } from './page.ts';
 import { readOnly } from './read-only.ts';
 import { serveConsole } from './server.ts';
 import { periodOf } from './views/period.ts';
@@ -141,4 +142,13 @@ it.each([
     since: `${since}:00.000Z`,
     until: `${until}:00.000Z`,
   });
+});
+
+it("shows a broker's warning that its replicated state may be incomplete", async () => {
+  const withClient = async (_use, onCaveat) => {
+    onCaveat('not synchronised');
+    return { found: { title: 'Keys', gaps: [], sections: [] }, gaps: [] };
+  };
+  const { body } = await renderPage({ withClient, commandOptions: '' }, '/key', new URLSearchParams());
+  expect(body).toContain('not synchronised');
 });
