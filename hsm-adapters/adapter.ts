@@ -169,6 +169,9 @@ export class MessageTooLong extends AdapterError {
   }
 }
 
+/** A device may take ten minutes to generate a key. The rest is for the calls before and after that. */
+export const KEY_GENERATION_LIMIT_MS = 11 * 60_000;
+
 export type ObjectRef = number;
 
 /** `software` means process memory (SoftHSM, NSS). Only `hardware` satisfies a requirement for hardware keys. */
@@ -397,7 +400,7 @@ export interface TokenAdapter {
   readonly name: string;
   readonly region?: string | undefined;
   /** The active profile and overrides. */
-  readonly settings?: Pick<TokenConfig, 'profile' | 'overrides'> | undefined;
+  readonly settings?: Pick<TokenConfig, 'profile' | 'overrides' | 'role'> | undefined;
   readonly state: TokenState;
   /** Set once a worker has found the token, and kept across worker restarts. */
   readonly info: TokenInfo | undefined;
@@ -477,7 +480,12 @@ export type PinReference =
       readonly mayBeSecret?: true;
     }
   /** Runs without a shell. The command's standard output is piped directly to the worker. */
-  | { readonly kind: 'command'; readonly argv: readonly string[] };
+  | { readonly kind: 'command'; readonly argv: readonly string[] }
+  /** `login: none`: the worker never calls C_Login. */
+  | { readonly kind: 'none' };
+
+/** The values of `tokens[].login`. */
+export const LOGINS = ['user', 'crypto-user', 'none'] as const;
 
 /** Conditions that a token must meet before it receives the PIN. */
 interface TokenRequirement {
@@ -500,6 +508,8 @@ export interface TokenConfig {
   /** Replaces a placeholder serial everywhere in the broker. Requires `label`. */
   readonly identity?: string | undefined;
   readonly pin: PinReference;
+  /** Logs in as a user who can use keys, but cannot create, change or destroy them. */
+  readonly role?: 'crypto-user' | undefined;
   readonly nextPin?: PinReference | undefined;
   readonly require?: TokenRequirement | undefined;
   readonly sessions: number;

@@ -30,10 +30,12 @@ export const luna: Profile = {
     'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'],
   },
   login: {
-    pin: 'the password, or the challenge secret, of the partition’s Crypto Officer or Crypto User',
+    pin: 'the password, or the challenge secret, of the partition’s Crypto Officer, or of its Crypto User with `login: crypto-user`',
     lockout:
       'ten consecutive failures lock the Crypto Officer and Crypto User, or fewer if partition policy 20 is lowered',
   },
+  // CKU_CRYPTO_USER, also named CKU_LIMITED_USER. CKU_USER is the Crypto Officer.
+  cryptoUserType: 0x8000_0001,
   pinFlagsReliable: false,
   keyWrap: {
     // The vendor-defined CKM_AES_KWP and CKM_AES_KW.

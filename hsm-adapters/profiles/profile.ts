@@ -46,6 +46,10 @@ export interface Profile {
    */
   readonly ambiguousRejections: Readonly<Record<'A256GCM' | 'RSA-OAEP-256', readonly string[]>>;
   readonly login: Login;
+  /** The vendor's CK_USER_TYPE for `login: crypto-user`, if the device has such a role. */
+  readonly cryptoUserType?: number;
+  /** The CK_USER_TYPE for C_Login, if it is not CKU_USER. Only `findProfile` sets it. */
+  readonly userType?: number;
   /**
    * True if the token always sets CKF_USER_PIN_COUNT_LOW after a wrong PIN. If the flag is then clear, a login that was
    * interrupted by a crash used up no PIN retry.

@@ -1,5 +1,6 @@
 /** Registers the HSM profiles by name and decides which are allowed in production. */
 
+import type { TokenConfig } from '../adapter.ts';
 import { cloudhsm } from './cloudhsm.ts';
 import { generic } from './generic.ts';
 import { kmsp11 } from './kmsp11.ts';
@@ -22,8 +23,21 @@ export const PROFILES: ReadonlyMap<string, Profile> = new Map(
 
 export const PROFILE_NAMES: readonly string[] = [...PROFILES.keys()];
 
-/** Returns the named profile with an operator's overrides applied. */
-export function findProfile(name: string, overrides?: ProfileOverrides): Profile | undefined {
+/** Returns the named profile with an operator's overrides applied. Undefined if the profile or its role is unknown. */
+export function findProfile(
+  name: string,
+  overrides?: ProfileOverrides,
+  role?: TokenConfig['role'],
+): Profile | undefined {
+  const profile = withOverrides(name, overrides);
+  if (role === undefined) return profile;
+  // As CKU_USER, the PIN would use up the retries of another role.
+  if (profile?.cryptoUserType === undefined) return undefined;
+  const keyWrap = { ...profile.keyWrap, wraps: [], unwraps: [] };
+  return { ...profile, userType: profile.cryptoUserType, makes: [], keyWrap };
+}
+
+function withOverrides(name: string, overrides?: ProfileOverrides): Profile | undefined {
   const profile = PROFILES.get(name);
   if (profile === undefined || overrides === undefined) return profile;
   const { keyWrap, readOnlySessions = profile.sessions.readOnly, ...fields } = overrides;

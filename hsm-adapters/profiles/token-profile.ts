@@ -6,7 +6,16 @@ import type { Profile } from './profile.ts';
 import { findProfile } from './profiles.ts';
 
 export function profileOf({ settings }: Pick<TokenAdapter, 'settings'>): Profile | undefined {
-  return settings && findProfile(settings.profile, settings.overrides);
+  return settings && findProfile(settings.profile, settings.overrides, settings.role);
+}
+
+/** Returns why this broker cannot create, change or destroy keys on the token, if its role forbids that. */
+export function roleRestriction({
+  name,
+  settings,
+}: Pick<TokenAdapter, 'name' | 'settings'>): string | undefined {
+  if (settings?.role === undefined) return undefined;
+  return `token ${name} has \`login: ${settings.role}\`, so this broker cannot create, change or destroy its keys: use a broker that logs in as the Crypto Officer, or the vendor's tools`;
 }
 
 /** True for a software token beside an HSM, or beside a token that may be one. It gets a key only if it is named. */

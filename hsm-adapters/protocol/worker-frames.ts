@@ -5,6 +5,7 @@ import type {
   NewObject,
   ObjectQuery,
   Performed,
+  TokenConfig,
   TokenInfo,
   WrappedImport,
 } from '../adapter.ts';
@@ -60,6 +61,10 @@ export const WorkerFrame = {
   TokenInfo: 19,
 } as const;
 
+/** The PIN source: a file, which the worker reads before it drops privileges, or a descriptor. */
+export type PinInput =
+  { readonly file: string; readonly mayBeSecret?: true } | { readonly descriptor: 5 | 6 };
+
 export interface WorkerStart {
   readonly token: string;
   readonly module: string;
@@ -69,10 +74,10 @@ export interface WorkerStart {
   readonly label?: string | undefined;
   /** The serial pinned to the label. It breaks the tie if several tokens have the label. */
   readonly known?: string | undefined;
-  /** The PIN source: a file, which the worker reads before it drops privileges, or a descriptor. */
-  readonly pin: { readonly file: string; readonly mayBeSecret?: true } | { readonly descriptor: 5 | 6 };
+  readonly pin: PinInput | 'none';
+  readonly role?: TokenConfig['role'];
   readonly sessions: number;
-  readonly change?: { readonly next: WorkerStart['pin']; readonly receipt: string } | undefined;
+  readonly change?: { readonly next: PinInput; readonly receipt: string } | undefined;
 }
 
 /** The progress of C_SetPIN. A receipt is one of these, a space and the process id, space-padded to `RECEIPT_BYTES`. */

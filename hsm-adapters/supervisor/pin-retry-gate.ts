@@ -23,6 +23,7 @@ interface Refusal {
  * - A rejected PIN is never retried until an operator runs `tokens unblock`.
  * - The same holds after an attempt with an unknown outcome, such as one interrupted by a broker crash, unless the
  *   token's PIN flags are reliable and show no wrong PIN.
+ * - With `login: none`, an attempt uses up no retry, so the token's PIN flags and unknown outcomes block nothing.
  * - An attempt that a busy or absent device deferred is repeated.
  * - If the label now belongs to another serial, an operator must accept that device first. Otherwise an attacker who
  *   can plant a token would receive the PIN.
@@ -55,7 +56,7 @@ export class PinRetryGate {
     this.#configured = config;
     this.#ledger = ledger;
     this.#pin = pin;
-    this.#arePinFlagsReliable = arePinFlagsReliable;
+    this.#arePinFlagsReliable = arePinFlagsReliable || pin.start === 'none';
     this.#log = log;
     const { name, serial, label } = config;
     this.#knownSerial = label === undefined ? serial : ledger.knownSerial(name, label);
@@ -125,12 +126,14 @@ export class PinRetryGate {
       };
     const finding = await this.#ledger.finding(info.serial);
     if (finding !== undefined) return { by: 'finding', advice: this.#adviceFor(finding) };
-    if (info.pinLocked)
+    const hasPin = this.#pin.start !== 'none';
+    if (hasPin && info.pinLocked) {
       return {
         by: 'login',
         advice: `the token reports that its PIN is locked: have it reset, ${this.#thenUnblock}`,
       };
-    const isCounted = info.pinCountLow || info.pinFinalTry;
+    }
+    const isCounted = hasPin && (info.pinCountLow || info.pinFinalTry);
     const isUncounted = this.#arePinFlagsReliable && !isCounted;
     const last = await this.#ledger.lookup(info.serial, this.#pin.reference);
     if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);

@@ -30,6 +30,8 @@ export function pinSource(
   credentialsDirectory: string | undefined = process.env.CREDENTIALS_DIRECTORY,
 ): PinSource {
   switch (reference.kind) {
+    case 'none':
+      return { reference: pinName(reference), start: 'none', file: undefined, wire: undefined };
     case 'file':
       return fromFile(reference, reference.path);
     case 'credential': {
@@ -70,20 +72,21 @@ function shownCredential({ name, mayBeSecret }: Extract<PinReference, { kind: 'c
 
 export function pinName(pin: PinReference | undefined): string {
   if (pin === undefined) return '';
+  if (pin.kind === 'none') return 'none';
   if (pin.kind === 'command') return redactPinCommand(`command:${JSON.stringify(pin.argv)}`);
   return `${pin.kind}:${pin.kind === 'file' ? pin.path : pin.name}`;
 }
 
 /** True if the name of the source may be the PIN itself, and names nothing. Its `pinName` must not be recorded. */
 export function mayBeMisplacedPin(pin: PinReference | undefined): boolean {
-  if (pin === undefined || pin.kind === 'command') return false;
+  if (pin?.kind !== 'file' && pin?.kind !== 'credential') return false;
   if (!pin.mayBeSecret) return false;
   if (pin.kind === 'file') return !existsSync(pin.sealed ?? pin.path);
   const directory = process.env.CREDENTIALS_DIRECTORY;
   return !existsSync(directory ? join(directory, pin.name) : (pin.encrypted ?? ''));
 }
 
-function fromFile(pin: Exclude<PinReference, { kind: 'command' }>, file: string): PinSource {
+function fromFile(pin: Exclude<PinReference, { kind: 'command' | 'none' }>, file: string): PinSource {
   const { mayBeSecret } = pin;
   // `workerFlags` refuses these characters too, but quotes the path.
   if (mayBeSecret && /[*,]/.test(file)) {

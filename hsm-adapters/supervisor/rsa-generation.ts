@@ -25,7 +25,7 @@ export class RsaGenerationTracker {
 
   /** Sends an administration request. Before RSA key generation, it lets in-flight operations finish. */
   async administer<T>(request: AdministrationRequest, decode: Decode<T>): Promise<T> {
-    if (READ_ONLY.includes(request.op)) return await this.#administer(request, decode);
+    if (!changesToken(request)) return await this.#administer(request, decode);
     if (!generatesRsaKey(request))
       return await this.#requests.duringChange(this.#administer(request, decode));
     this.#rsaKeys += 1;
@@ -36,6 +36,10 @@ export class RsaGenerationTracker {
       this.#rsaKeys -= 1;
     }
   }
+}
+
+export function changesToken({ op }: AdministrationRequest): boolean {
+  return !READ_ONLY.includes(op);
 }
 
 function generatesRsaKey(request: AdministrationRequest): boolean {

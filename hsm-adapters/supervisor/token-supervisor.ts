@@ -30,6 +30,7 @@ import {
 import type { ChildUser } from '../processes/child-side.ts';
 import { type FrameChannel, FrameError, TIMED } from '../processes/frame-channel.ts';
 import { findProfile, PROFILE_NAMES } from '../profiles/profiles.ts';
+import { roleRestriction } from '../profiles/token-profile.ts';
 import { type AdministrationRequest, type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import { FaultCheck } from './fault-check.ts';
 import type { LoginLedger } from './login-ledger.ts';
@@ -39,7 +40,7 @@ import { type PinSource, pinSource } from './pin-source.ts';
 import { remoteAdministration } from './remote-administration.ts';
 import { RemoteOperations } from './remote-operations.ts';
 import { type Decode, RequestTable } from './request-table.ts';
-import { RsaGenerationTracker } from './rsa-generation.ts';
+import { changesToken, RsaGenerationTracker } from './rsa-generation.ts';
 import { findAccessProblems } from './token-files.ts';
 import { identityProblem } from './token-identity.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
@@ -134,7 +135,7 @@ class TokenSupervisor implements PinChanger {
 
   constructor(options: TokenAdapterOptions) {
     const { config, ledger, user, log } = options;
-    const profile = findProfile(config.profile, config.overrides);
+    const profile = findProfile(config.profile, config.overrides, config.role);
     if (profile === undefined) {
       throw new Error(
         `token \`${config.name}\`: unknown profile \`${config.profile}\`; available profiles: ${PROFILE_NAMES.join(', ')}`,
@@ -172,8 +173,12 @@ class TokenSupervisor implements PinChanger {
     this.#rsaGeneration = new RsaGenerationTracker(this.#requests, (request, decode) =>
       this.#administer(request, decode),
     );
+    const restriction = roleRestriction({ name: config.name, settings: config });
     this.administration = remoteAdministration(
       (request, decode) => {
+        // The device would answer CKR_USER_NOT_LOGGED_IN or a vendor's code, which look like faults.
+        if (restriction !== undefined && changesToken(request))
+          return Promise.reject(new AdapterError('OPERATION_UNSUPPORTED', restriction, { performed: 'no' }));
         if (request.op === 'bind' || request.op === 'release') this.#checked.forget(request.ref);
         return this.#checked.administered(this.#rsaGeneration.administer(request, decode));
       },

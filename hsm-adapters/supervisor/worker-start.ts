@@ -58,13 +58,16 @@ export function startMessage(
     overrides,
     ...(label === undefined ? { serial } : { label, known }),
     pin: pin.start,
+    role: config.role,
     sessions,
-    change: order && {
-      next: order.next.wire === undefined ? order.next.start : { descriptor: 6 },
-      receipt: order.receipt,
-    },
+    change: order && changeOf(order),
   };
   return Buffer.from(JSON.stringify(start));
+}
+
+function changeOf({ next, receipt }: PinChangeOptions): WorkerStart['change'] {
+  if (next.start === 'none') return undefined;
+  return { next: next.wire === undefined ? next.start : { descriptor: 6 }, receipt };
 }
 
 /** Rejects variables that could load other code. */

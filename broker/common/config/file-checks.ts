@@ -210,7 +210,7 @@ function findMissing(path: string, shown = path): FileFinding {
 }
 
 function findMissingPin(pin: PinReference): FileFinding {
-  if (pin.kind === 'credential') return undefined;
+  if (pin.kind === 'credential' || pin.kind === 'none') return undefined;
   if (pin.kind === 'command') return findMissing(pin.argv[0]!);
   if (pin.sealed !== undefined) return findMissing(pin.sealed);
   return findMissing(pin.path, pin.mayBeSecret ? `for \`pin\`: ${NOT_SHOWN}` : pin.path);

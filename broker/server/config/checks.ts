@@ -1,7 +1,7 @@
 /** Validates the constraints on lastmile.yaml that the schema cannot express. Reads no other files. */
 
 import { isAbsolute, resolve } from 'node:path';
-import { productionRejectionReason } from '../../../hsm-adapters/profiles/profiles.ts';
+import { findProfile, productionRejectionReason } from '../../../hsm-adapters/profiles/profiles.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
@@ -143,7 +143,7 @@ function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void
     const same = matches.get(match);
     if (same !== undefined) findings.add(path, `is the same token as ${quoteSource(same)}`);
     matches.set(match, token.name);
-    checkPin(token.pin, [...path, 'pin'], findings);
+    checkLogin(token, path, findings);
     if (token.next_pin !== undefined) checkPin(token.next_pin, [...path, 'next_pin'], findings);
     if (JSON.stringify(token.next_pin) === JSON.stringify(token.pin))
       findings.add([...path, 'next_pin'], 'is the same as `pin`: remove it');
@@ -175,6 +175,25 @@ function checkProfiles(tokens: readonly TokenDocument[], findings: Findings): vo
       `${quoteSource(profile)} is refused in production: ${rejectionReason}`,
     );
   }
+}
+
+function checkLogin(token: TokenDocument, path: YamlPath, findings: Findings): void {
+  const hasPin = Object.keys(token.pin).length > 0;
+  if (token.login === 'none') {
+    const unused = 'is not used with `login: none`: remove one of them';
+    if (hasPin) findings.add([...path, 'pin'], unused);
+    if (token.next_pin !== undefined) findings.add([...path, 'next_pin'], unused);
+    return;
+  }
+  if (hasPin) checkPin(token.pin, [...path, 'pin'], findings);
+  else
+    findings.add(
+      [...path, 'pin'],
+      'needs exactly one of `file`, `credential` and `command`, unless the token has `login: none`',
+    );
+  if (token.login !== 'crypto-user') return;
+  if (findProfile(token.profile)?.cryptoUserType === undefined)
+    findings.add([...path, 'login'], '`crypto-user` needs `profile: luna`: remove `login` for other devices');
 }
 
 function checkPin(pin: TokenDocument['pin'], path: YamlPath, findings: Findings): void {

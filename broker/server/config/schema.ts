@@ -4,6 +4,7 @@
  */
 
 import { z } from 'zod';
+import { LOGINS } from '../../../hsm-adapters/adapter.ts';
 import { isFirmwareCondition } from '../../../hsm-adapters/firmware.ts';
 import { PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { commandName } from '../../common/command-hint.ts';
@@ -134,7 +135,13 @@ const token = group({
     reload: LIVE,
     security: rules.ANY,
   }),
-  pin,
+  login: setting(z.enum(LOGINS).optional(), {
+    description:
+      'How the worker logs in. The default is `user`. `crypto-user` is Luna’s role that uses keys but cannot create or destroy them. `none` is for a token that requires no login, and replaces `pin`.',
+    reload: LIVE,
+    security: rules.ANY,
+  }),
+  pin: pin.prefault({}),
   next_pin: setting(pin.optional(), {
     description: `The source of the new PIN for ${commandName('tokens change-pin')}. After the change, the broker logs in with it until you move it to \`pin\`.`,
     reload: LIVE,

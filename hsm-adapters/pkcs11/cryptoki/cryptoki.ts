@@ -285,7 +285,7 @@ export class Cryptoki {
   }
 
   /** A worker calls this once and never retries a PIN. See `sessions/login.ts`. */
-  login(session: SessionHandle, user: 0 | 1, pin: string): void {
+  login(session: SessionHandle, user: number, pin: string): void {
     this.#sync('C_Login', () => this.#native.C_Login(session, user, pin));
   }
 

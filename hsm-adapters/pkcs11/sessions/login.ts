@@ -1,7 +1,7 @@
 /** Reads the PIN and calls C_Login, with no PIN retries. */
 
 import fs from 'node:fs';
-import type { WorkerStart } from '../../protocol/worker-frames.ts';
+import type { PinInput } from '../../protocol/worker-frames.ts';
 import { ckr, ckrName } from '../cryptoki/ckr.ts';
 import { ckrText } from '../cryptoki/ckr-text.ts';
 import { CKU } from '../cryptoki/constants.ts';
@@ -27,7 +27,7 @@ export class Pin {
   }
 
   /** Reads the PIN from a file or descriptor. Strips a byte-order mark and trailing line endings. */
-  static read(source: WorkerStart['pin'], warn: (line: string) => void = warnOnStderr): Pin {
+  static read(source: PinInput, warn: (line: string) => void = warnOnStderr): Pin {
     const descriptor = 'file' in source ? openFile(source.file, source.mayBeSecret) : source.descriptor;
     const buffer = Buffer.allocUnsafeSlow(MAX_PIN_BYTES + 1);
     let length = 0;
@@ -108,7 +108,7 @@ function hasStraySpace(pin: Buffer): boolean {
   return [pin.at(0), pin.at(-1)].some((byte) => byte === 0x20 || byte === 0x09);
 }
 
-function straySpaceWarning(source: WorkerStart['pin']): string {
+function straySpaceWarning(source: PinInput): string {
   const origin = 'file' in source ? `the PIN file \`${source.file}\`` : 'the supplied PIN';
   return `${origin} has several lines or outer spaces, which count as part of the PIN: remove them unless they belong to it, because a wrong PIN costs a login attempt`;
 }
@@ -174,9 +174,14 @@ const USER_ALREADY_LOGGED_IN = ckr('CKR_USER_ALREADY_LOGGED_IN');
  * Never retries: tokens lock after a few wrong PINs, and every worker would repeat the retry.
  * `supervisor/pin-retry-gate.ts` covers other workers and restarts. Tested in test/integration/pkcs11/worker.test.ts.
  */
-export function login(cryptoki: Cryptoki, session: SessionHandle, pin: Pin): LoginResult {
+export function login(
+  cryptoki: Cryptoki,
+  session: SessionHandle,
+  pin: Pin,
+  userType: number = CKU.USER,
+): LoginResult {
   try {
-    pin.use((text) => cryptoki.login(session, CKU.USER, text));
+    pin.use((text) => cryptoki.login(session, userType, text));
     return { outcome: 'accepted' };
   } catch (error) {
     if (!(error instanceof CkrError)) throw error;

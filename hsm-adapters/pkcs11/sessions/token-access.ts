@@ -44,24 +44,25 @@ const sessionLogins = new WeakMap<Cryptoki, (session: SessionHandle) => void>();
 /**
  * Tries the PIN once on `session`. With `loginPerSession`, keeps an accepted PIN and logs in every session that is
  * opened later. Those logins are synchronous, so the first to fail is the last: it drops the PIN and calls `lost`.
- * Only a device that is full, and so has not checked the PIN, refuses just that session.
+ * Only a device that is full, and so has not checked the PIN, refuses just that session. Without a PIN, does nothing.
  */
 export function logInToToken(
   cryptoki: Cryptoki,
   slot: SlotHandle,
   profile: Profile,
   session: SessionHandle,
-  pin: Pin,
+  pin: Pin | undefined,
   lost?: (error: AdapterError) => void,
 ): LoginResult {
+  if (pin === undefined) return { outcome: 'accepted' };
   const kept = profile.loginPerSession ? pin.copy() : undefined;
-  const result = login(cryptoki, session, pin);
+  const result = login(cryptoki, session, pin, profile.userType);
   if (result.outcome !== 'accepted') kept?.forget();
   else if (kept !== undefined) {
     let failure: AdapterError | undefined;
     sessionLogins.set(cryptoki, (next) => {
       if (failure === undefined) {
-        const { outcome, ckr } = loginUnlessFull(cryptoki, next, kept.copy());
+        const { outcome, ckr } = loginUnlessFull(cryptoki, profile, next, kept.copy());
         if (outcome === 'accepted') return;
         kept.forget();
         const reason = outcome === 'rejected' ? 'TOKEN_LOGIN_BLOCKED' : 'TOKEN_UNREACHABLE';
@@ -90,8 +91,13 @@ export function logInToToken(
 }
 
 /** Closes the session and throws if the device has no capacity for another login. */
-function loginUnlessFull(cryptoki: Cryptoki, session: SessionHandle, pin: Pin): LoginResult {
-  const result = login(cryptoki, session, pin);
+function loginUnlessFull(
+  cryptoki: Cryptoki,
+  profile: Profile,
+  session: SessionHandle,
+  pin: Pin,
+): LoginResult {
+  const result = login(cryptoki, session, pin, profile.userType);
   if (result.outcome !== 'deferred' || result.ckr === undefined) return result;
   const code = ckr(result.ckr);
   if (ckrReason(code) !== 'SESSION_LIMIT') return result;

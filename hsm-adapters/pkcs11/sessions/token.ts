@@ -83,6 +83,10 @@ export function isPresent(cryptoki: Cryptoki, slot: SlotHandle): boolean {
   }
 }
 
+export function requiresLogin({ raw }: FoundToken): boolean {
+  return (raw.flags & CKF.LOGIN_REQUIRED) !== 0;
+}
+
 function list(tokens: readonly PresentToken[]): string {
   return tokens.map(({ raw }) => `label "${raw.label}" serial "${raw.serial}"`).join('; ');
 }

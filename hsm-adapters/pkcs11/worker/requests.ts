@@ -2,7 +2,12 @@
 
 import { AdapterError } from '../../adapter.ts';
 import { FrameError } from '../../processes/frame-channel.ts';
-import type { AdministrationRequest, CounterQuery, WorkerStart } from '../../protocol/worker-frames.ts';
+import type {
+  AdministrationRequest,
+  CounterQuery,
+  PinInput,
+  WorkerStart,
+} from '../../protocol/worker-frames.ts';
 import type { AsyncCryptoki } from '../cryptoki/async-cryptoki.ts';
 import type { SessionHandle } from '../cryptoki/cryptoki.ts';
 import type { Turns } from '../cryptoki/turns.ts';
@@ -82,7 +87,7 @@ export function decodeCount(payload: Buffer): CounterQuery | undefined {
 }
 
 export function decodeStart(payload: Buffer): WorkerStart {
-  const { token, module, profile, overrides, serial, label, known, pin, sessions, change } =
+  const { token, module, profile, overrides, serial, label, known, pin, role, sessions, change } =
     decodeJson(payload);
   const text = (value: unknown): value is string => typeof value === 'string' && value !== '';
   const choice = (value: unknown): value is string | undefined => value === undefined || text(value);
@@ -99,13 +104,13 @@ export function decodeStart(payload: Buffer): WorkerStart {
   if (!Number.isSafeInteger(sessions) || (sessions as number) < 1 || (sessions as number) >= ANY_SESSION) {
     throw new FrameError('Start has no valid session count');
   }
-  const source = (value: unknown, own: 5 | 6): WorkerStart['pin'] => {
+  const source = (value: unknown, own: 5 | 6): PinInput => {
     const { file, mayBeSecret, descriptor } = (value ?? {}) as Readonly<Record<string, unknown>>;
     if (text(file)) return mayBeSecret === true ? { file, mayBeSecret } : { file };
     if (descriptor !== own) throw new FrameError('Start has no PIN source');
     return { descriptor: own };
   };
-  const start = {
+  const start: WorkerStart = {
     token,
     module,
     profile,
@@ -113,7 +118,8 @@ export function decodeStart(payload: Buffer): WorkerStart {
     serial,
     label,
     known,
-    pin: source(pin, 5),
+    pin: pin === 'none' ? pin : source(pin, 5),
+    role: role as WorkerStart['role'],
     sessions: sessions as number,
   };
   const { next, receipt } = (change ?? {}) as Readonly<Record<string, unknown>>;

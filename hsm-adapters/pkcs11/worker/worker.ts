@@ -22,10 +22,10 @@ import { Administration } from '../objects/administration.ts';
 import { modeOf } from '../objects/fips-mode.ts';
 import { TokenObjects } from '../objects/token-objects.ts';
 import { Connection, isSessionEnded } from '../sessions/connection.ts';
-import { Pin } from '../sessions/login.ts';
+import { type LoginResult, Pin } from '../sessions/login.ts';
 import { type PinChange, preparePinChange } from '../sessions/pin-change.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
-import { describeToken, type FoundToken, pinFlags } from '../sessions/token.ts';
+import { describeToken, type FoundToken, pinFlags, requiresLogin } from '../sessions/token.ts';
 import { asyncCalls, loadToken, logInToToken, openForUse, openPool } from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
 import { KeyLookups } from './key-lookups.ts';
@@ -55,6 +55,8 @@ const LOAD_REPORT_MS = 500;
 const DRAIN_CHECK_MS = 5;
 const RESULTS_AT_ONCE = 8;
 const RESULT_MS = 1;
+/** What C_Login returns on a token that has no user. */
+const NO_USER = ['CKR_USER_PIN_NOT_INITIALIZED', 'CKR_USER_TYPE_INVALID', 'CKR_FUNCTION_NOT_SUPPORTED'];
 
 interface Loaded {
   readonly kind: 'found';
@@ -62,7 +64,7 @@ interface Loaded {
   readonly profile: Profile;
   readonly token: FoundToken;
   readonly info: TokenInfo;
-  readonly pin: Pin;
+  readonly pin: Pin | undefined;
   readonly change: PinChange | undefined;
 }
 
@@ -88,7 +90,7 @@ let expiryCheck: NodeJS.Timeout | undefined;
 const channel = connectToParent({
   frame: receive,
   closed: () => {
-    if (state.kind === 'found') state.pin.forget();
+    if (state.kind === 'found') state.pin?.forget();
     // exit() would block on, or crash in, a call that is still inside the module.
     if ('cryptoki' in state && state.cryptoki.callsInFlight > 0) process.kill(process.pid, 'SIGKILL');
   },
@@ -150,18 +152,23 @@ function checkExpiry(pool: SessionPool<WorkerSession>): void {
 
 function begin(start: WorkerStart): void {
   try {
-    const profile = findProfile(start.profile, start.overrides);
+    const profile = findProfile(start.profile, start.overrides, start.role);
     if (profile === undefined) {
       const message = `unknown profile \`${start.profile}\`; available profiles: ${PROFILE_NAMES.join(', ')}`;
       throw new AdapterError('INVARIANT_BROKEN', message, { performed: 'no' });
     }
     // Read the PIN before dropping privileges, so that the worker's user needs no access to the PIN file.
-    const pin = Pin.read(start.pin);
-    const change = start.change && preparePinChange(pin, start.change);
+    const pin = start.pin === 'none' ? undefined : Pin.read(start.pin);
+    const change = pin && start.change && preparePinChange(pin, start.change);
     const moduleSha256 = crypto.createHash('sha256').update(fs.readFileSync(start.module)).digest('hex');
     dropPrivileges(child.user);
     dropPermissions(['fs', 'child', 'worker', 'addon', 'wasi']);
     const { cryptoki, token } = loadToken(start.module, profile, start);
+    // Such a token would hide its private keys, which would then look lost.
+    if (pin === undefined && requiresLogin(token)) {
+      const message = 'the token requires a login, but lastmile.yaml has `login: none` instead of a `pin`';
+      throw new AdapterError('TOKEN_LOGIN_BLOCKED', message, { performed: 'no' });
+    }
     const mode = modeOf(cryptoki, token.slot, profile);
     const info = describeToken(cryptoki, token, profile, { sessions: start.sessions, moduleSha256, mode });
     state = { kind: 'found', cryptoki, profile, token, info, pin, change };
@@ -178,7 +185,7 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
     const result = logInToToken(cryptoki, token.slot, profile, anchor, pin, (error) =>
       gone(failureOf(error)),
     );
-    channel.send(WorkerFrame.LoggedIn, 0, encodeJson(result));
+    channel.send(WorkerFrame.LoggedIn, 0, encodeJson(withLoginHint(result, token)));
     if (result.outcome !== 'accepted') {
       exitWorker();
       return;
@@ -247,13 +254,23 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
     };
     reportLoad(pool);
   } catch (error) {
-    pin.forget();
+    pin?.forget();
     const failure = failureOf(error);
     // Without a session, C_Login was never called.
     if (anchor === undefined)
       channel.send(WorkerFrame.LoggedIn, 0, encodeJson({ outcome: 'deferred', why: failure.message }));
     gone(anchor === undefined ? { ...failure, reason: 'TOKEN_UNREACHABLE' } : failure);
   }
+}
+
+function withLoginHint(result: LoginResult, token: FoundToken): LoginResult {
+  if (requiresLogin(token)) return result;
+  if (!NO_USER.includes(result.ckr ?? '')) return result;
+  return {
+    ...result,
+    outcome: 'rejected',
+    why: 'the token needs no login, so replace `pin` with `login: none`',
+  };
 }
 
 /** Logs each error once, because a pool that is too large for its token shrinks every few seconds. */
@@ -327,7 +344,7 @@ function stop(serving: Serving): void {
 /** Flushes pending frames and exits. The broker kills a worker that fails to exit. */
 function exitWorker(): void {
   const cryptoki = 'cryptoki' in state ? state.cryptoki : undefined;
-  if (state.kind === 'found') state.pin.forget();
+  if (state.kind === 'found') state.pin?.forget();
   state = { kind: 'over' };
   channel.flush();
   const exit = () => {
