@@ -166,7 +166,7 @@ export interface RoleUsers {
   worker(number: number, groups?: readonly string[]): ChildUser | undefined;
 }
 
-const WORKER_UID_OFFSET = 10;
+export const WORKER_UID_OFFSET = 10;
 const NOBODY = 65_534;
 
 export function roleUsers(

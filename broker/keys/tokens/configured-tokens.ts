@@ -58,7 +58,7 @@ export class ConfiguredTokens {
   readonly workers: TokenWorkers;
   /** Counts the key operations sent to all workers. */
   readonly meter = new UseMeter();
-  /** Keyed by token name. Includes removed tokens. */
+  /** Keyed by token name. */
   readonly #users = new Map<string, ProcessUsers['workers'][number]>();
   /** The PIN sources that workers were started with, by token name and ledger reference. */
   readonly #pinSources = new Map<string, PinReference>();
@@ -192,6 +192,16 @@ export class ConfiguredTokens {
     return this.all.map(({ name }) => this.#users.get(name));
   }
 
+  /** Stores the workers' users for later starts. A failure stops nothing, and the next start or reload tries again. */
+  async recordUsers(configured: readonly TokenConfig[]): Promise<void> {
+    const users = configured.map(({ name }) => this.#users.get(name));
+    try {
+      await this.#options.users.record(configured, users);
+    } catch (error) {
+      this.#log('error', 'cannot record the users of the token workers', { error: String(error) });
+    }
+  }
+
   /** Runs the startup checks. @throws Error if workers with these settings cannot be started */
   async prepareToStart(tokens: readonly TokenConfig[]): Promise<void> {
     // Fail now instead of at worker start, when other components have already switched configuration.
@@ -202,19 +212,18 @@ export class ConfiguredTokens {
 
   /**
    * Returns a function that starts the workers, or throws if one cannot start. Each token inherits the serial, drain
-   * and rejected logins recorded under its name.
+   * and rejected logins recorded under its name. `configured` is the whole new list, which includes `tokens`.
    */
-  async prepareToAdd(tokens: readonly TokenConfig[]): Promise<() => readonly TokenAdapter[]> {
+  async prepareToAdd(
+    tokens: readonly TokenConfig[],
+    configured = tokens,
+  ): Promise<() => readonly TokenAdapter[]> {
     await this.prepareToStart(tokens);
-    const others = [...this.#users].filter(([name]) => !tokens.some((token) => token.name === name));
-    const users = await this.#options.users.moreWorkers(
-      tokens,
-      others.map(([, user]) => user),
-    );
+    const users = await this.#options.users.assign(configured, this.#users);
     const drained = await this.#store.drains();
     return () =>
-      tokens.map((config, i) => {
-        const token = this.#start(config, users[i], drained.has(config.name));
+      tokens.map((config) => {
+        const token = this.#start(config, users[configured.indexOf(config)], drained.has(config.name));
         this.#all.push(token);
         this.workers.shared?.tokens.add(token);
         this.#watch(token);
@@ -227,6 +236,7 @@ export class ConfiguredTokens {
   /** Stops sending work to the token. The caller closes it once its operations in flight have finished. */
   remove(token: SwappingToken): void {
     this.#all.splice(this.#all.indexOf(token), 1);
+    this.#users.delete(token.name);
     token.drain();
   }
 

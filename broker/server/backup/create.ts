@@ -25,6 +25,7 @@ import { VERSION } from '../../common/telemetry/version.ts';
 import { CLOCK_FILE } from '../../keyuse/enforcement/stored-clock.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { WORKER_USERS_FILE } from '../config/recorded-users.ts';
 import { BACKUP_LOG_MARKER } from '../recovery/restored.ts';
 import { SNAPSHOT_FILE, sha256OfFile, writeSnapshot } from '../recovery/snapshots.ts';
 import { recordBackup } from '../status/last-backup.ts';
@@ -157,10 +158,10 @@ async function copyLogAndFiles(
   for (const path of await filesBesideState(state)) await copy.ifPresent('state', state, path);
 }
 
-/** Lists the files outside the database that the log cannot rebuild: policies, bundles, PIN changes and unseen time. */
+/** Lists the files outside the database that the log cannot rebuild: policies, bundles, PIN changes, unseen time and users. */
 export async function filesBesideState(state: Storage): Promise<readonly string[]> {
   const files = (await state.list('.')).filter(
-    (name) => name === CLOCK_FILE || /^pin-notice-\w+\.json$/.test(name),
+    (name) => [CLOCK_FILE, WORKER_USERS_FILE].includes(name) || /^pin-notice-\w+\.json$/.test(name),
   );
   return [...(await pathsIn(state, 'policies')), ...(await pathsIn(state, 'bundles')), ...files];
 }

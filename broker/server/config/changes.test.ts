@@ -1,8 +1,7 @@
-import { expect, it, vi } from 'vitest';
+import { expect, it } from 'vitest';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { changesBetween } from './changes.ts';
 import { parseConfig } from './config.ts';
-import { workerUsers } from './process-users.ts';
 
 const token = (name: string, more = '') =>
   `{ name: ${name}, module: /m.so, label: ${name}, pin: { file: pin }${more} }`;
@@ -43,13 +42,6 @@ it('redacts values that may contain a credential', () => {
   expect(changes(before.replaceAll('one', 'two'), before)).toEqual(
     Array(4).fill(expect.stringMatching(/: changed$/)),
   );
-});
-
-it('assigns an unused user id to the worker of an added token', async () => {
-  using _root = vi.spyOn(process as { getuid(): number }, 'getuid').mockReturnValue(0);
-  const taken = await workerUsers(parse(file()));
-  const added = await workerUsers(parse(file([token('c'), token('d'), token('e')])), taken);
-  expect([...taken, ...added].map((user) => user?.uid)).toEqual([64_010, 64_011, 64_013, 64_014, 64_012]);
 });
 
 it('reloads a new cluster member whose origin contains brackets', () => {

@@ -1,10 +1,21 @@
 /** Assigns a user to each child process, so that the kernel isolates their files and memory from each other. */
 
 import { stat } from 'node:fs/promises';
-import { isolationReport, type RoleUsers, roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
+import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
+import type { ChildUser } from '../../../hsm-adapters/processes/child-process.ts';
+import {
+  isolationReport,
+  type RoleUsers,
+  roleUsers,
+  WORKER_UID_OFFSET,
+} from '../../../hsm-adapters/processes/isolation.ts';
 import { type TokenLocation, tokenPathsOf } from '../../../hsm-adapters/supervisor/token-files.ts';
+import { modulePaths, tokenDirectoryOf } from '../../common/config/module-paths.ts';
 import type { ProcessUsers } from '../../keys/tokens/process-users.ts';
 import type { LastmileConfig } from './config.ts';
+import { deviceOf, MAX_WORKER_NUMBER, readRecordedUsers, recordUsers } from './recorded-users.ts';
+
+type Settings = Pick<LastmileConfig, 'isolation' | 'state' | 'tokens'>;
 
 /** Returns the user for each process role. A role's user is undefined if all processes share one user. */
 export function configuredUsers({ mode, uidBase }: LastmileConfig['isolation']): RoleUsers {
@@ -12,8 +23,8 @@ export function configuredUsers({ mode, uidBase }: LastmileConfig['isolation']):
 }
 
 /** @throws Error if `isolation.mode` is `users` and the broker does not run as root */
-export async function processUsers(config: LastmileConfig): Promise<ProcessUsers> {
-  const { isolation } = config;
+export async function processUsers(config: Settings): Promise<ProcessUsers> {
+  const { isolation, state } = config;
   const roles = configuredUsers(isolation);
   if (isolation.mode === 'users' && roles.gateway === undefined) {
     throw new Error('isolation.mode is `users`, which needs the broker to be started as root');
@@ -28,37 +39,102 @@ export async function processUsers(config: LastmileConfig): Promise<ProcessUsers
   return {
     roles,
     workers: await workerUsers(config),
-    moreWorkers: (tokens, taken) => workerUsers({ isolation, tokens }, taken),
+    assign: (tokens, running) => workerUsers({ isolation, state, tokens }, running),
+    record: async (tokens, workers) => {
+      const current = tokens.flatMap((token, at) =>
+        workerNumbers([workers[at]?.uid], isolation.uidBase).map((number) => ({
+          name: token.name,
+          device: deviceOf(token),
+          number,
+        })),
+      );
+      if (current.length > 0) await recordUsers(state, current);
+    },
     isIsolated: (workers) => isolationReport([...others, ...workers]) === 'processes isolated by user id',
   };
 }
 
 /**
- * A worker runs as the worker user that owns its token's files. Otherwise the token's position selects the user,
- * or the first free one if that user belongs to another token or is in `taken`.
+ * Returns each token's user, and writes nothing. A running worker keeps its user. Otherwise the owner of the paths in
+ * lastmile.yaml decides, which lets an operator choose, and is the only way for two tokens to share a user. The other
+ * tokens follow `rules`.
  */
 export async function workerUsers(
-  { isolation, tokens }: Pick<LastmileConfig, 'isolation' | 'tokens'>,
-  taken: ProcessUsers['workers'] = [],
+  { isolation, state, tokens }: Settings,
+  running: ReadonlyMap<string, ChildUser | undefined> = new Map(),
 ): Promise<ProcessUsers['workers']> {
+  const { uidBase } = isolation;
   const roles = configuredUsers(isolation);
-  const owners = await Promise.all(tokens.map((token) => owningWorkerIndex(token, isolation.uidBase)));
-  const used = new Set([...owners, ...taken.map((user) => user && user.uid - isolation.uidBase - 10)]);
-  const numbers = owners.map((owner, position) => owner ?? (used.has(position) ? undefined : position));
-  let free = 0;
-  return tokens.map(({ groups }, position) => {
-    while (used.has(free) || numbers.includes(free)) free++;
-    return roles.worker(numbers[position] ?? free++, groups);
+  if (roles.gateway === undefined) return tokens.map(() => undefined);
+  const numbers = await Promise.all(
+    tokens.map(async (token) => {
+      const [current] = workerNumbers([running.get(token.name)?.uid], uidBase);
+      return current ?? (await configuredOwner(token, uidBase));
+    }),
+  );
+  const recorded = await readRecordedUsers(state);
+  const reserved = new Set([
+    ...recorded.map(({ number }) => number),
+    ...workerNumbers(
+      [...running.values()].map((user) => user?.uid),
+      uidBase,
+    ),
+  ]);
+  const unused = [...Array(MAX_WORKER_NUMBER + 1).keys()].filter((number) => !reserved.has(number));
+  const ofName = (token: TokenConfig) =>
+    recorded.filter(({ name }) => name === token.name).map(({ number }) => number);
+  const ofDevice = (token: TokenConfig) =>
+    recorded.filter(({ device }) => device === deviceOf(token)).map(({ number }) => number);
+
+  // Each rule applies to all tokens before the next, so that a weaker claim never takes another token's user.
+  const rules: readonly ((token: TokenConfig, position: number) => number[] | Promise<number[]>)[] = [
+    // An unchanged token, a renamed one, and one with new settings.
+    (token) => ofName(token).filter((number) => ofDevice(token).includes(number)),
+    ofDevice,
+    ofName,
+    // Releases up to 0.5.0 recorded nothing and went by position, so prefer that among the owners of a module's files.
+    async (token, position) => (await moduleOwners(token, uidBase)).filter((number) => number === position),
+    (token) => moduleOwners(token, uidBase),
+    (_, position) => unused.filter((number) => number === position),
+    () => unused,
+  ];
+  for (const rule of rules) {
+    for (const [position, token] of tokens.entries()) {
+      numbers[position] ??= (await rule(token, position)).find((number) => !numbers.includes(number));
+    }
+  }
+  return tokens.map(({ name, groups }, position) => {
+    const number = numbers[position];
+    if (number === undefined) throw new Error(`no user id is left for the worker of token ${name}`);
+    return roles.worker(number, groups);
   });
 }
 
-/** File ownership keeps the user stable when tokens are reordered. The working directory wins over the storage. */
+/** Returns the number of the worker user that owns the files of a token which is not configured yet. */
 export async function owningWorkerIndex(token: TokenLocation, uidBase: number): Promise<number | undefined> {
-  for (const path of [token.directory, ...(await tokenPathsOf(token)).map((store) => store.path)]) {
-    const number = ((await ownerOf(path)) ?? 0) - uidBase - 10;
-    if (number >= 0 && number <= 999) return number;
-  }
-  return undefined;
+  return (await configuredOwner(token, uidBase)) ?? (await moduleOwners(token, uidBase))[0];
+}
+
+/** The working directory wins over the storage. */
+async function configuredOwner(token: TokenLocation, uidBase: number): Promise<number | undefined> {
+  const paths = [token.directory, ...(await tokenPathsOf(token)).map(({ path }) => path)];
+  return (await ownersOf(paths, uidBase))[0];
+}
+
+/** Also covers the paths that only the module's own configuration names. */
+function moduleOwners(token: TokenLocation, uidBase: number): Promise<number[]> {
+  return ownersOf([tokenDirectoryOf(token) ?? token.directory, ...modulePaths(token).named], uidBase);
+}
+
+async function ownersOf(paths: readonly string[], uidBase: number): Promise<number[]> {
+  return workerNumbers(await Promise.all(paths.map(ownerOf)), uidBase);
+}
+
+/** Omits the user ids that are not a worker's. */
+function workerNumbers(uids: readonly (number | undefined)[], uidBase: number): number[] {
+  return uids
+    .map((uid = 0) => uid - uidBase - WORKER_UID_OFFSET)
+    .filter((number) => number >= 0 && number <= MAX_WORKER_NUMBER);
 }
 
 async function ownerOf(path: string): Promise<number | undefined> {

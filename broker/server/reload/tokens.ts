@@ -57,7 +57,7 @@ export function tokenChanges(sources: TokenSources): ReloadableComponent {
         next.sha256 === before.sha256 || !isDeepStrictEqual(one, was(one.name));
       const changed = next.tokens.filter((one) => !added.includes(one) && differs(one) && isWanted(one));
       refuse([...added, ...changed].flatMap(missingFilesOf));
-      const add = await tokens.prepareToAdd(added);
+      const add = await tokens.prepareToAdd(added, next.tokens);
       await tokens.prepareToStart(changed);
       const { undo, unproven } = await reconfigureServing(tokens, changed);
       return {
@@ -75,6 +75,7 @@ export function tokenChanges(sources: TokenSources): ReloadableComponent {
           const started = add();
           for (const token of started) keys.addToken(token);
           await Promise.all([
+            tokens.recordUsers(next.tokens),
             ...removed.map((token) => pool.forget(token).then(() => token.close())),
             ...unproven.map((config) => tokens.reconfigure(config.name, config)),
           ]);

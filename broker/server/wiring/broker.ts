@@ -265,6 +265,7 @@ async function openTokens(storage: Storage, policy: BrokerComponents['policy']) 
   workers.defer(() => tokens.close());
   // Close this before the audit log, because every login must be audited.
   opened.defer(() => tokens.flushAudit());
+  await tokens.recordUsers(config.tokens);
   const counts = portOf(EncryptionRows, store);
   const proven = adopted ?? createSelfTestedKeys({ config, tokens, catalog, audit, counts, log });
   const onTokens = keysOnTokens({

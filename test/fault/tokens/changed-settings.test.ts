@@ -88,7 +88,7 @@ async function open(token: object = {}) {
     log.entries.filter(({ operation }) => operation === 'login-accepted').map((entry) => ({ entry }));
   tokens = await ConfiguredTokens.open({
     config: inForce,
-    users: { workers: [], moreWorkers: async () => [] } as never,
+    users: { workers: [], assign: async () => [], record: async () => undefined } as never,
     store,
     supervise,
     writes: new RestrictionWrites(),
