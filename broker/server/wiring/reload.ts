@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { fileStamp } from '../../common/fs/file-stamp.ts';
+import type { Log } from '../../common/telemetry/log.ts';
 import type { BrokerFiles } from '../../proto/gen/lastmile/v1/BrokerFiles.ts';
 import { exactly, type ResponseOf } from '../../proto/message-types.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -13,6 +14,7 @@ import type { PolicyHolder } from '../policy/policy-holder.ts';
 import type { ConfigReloader } from '../reload/config-reloader.ts';
 import type { EgressReloader } from '../reload/egress-reloader.ts';
 import type { IssuerReloader } from '../reload/issuer-reloader.ts';
+import { readOnlyPathWarnings } from '../reload/read-only-paths.ts';
 import type { StaleFileDetector } from '../reload/stale-files.ts';
 import type { TlsReloader } from '../reload/tls-reloader.ts';
 import { type TokenSources, tokenChanges } from '../reload/tokens.ts';
@@ -24,6 +26,7 @@ import { sinkChanges } from './sinks.ts';
 
 interface Parts extends TokenSources {
   readonly configuration: ConfigReloader;
+  readonly log: Log;
   readonly dataId: string | undefined;
   readonly tls: TlsReloader;
   readonly issuers: IssuerReloader;
@@ -91,6 +94,10 @@ export async function reloadAll(parts: Parts, by: string) {
   await Promise.all([tls.poll(), parts.issuers.poll(), pagesAndEgress.egressReloader.poll()]);
   await Promise.all([configuration.reload(by), tls.fetchBundles()]);
   await tls.followed();
+  const workers = new Map(tokens.all.map(({ name }, at) => [name, tokens.users[at]]));
+  const readOnly = await readOnlyPathWarnings(configuration.current, workers);
+  // `systemctl reload` shows no response.
+  for (const warning of readOnly) parts.log('warn', warning);
   return exactly<ResponseOf<'Admin', 'ReloadConfiguration'>>()({
     ...configuration.last,
     sha256: configuration.current.sha256,
@@ -102,6 +109,7 @@ export async function reloadAll(parts: Parts, by: string) {
       ...tls.unusedBlocks(),
       ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
       ...(await parts.files.warnings()),
+      ...readOnly,
       ...parts.issuers.warnings(),
       ...pagesAndEgress.egressReloader.warnings(),
     ],

@@ -15,6 +15,7 @@ import { exactly, type ResponseOf } from '../../proto/message-types.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
 import { issuerKeyWarnings, issuerWarnings } from '../policy/issuer-validity.ts';
 import { dataIdAdvice } from '../recovery/data-id.ts';
+import { readOnlyPathWarnings } from '../reload/read-only-paths.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
@@ -165,7 +166,10 @@ export class StatusReport {
     const tokens = this.#parts.tokens.all;
     // Do the asynchronous work first, so that the remaining fields form a consistent snapshot.
     const ofPolicy = [...(await policy.recoveryWarnings()), ...(await this.#policyWarnings())];
-    const ofFiles = await this.#parts.files.warnings();
+    const ofFiles = [
+      ...(await this.#parts.files.warnings()),
+      ...(await readOnlyPathWarnings(this.#parts.configuration.current)),
+    ];
     const ofRepairs = (await this.#repairs?.warnings()) ?? [];
     const ofBudgets = await lowBudgetWarnings(this.#parts.budgets);
     const { config } = this.#parts;

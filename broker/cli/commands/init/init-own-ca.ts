@@ -10,6 +10,7 @@ import {
   findUnsafeAncestor,
   missingFilesOf,
 } from '../../../common/config/file-checks.ts';
+import { HIDDEN } from '../../../common/config/unit-paths.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { type LastmileConfig, loadConfig } from '../../../server/config/config.ts';
 import { BROKER_DNS_NAME } from '../../../server/dev/demo-identities.ts';
@@ -30,7 +31,6 @@ import {
   planProduction,
 } from './production-configuration.ts';
 import { administratorFiles, closingNotes, indented, newKeyCommand } from './production-files.ts';
-import { HIDDEN } from './systemd.ts';
 import { moduleDirectories } from './templates.ts';
 
 /** Returns the remaining steps. Writes lastmile.yaml last, so that its presence marks a finished run. */

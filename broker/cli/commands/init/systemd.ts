@@ -5,13 +5,12 @@ import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { entryUrl, treeRoot } from '../../../../hsm-adapters/processes/isolation.ts';
 import { PRODUCTION_INSTANCE } from '../../../client/default-instance.ts';
+import { HIDDEN, unitWord } from '../../../common/config/unit-paths.ts';
 import { InitError } from '../../../server/dev/init-error.ts';
 import { moduleAccess } from './module-access.ts';
 import { encryptPin, installPin, type Platform, requireSafePaths } from './platform.ts';
 import { moduleDirectories, type ProductionSettings } from './templates.ts';
 
-/** Paths that `ProtectHome=` and `PrivateTmp=` hide from the service. */
-export const HIDDEN: RegExp = /^\/(home|root|run\/user|tmp|var\/tmp)(\/|$)/;
 /** The value of `--device` that stands for every USB device, because their paths change when they reconnect. */
 const USB = 'usb';
 
@@ -104,8 +103,7 @@ function sandboxSettings(texts: ProductionSettings): readonly string[] {
 
 /** Quotes a path that the module's configuration chose, and that `requireSafePaths` therefore must not reject. */
 function optional(path: string): string {
-  if (/^[\w/.+@-]+$/.test(path)) return `-${path}`;
-  return `"-${path.replaceAll(/["\\]/g, '\\$&').replaceAll('%', '%%')}"`;
+  return unitWord(`-${path}`);
 }
 
 /** Every service has the pseudo-devices. */
