@@ -145,6 +145,7 @@ describe('help', async () => {
       'tokens unblock',
       'tokens accept',
       'tokens readmit',
+      'tokens move',
       'tokens change-pin',
       'tokens hold',
       'tokens release',

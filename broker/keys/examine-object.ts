@@ -4,6 +4,7 @@ import {
   AdapterError,
   DeviceRefusal,
   type ObjectAttributes,
+  type ObjectQuery,
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
@@ -39,6 +40,20 @@ let nextRound = 1;
 /** Look-ups of one round may share a listing of the token's keys. */
 export function newRound(): number {
   return nextRound++;
+}
+
+/** True if any object matches, even an unusable one. @throws AdapterError if the token gives no answer */
+export async function hasObject(token: TokenAdapter, query: ObjectQuery): Promise<boolean> {
+  const ref = nextRef++;
+  try {
+    await token.administration.bind(ref, query);
+  } catch (error) {
+    if (!(error instanceof AdapterError) || isTransientTokenError(error)) throw error;
+    // A token that refuses to search for a CKA_ID has no object with it.
+    return error.reason !== 'KEY_MISSING_ON_TOKEN' && error.reason !== 'OPERATION_UNSUPPORTED';
+  }
+  token.administration.release(ref);
+  return true;
 }
 
 /** Never rejects. An object that passes stays bound; any other is released. */

@@ -45,10 +45,10 @@ import {
   templateVersion,
 } from './new-key-request.ts';
 import { withNewObject } from './new-object.ts';
-import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
+import { isLost, type OtherBrokers } from './replicas.ts';
 import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
-import { ableTokens, defaultTokens, spareTokens, tokensFor } from './tokens-for-key.ts';
+import { ableTokens, defaultTokens, nextHolders, spareTokens, tokensFor } from './tokens-for-key.ts';
 import type { UnfinishedObjects } from './unfinished-objects.ts';
 
 /** Keeps new versions off the numbers that only the tokens know. See `UnknownVersions`. */
@@ -218,8 +218,8 @@ export class KeyAdministration {
     { spread }: Placement = {},
   ): { readonly next: NewKeyRequest; readonly holders: readonly TokenAdapter[] } {
     const newest = requireRotatable(this.#catalog, name, algorithm);
-    const holders = tokensFor(name, this.#keys, tokens, () => holdersOf(newest, this.#keys));
     const next = nextKey(newest, algorithm);
+    const holders = tokensFor(name, this.#keys, tokens, () => nextHolders(newest, next, this.#keys));
     requireAlgorithmSupport(next, holders);
     if (spread !== true) return { next, holders };
     // Each further token would add a public key, which certificates and pinning verifiers do not expect.

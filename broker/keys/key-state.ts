@@ -52,3 +52,11 @@ export function isWithdrawn(state: KeyState): boolean {
 export function isCompromised(state: KeyState): boolean {
   return state === 'compromised' || state === 'compromised-decrypts';
 }
+
+/** True if a request can need the token of a version in this state, now or once it is activated or resumed. */
+export function stateNeedsToken(state: KeyState, purpose: string): boolean {
+  if (state === 'pre-activation' || state === 'suspended') return true;
+  const { makes, reads } = STATE_USES[state];
+  // Signature verification needs no token.
+  return makes || (reads && purpose !== 'sign');
+}

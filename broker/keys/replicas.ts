@@ -4,8 +4,9 @@ import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { mustBeNamed } from '../../hsm-adapters/profiles/token-profile.ts';
 import { lastmile } from '../common/command-hint.ts';
 import { Failure } from '../common/errors/failure.ts';
+import { isRolledBack } from '../state/tables/key-rows.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
-import { isDestroyedOrDestroying } from './key-state.ts';
+import { isDestroyedOrDestroying, stateNeedsToken } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';
 
 type ReplicaState =
@@ -76,6 +77,11 @@ export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Repl
 /** True if nothing is known to keep the replica from serving a request now. */
 export function mayServe({ state }: Replica): boolean {
   return state === 'live' || state === 'untested';
+}
+
+/** Drains, token removals, warnings and alerts all ignore a version for which this is false. */
+export function needsToken(version: KeyVersion): boolean {
+  return isRolledBack(version) || stateNeedsToken(version.state, version.purpose);
 }
 
 /** True if the version is permanently lost: no configured token has it, or the object there is a different key. */

@@ -4,8 +4,11 @@ import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import { mustBeNamed, profileOf } from '../../hsm-adapters/profiles/token-profile.ts';
 import { Failure } from '../common/errors/failure.ts';
+import type { KeyVersion } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
 import type { Regions } from './regions/regions.ts';
+import { holdersOf } from './replicas.ts';
+import type { TokenKeys } from './token-keys.ts';
 
 interface Tokens {
   readonly tokens: readonly TokenAdapter[];
@@ -42,14 +45,34 @@ export function defaultTokens(request: NewKeyRequest, keys: Tokens): readonly st
   const { spec } = request;
   const able = ableTokens(request, keys);
   if (needsKeyPerToken(spec)) return able.map((token) => token.name);
-  const wrapping = able.filter((token) => {
-    const wrap = profileOf(token)?.keyWrap;
-    return (
-      wrap === undefined ||
-      (wrap.aesKwp !== undefined && [wrap.wraps, wrap.unwraps].every((types) => types.includes(spec.type)))
-    );
-  });
+  const wrapping = able.filter((token) => canReplicate(token, spec));
   return (wrapping.length > 1 ? wrapping : able.slice(0, 1)).map((token) => token.name);
+}
+
+function canReplicate(token: TokenAdapter, spec: NewKeyRequest['spec']): boolean {
+  const wrap = profileOf(token)?.keyWrap;
+  if (wrap === undefined) return true;
+  return wrap.aesKwp !== undefined && [wrap.wraps, wrap.unwraps].every((types) => types.includes(spec.type));
+}
+
+/**
+ * Names the tokens for the version after `newest`. A clone adds a token only if the broker can replicate the key there.
+ * Otherwise the rotation would fail, or add a public key. @throws Failure as `holdersOf`
+ */
+export function nextHolders(
+  newest: KeyVersion,
+  { spec }: NewKeyRequest,
+  keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'regions'>,
+): readonly string[] {
+  const names = holdersOf(newest, keys);
+  if (names.length <= newest.madeWith) return names;
+  const holders = keys.tokens.filter(({ name }) => names.includes(name));
+  if (!needsKeyPerToken(spec) && holders.every((token) => canReplicate(token, spec))) return names;
+  return keys.regions
+    .homes(newest.name, holders, false)
+    .toSorted((one, other) => Number(isServing(other)) - Number(isServing(one)))
+    .slice(0, newest.madeWith)
+    .map(({ name }) => name);
 }
 
 /**

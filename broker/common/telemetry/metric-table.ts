@@ -276,10 +276,10 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
   gauge('lastmile.log.writable', '1 if the audit log is writable', () => [
     { value: Number(sources.log().isWritable) },
   ]);
-  gauge('lastmile.keys.unusable', 'Key versions that no token can currently use', () => [
+  gauge('lastmile.keys.unusable', 'Key versions that need a token, and that none can currently use', () => [
     { value: sources.keys().unusable },
   ]);
-  gauge('lastmile.keys.short', 'Key versions with fewer usable replicas than they were created with', () => [
+  gauge('lastmile.keys.short', 'Key versions that need a token, and lack some of their replicas', () => [
     { value: sources.keys().short },
   ]);
   const sinkGauge = (name: string, description: string, value: (sink: SinkMetrics) => number): void =>

@@ -3,10 +3,8 @@
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import type { Freezes } from '../../state/freezes.ts';
-import { isRolledBack } from '../../state/tables/key-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import { STATE_USES } from '../key-state.ts';
-import { replicasOf } from '../replicas.ts';
+import { needsToken, replicasOf } from '../replicas.ts';
 import type { TokenKeys } from '../token-keys.ts';
 import type { TokenLoad } from './token-pool.ts';
 
@@ -145,12 +143,4 @@ function lastCapableCheck(
       .filter((operation) => !failing(token).includes(operation))
       .some((operation) => others.every((other) => failing(other).includes(operation)));
   };
-}
-
-/** Signature verification needs no token. */
-function needsToken(version: KeyVersion): boolean {
-  if (isRolledBack(version)) return true;
-  const { state, purpose } = version;
-  const { makes, reads } = STATE_USES[state];
-  return makes || state === 'pre-activation' || state === 'suspended' || (reads && purpose !== 'sign');
 }

@@ -177,6 +177,7 @@ import type { PolicyStage as _lastmile_v1_PolicyStage, PolicyStage__Output as _l
 import type { PolicyStageBroker as _lastmile_v1_PolicyStageBroker, PolicyStageBroker__Output as _lastmile_v1_PolicyStageBroker__Output } from './lastmile/v1/PolicyStageBroker.ts';
 import type { PolicyStagePlan as _lastmile_v1_PolicyStagePlan, PolicyStagePlan__Output as _lastmile_v1_PolicyStagePlan__Output } from './lastmile/v1/PolicyStagePlan.ts';
 import type { PoolKeyStatus as _lastmile_v1_PoolKeyStatus, PoolKeyStatus__Output as _lastmile_v1_PoolKeyStatus__Output } from './lastmile/v1/PoolKeyStatus.ts';
+import type { PossibleCopy as _lastmile_v1_PossibleCopy, PossibleCopy__Output as _lastmile_v1_PossibleCopy__Output } from './lastmile/v1/PossibleCopy.ts';
 import type { PrepareKeyVersionRequest as _lastmile_v1_PrepareKeyVersionRequest, PrepareKeyVersionRequest__Output as _lastmile_v1_PrepareKeyVersionRequest__Output } from './lastmile/v1/PrepareKeyVersionRequest.ts';
 import type { PrepareKeyVersionResponse as _lastmile_v1_PrepareKeyVersionResponse, PrepareKeyVersionResponse__Output as _lastmile_v1_PrepareKeyVersionResponse__Output } from './lastmile/v1/PrepareKeyVersionResponse.ts';
 import type { ProcessStatus as _lastmile_v1_ProcessStatus, ProcessStatus__Output as _lastmile_v1_ProcessStatus__Output } from './lastmile/v1/ProcessStatus.ts';
@@ -467,6 +468,7 @@ export interface ProtoGrpcType {
       PolicyStageBroker: MessageTypeDefinition<_lastmile_v1_PolicyStageBroker, _lastmile_v1_PolicyStageBroker__Output>
       PolicyStagePlan: MessageTypeDefinition<_lastmile_v1_PolicyStagePlan, _lastmile_v1_PolicyStagePlan__Output>
       PoolKeyStatus: MessageTypeDefinition<_lastmile_v1_PoolKeyStatus, _lastmile_v1_PoolKeyStatus__Output>
+      PossibleCopy: MessageTypeDefinition<_lastmile_v1_PossibleCopy, _lastmile_v1_PossibleCopy__Output>
       PrepareKeyVersionRequest: MessageTypeDefinition<_lastmile_v1_PrepareKeyVersionRequest, _lastmile_v1_PrepareKeyVersionRequest__Output>
       PrepareKeyVersionResponse: MessageTypeDefinition<_lastmile_v1_PrepareKeyVersionResponse, _lastmile_v1_PrepareKeyVersionResponse__Output>
       ProcessStatus: MessageTypeDefinition<_lastmile_v1_ProcessStatus, _lastmile_v1_ProcessStatus__Output>

@@ -35,7 +35,7 @@ export function tokenChanges(sources: TokenSources): ReloadableComponent {
         .filter(([token]) => isLoggedIn(token) || !token.isDrained)
         .map(([{ name }, ids]) => {
           const listed = `${ids.slice(0, MAX_LISTED).join(', ')}${ids.length > MAX_LISTED ? ` and ${ids.length - MAX_LISTED} more` : ''}`;
-          return `tokens[${name}] cannot be removed, because no remaining token serves ${listed}: move them first with ${lastmile`keys prepare KEY --token OTHER --reason '…'`} or ${commandName('keys bind')} (docs/guides/maintain-tokens.md, "Add and remove tokens"); an unreachable device can be removed after ${lastmile`tokens drain ${name} --reason '…'`}`;
+          return `tokens[${name}] cannot be removed, because no remaining token serves ${listed}: move them first with ${lastmile`tokens move ${name} --to OTHER --reason '…'`}, or bind a clone's copies with ${commandName('tokens readmit')} (docs/guides/replace-an-hsm.md); an unreachable device can be removed after ${lastmile`tokens drain ${name} --reason '…'`}`;
         })
     );
   }

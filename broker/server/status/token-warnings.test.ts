@@ -1,4 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { FakeToken } from '../../../test/fakes/fake-token.ts';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { replicasOf } from '../../keys/replicas.ts';
 import { countReplicaShortages, tokenWarnings } from './token-warnings.ts';
@@ -110,6 +111,41 @@ describe('token and replica warnings', () => {
     for (let i = 0; i < 20; i++) await fixture.create(`app/k${i}`, 'ES256', { tokens: ['two'] });
     fixture.tokens[1]!.setState('down');
     expect(warnings()).toContain(' and 4 more; `lastmile keys list` says why');
+  });
+});
+
+describe('a retired token', () => {
+  function removeSecond(): void {
+    const [two] = (fixture.tokens as FakeToken[]).splice(1);
+    fixture.keys.removeToken(two!);
+  }
+
+  it.each([
+    ['ES256', 'deactivated', 0],
+    ['ES256', 'compromised', 0],
+    ['A256GCM', 'destroy-scheduled', 0],
+    ['ES256', 'suspended', 1],
+    ['A256GCM', 'deactivated', 1],
+    ['HS256', 'deactivated', 1],
+  ] as const)('whose only %s version is %s leaves %i unusable', async (algorithm, state, count) => {
+    await fixture.create('app/stays', 'ES256', { tokens: ['one'] });
+    await fixture.catalog.changeStates(
+      [await fixture.create('app/k', algorithm, { tokens: ['two'] })],
+      state,
+    );
+    removeSecond();
+    expect(countReplicaShortages(fixture)).toEqual({ unusable: count, short: count });
+    expect(warnings() === '').toBe(count === 0);
+    expect(warnings()).not.toContain('take-off');
+  });
+
+  it('that has no successor is missed only until it is taken off', async () => {
+    await fixture.create('app/k', 'A256GCM');
+    removeSecond();
+    expect(countReplicaShortages(fixture).short).toBe(1);
+    await fixture.administration.takeOff('serial-two', []);
+    expect(countReplicaShortages(fixture).short).toBe(0);
+    expect(warnings()).toBe('');
   });
 });
 

@@ -1,10 +1,11 @@
 /** Warns about unavailable tokens and missing replicas, which cause no errors while another replica serves. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { lastmile } from '../../common/command-hint.ts';
+import { isPoolKeyName } from '../../../policy/names/pool-key-name.ts';
+import { commandName, lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
-import { isLost, mayServe, type Replica, replicasOf } from '../../keys/replicas.ts';
+import { isLost, mayServe, needsToken, type Replica, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import { hiddenBusWarnings } from './unit-sandbox.ts';
 
@@ -25,11 +26,12 @@ export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly stri
     .all()
     .filter(({ state }) => !isDestroyedOrDestroying(state))
     .map((version): VersionReplicas => ({ version, replicas: replicasOf(version, keys) }));
+  const needed = holdings.filter(({ version }) => needsToken(version));
   return [
-    ...unusableKeyWarnings(holdings, keys),
+    ...unusableKeyWarnings(needed, keys),
     ...tokens.flatMap((token) => warningsForToken(token, holdings, keys)),
     ...missingTokenWarnings(holdings, tokens),
-    ...underReplicatedWarnings(holdings),
+    ...underReplicatedWarnings(needed, tokens),
   ];
 }
 
@@ -54,7 +56,7 @@ export function residencyWarnings(
   });
 }
 
-/** Counts the key versions with no usable replica, and those with fewer usable replicas than they were created with. */
+/** Among the key versions that need a token, counts those with no usable replica, and those with too few. */
 export function countReplicaShortages({ catalog, keys }: Omit<Sources, 'tokens'>): {
   readonly unusable: number;
   readonly short: number;
@@ -62,12 +64,17 @@ export function countReplicaShortages({ catalog, keys }: Omit<Sources, 'tokens'>
   let unusable = 0;
   let short = 0;
   for (const version of catalog.all()) {
-    if (isDestroyedOrDestroying(version.state)) continue;
+    if (!needsToken(version)) continue;
     const live = replicasOf(version, keys).filter(mayServe).length;
     if (live === 0) unusable += 1;
-    if (live < version.madeWith) short += 1;
+    if (live < expectedReplicas(version, keys.tokens)) short += 1;
   }
   return { unusable, short };
+}
+
+/** A replica that an operator took off is missed only while there are enough tokens to hold it again. */
+function expectedReplicas({ madeWith, objects }: KeyVersion, tokens: readonly TokenAdapter[]): number {
+  return Math.min(madeWith, Math.max(objects.length, tokens.length));
 }
 
 function unusableKeyWarnings(holdings: readonly VersionReplicas[], keys: Sources['keys']): readonly string[] {
@@ -99,13 +106,16 @@ function warningsForToken(
   for (const serial of info?.namesakes ?? [])
     found.push(`another token has the label of token ${name}, with serial ${serial}: it is not used`);
   if (!isServing) return [...found, ...hiddenBusWarnings(token)];
-  const unusable = keys.report(token).unusable;
-  if (unusable.size > 0)
-    found.push(
-      `token ${name} cannot use: ${listed([...unusable.keys()])}; ${lastmile`tokens status ${name}`} says why`,
-    );
-  if (concerned.length === 0 && holdings.length > 0) found.push(`token ${name} holds no key`);
+  const unneeded = new Set(concerned.flatMap(({ version }) => (needsToken(version) ? [] : version.id)));
+  const unusable = [...keys.report(token).unusable.keys()].filter((id) => !unneeded.has(id));
+  if (unusable.length > 0)
+    found.push(`token ${name} cannot use: ${listed(unusable)}; ${lastmile`tokens status ${name}`} says why`);
+  if (concerned.length === 0 && holdings.length > 0) found.push(emptyTokenWarning(name));
   return found;
+}
+
+function emptyTokenWarning(name: string): string {
+  return `token ${name} holds no key; if it is a clone or was restored, ${lastmile`tokens readmit ${name} --reason '…'`} binds its copies; otherwise spread or move keys to it (docs/guides/replace-an-hsm.md)`;
 }
 
 function missingTokenWarnings(
@@ -120,22 +130,34 @@ function missingTokenWarnings(
   );
   // Another member has already accepted such a device. It is not gone, and its token's own warning says what to do.
   for (const { unrecognisedSerial } of tokens) bySerial.delete(unrecognisedSerial ?? '');
-  return [...bySerial].map(
-    ([serial, found]) =>
-      `no configured token has serial ${serial}, which held replicas of: ${names(found.map(({ holding }) => holding))}; if it is permanently gone, ${lastmile`keys take-off ${serial} --reason '…'`}`,
-  );
+  return [...bySerial].flatMap(([serial, found]) => {
+    const held = found.map(({ holding }) => holding);
+    const gone = `no configured token has serial ${serial}, which held replicas of`;
+    // `keys take-off` keeps a version's last replica.
+    const removable = held.filter(({ version }) => version.objects.length > 1);
+    if (removable.length > 0)
+      return `${gone}: ${names(removable)}; if it is permanently gone, ${lastmile`keys take-off ${serial} --reason '…'`}`;
+    const needed = held.filter(({ version }) => needsToken(version));
+    if (needed.length === 0) return [];
+    return `${gone}: ${names(needed)}; add that device or its clone as a token, or give up these versions (docs/guides/replace-an-hsm.md, "A device that is lost")`;
+  });
 }
 
-function underReplicatedWarnings(holdings: readonly VersionReplicas[]): readonly string[] {
-  const found = holdings.filter(({ version }) => version.objects.length < version.madeWith);
-  if (found.length === 0) return [];
-  const counted = found.map(
-    ({ version }) => `${version.id} (${version.objects.length} of ${version.madeWith})`,
-  );
+function underReplicatedWarnings(
+  holdings: readonly VersionReplicas[],
+  tokens: readonly TokenAdapter[],
+): readonly string[] {
+  const found = holdings
+    .map(({ version }) => version)
+    .filter((version) => version.objects.length < expectedReplicas(version, tokens));
   const bind = lastmile`keys bind KEY@VERSION --token TOKEN --reason '…'`;
-  return [
-    `keys with fewer replicas than they were created with: ${listed(counted)}; restore them from the HSM's backup and run ${bind}, or rotate their keys and re-encrypt their data before you destroy them`,
-  ];
+  return [...Map.groupBy(found, ({ name }) => isPoolKeyName(name))].map(([isPool, versions]) => {
+    const counted = versions.map(({ id, objects, madeWith }) => `${id} (${objects.length} of ${madeWith})`);
+    const otherwise = isPool
+      ? `run ${commandName('keys deactivate')} for each once no program uses it, since pool keys are never rotated`
+      : 'rotate their keys and re-encrypt their data before you destroy them';
+    return `keys with fewer replicas than they were created with: ${listed(counted)}; restore them from the HSM's backup and run ${bind}, or ${otherwise}`;
+  });
 }
 
 const MAX_LISTED = 16;

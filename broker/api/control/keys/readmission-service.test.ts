@@ -14,7 +14,9 @@ import { scheduleClock } from '../../../../test/fakes/schedule-clock.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { catalogEntryOf } from '../../../keys/key-catalog.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
+import { Regions } from '../../../keys/regions/regions.ts';
 import { Rotations } from '../../../keys/rotation/key-rotation.ts';
+import { possibleCopies } from '../../../keys/tokens/cloned-keys.ts';
 import { asPort } from '../../../state/sqlite/port.ts';
 import { RotationRows } from '../../../state/tables/rotation-rows.ts';
 import type { OperatorServices } from '../../operator-service.ts';
@@ -222,4 +224,71 @@ describe('a key that has lost a replica', () => {
       expect(versions()).toEqual(['active 1', 'pre-activation 1']);
     },
   );
+});
+
+describe('a clone', () => {
+  const copies = async () => (await admin('GetReadmission', { findCopies: true })).copies;
+
+  async function cloned(algorithm: string, key = KEY) {
+    const version = await fixture.create(key, algorithm, { tokens: ['one'] });
+    two.restore(fixture.token);
+    return version;
+  }
+
+  it.each(['ES256', 'A256GCM', 'HS256'])('has its %s copy found and bound', async (algorithm) => {
+    await cloned(algorithm);
+    await fixture.create('app/later', algorithm, { tokens: ['one'] });
+    expect(await copies()).toMatchObject([{ key: KEY, version: 1, obstacle: '' }]);
+    expect(two.boundRefs).toBe(0);
+    await admin('BindKeyVersion');
+    expect(versions()).toEqual(['active 2']);
+    expect(await copies()).toEqual([]);
+  });
+
+  it.each(['ES256', 'A256GCM', 'HS256'])(
+    'with another %s key under the CKA_ID is refused',
+    async (algorithm) => {
+      two.replaceKey((await cloned(algorithm)).objects[0]!.ckaId);
+      expect((await failureOf(admin('BindKeyVersion'))).reason).toBe('KEY_UNUSABLE');
+    },
+  );
+
+  it('needs the approvals for binding', async () => {
+    await cloned('ES256');
+    requireApproval('Admin.BindKeyVersion');
+    expect((await failureOf(admin('BindKeyVersion'))).reason).toBe('APPROVAL_REQUIRED');
+  });
+
+  it.each<[string, () => unknown]>([
+    ['destroyed', () => fixture.catalog.changeStates(fixture.catalog.versions(KEY), 'destroyed')],
+    ['residency', () => Object.assign(fixture.keys, { regions: new Regions('eu', () => 'eu') })],
+    [
+      'software',
+      () => {
+        Object.assign(fixture.token.info!, { custody: 'hardware' });
+        Object.assign(two.info!, { custody: 'software' });
+      },
+    ],
+  ])('reports the obstacle "%s"', async (obstacle, cause) => {
+    await cloned('ES256');
+    await cause();
+    expect(await copies()).toMatchObject([{ obstacle: expect.stringContaining(obstacle) }]);
+  });
+
+  it('is searched in several calls if time runs out', async () => {
+    await cloned('ES256', 'app/a');
+    await cloned('ES256', 'app/b');
+    expect(await possibleCopies(fixture, two, 0, 0)).toMatchObject({ copies: [{ key: 'app/a' }], cursor: 1 });
+    expect(await possibleCopies(fixture, two, 1, 0)).toMatchObject({ copies: [{ key: 'app/b' }], cursor: 0 });
+  });
+
+  it.each([
+    ['ES256', 2],
+    ['Ed25519', 1],
+  ])('gives the next %s version %i tokens, and one public key', async (algorithm, count) => {
+    await cloned(algorithm);
+    await admin('BindKeyVersion');
+    await rotate(0);
+    expect(versions()).toEqual(['active 2', `active ${count}`]);
+  });
 });

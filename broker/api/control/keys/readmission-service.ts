@@ -2,10 +2,12 @@
 
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
 import { lastmile } from '../../../common/command-hint.ts';
+import { toOperatorFailure } from '../../../common/errors/adapter-failure.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { settingsOf } from '../../../keys/key-catalog.ts';
 import { isLost, tokensMissingVersion } from '../../../keys/replicas.ts';
 import { acceptToken } from '../../../keys/tokens/accept-token.ts';
+import { possibleCopies } from '../../../keys/tokens/cloned-keys.ts';
 import {
   describeReadmission,
   preparedVersion,
@@ -45,9 +47,16 @@ export function serveReadmission(
     );
   };
 
-  serve('Admin', 'GetReadmission', ({ token }) =>
-    describeReadmission(services, named(token), rotations.list()),
-  );
+  serve('Admin', 'GetReadmission', async (request, _permission, call) => {
+    const token = named(request.token);
+    const readmission = describeReadmission(services, token, rotations.list());
+    if (!request.findCopies) return readmission;
+    const stopAt = (performance.now() + call.answerBy) / 2;
+    const found = await possibleCopies(services, token, request.cursor, stopAt).catch((error: unknown) => {
+      throw toOperatorFailure(error);
+    });
+    return { ...readmission, ...found };
+  });
 
   serve('Admin', 'ReadmitToken', async ({ token: name, accept, reason }, permission) => {
     requireReason(reason);

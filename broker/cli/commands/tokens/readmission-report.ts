@@ -1,7 +1,9 @@
 /** Formats the final report of `lastmile tokens readmit`: the keys that were restored, are rotating or are lost. */
 
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
+import { isPoolKeyName } from '../../../../policy/names/pool-key-name.ts';
 import { commandName, lastmile } from '../../../common/command-hint.ts';
+import { type KeyState, stateNeedsToken } from '../../../keys/key-state.ts';
 import type { GetReadmissionResponse__Output } from '../../../proto/gen/lastmile/v1/GetReadmissionResponse.ts';
 import type { MissingVersion__Output as Missing } from '../../../proto/gen/lastmile/v1/MissingVersion.ts';
 import type { Rotation__Output } from '../../../proto/gen/lastmile/v1/Rotation.ts';
@@ -20,6 +22,8 @@ export interface Outcome extends GetReadmissionResponse__Output {
 
 const MAX_LISTED = 16;
 
+export const REPLACE_POOL_KEYS = `pool keys are never rotated: run ${commandName('keys deactivate')} for the unclaimed ones and then ${commandName('keys pool fill')}; deactivate a claimed one after its program has switched to a new key`;
+
 /** Returns the active versions that the token lacks and that no running or queued rotation will replace. */
 export function unreplacedKeys({ missing, rotations, toReplace }: Outcome): readonly Missing[] {
   const isBeingRotated = ({ key, version }: Missing): boolean =>
@@ -27,16 +31,26 @@ export function unreplacedKeys({ missing, rotations, toReplace }: Outcome): read
     rotations.some(
       (one) => one.key === key && (one.version > version || one.step === 'queued') && !one.paused,
     );
-  return missing.filter((one) => one.inUse && !isBeingRotated(one));
+  return missing.filter((one) => one.inUse && !isBeingRotated(one) && !staysElsewhere(one));
+}
+
+/** A readmission rotates neither pool keys nor the log key, so it has not failed while another token serves them. */
+function staysElsewhere({ key, leftOn }: Missing): boolean {
+  return leftOn.length > 0 && (isPoolKeyName(key) || isReservedKeyName(key));
+}
+
+function groupOfActive(one: Missing, short: readonly Missing[]) {
+  if (isPoolKeyName(one.key)) return staysElsewhere(one) ? 'pool' : 'lostPool';
+  if (isReservedKeyName(one.key)) return staysElsewhere(one) ? 'logElsewhere' : 'log';
+  return short.includes(one) ? 'short' : 'rotating';
 }
 
 export function outcomeLines(outcome: Outcome): readonly string[] {
   const { token, state, found, proven, missing, rotations } = outcome;
   const short = unreplacedKeys(outcome);
   const groups = Object.groupBy(missing, (one) => {
-    if (isReservedKeyName(one.key) && one.inUse && one.leftOn.length === 0) return 'log';
-    if (one.inUse) return short.includes(one) ? 'short' : 'rotating';
-    if (!isStillNeeded(one)) return 'unneeded';
+    if (one.inUse) return groupOfActive(one, short);
+    if (!stateNeedsToken(one.state as KeyState, one.purpose)) return 'unneeded';
     return one.leftOn.length === 0 ? 'lost' : one.purpose === 'encrypt' ? 'decrypting' : 'other';
   });
   const ids = (group: keyof typeof groups): string[] =>
@@ -59,6 +73,9 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
       `${lastmile`keys rotation list`} shows when`,
     ),
     ...line(`active, missing from ${token}, and not being rotated`, ids('short')),
+    ...line('not restored, and served by their other tokens', ids('pool'), REPLACE_POOL_KEYS),
+    ...line('LOST pool keys, on no token', ids('lostPool'), REPLACE_POOL_KEYS),
+    ...line('not restored, and signs the log on its other token', ids('logElsewhere')),
     ...[...waiting].flatMap(([why, all]) =>
       line(
         'waiting rotations',
@@ -89,14 +106,8 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
   ];
 }
 
-/** A deactivated signing key needs no token, because it verifies with its public key. */
-function isStillNeeded({ state, purpose }: Missing): boolean {
-  return state === 'deactivated'
-    ? purpose !== 'sign'
-    : state !== 'compromised' && state !== 'destroy-scheduled';
-}
-
-function line(label: string, names: readonly string[], advice?: string): readonly string[] {
+/** Returns one line that lists `names`, or none if there are no names. */
+export function line(label: string, names: readonly string[], advice?: string): readonly string[] {
   if (names.length === 0) return [];
   const rest =
     names.length > MAX_LISTED ? ` and ${names.length - MAX_LISTED} more (use --json to list all)` : '';

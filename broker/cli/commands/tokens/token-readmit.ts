@@ -4,9 +4,10 @@ import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
-import { lastmile } from '../../../common/command-hint.ts';
+import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetReadmissionResponse__Output as Readmission } from '../../../proto/gen/lastmile/v1/GetReadmissionResponse.ts';
+import type { PossibleCopy__Output as Copy } from '../../../proto/gen/lastmile/v1/PossibleCopy.ts';
 import { delay } from '../../input/arguments.ts';
 import { confirm } from '../../shared/confirm.ts';
 import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
@@ -40,7 +41,7 @@ export function addReadmit(tokens: Command, context: CliContext): void {
   const command = tokens
     .command('readmit')
     .description(
-      "Return a token to service after maintenance or replacement. Compares its serial number, firmware and mode with the recorded values, and asks before sending the PIN to a device that differs. It then self-tests the token's keys, binds restored keys, ends the drain, and rotates the keys that the token has lost. It is safe to run again at any point.",
+      "Return a token to service after maintenance, replacement or cloning. Compares its serial number, firmware and mode with the recorded values, and asks before sending the PIN to a device that differs. It then self-tests the token's keys, binds restored or cloned keys, ends the drain, and rotates the keys that the token has lost. It is safe to run again at any point.",
     )
     .argument('<token>', 'token name from lastmile.yaml')
     .requiredOption('--reason <text>', 'reason to record in the audit log')
@@ -79,7 +80,8 @@ async function readmit(run: Run): Promise<Outcome> {
   const { reason, overlap, keep } = flags;
   const [bound, refused, replaced]: [string[], string[], string[]] = [[], [], []];
   const failed: { key: string; why: string }[] = [];
-  for (const { key, version } of (await logIn(run)).missing) {
+  const { missing } = await logIn(run);
+  for (const { key, version } of [...missing, ...(await findCopies(run, refused))]) {
     const error = await tryStep(run, () => client.admin('BindKeyVersion', { key, version, token, reason }));
     if (error === undefined) bound.push(`${key}@${version}`);
     else if (error.reason !== 'KEY_UNUSABLE') failed.push({ key, why: error.message });
@@ -105,6 +107,29 @@ async function readmit(run: Run): Promise<Outcome> {
   // List rotations first. Otherwise one that ends between the two calls would leave its key reported as missing.
   const { rotations } = await client.admin('ListRotations', {});
   return { token, ...(await waitUntilSettled(run)), bound, refused, replaced, failed, rotations };
+}
+
+/** Searches the token for copies of other tokens' keys. Adds to `refused` why any must stay unbound. */
+async function findCopies({ client, token }: Run, refused: string[]): Promise<readonly Copy[]> {
+  const copies: Copy[] = [];
+  let cursor = 0;
+  try {
+    do {
+      const page = await client.admin('GetReadmission', { token, findCopies: true, cursor });
+      copies.push(...page.copies);
+      cursor = page.cursor;
+    } while (cursor !== 0);
+  } catch (error) {
+    if (!(error instanceof LastmileError)) throw error;
+    // A token that cannot be searched still gets its own keys back.
+    refused.push(
+      `the search for cloned keys is incomplete: ${error.message}; repeat this command, or use ${commandName('keys bind')}`,
+    );
+  }
+  for (const { key, version, obstacle } of copies) {
+    if (obstacle !== '') refused.push(`${key}@${version} is not bound: ${obstacle}`);
+  }
+  return copies.filter(({ obstacle }) => obstacle === '');
 }
 
 /** Makes the broker reread the device's identity, and asks the user to accept a change. @throws CliError */

@@ -13,6 +13,7 @@ import type { CliContext } from '../../shared/context.ts';
 import { fields, json, printable, table, write } from '../../shared/output.ts';
 import { whileSelfTestsProgress } from '../../shared/self-test-progress.ts';
 import { addTokenChanges } from './token-changes.ts';
+import { addMove } from './token-move.ts';
 import { addReadmit } from './token-readmit.ts';
 
 interface ReasonFlags extends ConnectionFlags {
@@ -137,6 +138,7 @@ export function addTokens(program: Command, context: CliContext): void {
   withConnection(unblock, context);
   addAccept(tokens, context);
   addReadmit(tokens, context);
+  addMove(tokens, context);
   addTokenChanges(tokens, context);
 }
 

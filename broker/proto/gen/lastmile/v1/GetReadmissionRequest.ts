@@ -3,8 +3,12 @@
 
 export interface GetReadmissionRequest {
   'token'?: (string);
+  'findCopies'?: (boolean);
+  'cursor'?: (number);
 }
 
 export interface GetReadmissionRequest__Output {
   'token': (string);
+  'findCopies': (boolean);
+  'cursor': (number);
 }

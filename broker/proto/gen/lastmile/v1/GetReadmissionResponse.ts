@@ -1,6 +1,7 @@
 // Original file: broker/proto/lastmile/v1/admin.proto
 
 import type { MissingVersion as _lastmile_v1_MissingVersion, MissingVersion__Output as _lastmile_v1_MissingVersion__Output } from '../../lastmile/v1/MissingVersion.ts';
+import type { PossibleCopy as _lastmile_v1_PossibleCopy, PossibleCopy__Output as _lastmile_v1_PossibleCopy__Output } from '../../lastmile/v1/PossibleCopy.ts';
 
 export interface GetReadmissionResponse {
   'state'?: (string);
@@ -14,6 +15,8 @@ export interface GetReadmissionResponse {
   'toReplace'?: (string)[];
   'formerSerials'?: (string)[];
   'marks'?: (string)[];
+  'copies'?: (_lastmile_v1_PossibleCopy)[];
+  'cursor'?: (number);
 }
 
 export interface GetReadmissionResponse__Output {
@@ -28,4 +31,6 @@ export interface GetReadmissionResponse__Output {
   'toReplace': (string)[];
   'formerSerials': (string)[];
   'marks': (string)[];
+  'copies': (_lastmile_v1_PossibleCopy__Output)[];
+  'cursor': (number);
 }
