@@ -47,6 +47,8 @@ export const RARE_PATHS: Readonly<Record<string, string>> = {
     '3 spend-lifetime:2 remove-member:2:2 add-member repair add-member partition:2:6 failover remove-member:2:2 repair rewrite-journal',
   'a replacement HSM can be accepted, and a quarantined one unblocked':
     '1 hold-logins faulty-hsm repair replace-hsm accept-hsm repair',
+  'a cluster clones an HSM and retires it without an alarm':
+    '2 encrypt clone-hsm repair rotate:0:7 encrypt:1 retire-hsm:1 restart repair',
   'approvals work after the state is restored':
     '1 release approve:0:1 backup release restore-state repair release withdraw',
   'a plan can be cancelled, and ciphertexts abandoned':

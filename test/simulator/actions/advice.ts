@@ -32,8 +32,8 @@ const PROCEDURES: [RegExp, Procedure][] = [
   ],
   [/^no token can use: ([^;]*).*`lastmile keys destroy/, destroyAgain],
   [
-    /^an interrupted operation .*\(CKA_ID (\w+)\) on the token with serial (\w).*remove it with the token's tools/,
-    async (world, _host, ckaId, token) => world.deployment.hsms[token].device.remove(ckaId),
+    /^an interrupted operation .*\(CKA_ID (\w+)\) on the token with serial (\S+?)000[1-9].*remove it with the token's tools/,
+    async (world, _host, ckaId, token) => world.deployment.hsms[token]?.device.remove(ckaId),
   ],
   [/^keys on a single token: ([^;]*).*`lastmile keys rotate KEY/, rotateEach],
   [/^keys with fewer replicas.*?: ([^;]*).*`lastmile keys bind/, restoreHsm],

@@ -5,6 +5,7 @@ import { MINUTE } from '../model/terms.ts';
 import { SETTLE_MS } from '../world.ts';
 import { type Action, type Actions, action } from './action.ts';
 import { produce } from './data.ts';
+import { EXTRA_HSMS } from './extra-hsms.ts';
 
 const NAMES = ['a', 'b'];
 
@@ -50,6 +51,8 @@ export const TOKENS: Actions = {
 };
 
 export const REPLACEMENTS: Actions = {
+  ...EXTRA_HSMS,
+
   /** The second HSM fails permanently. Its successor is empty, or restored from the vendor's backup. */
   'replace-hsm': action(0.6, async ({ world, pick }) => {
     const { a, b } = world.deployment.hsms;

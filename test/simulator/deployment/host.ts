@@ -33,7 +33,7 @@ export class Host {
     this.name = `b${number}`;
     this.address = `192.0.2.${number}:7444`;
     this.origin = `example.org/lastmile/${number}`;
-    for (const name of Object.keys(deployment.hsms)) mkdirSync(this.path(`hsm-${name}`), { recursive: true });
+    mkdirSync(this.path(''), { recursive: true });
     this.write('bundle.pem', pki.rootPem);
     this.write('broker.pem', svid.certificatePem);
     this.write('broker.key', svid.keyPem);
@@ -60,6 +60,8 @@ export class Host {
   }
 
   writeConfiguration(): void {
+    const names = Object.keys(this.deployment.hsms);
+    for (const name of names) mkdirSync(this.path(`hsm-${name}`), { recursive: true });
     const database = { hosts: ['db.example.org'], ca: 'bundle.pem', password: { file: 'secret' } };
     const token = (name: string) => ({
       name,
@@ -86,7 +88,7 @@ export class Host {
         compression: 'zstd',
         retention: { keep: `${RETENTION_DAYS}d`, archive: 'data/archive' },
       },
-      tokens: Object.keys(this.deployment.hsms).map(token),
+      tokens: names.map(token),
       cluster: this.cluster && { name: 'simulated', key: 'cluster.key', database, ...this.cluster },
     };
     this.write('lastmile.yaml', stringify(configuration));

@@ -13,7 +13,7 @@ const REMINDERS = [
   /^the rotation of \S+ (waits|is paused)/,
   /^since the restore, encryption is disabled/,
   /^rotation plan \w+ waits/,
-  /^token \w is draining/,
+  /^token \S+ is draining/,
   /^the policy \S+ is being staged/,
   /^replaced versions stay active/,
   // Random workloads really do behave unusually.
