@@ -71,18 +71,6 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     return await installed();
   }
 
-  async function underLoad(change: () => Promise<void>): Promise<void> {
-    const program = join(import.meta.dirname, 'offline-host/load.ts');
-    const load = host.startOnNetwork([process.execPath, program, host.path('/etc/lastmile')]);
-    try {
-      await load.says(/signing/);
-      await change();
-    } finally {
-      load.child.kill();
-    }
-    expect(await load.ended, load.printed()).toBe(0);
-  }
-
   /** Checks the serving broker's release and Node, and that it signs. */
   async function expectServing(release: string, node: string): Promise<void> {
     const status = await run(`${SIGN}; lastmile status --json`);
@@ -132,7 +120,7 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     it('upgrades twice and rolls back under load, with no restart and no failed request', async () => {
       const pid = await shown('MainPID');
       const original = await installed();
-      await underLoad(async () => {
+      await host.underLoad(async () => {
         const second = await install('0.6.1');
         expect(await run('lastmile upgrade --reason second')).toContain(second);
         expect(await run('lastmile status')).not.toContain('restart needed');
@@ -286,7 +274,7 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     afterAll(() => host[Symbol.asyncDispose]());
 
     it('upgrades and rolls back on the old Node, with no failed request', async () => {
-      await underLoad(async () => {
+      await host.underLoad(async () => {
         expect(await run('dpkg -i lastmile-*.deb; lastmile upgrade --reason new')).toContain(
           'restart needed',
         );
@@ -303,7 +291,7 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     });
 
     it('then refuses a live rollback, and names the restart that goes back', async () => {
-      await underLoad(async () => {
+      await host.underLoad(async () => {
         await expect(host.run('lastmile upgrade --back --reason slower')).rejects.toThrow(
           'restart the service',
         );
@@ -322,7 +310,7 @@ describe.runIf(IS_ROOT)('an offline HSM host (needs root)', { timeout: 600_000 }
     let current: string;
 
     async function upgradeTo(file: string): Promise<void> {
-      await underLoad(async () => {
+      await host.underLoad(async () => {
         await npmInstall(host.path('/usr/local'), file);
         await run('lastmile upgrade --reason npm');
       });

@@ -22,7 +22,7 @@ import { addToken, wipe } from '../../fakes/instance-tokens.ts';
 import { words } from '../../fakes/shell-words.ts';
 import { typeIn } from '../../fakes/terminal.ts';
 
-const GUIDE = ['reload-configuration', 'maintain-tokens']
+const GUIDE = ['reload-configuration', 'replace-an-hsm']
   .map((page) => readFileSync(new URL(`../../../docs/guides/${page}.md`, import.meta.url), 'utf8'))
   .join('\n')
   .replaceAll('/etc/lastmile', '.lastmile');
@@ -192,7 +192,8 @@ const addC = (yaml: Document, more: object = {}) => {
 };
 
 it('a reload adds a token, and removes it only once no key depends on that token alone', async () => {
-  const [adding, moving, draining, removing] = blocksOf('Add and remove tokens');
+  const [adding] = blocksOf('Add the token');
+  const retiring = blocksOf('Retire the old token').join('').replace('drain a', 'drain c');
   const before = await workers();
   await editYaml(instance, addC);
   await expect(reload(admin)).rejects.toThrow(/tokens\[c\]: there is no file/);
@@ -216,9 +217,9 @@ it('a reload adds a token, and removes it only once no key depends on that token
   await putFile(instance, 'lastmile.yaml', original);
   await expect(reload(admin)).rejects.toThrow(/tokens\[c\] cannot be removed.*own\/jwt#1/);
   await client.sign({ ...SIGN, key: 'own/jwt' });
-  await run(moving!.replaceAll('payments/', 'own/'));
+  await run('tokens move c --to b --overlap 0s --keep 0s --reason retired');
   await vi.waitFor(() => run('config diff'), 20_000);
-  await run(`${draining}${removing}`.replace('SERIAL', serial));
+  await run(retiring.replace('SERIAL', serial));
   expect(await workers()).toEqual(before);
   expect(() => process.kill(withC[2]!.pid, 0)).toThrow('ESRCH');
   await client.sign({ ...SIGN, key: 'own/jwt' });

@@ -20,7 +20,6 @@ const ELSEWHERE: Readonly<Record<string, string>> = {
   'Update the PKCS#11 module': '../../with-tools/tokens/killed-changes.test.ts',
   'Check the change': './config-reload.test.ts',
   'Apply it': './config-reload.test.ts',
-  'Add and remove tokens': './config-reload.test.ts',
   'Replace a leaked key': './own-ca.test.ts',
   'Replace the bootstrap CA': './own-ca.test.ts',
   'Approver keys': '../approvals/approver-keys.test.ts',

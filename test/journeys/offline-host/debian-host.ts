@@ -2,6 +2,7 @@
 
 import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { basename, join } from 'node:path';
+import { expect } from 'vitest';
 import { CACHE } from '../../counterparts/support.ts';
 import { type Filling, Guide } from '../../fakes/guide.ts';
 import { OWN_GROUP, removeGroup } from '../../with-tools/deploy/booted-systemd.ts';
@@ -73,9 +74,17 @@ export class DebianHost implements AsyncDisposable {
     return new Guide(page, { cwd: '/', fill, instead: { '': run } });
   }
 
-  /** Starts one of this machine's programs on the host's network. */
-  startOnNetwork(command: readonly string[]): Started {
-    return start(['nsenter', '--target', this.#pid, '--net', ...command]);
+  /** Makes a change while the tutorial's workload signs, and expects no failed request. */
+  async underLoad(change: () => Promise<void>): Promise<void> {
+    const program = [process.execPath, join(import.meta.dirname, 'load.ts'), this.path('/etc/lastmile')];
+    const load = start(['nsenter', '--target', this.#pid, '--net', ...program]);
+    try {
+      await load.says(/signing/);
+      await change();
+    } finally {
+      load.child.kill();
+    }
+    expect(await load.ended, load.printed()).toBe(0);
   }
 
   async reboot(): Promise<void> {
