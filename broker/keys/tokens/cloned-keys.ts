@@ -57,9 +57,11 @@ async function hasUnownedObject(
 
 function bindingObstacle({ name, version, state }: KeyVersion, token: TokenAdapter, keys: TokenKeys): string {
   if (isDestroyedOrDestroying(state)) return `it is ${state}, so delete the copy with the vendor's tools`;
-  if (!keys.regions.admits(name, token))
+  if (!keys.regions.admits(name, token)) {
     return "the token is outside the key's residency, so delete the copy with the vendor's tools";
-  if (mustBeNamed(token, keys.tokens))
-    return `a software token beside an HSM needs ${lastmile`keys bind ${`${name}@${version}`} --token ${token.name} --reason '…'`}`;
+  }
+  if (mustBeNamed(token, keys.tokens)) {
+    return `a software token beside an HSM needs ${lastmile`keys bind ${name}@${version} --token ${token.name} --reason '…'`}`;
+  }
   return '';
 }

@@ -108,8 +108,9 @@ function warningsForToken(
   if (!isServing) return [...found, ...hiddenBusWarnings(token)];
   const unneeded = new Set(concerned.flatMap(({ version }) => (needsToken(version) ? [] : version.id)));
   const unusable = [...keys.report(token).unusable.keys()].filter((id) => !unneeded.has(id));
-  if (unusable.length > 0)
+  if (unusable.length > 0) {
     found.push(`token ${name} cannot use: ${listed(unusable)}; ${lastmile`tokens status ${name}`} says why`);
+  }
   if (concerned.length === 0 && holdings.length > 0) found.push(emptyTokenWarning(name));
   return found;
 }
@@ -135,8 +136,9 @@ function missingTokenWarnings(
     const gone = `no configured token has serial ${serial}, which held replicas of`;
     // `keys take-off` keeps a version's last replica.
     const removable = held.filter(({ version }) => version.objects.length > 1);
-    if (removable.length > 0)
+    if (removable.length > 0) {
       return `${gone}: ${names(removable)}; if it is permanently gone, ${lastmile`keys take-off ${serial} --reason '…'`}`;
+    }
     const needed = held.filter(({ version }) => needsToken(version));
     if (needed.length === 0) return [];
     return `${gone}: ${names(needed)}; add that device or its clone as a token, or give up these versions (docs/guides/replace-an-hsm.md, "A device that is lost")`;

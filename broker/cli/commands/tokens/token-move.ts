@@ -129,11 +129,12 @@ async function rotateIfNeeded(
   const { key } = active;
   if (isPoolKeyName(key)) return false;
   const prepared = versions.findLast((one) => stateOf(one) === 'pre-activation');
-  if (prepared !== undefined && isLeftBehind(move, prepared))
+  if (prepared !== undefined && isLeftBehind(move, prepared)) {
     throw new CliError(
       EXIT.failed,
       `its next version is on ${from}: finish or roll back that rotation first`,
     );
+  }
   if (prepared !== undefined && prepared.version === rotation?.version) return false;
   const terms = { reason, noWait: !move.wait, ...(overlap !== undefined && { overlapSeconds: overlap }) };
   if (isReservedKeyName(key)) {
@@ -163,10 +164,12 @@ function nextStep(version: Version, rotation: Rotation | undefined): string {
   if (rotation !== undefined) return `wait for their rotations, which ${lastmile`keys rotation list`} shows`;
   const state = stateOf(version);
   if (state === 'suspended') return 'they are suspended: resume or deactivate them, and repeat this command';
-  if (state === 'active' || state === 'pre-activation')
+  if (state === 'active' || state === 'pre-activation') {
     return `run ${commandName('keys deactivate')} once no request pins them`;
-  if (version.purpose === 'encrypt')
+  }
+  if (version.purpose === 'encrypt') {
     return `run ${commandName('re-encrypt')} on their data, then ${commandName('keys destroy')}`;
+  }
   return `run ${commandName('keys destroy')} once nobody verifies with them`;
 }
 
